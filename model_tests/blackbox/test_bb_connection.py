@@ -5,6 +5,7 @@ A server of a few lines stands for all (`mutants/_shelf`); `model_tests/sql` tri
 
 from __future__ import annotations
 
+import ctypes
 import os
 import socket
 from collections.abc import Iterator
@@ -15,18 +16,11 @@ import pytest
 
 from lychgate_conformance import Options, Verdict, load_target, run
 from lychgate_conformance.blackbox import scope, syscalls
-from lychgate_conformance.blackbox.disconnect import end_connection
 from lychgate_conformance.blackbox.errnos import errnos_of
 from lychgate_conformance.blackbox.faults import Site, failing
-from lychgate_conformance.blackbox.ptrace import is_connection, taken
-from lychgate_conformance.blackbox.scope import (
-    CONNECTION,
-    below,
-    blind,
-    connections,
-    on_connections,
-    unseen,
-)
+from lychgate_conformance.blackbox.injector import Strike, disconnect
+from lychgate_conformance.blackbox.ptrace import on_connection, taken
+from lychgate_conformance.blackbox.scope import CONNECTION, blind, unseen
 from lychgate_conformance.blackbox.strace import Call, parse, strace_path
 from lychgate_conformance.claims import Claims
 from lychgate_conformance.mutants.stores.remote import RemoteStore
@@ -48,9 +42,6 @@ def calls(*lines: str) -> list[Call]:
     return [it for it in parse(lines) if isinstance(it, Call)]
 
 
-NAMES = "".join(f"\\x{it:02x}" for it in b"/run/nscd/socket")
-
-
 @pytest.fixture
 def served(tmp_path: Path) -> Iterator[tuple[socket.socket, socket.socket]]:
     """A client that is connected to a server with a name, and the server's end of it."""
@@ -65,32 +56,22 @@ def served(tmp_path: Path) -> Iterator[tuple[socket.socket, socket.socket]]:
 # --- which calls count --------------------------------------------------------------------------
 
 
-def test_a_connection_is_what_was_connected() -> None:
-    """Q1: pairs of sockets, pipes, datagrams and the name service are no store."""
-    events = calls(
-        line("connect(5<socket:[11]>, {sa_family=AF_INET, sin_port=htons(5432)}, 16)"),
-        line(f'connect(6<socket:[12]>, {{sa_family=AF_UNIX, sun_path="{NAMES}"}}, 9)'),
-        line("connect(8<socket:[13]>, {sa_family=AF_NETLINK, nl_pid=0}, 12)"),
-        line('sendto(5<socket:[11]>, "\\x51", 1, 0, NULL, 0)', "1"),
-        line('sendto(6<socket:[12]>, "\\x51", 1, 0, NULL, 0)', "1"),
-        line('write(9<socket:[14]>, "\\x51", 1)', "1"),
-        line('read(10<socket:[15]>, "\\x51", 1)', "1"),
-        line('write(1<pipe:[9]>, "\\x51", 1)', "1"),
-        line("fcntl(5<socket:[11]>, F_GETFL)"),
-        line("socket(AF_UNIX, SOCK_STREAM|SOCK_CLOEXEC, 0)", "5<socket:[16]>"),
-        line("socket(AF_INET, SOCK_DGRAM, 0)", "5<socket:[17]>"),
-        line("close(5<socket:[11]>)"),
-    )
-    about = on_connections(events, known={"socket:[15]"})
-    found = [(it.name, it.args[0]) for it in events if about(it) == CONNECTION]
-    assert found == [
-        ("connect", "5<socket:[11]>"),
-        ("sendto", "5<socket:[11]>"),
-        ("read", "10<socket:[15]>"),
-        ("socket", "AF_UNIX"),
-        ("close", "5<socket:[11]>"),
-    ]
-    assert not any(below("/store")(it) for it in events)
+def connects(family: int, kind: int, address: bytes) -> bool:
+    text = ctypes.create_string_buffer(address)
+    with socket.socket(family, kind) as unused:
+        args = unused.fileno(), ctypes.addressof(text), len(text)
+        return on_connection(os.getpid(), "connect", args)
+
+
+@needs_sockets
+def test_a_connection_is_a_stream_to_a_server() -> None:
+    """Q1: datagrams and the name service are no store."""
+    assert connects(socket.AF_UNIX, socket.SOCK_STREAM, b"/run/store")
+    assert not connects(socket.AF_UNIX, socket.SOCK_STREAM, b"/run/nscd/socket")
+    assert not connects(socket.AF_INET, socket.SOCK_DGRAM, b"")
+    assert on_connection(0, "socket", (socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC))
+    assert not on_connection(0, "socket", (socket.AF_INET, socket.SOCK_DGRAM))
+    assert not on_connection(0, "socket", (socket.AF_NETLINK, socket.SOCK_STREAM))
 
 
 @needs_sockets
@@ -102,12 +83,9 @@ def test_sockets_of_a_process_are_told_apart(
     name = os.readlink(f"/proc/self/fd/{client.fileno()}")
     left, right = socket.socketpair()
     with left, right, open(tmp_path / "file", "wb") as file, socket.socket() as unused:
-        assert is_connection(os.getpid(), client.fileno())
+        assert on_connection(os.getpid(), "read", [client.fileno()])
         for other in (left.fileno(), file.fileno(), unused.fileno(), 9999):
-            assert not is_connection(os.getpid(), other)
-        assert is_connection(os.getpid(), unused.fileno(), connects=True)
-        found = connections([os.getpid()])
-        assert name in found and os.readlink(f"/proc/self/fd/{left.fileno()}") not in found
+            assert not on_connection(os.getpid(), "read", [other])
         with taken(os.getpid(), client.fileno()) as ours:
             assert os.readlink(f"/proc/self/fd/{ours.fileno()}") == name
 
@@ -122,28 +100,27 @@ def test_every_call_on_connections_has_numbers() -> None:
 # --- faults -------------------------------------------------------------------------------------
 
 
-def faults(text: str, answer: str, stays: bool = False) -> list[tuple[str, ...]]:
+def faults(text: str, answer: str, stays: bool = False) -> list[tuple[Strike, ...]]:
     (call,) = calls(line(text, answer))
     found = list(failing([Site(call, 3, 1, CONNECTION, "dead", connects=2)], stays))
-    assert all(it.ends == it.inject[0].endswith(":signal=STOP") for it in found)
-    return [it.inject for it in found]
+    return [it.strikes for it in found]
 
 
 def test_a_call_on_a_connection_fails_as_its_kernel_would_have_it() -> None:
     """F2: an error of a send or receive ends the connection; EINTR alone does not."""
     sent = faults('sendto(5<socket:[11]>, "\\x51", 29, 0, NULL, 0)', "29")
     assert sent == [
-        ("sendto:retval=29:when=3:signal=STOP",),
-        ("sendto:error=EPIPE:when=3:signal=STOP",),
-        ("sendto:error=ECONNRESET:when=3:signal=STOP",),
-        ("sendto:error=ETIMEDOUT:when=3:signal=STOP",),
-        ("sendto:error=EINTR:when=3",),
+        (Strike("sendto", 3, result=29, disconnects=True),),
+        (Strike("sendto", 3, "EPIPE", 0, disconnects=True),),
+        (Strike("sendto", 3, "ECONNRESET", 0, disconnects=True),),
+        (Strike("sendto", 3, "ETIMEDOUT", 0, disconnects=True),),
+        (Strike("sendto", 3, "EINTR", 0),),
     ]
     read = faults('read(5<socket:[11]>, "\\x51", 29)', "29", stays=True)
-    refused = "connect:error=ECONNREFUSED:when=3+"
-    assert ("read:retval=0:when=3:signal=STOP", refused) in read and len(read) == 3
+    refused = Strike("connect", 3, "ECONNREFUSED", stays=True)
+    assert (Strike("read", 3, result=0, disconnects=True), refused) in read and len(read) == 3
     refusing = faults("connect(5<socket:[11]>, {sa_family=AF_UNIX}, 9)", "0", stays=True)
-    assert refusing[0] == ("connect:error=ECONNREFUSED:when=3+",)
+    assert refusing[0] == (Strike("connect", 3, "ECONNREFUSED", 0, stays=True),)
     (inet,) = calls(line("connect(5<socket:[11]>, {sa_family=AF_INET}, 9)"))
     assert "ENOENT" not in [it.name for it in errnos_of(inet, connected=True)]
     (closed,) = calls(line("close(5<socket:[11]>)"))
@@ -151,18 +128,11 @@ def test_a_call_on_a_connection_fails_as_its_kernel_would_have_it() -> None:
 
 
 @needs_sockets
-def test_a_lost_connection_is_lost_on_both_sides(
-    served: tuple[socket.socket, socket.socket], tmp_path: Path
-) -> None:
+def test_a_connection_is_lost_on_both_sides(served: tuple[socket.socket, socket.socket]) -> None:
     """Q9: the answer that was not read does not come later, and the server learns of the end."""
     client, other = served
     other.sendall(b"an answer")
-    name = os.readlink(f"/proc/self/fd/{client.fileno()}")
-    text = f"recvfrom({client.fileno()}<{name}>, 0x7f, 8, 0, NULL, NULL)"
-    failed = "-1 ECONNRESET (Connection reset by peer) (INJECTED)"
-    trace = tmp_path / "trace"
-    trace.write_text(f"{os.getpid()} {line(text, failed)[2:]}\n{os.getpid()} 1.0000")
-    end_connection(trace)
+    disconnect(os.getpid(), client.fileno(), receives=True)
     assert client.recv(100) == b"" and other.recv(100) == b""
     with pytest.raises(BrokenPipeError):
         client.send(b"more")

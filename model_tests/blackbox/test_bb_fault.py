@@ -18,6 +18,8 @@ from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.fault_runner import Faulter
 from lychgate_conformance.blackbox.fault_verdict import Broken, judge
 from lychgate_conformance.blackbox.faults import Fault, Limit, Site, failing, ordered, short_writes
+from lychgate_conformance.blackbox.injector import Strike
+from lychgate_conformance.blackbox.scope import blind
 from lychgate_conformance.blackbox.script import Answered, Script, TaskScriptHistory
 from lychgate_conformance.blackbox.strace import Call, strace_path
 from lychgate_conformance.blackbox.strace_attach import family
@@ -25,6 +27,7 @@ from lychgate_conformance.blackbox.words import parse_words
 from lychgate_conformance.claims import Claims
 from lychgate_conformance.harness.context import Clock
 from lychgate_conformance.harness.target import load_target
+from lychgate_conformance.mutants.stores.remote import RemoteStore
 from lychgate_conformance.protocol.host import Hosts
 from lychgate_conformance.runner.run import Patience
 
@@ -175,7 +178,7 @@ def test_a_failed_write_raises_and_the_store_goes_on(faulters: Faulters) -> None
 def test_a_fault_that_does_not_happen_does_not_count(faulters: Faulters) -> None:
     faulter, script = faulters(DURABLE), Script.of("open dead:a")
     faulter.study(script)
-    fault = Fault("none", ("",), 0, inject=("rename:error=EIO:when=99",), errors=("EIO",))
+    fault = Fault("none", ("",), 0, strikes=(Strike("rename", 99, "EIO"),))
     assert faulter.run(script, fault) is None
     assert faulter.missed == ["none"] and faulter.happened == 0
 
@@ -185,7 +188,7 @@ def test_a_fault_that_does_not_happen_does_not_count(faulters: Faulters) -> None
 def test_calls_of_all_threads_are_counted_together(
     records: bool, faulters: Faulters, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """F2: the second fsync fails whichever thread makes it; with `+` every later one does, too."""
+    """F2: the second fsync fails whichever thread makes it; if it stays, later ones do, too."""
     monkeypatch.syspath_prepend(str(Path(__file__).parent))
     faulter = faulters("threaded_store:Turns", records)
     script = Script.of("open dead:a dead:b dead:c")
@@ -198,6 +201,21 @@ def test_calls_of_all_threads_are_counted_together(
     assert [it and it.struck for it in runs] == [fault.word for fault in plan] == [2, 3, 3, 2]
     assert runs[-1] is not None and (runs[-1].recorded is not None) == records
     assert [it.error is not None for it in runs[-1].answered[1:4]] == [False, True, True]
+
+
+@needs_strace
+@pytest.mark.skipif(blind() != "", reason=blind())
+def test_calls_on_a_connection_are_counted_for_all_threads(
+    faulters: Faulters, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """F2, Q9: each send fails in the word for which it was planned, whichever thread makes it."""
+    monkeypatch.syspath_prepend(str(Path(__file__).parent))
+    with RemoteStore.serving():
+        faulter, script = faulters("threaded_store:RemoteTurns"), Script.of("open dead:a dead:b")
+        sends = [it for it in faulter.study(script)[0] if it.call.name == "sendto"]
+        assert [it.when for it in sends] == [1, 2, 3, 4, 5, 6]
+        runs = [faulter.run(script, it) for it in failing(sends) if it.kind[-1] == "EPIPE"]
+    assert [it and it.struck for it in runs] == [0, 0, 1, 1, 2, 2]
 
 
 @needs_strace
@@ -252,7 +270,7 @@ def test_an_adapter_that_dies_has_failed(faulters: Faulters) -> None:
     faulter = faulters(f"{MUTANTS}:dies-of-errors")
     script = Script.of("open dead:a dead:b dead:c")
     limit = Limit(resource.RLIMIT_FSIZE, 0)
-    fault = Fault("full", ("full",), 1, limit=limit, stays=True, errors=("EFBIG",))
+    fault = Fault("full", ("full",), 1, limit=limit, stays=True, error="EFBIG")
     problem = broken(faulter, script, fault)
     assert problem is not None and "ended with it" in str(problem)
     assert "dead:c   died" in str(problem)

@@ -41,7 +41,8 @@ def recorded(
     world.mkdir(exist_ok=True)
     start = snapshot(world)
     output = tmp_path / "trace"
-    words = strace.options(output, RECORDED, quick=quick, raw=RAW, inject=inject)
+    words = strace.options(output, RECORDED, quick=quick, raw=RAW)
+    words += [f"--inject={it}" for it in inject]
     subprocess.run(
         [*words, "--", sys.executable, "-S", "-c", "import os\n" + program],
         cwd=world,

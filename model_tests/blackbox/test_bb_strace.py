@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
 from lychgate_conformance.blackbox.strace import (
@@ -13,7 +11,6 @@ from lychgate_conformance.blackbox.strace import (
     TraceError,
     bytes_of,
     descriptor_of,
-    options,
     parse,
     split_args,
     vectors_of,
@@ -117,11 +114,3 @@ def test_descriptors_of_deleted_files_and_of_the_working_directory() -> None:
     assert descriptor_of("4<\\x2f\\x61>(deleted)").deleted
     assert descriptor_of("AT_FDCWD<\\x2f\\x61>").number == -100
     assert descriptor_of("5").path == ""
-
-
-def test_whoever_injects_does_without_seccomp() -> None:
-    """strace 6.1 drops injected signals silently with `--seccomp-bpf`."""
-    words = options(Path("t"), ["fsync"], quick=False, inject=["fsync:signal=KILL:when=2"])
-    assert "--seccomp-bpf" not in words and "inject=fsync:signal=KILL:when=2" in words
-    with pytest.raises(AssertionError):
-        options(Path("t"), ["fsync"], inject=["fsync:signal=KILL"])

@@ -1,10 +1,11 @@
-"""A sound store whose threads take turns, as those of Go and Java do: no run is like another."""
+"""Sound stores whose threads take turns, as those of Go and Java do: no run is like another."""
 
 import random
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from lychgate_conformance.mutants.stores.durable import Durable
+from lychgate_conformance.mutants.stores.remote import RemoteStore
 
 
 class Turns(Durable):
@@ -13,3 +14,9 @@ class Turns(Durable):
     def append(self, *words: Any) -> None:
         self.threads = self.threads or tuple(ThreadPoolExecutor(1) for _ in range(3))
         random.choice(self.threads).submit(super().append, *words).result()
+
+
+class RemoteTurns(RemoteStore):
+    def say(self, word: str, value: object) -> None:
+        with ThreadPoolExecutor(1) as thread:
+            thread.submit(super().say, word, value).result()

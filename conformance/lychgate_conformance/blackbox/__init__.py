@@ -12,7 +12,7 @@
     kill_runner    kills the adapter before each of its system calls
     seccomp, injector   count the calls of all threads together, and make one fail or kill
     syscalls, ptrace, pause, schedule, schedule_runner   stop one worker while others go on
-    errnos, faults, fault_session, fault_runner, fault_verdict, disconnect   make calls fail
+    errnos, faults, fault_session, fault_runner, fault_verdict   make calls fail
     failed_state, explain   show a failure again, and tell it in words
     cure           finds the missing syncs with which no power cut does harm
 

@@ -8,13 +8,11 @@ Rules of this file
     an error of its own (ext4 `errors=remount-ro`, an aborted journal).
   * The order is the priority: where not all are tried, the first ones are.
   * EINTR and EAGAIN happen once and not for ever: programs rightly try again.
-  * On a connection every other error of a send or a receive is its end. strace only says so; the
-    suite then ends the connection in earnest (`disconnect`), before the program can make another
-    call.
+  * On a connection every other error of a send or a receive is its end. `injector` really ends it.
 
 Left out, with the reason:
-  * `close`: Linux frees the descriptor even when close fails, and strace, which fails a call by not
-    making it, would leave it open. Local file systems report nothing there.
+  * `close`: Linux frees the descriptor even when close fails, and an injected error would leave it
+    open. Local file systems report nothing there.
   * EAGAIN of `read` and `write`: regular files have none.
   * Short writes: an injected count would write nothing. They are had in earnest, see `faults`.
   * EINTR of `connect`: the kernel goes on connecting, and an injected one would not.
@@ -116,6 +114,8 @@ _ON_CONNECTION: dict[str, tuple[Errno, ...]] = {
     **dict.fromkeys(RECEIVES, (_SEVERED[0], _END, _SEVERED[1], _EINTR)),
     "shutdown": (_ENOTCONN,),
 }
+
+FAILING_ON_CONNECTIONS = (*_ON_CONNECTION, "connect")
 
 STAYING = frozenset(
     (

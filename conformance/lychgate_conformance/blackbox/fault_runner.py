@@ -1,12 +1,12 @@
 """Runs with a fault: one adapter works through a script, and one thing goes wrong in it.
 
 Rules of this file
-  * One adapter serves many runs, each in a directory of its own. Calls on files are made to fail by
-    `injector`. strace is attached only where a run is recorded, where a limit is the fault, or
-    where the store lies behind a connection: it takes longer than the run itself.
+  * One adapter serves many runs, each in a directory of its own. `injector` makes calls fail.
+    strace takes longer than the run itself. It is attached only if a run is studied or recorded,
+    or if a limit is the fault.
   * A kill of an idle adapter leaves its files as they are, so their snapshot is what it would
     leave; a store on a server is looked at there.
-  * A fault counts only when the trace shows it on a file of the store, or on a connection to it.
+  * A fault counts only if it was seen on a file of the store, or on a connection to it.
     Otherwise the run is worth nothing, whatever came of it.
 """
 
@@ -15,21 +15,19 @@ from __future__ import annotations
 import os
 import resource
 import shutil
-import signal
-import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from lychgate_conformance.blackbox.calls import RECORDED
 from lychgate_conformance.blackbox.checker import STORE, Left, write_crash_state
-from lychgate_conformance.blackbox.disconnect import end_connection
-from lychgate_conformance.blackbox.errnos import FAILING
+from lychgate_conformance.blackbox.errnos import FAILING, FAILING_ON_CONNECTIONS
 from lychgate_conformance.blackbox.explorer import Explorer, Recorded
 from lychgate_conformance.blackbox.fault_session import Life
 from lychgate_conformance.blackbox.faults import Fault, Site, settled, sites, struck
-from lychgate_conformance.blackbox.injector import Injector
+from lychgate_conformance.blackbox.injector import Injector, in_trace
 from lychgate_conformance.blackbox.recording import (
     Recording,
     Unexplained,
@@ -37,12 +35,11 @@ from lychgate_conformance.blackbox.recording import (
     record,
     snapshot,
 )
-from lychgate_conformance.blackbox.scope import About, below, on_connections, unseen
+from lychgate_conformance.blackbox.scope import CONNECTION, About, below, unseen
 from lychgate_conformance.blackbox.script import Answered, Script, checked, place_acks
 from lychgate_conformance.blackbox.strace import Call, Event, TraceError
 from lychgate_conformance.blackbox.strace_adapter import new_host
-from lychgate_conformance.blackbox.strace_attach import Alone, Attached, family
-from lychgate_conformance.blackbox.syscalls import ON_CONNECTIONS
+from lychgate_conformance.blackbox.strace_attach import Attached, family
 from lychgate_conformance.blackbox.words import Word, offered, parse_words
 from lychgate_conformance.blackbox.world import NotUnderstood
 from lychgate_conformance.crash.micro_ops import Recorder
@@ -55,8 +52,6 @@ OTHER = parse_words("2/open 2/dead:other 2/list 2/close")
 
 _CALLS = tuple(dict.fromkeys((*RECORDED, *FAILING)))
 _ATTEMPTS = 3
-_LOOK_S = 0.002
-_STOPPED = b"--- stopped by SIGSTOP ---"
 _UNCLEAR = (NotUnderstood, TraceError, Unexplained)
 
 
@@ -137,18 +132,15 @@ class Faulter:
 
     def study(self, script: Script) -> tuple[list[Site], Recording]:
         """A run without a fault: its sites, and the recording that they come from."""
-        life, attached = self._begin(script, ())
-        try:
+        life, injector = self._begin(script)
+        with self._watched(life, injector, None) as events:
             for word in script.words:
                 life.do(word)
-        finally:
-            attached.let_go()
         if life.end is not None:
             raise life.end
         answered = [checked(it.word, it.call, it.reply) for it in life.answered]
-        events = self._events(life, attached)
         verbs = [it.kind for it in script.words]
-        found = sites(events, self._about(events, life, attached), life.host.output, verbs)
+        found = sites(events, self._about(events, life, injector), life.host.output, verbs)
         recording = Recording(Recorder())
         if not self._remote:
             try:
@@ -156,7 +148,7 @@ class Faulter:
             except _UNCLEAR as error:
                 raise NotMeasured(f"the recording cannot be followed: {error}") from error
         self._close(life)
-        _remove(life.world, attached)
+        shutil.rmtree(life.world, ignore_errors=True)
         if not found:
             raise unseen(self.explorer.target.claims, "the adapter")
         return found, recording
@@ -164,8 +156,7 @@ class Faulter:
     def run(self, script: Script, fault: Fault) -> Faulted | None:
         """A run with a fault. None when it did not happen.
 
-        A few attempts are made: whether strace, which fails calls on connections, counts the call
-        in which it finds the adapter is a matter of chance.
+        A few attempts are made, because the number of receives depends on timing.
         """
         for _ in range(_ATTEMPTS):
             if (found := self._run(script, fault)) is not None:
@@ -175,56 +166,35 @@ class Faulter:
         return None
 
     def _run(self, script: Script, fault: Fault) -> Faulted | None:
-        traced = self._records or self._remote or fault.limit is not None
-        life, attached = self._begin(script, fault.inject, traced)
-        try:
-            self._suffer(life, fault, attached)
-            if not fault.outlives_trace:
-                life.go_on()
-            self._let_go(attached)
-            events = self._events(life, attached)
-            place = self._struck(events, fault, life, attached) if traced else self._place()
-            life.struck_at(place, fault)
-            recorded = self._recorded(events, life)
-            if fault.outlives_trace:
-                life.go_on()
-        finally:
-            self._let_go(attached)
+        life, injector = self._begin(script)
+        with self._watched(life, injector, fault) as events:
+            self._suffer(life, fault, injector)
+            injector.disarm()
+            life.go_on()
+        if fault.limit is None:
+            place = injector.struck[0].place if injector.struck else None
+        else:
+            place = struck(events, fault, below(str(life.world)), life.host.output)
         found = None
         if place is None:
             self._end_host()  # whatever was hit instead may have done it harm
         else:
+            life.struck_at(place, fault)
+            recorded = self._recorded(events, life)
             found = Faulted(
                 fault, script, list(life.answered), self._left(life), recorded, place, life.over,
                 str(life.end or ""),
             )  # fmt: skip
             self._close(life)
-        _remove(life.world, attached)
+        shutil.rmtree(life.world, ignore_errors=True)
         return found
 
-    def _events(self, life: Life, attached: Attached) -> Sequence[Event]:
-        if isinstance(attached, Alone):
-            return ()
-        return settled(read_trace(attached.output), life.host.output)
-
-    def _place(self) -> int | None:
-        """The word in which a call was struck first; None when none was."""
-        assert self._injector is not None
-        return self._injector.struck[0][2] if self._injector.struck else None
-
-    def _struck(
-        self, events: Sequence[Event], fault: Fault, life: Life, attached: Attached
-    ) -> int | None:
-        """The same by a trace."""
-        if self._injector is not None:
-            self._injector.mark(events)
-        return struck(events, fault, self._about(events, life, attached), life.host.output)
-
-    def _about(self, events: Sequence[Event], life: Life, attached: Attached) -> About:
+    def _about(self, events: Sequence[Event], life: Life, injector: Injector) -> About:
         """Which calls of a run are about the store."""
-        if self._remote:
-            return on_connections(events, attached.connections)
-        return below(str(life.world))
+        if not self._remote:
+            return below(str(life.world))
+        lines = {it.line for it in in_trace(injector.counted, events)}
+        return lambda call: CONNECTION if call.line in lines else None
 
     def _left(self, life: Life) -> Left:
         if self._remote:
@@ -236,12 +206,11 @@ class Faulter:
 
     # --- parts of a run -----------------------------------------------------------------------
 
-    def _begin(
-        self, script: Script, inject: tuple[str, ...], traced: bool = True
-    ) -> tuple[Life, Attached]:
-        """A directory, an adapter that has done the script before, and strace on it."""
-        if self._host is None:
-            self._host = self._new_host() if self._remote else self._counted_host()
+    def _begin(self, script: Script) -> tuple[Life, Injector]:
+        """A directory, and an adapter that has done the script before."""
+        if self._host is None or self._injector is None:
+            self._injector = Injector(FAILING_ON_CONNECTIONS if self._remote else FAILING)
+            self._host = new_host(self.explorer.target, self._injector.words)
             before = Life(self.explorer, self._host, self._world(), script)
             for word in script.words:
                 before.do(word)
@@ -252,23 +221,31 @@ class Faulter:
         life = Life(self.explorer, self._host, self._world(), script)
         if self.setup.before is not None:
             leave(self.explorer, self._new_host(), life.world, self.setup.before)
-        output = life.world.with_suffix(".trace")
-        calls = ("socket", *ON_CONNECTIONS) if self._remote else _CALLS
-        if self._injector is None:
-            return life, Attached(life.host.pid, output, calls, inject)
-        attached = Attached(life.host.pid, output, calls, ()) if traced else Alone(output)
-        self._injector.arm(life.world, inject, lambda: len(life.answered))
-        return life, attached
+        return life, self._injector
 
-    def _let_go(self, attached: Attached) -> None:
-        """Nothing fails any more, and the trace is whole."""
-        if self._injector is not None:
-            self._injector.disarm()
-        attached.let_go()
-
-    def _counted_host(self) -> KillableHost:
-        self._injector = Injector()
-        return new_host(self.explorer.target, self._injector.words)
+    @contextmanager
+    def _watched(
+        self, life: Life, injector: Injector, fault: Fault | None
+    ) -> Iterator[list[Event]]:
+        """Within the block, calls are counted and struck. After it, the list has the trace."""
+        events: list[Event] = []
+        attached = None
+        if fault is None or fault.limit is not None or self._records:
+            calls = FAILING_ON_CONNECTIONS if self._remote else _CALLS
+            attached = Attached(life.host.pid, life.world.with_suffix(".trace"), calls)
+        try:
+            store = None if self._remote else life.world
+            injector.arm(store, fault.strikes if fault else (), lambda: len(life.answered))
+            yield events
+        finally:
+            injector.disarm()
+            if attached is not None:
+                attached.let_go()
+        if attached is not None:
+            events += settled(read_trace(attached.output), life.host.output)
+            attached.output.unlink()
+            for call in in_trace(injector.struck, events):
+                call.injected = True
 
     def _new_host(self) -> KillableHost:
         return new_host(self.explorer.target) if self._pool is None else self._pool.take()
@@ -280,43 +257,26 @@ class Faulter:
             write_crash_state(self.setup.crash_state, world)
         return world
 
-    def _suffer(self, life: Life, fault: Fault, attached: Attached) -> None:
+    def _suffer(self, life: Life, fault: Fault, injector: Injector) -> None:
         """The script with its fault; when this returns no limit is left."""
-        pids, stopped = family(life.host.pid), False
+        pids = family(life.host.pid)
 
         def limit(soft: int | None = None) -> None:
             if fault.limit is not None:
                 for pid in pids:
                     _set_limit(pid, fault.limit.resource, soft)
 
-        def resume() -> None:
-            """Wait for the stop behind the call, or for an answer without one: where calls are
-            counted otherwise than expected it comes in another word."""
-            nonlocal stopped
-            while not (stopped or life.host.has_reply() or attached.ended):
-                stopped = _STOPPED in attached.output.read_bytes()
-                self.explorer.left()  # Inconclusive when the case has no time any more
-                time.sleep(_LOOK_S)
-            limit()
-            if stopped:
-                if fault.ends:
-                    end_connection(attached.output)
-                for pid in pids:
-                    os.kill(pid, signal.SIGCONT)
-
-        def do(word: Word) -> None:
-            life.do(word, resume if fault.resumes and not stopped else None)
-
+        injector.after_strike = limit
         for place, word in enumerate(life.script.words):
             if fault.limit is not None and place == fault.word:
                 limit(fault.limit.value)
-            do(word)
+            life.do(word)
             if place == fault.word and not fault.stays and not life.dead:
                 limit()
             if place == fault.word and self._goes_on and not life.dead:
                 self._watch(life, fault)
             if word.kind == "open" and not life.opened and not fault.stays:
-                do(word)
+                life.do(word)
         if not life.dead:
             limit()
 
@@ -382,11 +342,6 @@ def leave(explorer: Explorer, host: KillableHost, world: Path, script: Script) -
     finally:
         host.end()
     return answered
-
-
-def _remove(world: Path, attached: Attached) -> None:
-    shutil.rmtree(world, ignore_errors=True)
-    attached.output.unlink(missing_ok=True)
 
 
 def _set_limit(pid: int, which: int, soft: int | None = None) -> None:

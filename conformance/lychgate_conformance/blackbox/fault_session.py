@@ -6,7 +6,6 @@ if it is not open, and some more words are tried.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -38,35 +37,30 @@ class Life:
     def dead(self) -> bool:
         return bool(self.answered) and self.answered[-1].reply is None
 
-    def do(self, word: Word, meanwhile: Callable[[], None] | None = None) -> None:
+    def do(self, word: Word) -> None:
         """Ask for a word; what needs an open store is left out when none is open."""
         if not self.dead and (self.opened or word.kind == "open"):
-            self.ask(self.host, word, meanwhile)
+            self.ask(self.host, word)
             if word.kind in ("open", "close"):
                 self.opened = word.kind == "open" and self.answered[-1].error is None
 
-    def ask(
-        self, host: KillableHost, word: Word, meanwhile: Callable[[], None] | None = None
-    ) -> None:
-        """Ask any adapter for a word on this store; `meanwhile` is done before the answer."""
+    def ask(self, host: KillableHost, word: Word) -> None:
+        """Ask any adapter for a word on this store."""
         place, store = len(self.answered), self.world / STORE
         call, request = self.script.request(word, place, store, self.answered)
         limit_s = self._explorer.left()
         try:
-            host.send(request)
-            if meanwhile is not None:
-                meanwhile()
-            reply = host.take(limit_s)
+            reply = host.ask(request, limit_s)
         except (BackendDied, Finding) as error:  # it answered well where nothing had failed
             reply, self.end = None, error
         except Inconclusive as error:
             raise Inconclusive(f"{word}: {error}") from error
         self.answered.append(Answered(word, call, reply))
 
-    def struck_at(self, place: int | None, fault: Fault) -> None:
+    def struck_at(self, place: int, fault: Fault) -> None:
         """Note which opens a fault has struck: what they could not read they leave to the next."""
         for number, answered in enumerate(self.answered):
-            if answered.word.kind == "open" and place is not None:
+            if answered.word.kind == "open":
                 if number == place or (fault.stays and place < number < self.over):
                     self.answered[number] = replace(answered, alone=False)
 

@@ -2,17 +2,14 @@
 
 Rules of this file
   * Sites come from a run without a fault: every call on a file of the store or on a connection to
-    it, whether it worked or not, with its number among those of its name. On files those of the
-    whole process count (`injector`), on connections those of a thread, all calls included.
-  * A call is failed by `injector`, on a connection by strace. A short write has to write in
+    it, whether it worked or not, with its number among those of its name in the whole process.
+  * `injector` makes a call fail, and ends its connection. A short write has to write in
     earnest, which an injected count does not. The limit on the size of files (RLIMIT_FSIZE, with
     SIGXFSZ ignored) does it, and any user may lower and raise it for a process of theirs: the write
     ends at the limit, the next one gets EFBIG as it would get ENOSPC from a full disk. A limit
     reaches regular files only, so answers still come; it also is how everything that writes fails
     from one moment on.
   * The same for descriptors: RLIMIT_NOFILE lets every open fail with EMFILE.
-  * The end of a connection: strace fails the call (or says that it was done, and does not do it)
-    and stops the process behind it; then the connection is ended in earnest, see `disconnect`.
   * The order is one of a seed: first of every kind of site its first error, then the rest.
 """
 
@@ -26,6 +23,7 @@ from dataclasses import dataclass
 
 from lychgate_conformance.blackbox.descriptors import MAKERS
 from lychgate_conformance.blackbox.errnos import OPENS, STAYING, errnos_of
+from lychgate_conformance.blackbox.injector import Strike
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.blackbox.scope import CONNECTION, About
 from lychgate_conformance.blackbox.strace import Call, Event, bytes_of, descriptor_of, vectors_of
@@ -51,7 +49,7 @@ class Site:
     verb: str
     """What the word is."""
     connects: int = 0
-    """How many connections its thread has made so far, or tried to."""
+    """How many connections the process has made so far, or tried to."""
     place: int = 0
     """Which one of its word, on a connection: there the order alone tells what a call is for."""
 
@@ -80,26 +78,15 @@ class Fault:
     word: int
     rank: int = 0
     """How far down it stands among the faults of its site."""
-    inject: tuple[str, ...] = ()
-    """What strace injects, in its words."""
+    strikes: tuple[Strike, ...] = ()
     limit: Limit | None = None
+    """With a strike, the limit is gone after the call that is struck."""
     stays: bool = False
     """Whether it stays until the script is done; else it is over with its call (its word)."""
-    errors: tuple[str, ...] = ()
-    """The errors by which it shows."""
+    error: str = ""
+    """The error by which its limit shows. Without one, it shows by a write that wrote a part."""
     syncs: bool = False
     """Whether it is a sync that fails."""
-    short: bool = False
-    """Whether it shows by a write that wrote a part."""
-    resumes: bool = False
-    """Whether the limit is gone before the next call: `inject` stops the process after its call."""
-    ends: bool = False
-    """Whether it is the end of a connection, by the time that the process goes on."""
-
-    @property
-    def outlives_trace(self) -> bool:
-        """Whether it is over for certain only when strace lets go."""
-        return (self.stays or self.resumes) and bool(self.inject)
 
     def __str__(self) -> str:
         return self.text
@@ -107,20 +94,19 @@ class Fault:
 
 def sites(events: Sequence[Event], about: About, stdout: str, verbs: Sequence[str]) -> list[Site]:
     """Every call about the store that has a row in the table, in order."""
-    counts: Counter[tuple[int, str]] = Counter()
+    counts: Counter[str] = Counter()
     found: list[Site] = []
     word = place = 0
     for event in events:
         if not isinstance(event, Call) or event.name in MAKERS or word == len(verbs):
             continue
         role = about(event)
-        thread = 0 if role not in (None, CONNECTION) else event.pid
-        counts[thread, event.name] += 1
+        counts[event.name] += role is not None
         if answers(event, stdout):
             word, place = word + 1, 0
         elif role is not None and errnos_of(event, role == CONNECTION):
-            when = counts[thread, event.name]
-            connects = counts[thread, "connect"]
+            when = counts[event.name]
+            connects = counts["connect"]
             place += role == CONNECTION
             found.append(Site(event, when, word, role, verbs[word], connects, place))
     return found
@@ -150,7 +136,6 @@ def failing(found: Iterable[Site], stays: bool = False) -> Iterator[Fault]:
             for rank, errno in enumerate(errnos_of(site.call)):
                 if stays and errno.passing:
                     continue
-                when = f"{site.when}+" if stays else f"{site.when}"
                 how = f"{name} {site.when}" + (" and every later one" if stays else "")
                 yield Fault(
                     f"{how} ({site.role or 'the directory'}) fails with {errno.name}: "
@@ -158,9 +143,8 @@ def failing(found: Iterable[Site], stays: bool = False) -> Iterator[Fault]:
                     (*site.kind, errno.name),
                     site.word,
                     rank,
-                    inject=(f"{name}:error={errno.name}:when={when}",),
+                    strikes=(Strike(name, site.when, errno.name, stays=stays),),
                     stays=stays,
-                    errors=(errno.name,),
                     syncs=name in _SYNCS,
                 )
 
@@ -173,12 +157,10 @@ def _losing(site: Site, stays: bool) -> Iterator[Fault]:
         if stays and (errno.passing or not (errno.ends or name == "connect")):
             continue
         done = max(0, site.call.result or 0) if errno.gives == "all" else 0
-        what = f"retval={done}" if errno.gives else f"error={errno.name}"
-        lasting = stays and not errno.ends
-        how = f"{what}:when={site.when}{'+' if lasting else ''}"
-        inject = [f"{name}:{how}{':signal=STOP' if errno.ends else ''}"]
+        error, lasting = "" if errno.gives else errno.name, stays and not errno.ends
+        strikes = [Strike(name, site.when, error, done, lasting, errno.ends)]
         if stays and errno.ends:
-            inject.append(f"connect:error=ECONNREFUSED:when={site.connects + 1}+")
+            strikes.append(Strike("connect", site.connects + 1, "ECONNREFUSED", stays=True))
         fails = _FAILS.get(errno.gives, f"fails with {errno.name}")
         then = "; from then on no server listens" if stays else ""
         yield Fault(
@@ -186,11 +168,8 @@ def _losing(site: Site, stays: bool) -> Iterator[Fault]:
             (*site.kind, errno.name),
             site.word,
             rank,
-            inject=tuple(inject),
+            strikes=tuple(strikes),
             stays=stays,
-            errors=("" if errno.gives else errno.name,),
-            resumes=errno.ends,
-            ends=errno.ends,
         )
 
 
@@ -216,10 +195,8 @@ def short_writes(
                 (*site.kind, "short"),
                 site.word,
                 rank,
-                inject=(f"{name}:signal=STOP:when={site.when}",) if resumes else (),
+                strikes=(Strike(name, site.when),) if resumes else (),
                 limit=Limit(resource.RLIMIT_FSIZE, end - size + cut),
-                short=True,
-                resumes=resumes,
             )
 
 
@@ -240,7 +217,7 @@ def used_up(found: Sequence[Site]) -> Iterator[Fault]:
                 word,
                 limit=Limit(resource.RLIMIT_FSIZE, 0),
                 stays=True,
-                errors=("EFBIG",),
+                error="EFBIG",
             )
         if not later.isdisjoint(OPENS):
             yield Fault(
@@ -249,7 +226,7 @@ def used_up(found: Sequence[Site]) -> Iterator[Fault]:
                 word,
                 limit=Limit(resource.RLIMIT_NOFILE, DESCRIPTORS),
                 stays=True,
-                errors=("EMFILE",),
+                error="EMFILE",
             )
 
 
@@ -278,7 +255,7 @@ def settled(events: list[Event], stdout: str) -> list[Event]:
 
 
 def struck(events: Sequence[Event], fault: Fault, about: About, stdout: str) -> int | None:
-    """The word in which a fault showed first on the store; None when it did not."""
+    """The word in which the limit of a fault showed first on the store; None when it did not."""
     word = 0
     for event in events:
         if not isinstance(event, Call):
@@ -286,16 +263,14 @@ def struck(events: Sequence[Event], fault: Fault, about: About, stdout: str) -> 
         if answers(event, stdout):
             word += 1
         elif about(event) is not None:
-            failed = event.error in fault.errors and event.injected == bool(fault.inject)
-            short = fault.short and event.name in WRITES and _is_short(event)
-            if failed or short:
+            if event.error == fault.error and (fault.error or _is_short(event)):
                 return word
     return None
 
 
 def _is_short(call: Call) -> bool:
-    """Whether a write wrote a part of what it was given."""
-    if not call.worked or not call.result:
+    """Whether a call that worked wrote a part of what it was given."""
+    if call.name not in WRITES or not call.result:
         return False
     given = bytes_of(call.args[1]) if call.args[1].startswith('"') else vectors_of(call.args[1])
     return call.result < len(given)

@@ -1,18 +1,19 @@
 """Makes calls of a whole process fail, whichever thread makes them.
 
-    adapter ── its call ── kernel ── listener ── `Injector`: go on, fail, stop or die
+    adapter ── its call ── kernel ── listener ── `Injector`: go on, fail or die
 
 Rules of this file
   * strace can inject errors, too, but counts the calls of each thread: in Go, Java or a pool of
     threads the same call is another thread's in the next run. Here calls of one name are counted
-    together, and only those about files of the store.
+    together, and only those about the store: on its files, or on connections.
   * An adapter has to be started by `seccomp`, for which `words` stand in front of its command.
-  * What is injected is written as strace does: `fsync:error=EIO:when=2`, with `when=2+` for all
-    from the second one on, and `signal=KILL` or `signal=STOP`, which leave the call as it is.
+  * A call that fails here is not made, so its connection would go on working. A kernel behaves like
+    that only for EINTR. Therefore the socket is really shut down before the call returns.
 """
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import fcntl
 import os
@@ -25,12 +26,12 @@ import threading
 import time
 import uuid
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from lychgate_conformance.blackbox import syscalls
-from lychgate_conformance.blackbox.errnos import FAILING
-from lychgate_conformance.blackbox.ptrace import paths
+from lychgate_conformance.blackbox.ptrace import on_connection, paths, taken
 from lychgate_conformance.blackbox.strace import Call, Event
 from lychgate_conformance.verdict import NotMeasured
 
@@ -38,13 +39,40 @@ _PROGRAM = Path(__file__).with_name("seccomp.py")
 _RECEIVE, _SEND = 0xC0502100, 0xC0182101
 _ASKED = struct.Struct("QIIiIQ6Q")
 _ANSWER = struct.Struct("QqiI")
-_GO_ON = 1
+_AS_USUAL = (0, 0, 1)
+"""An answer has a result, an error, and a flag that lets the kernel make the call."""
+_SERVER_S = 0.5
+_CHUNK_BYTES = 1 << 16
+
+
+@dataclass(frozen=True, slots=True)
+class Strike:
+    """What happens to one call. Without an error, a result or a kill, it is made as usual."""
+
+    name: str
+    when: int
+    """Its number among the calls of this name."""
+    error: str = ""
+    result: int | None = None
+    stays: bool = False
+    """Whether every later call of this name is struck, too."""
+    disconnects: bool = False
+    kills: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Counted:
+    """One call about the store."""
+
+    tid: int
+    time_ns: int
+    place: int
 
 
 class Injector:
     """Sees each call of one adapter, from its start to its end."""
 
-    def __init__(self, names: Collection[str] = FAILING) -> None:
+    def __init__(self, names: Collection[str]) -> None:
         """`names`: the calls that may be struck; each of them takes a little longer."""
         numbers = syscalls.numbers(failing=True)
         self._calls = {number: it for number, it in numbers.items() if it[0] in names}
@@ -53,12 +81,15 @@ class Injector:
         self._server.bind(f"\0{self._name}")
         self._server.listen(1)
         self._lock = threading.Lock()
-        self._store = ""
-        self._rules: dict[str, tuple[int, bool, int, int]] = {}
+        self._store: Path | None = None
+        self._armed: Collection[str] = ()
+        self._strikes: dict[str, Strike] = {}
         self._counts: Counter[str] = Counter()
         self._place: Callable[[], int] = int
-        self.struck: list[tuple[int, int, int]] = []
-        """Thread, time in nanoseconds, and place of each call that was struck."""
+        self.after_strike: Callable[[], None] | None = None
+        """Called before each call that follows a strike."""
+        self.counted: list[Counted] = []
+        self.struck: list[Counted] = []
         self.problem = ""
         """Why no call can be seen here."""
         self._thread = threading.Thread(target=self._serve, name=self._name, daemon=True)
@@ -70,30 +101,25 @@ class Injector:
         numbers = ",".join(map(str, self._calls))
         return [sys.executable, "-S", "-E", str(_PROGRAM), self._name, numbers]
 
-    def arm(self, store: Path, rules: Iterable[str], place: Callable[[], int] = int) -> None:
-        """Count the calls on files below a directory from now on, and strike by these rules.
+    def arm(
+        self, store: Path | None, strikes: Iterable[Strike], place: Callable[[], int] = int
+    ) -> None:
+        """From now on, count the calls below a directory (None: on connections), and strike.
 
-        `place` says how far the adapter is; it is noted with each strike."""
+        `place` says how far the adapter is; it is noted with each call."""
         if self.problem:
             raise NotMeasured(f"calls of a process cannot be made to fail here: {self.problem}")
         with self._lock:
-            self._store, self._place = str(store), place
-            self._rules = dict(map(_rule, rules))
+            self._store, self._place = store, place
+            self._strikes = {it.name: it for it in strikes}
+            self._armed = set(self._strikes) or {name for name, _ in self._calls.values()}
             self._counts.clear()
-            self.struck.clear()
+            self.counted, self.struck = [], []
 
     def disarm(self) -> None:
         """Nothing fails any more."""
         with self._lock:
-            self._rules = {}
-
-    def mark(self, events: Sequence[Event]) -> None:
-        """Note in a trace which calls were struck."""
-        for tid, at, _ in self.struck:
-            calls = [it for it in events if isinstance(it, Call) and it.pid == tid]
-            begun = [it for it in calls if it.entered <= at]
-            if begun:
-                max(begun, key=lambda it: it.entered).injected = True
+            self._armed, self.after_strike = (), None
 
     def end(self) -> None:
         """After the end of the adapter: nothing is left."""
@@ -131,47 +157,64 @@ class Injector:
                 return
             raise
         number, tid, _, call, _, _, *args = _ASKED.unpack(asked)
+        name, files = self._calls[call]
         with self._lock:
-            name = self._counted(tid, call, args)
-            code = self._strike(name, tid) if name else 0
-            answer = _ANSWER.pack(number, 0, -code, 0 if code else _GO_ON)
+            if self.struck and self.after_strike is not None:
+                self.after_strike()
+            counts = name in self._armed and self._is_about_store(tid, name, files, args)
+            answer = self._count(tid, name, args[0]) if counts else _AS_USUAL
             try:
-                fcntl.ioctl(listener, _SEND, answer)
+                fcntl.ioctl(listener, _SEND, _ANSWER.pack(number, *answer))
             except OSError as error:
                 if error.errno != errno.ENOENT:
                     raise
-                self._counts[name] -= 1  # a signal came first: the call is made anew, or never
+                if counts:  # a signal came first: the call is made anew, or never
+                    self._counts[name] -= 1
+                    self.counted.pop()
 
-    def _counted(self, tid: int, call: int, args: Sequence[int]) -> str:
-        """The name of a call about the store, which is counted; else nothing."""
-        name, files = self._calls[call]
-        if name not in self._rules:
-            return ""
+    def _is_about_store(self, tid: int, name: str, files: syscalls.Files, args: list[int]) -> bool:
         try:
-            found = paths(tid, files, args)
+            if self._store is None:
+                return on_connection(tid, name, args)
+            return any(f"{it}/".startswith(f"{self._store}/") for it in paths(tid, files, args))
         except OSError:  # it has been killed
-            return ""
-        if not any(f"{it}/".startswith(f"{self._store}/") for it in found):
-            return ""
+            return False
+
+    def _count(self, tid: int, name: str, fd: int) -> tuple[int, int, int]:
+        """Count a call, and strike if it is its turn. Returns the answer for the kernel."""
         self._counts[name] += 1
-        return name
+        self.counted.append(Counted(tid, time.time_ns(), self._place()))
+        strike, count = self._strikes.get(name), self._counts[name]
+        if strike is None or count < strike.when or (count > strike.when and not strike.stays):
+            return _AS_USUAL
+        self.struck.append(self.counted[-1])
+        if strike.kills:
+            os.kill(tid, signal.SIGKILL)
+            return 0, -errno.EINTR, 0  # a call that goes on would still be made
+        if strike.disconnects:
+            disconnect(tid, fd, name in syscalls.RECEIVES)
+        if strike.error:
+            return 0, -getattr(errno, strike.error), 0
+        return _AS_USUAL if strike.result is None else (strike.result, 0, 0)
 
-    def _strike(self, name: str, tid: int) -> int:
-        """The error with which a call fails, if it does."""
-        when, stays, code, sent = self._rules[name]
-        count = self._counts[name]
-        if count != when and not (stays and count > when):
-            return 0
-        self.struck.append((tid, time.time_ns(), self._place()))
-        if sent:
-            os.kill(tid, sent)
-        return errno.EINTR if sent == signal.SIGKILL else code  # a call that goes on is still made
+
+def disconnect(tid: int, fd: int, receives: bool) -> None:
+    """End a connection of another process, for both sides.
+
+    Before a receive is lost, the server gets a moment to answer, and its answer is thrown away. So
+    the request was executed, and the client cannot know."""
+    with contextlib.suppress(OSError), taken(tid, fd) as ours:  # it may have ended already
+        if receives:
+            select.select([ours], [], [], _SERVER_S)
+            with contextlib.suppress(BlockingIOError):
+                while ours.recv(_CHUNK_BYTES, socket.MSG_DONTWAIT):
+                    continue
+        ours.shutdown(socket.SHUT_RDWR)
 
 
-def _rule(text: str) -> tuple[str, tuple[int, bool, int, int]]:
-    """The name of a call; then from which one on, whether for good, the error, and the signal."""
-    name, *rest = text.split(":")
-    given = dict(it.split("=") for it in rest)
-    code = getattr(errno, given["error"]) if "error" in given else 0
-    sent = signal.Signals[f"SIG{given['signal']}"] if "signal" in given else 0
-    return name, (int(given["when"].rstrip("+")), given["when"].endswith("+"), code, sent)
+def in_trace(counted: Iterable[Counted], events: Sequence[Event]) -> Iterator[Call]:
+    """These calls as strace has seen them. It sees a call just before the injector does."""
+    calls = [it for it in events if isinstance(it, Call)]
+    for one in counted:
+        if begun := [it for it in calls if it.pid == one.tid and it.entered <= one.time_ns]:
+            yield begun[-1]

@@ -45,9 +45,10 @@ _MESSAGE_BYTES = 1 << 20
 _CWD = 0xFFFFFF9C
 _PIDFD_GETFD = 438  # on every machine
 _FAMILIES = (socket.AF_UNIX, socket.AF_INET, socket.AF_INET6)
+_SOCKET_TYPE = 0xF  # the other bits are flags
 _SHOWN_BYTES = 200
 _PRINTABLE = re.compile(rb"[ -~]{3,60}")
-NAME_SERVICE = b"/nscd/socket"
+_NAME_SERVICE = b"/nscd/socket"
 """Where the C library looks first for names of users and hosts: no store."""
 _HOLD_S = 0.1
 """How often a held worker is looked at."""
@@ -97,7 +98,7 @@ class Tracer:
         self._count = 0
         self._made: list[str] = []
         self._open: dict[int, int] = {}  # thread: the place in `_made` of the call that it is in
-        self._seen: dict[str, str] = {}  # socket: what it is called here, empty for no connection
+        self._seen: dict[str, str] = {}  # the socket of a connection: what it is called here
         for tid in tree(self._pid):
             ptrace(_SEIZE, tid, 0, _OPTIONS)
             ptrace(_INTERRUPT, tid)
@@ -215,23 +216,14 @@ class Tracer:
         link = _where(tid, fd, None)
         if link == self._output and name in ("write", "writev"):
             return []
-        connects = name == "connect"
-        if connects and NAME_SERVICE in _bytes(tid, args[1], min(args[2], _SHOWN_BYTES)):
-            return None
-        if not link.startswith("socket:") or not self._named(tid, fd, link, connects):
-            return None
+        if link not in self._seen:
+            if not on_connection(tid, name, args):
+                return None
+            self._seen[link] = f"connection {len(self._seen) + 1}"
         shown = [self._seen[link]]
         if name in ("sendto", "write"):
             shown += _words(_bytes(tid, args[1], min(args[2], _SHOWN_BYTES)))
         return shown
-
-    def _named(self, tid: int, fd: int, link: str, connects: bool) -> str:
-        """What a socket is called here, if it is a connection or becomes one; else nothing."""
-        if not self._seen.get(link):
-            found = is_connection(tid, fd, connects)
-            count = len([it for it in self._seen.values() if it])
-            self._seen[link] = f"connection {count + 1}" if found else ""
-        return self._seen[link]
 
 
 # --- what other processes name ------------------------------------------------------------------
@@ -302,15 +294,21 @@ def taken(tid: int, fd: int) -> socket.socket:
         os.close(handle)
 
 
-def is_connection(tid: int, fd: int, connects: bool = False) -> bool:
-    """Whether a descriptor is a stream to somebody with a name: a pair of sockets has none.
-
-    `connects`: whether it can become one."""
+def on_connection(tid: int, name: str, args: Sequence[int]) -> bool:
+    """Whether a call makes or uses a stream whose peer has a name. A pair of sockets has none."""
+    fd, connects = args[0] & 0xFFFFFFFF, name == "connect"
+    if name == "socket":
+        return args[0] in _FAMILIES and args[1] & _SOCKET_TYPE == socket.SOCK_STREAM
+    if not _where(tid, fd, None).startswith("socket:"):
+        return False
+    if connects and _NAME_SERVICE in _bytes(tid, args[1], min(args[2], _SHOWN_BYTES)):
+        return False
     try:
         with taken(tid, fd) as ours:
-            stream = ours.type == socket.SOCK_STREAM and ours.family in _FAMILIES
-            return stream and (connects or bool(ours.getpeername()))
-    except OSError:  # no socket, or not connected
+            if ours.type != socket.SOCK_STREAM or ours.family not in _FAMILIES:
+                return False
+            return connects or bool(ours.getpeername())
+    except OSError:  # closed meanwhile, or not connected
         return False
 
 

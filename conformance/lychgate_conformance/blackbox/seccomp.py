@@ -13,11 +13,12 @@ from __future__ import annotations
 
 import ctypes
 import os
-import platform
+import queue
 import signal
 import socket
 import struct
 import sys
+import threading
 
 _NUMBERS = {"x86_64": (317, 0xC000003E), "aarch64": (277, 0xC00000B7), "riscv64": (277, 0xC00000F3)}
 """By machine: the number of `seccomp`, and what a filter calls this machine."""
@@ -29,7 +30,7 @@ _ASK, _ALLOW = 0x7FC00000, 0x7FFF0000
 
 def listener(numbers: list[int]) -> int:
     """Have the kernel ask about these calls of this process; the descriptor on which it does."""
-    seccomp, machine = _NUMBERS[platform.machine()]
+    seccomp, machine = _NUMBERS[os.uname().machine]
     assert 0 < len(numbers) < 250, "a jump reaches 255 instructions"
     code = [
         (_LOAD, 0, 0, 4),
@@ -51,16 +52,23 @@ def listener(numbers: list[int]) -> int:
     raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
 
-def main(name: str, numbers: str, *command: str) -> None:
+def hand_over(name: str, made: queue.SimpleQueue[tuple[str, list[int]]]) -> None:
+    """Runs in a thread that is older than the filter. Any other would wait for its own message."""
     with socket.socket(socket.AF_UNIX) as channel:
         channel.connect(f"\0{name}")
-        try:
-            found = listener([int(it) for it in numbers.split(",")])
-        except (OSError, KeyError) as error:
-            channel.send(str(error).encode())
-        else:
-            socket.send_fds(channel, [b"-"], [found])
-            os.close(found)
+        text, fds = made.get()
+        socket.send_fds(channel, [text.encode()], fds)
+
+
+def main(name: str, numbers: str, *command: str) -> None:
+    made: queue.SimpleQueue[tuple[str, list[int]]] = queue.SimpleQueue()
+    sender = threading.Thread(target=hand_over, args=(name, made), daemon=True)
+    sender.start()
+    try:
+        made.put(("-", [listener([int(it) for it in numbers.split(",")])]))  # exec closes it
+    except (OSError, KeyError) as error:
+        made.put((str(error), []))
+    sender.join()
     signal.signal(signal.SIGXFSZ, signal.SIG_IGN)  # a full disk raises no signal, either
     os.execvp(command[0], command)
 

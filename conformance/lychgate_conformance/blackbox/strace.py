@@ -6,8 +6,7 @@ Rules of this file
     payload can be taken for punctuation. Every line has a time of its own in nanoseconds and every
     call its duration, so that the outputs of several straces can be merged.
   * A line that cannot be read is an error (`TraceError`), never skipped.
-  * `--seccomp-bpf` makes a recording much cheaper, but strace 6.1 silently drops injected signals
-    with it: leave it out when you inject.
+  * `--seccomp-bpf` makes a recording much cheaper, but only of a command that strace starts.
 """
 
 from __future__ import annotations
@@ -33,19 +32,13 @@ def strace_path() -> str | None:
 
 
 def options(
-    output: Path,
-    calls: Iterable[str],
-    *,
-    quick: bool = True,
-    raw: Sequence[str] = (),
-    inject: Sequence[str] = (),
+    output: Path, calls: Iterable[str], *, quick: bool = True, raw: Sequence[str] = ()
 ) -> list[str]:
     """The words before `-- COMMAND` or `-p PID`: follow every child, write to `output`.
 
     `calls` that a machine does not have are left out by strace. `raw` are calls whose data is not
-    wanted. `inject` are strace's own texts, such as `fsync:error=EIO:when=2`.
+    wanted.
     """
-    assert not (quick and inject), "seccomp drops injected signals"
     wanted = ",".join(f"?{name}" for name in calls)
     found = [
         "strace", "-f", "-q", "-xx", "-y",
@@ -56,8 +49,6 @@ def options(
         found.append("--seccomp-bpf")
     if raw:
         found += ["-e", f"raw={','.join(f'?{name}' for name in raw)}"]
-    for text in inject:
-        found += ["-e", f"inject={text}"]
     return found
 
 

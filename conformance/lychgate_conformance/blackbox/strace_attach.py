@@ -1,6 +1,4 @@
-"""strace on an adapter that is up already: starting it up costs nothing, and injections count from
-there. `when=` counts per call name and per thread.
-"""
+"""strace on a process that runs already, so that its start is not traced."""
 
 from __future__ import annotations
 
@@ -10,20 +8,17 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from lychgate_conformance.blackbox import strace
-from lychgate_conformance.blackbox.scope import connections
 from lychgate_conformance.verdict import NotMeasured
 
 
 class Attached:
     """strace on a process that runs already."""
 
-    def __init__(self, pid: int, output: Path, calls: Sequence[str], inject: Sequence[str]) -> None:
+    def __init__(self, pid: int, output: Path, calls: Sequence[str]) -> None:
         self.output = output
-        words = strace.options(output, calls, quick=False, inject=inject)
+        words = strace.options(output, calls, quick=False)
         words.remove("-q")  # it says when it is attached
         found = family(pid)
-        self.connections = connections(found)
-        """The connections that these processes have from before."""
         words += [f"--attach={it}" for it in found]
         self._process = subprocess.Popen(
             words, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
@@ -34,11 +29,6 @@ class Attached:
             if "attached" not in said:
                 self.end()
                 raise NotMeasured(f"strace cannot attach to a running process: {said.strip()}")
-
-    @property
-    def ended(self) -> bool:
-        """Whether what is traced has ended, and strace with it."""
-        return self._process.poll() is not None
 
     def let_go(self) -> None:
         """Detach: what is traced goes on alone. Its trace is whole when this returns."""
@@ -57,21 +47,6 @@ class Attached:
             self._process.terminate()
             self._process.wait()
         self._process.stderr.close()
-
-
-class Alone(Attached):
-    """In the place of strace where a process is not traced."""
-
-    def __init__(self, output: Path) -> None:
-        self.output = output
-        self.connections = set()
-
-    @property
-    def ended(self) -> bool:
-        return False
-
-    def let_go(self) -> None:
-        """Nothing holds it."""
 
 
 def family(pid: int) -> list[int]:

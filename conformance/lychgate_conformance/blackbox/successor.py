@@ -13,7 +13,7 @@ from dataclasses import replace
 from lychgate_conformance.blackbox.calls import RECORDED
 from lychgate_conformance.blackbox.checker import STORE
 from lychgate_conformance.blackbox.explorer import Explorer, Failure, Recorded
-from lychgate_conformance.blackbox.injector import Injector
+from lychgate_conformance.blackbox.injector import Injector, Strike
 from lychgate_conformance.blackbox.recording import read_trace
 from lychgate_conformance.blackbox.scope import path_in
 from lychgate_conformance.blackbox.script import Answered, Script, checked, place_acks
@@ -37,7 +37,7 @@ def crashes_after_kills(
     for place in places:
         recorded = _succeed(explorer, before, after, place)
         if recorded is None:
-            missed.append(place)
+            missed.append(f"{place.name} {place.when}")
             continue
         explorer.tally.successions += 1
         script = Script((*before.words, *after.words), before.frequency)
@@ -53,8 +53,8 @@ def crashes_after_kills(
     return None
 
 
-def last_places(recorded: Recorded, base: str) -> list[str]:
-    """A kill at each call of the last word that changed something, in the words of `injector`."""
+def last_places(recorded: Recorded, base: str) -> list[Strike]:
+    """A kill at each call of the last word that changed something."""
     answered = recorded.history.answered
     counts: Counter[str] = Counter()
     numbers: dict[tuple[int, int], int] = {}
@@ -63,24 +63,24 @@ def last_places(recorded: Recorded, base: str) -> list[str]:
             counts[event.name] += 1
             numbers[event.pid, event.line] = counts[event.name]
     return [
-        f"{step.call.name}:signal=KILL:when={numbers[step.call.pid, step.call.line]}"
+        Strike(step.call.name, numbers[step.call.pid, step.call.line], kills=True)
         for step in recorded.recording.steps
         if answered[-2].at < step.begin < answered[-1].at
     ]
 
 
-def _succeed(explorer: Explorer, before: Script, after: Script, place: str) -> Recorded | None:
+def _succeed(explorer: Explorer, before: Script, after: Script, place: Strike) -> Recorded | None:
     """The recording of a kill and of what came after it; None when the kill did not happen."""
     world = explorer.world()
     answered: list[Answered] = []
     output = world.with_suffix(".first")
-    injector = Injector([place.partition(":")[0]])
+    injector = Injector([place.name])
     first = new_host(explorer.target, injector.words)
     stdout = first.output
     second = None
     try:
         first.ask({"do": "memory"}, explorer.left())  # it has started
-        attached = Attached(first.pid, output, RECORDED, ())
+        attached = Attached(first.pid, output, RECORDED)
         injector.arm(explorer.base, [place])
         for number, word in enumerate(before.words):
             call, request = before.request(word, number, world / STORE, answered)

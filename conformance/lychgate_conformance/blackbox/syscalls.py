@@ -51,7 +51,7 @@ _TABLE: dict[str, tuple[Files, int, int | None]] = {
 _ALSO_FAILING: dict[str, tuple[Files, int, int | None]] = {
     "mmap": (((4, None),), 9, 222), "chmod": (_PATH, 90, None), "fchmod": (_FD, 91, 52),
     "fchmodat": (_AT, 268, 53), "chown": (_PATH, 92, None), "fchown": (_FD, 93, 55),
-    "fchownat": (_AT, 260, 54), "syncfs": (_FD, 306, 267),
+    "fchownat": (_AT, 260, 54), "syncfs": (_FD, 306, 267), "socket": ((), 41, 198),
 }  # fmt: skip
 """More calls that level 4 makes fail, at which nobody is stopped."""
 

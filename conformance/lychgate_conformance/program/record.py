@@ -141,7 +141,7 @@ def run_function(action: Callable[[], object], files: Path) -> Run:
     start = _before(files)
     with tempfile.TemporaryDirectory(prefix="lychgate-crash-") as away, _may_be_traced():
         output = Path(away) / "trace"
-        tracer = Attached(os.getpid(), output, RECORDED, ())
+        tracer = Attached(os.getpid(), output, RECORDED)
         try:
             action()
         finally:
