@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 from conformance.languages import processes_below
-from tools import tiny
 
 from lychgate_tools import main_job
 from lychgate_tools.cli import COMMANDS, build_parser, main
 from lychgate_tools.ui import ExitCode
+from tools import tiny
 
 
 @pytest.mark.parametrize("name", sorted(COMMANDS))
@@ -57,7 +57,8 @@ def test_help_imports_no_command() -> None:
     script = (
         "import sys\nfrom lychgate_tools.cli import COMMANDS, main\n"
         "try:\n main(['--help'])\nexcept SystemExit:\n pass\n"
-        "print([m for m, _ in COMMANDS.values() if m in sys.modules], file=sys.stderr)"
+        "print([m for m, _ in COMMANDS.values() if f'lychgate_tools.{m}' in sys.modules], "
+        "file=sys.stderr)"
     )
     command = [sys.executable, "-c", script]
     done = subprocess.run(command, capture_output=True, text=True, check=True)

@@ -1,8 +1,8 @@
 """`lychgate`: one entry, one module per subcommand, one table of them.
 
-A subcommand is a module with `add_parser(subparsers)` and `run(args) -> int`, where
-`args.command` is its name. Only the module that the command line names is imported, so that
-`lychgate --help` stays fast; add a command by adding one line to `COMMANDS`.
+A subcommand is a module with `EXAMPLE`, `add_arguments(parser)` and `run(args) -> int`. Only the
+module that the command line names is imported, so that `lychgate --help` stays fast. Add a command
+by adding one line to `COMMANDS`.
 
 Exit codes are those of `ui.ExitCode`; an interrupt ends with 130 and one line.
 """
@@ -19,66 +19,44 @@ from collections.abc import Sequence
 from types import FrameType
 from typing import NoReturn
 
-from lychgate_tools.ui import ExitCode, UserError, nearest
+from lychgate_tools.ui import ExitCode, UserError, add_command, nearest
 
 COMMANDS: dict[str, tuple[str, str]] = {
-    "all": ("lychgate_tools.main_job", "show a crash, then test models, engine and backends"),
-    "check": (
-        "lychgate_tools.check.command", "model-check the TLA+ spec and compare with its manifest"
-    ),
+    "all": ("main_job", "show a crash, then test models, engine and backends"),
+    "check": ("check.command", "model-check the TLA+ spec and compare with its manifest"),
     "mutate": (
-        "lychgate_tools.check.mutate",
+        "check.mutate",
         "break any TLA+ specification in many small ways and list what no property notices",
     ),
-    "conform": ("lychgate_tools.conform.command", "check which guarantees of a backend hold"),
-    "crash": ("lychgate_tools.crash", "show what a power cut may leave of any program's files"),
-    "smoke": ("lychgate_tools.conform.smoke", "check whether an adapter is correct"),
-    "expect": ("lychgate_tools.conform.expect", "create a list of known failures from a report"),
-    "verify": ("lychgate_tools.conform.verify", "recompute the verdict of a report from its cases"),
-    "replay": (
-        "lychgate_tools.conform.replay", "run again what failed: a report, or a simulated run"
-    ),
-    "list": ("lychgate_tools.conform.listing", "list the conformance cases and mutants"),
-    "explore": (
-        "lychgate_tools.simulator.command", "crash the engine everywhere on a simulated disk"
-    ),
-    "mutants": (
-        "lychgate_tools.simulator.mutants_command",
-        "inject faults into the engine or into backends",
-    ),
-    "results": (
-        "lychgate_tools.project.results.command",
-        "test third-party stores, and write docs/results.md",
-    ),
-    "contracts": (
-        "lychgate_tools.project.contracts", "explore the contracts of the plain functions"
-    ),
-    "explain": ("lychgate_tools.page.explain", "show a crash, a race or a failed call as a lesson"),
-    "page": ("lychgate_tools.page.command", "turn a trace file into one HTML page, or into text"),
-    "walk": ("lychgate_tools.walk.command", "test the engine along TLC's state graphs"),
-    "trace": ("lychgate_tools.trace.command", "record traces of the engine and check them by TLC"),
-    "sql": ("lychgate_tools.operate.sql", "create or inspect the tables of the SQL backend"),
-    "soak": (
-        "lychgate_tools.project.soak.command", "test a database under load while workers are killed"
-    ),
-    "depth": ("lychgate_tools.operate.depth", "print how many tasks wait in a store"),
-    "dead": ("lychgate_tools.operate.dead.command", "list, retry and remove dead tasks"),
-    "site": ("lychgate_tools.project.site.command", "make a static, searchable site of the pages"),
-    "requirements": (
-        "lychgate_tools.project.requirements", "show what specifies and tests each requirement"
-    ),
-    "bench": (
-        "lychgate_tools.bench.command", "measure the engine next to bare system calls, as ratios"
-    ),
-    "play": ("lychgate_tools.play.command", "a game: you have one power cut, lose a record"),
-    "diagram": ("lychgate_tools.check.diagram", "draw the state diagrams of the protocols"),
-    "litmus": ("lychgate_tools.litmus.command", "compare real file systems with the models"),
-    "inspect": ("lychgate_tools.operate.inspect", "explain a file of the engine, damaged or not"),
-    "doctor": (
-        "lychgate_tools.operate.doctor.command", "check whether a directory is suitable for a store"
-    ),
+    "conform": ("conform.command", "check which guarantees of a backend hold"),
+    "crash": ("crash", "show what a power cut may leave of any program's files"),
+    "smoke": ("conform.smoke", "check whether an adapter is correct"),
+    "expect": ("conform.expect", "create a list of known failures from a report"),
+    "verify": ("conform.verify", "recompute the verdict of a report from its cases"),
+    "replay": ("conform.replay", "run again what failed: a report, or a simulated run"),
+    "list": ("conform.listing", "list the conformance cases and mutants"),
+    "explore": ("simulator.command", "crash the engine everywhere on a simulated disk"),
+    "mutants": ("simulator.mutants_command", "inject faults into the engine or into backends"),
+    "results": ("project.results.command", "test third-party stores, and write docs/results.md"),
+    "contracts": ("project.contracts", "explore the contracts of the plain functions"),
+    "explain": ("page.explain", "show a crash, a race or a failed call as a lesson"),
+    "page": ("page.command", "turn a trace file into one HTML page, or into text"),
+    "walk": ("walk.command", "test the engine along TLC's state graphs"),
+    "trace": ("trace.command", "record traces of the engine and check them by TLC"),
+    "sql": ("operate.sql", "create or inspect the tables of the SQL backend"),
+    "soak": ("project.soak.command", "test a database under load while workers are killed"),
+    "depth": ("operate.depth", "print how many tasks wait in a store"),
+    "dead": ("operate.dead.command", "list, retry and remove dead tasks"),
+    "site": ("project.site.command", "make a static, searchable site of the pages"),
+    "requirements": ("project.requirements", "show what specifies and tests each requirement"),
+    "bench": ("bench.command", "measure the engine next to bare system calls, as ratios"),
+    "play": ("play.command", "a game: you have one power cut, lose a record"),
+    "diagram": ("check.diagram", "draw the state diagrams of the protocols"),
+    "litmus": ("litmus.command", "compare real file systems with the models"),
+    "inspect": ("operate.inspect", "explain a file of the engine, damaged or not"),
+    "doctor": ("operate.doctor.command", "check whether a directory is suitable for a store"),
 }
-"""Name: module and one line of help."""
+"""Name: module of this package, and one line of help."""
 
 _EXIT_CODES = """exit codes:
   0 all well   1 a check fell short   2 could not be measured here
@@ -160,7 +138,7 @@ def _run(arguments: list[str]) -> int:
         if "adapter" not in args:
             raise UserError(f"lychgate {named} takes no `-- COMMAND`", ExitCode.USAGE)
         args.adapter = adapter
-    result: int = importlib.import_module(COMMANDS[named][0]).run(args)
+    result: int = importlib.import_module(f"lychgate_tools.{COMMANDS[named][0]}").run(args)
     return result
 
 
@@ -174,16 +152,18 @@ def _split(arguments: list[str]) -> tuple[list[str], list[str] | None]:
 
 def build_parser(named: str | None) -> argparse.ArgumentParser:
     """The parser with all commands listed, and the options of `named` alone."""
-    parser = _Parser(
+    parser: argparse.ArgumentParser = _Parser(
         prog="lychgate",
         description="Crash-safe deferred tasks: model checks, conformance and their tools.",
         epilog=f"example:\n  lychgate check\n\n{_EXIT_CODES}",
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    subparsers = parser.add_subparsers(dest="command", metavar="COMMAND", parser_class=_Parser)
+    parser.set_defaults(json=False)
+    subparsers = parser.add_subparsers(dest="command", metavar="COMMAND")
     for name, (module, summary) in COMMANDS.items():
         if name == named:
-            importlib.import_module(module).add_parser(subparsers)
+            command = importlib.import_module(f"lychgate_tools.{module}")
+            command.add_arguments(add_command(subparsers, name, summary, command.EXAMPLE))
         else:
             subparsers.add_parser(name, help=summary)
     return parser

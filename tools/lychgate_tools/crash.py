@@ -32,19 +32,9 @@ from lychgate_conformance.program.states import (
 from lychgate_conformance.verdict import NotMeasured
 from lychgate_tools.page import from_program
 from lychgate_tools.page.output import write
-from lychgate_tools.ui import (
-    ExitCode,
-    Progress,
-    Subparsers,
-    UserError,
-    add_command,
-    colour,
-    plain,
-    print_json,
-)
+from lychgate_tools.ui import ExitCode, Progress, UserError, colour, plain, print_json
 
-_SUMMARY = "find out what a power cut may leave of the files that any program writes"
-_EXAMPLE = """lychgate crash -- ./save-settings
+EXAMPLE = """lychgate crash -- ./save-settings
   lychgate crash --files ~/.config/shop -- shop set colour blue
   lychgate crash --check 'sqlite3 shop.db "pragma integrity_check"' -- ./fill-the-database
 
@@ -62,8 +52,7 @@ _MODELS = {PORTABLE.name: PORTABLE, **FILE_SYSTEMS}
 RECOVERIES = 6
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "crash", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--files", metavar="DIR", default=".",
         help="check the files in this directory (default: the current one)",

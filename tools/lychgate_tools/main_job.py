@@ -25,18 +25,9 @@ from pathlib import Path
 from typing import Any
 
 from lychgate_tools.check.spec_dir import locate, reports_dir
-from lychgate_tools.ui import (
-    ExitCode,
-    Progress,
-    Subparsers,
-    UserError,
-    add_command,
-    colour,
-    print_json,
-    seconds,
-    wrapped,
-)
+from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, seconds, wrapped
 
+EXAMPLE = "lychgate all --reports reports /mnt/disk-under-test"
 _WORST_FIRST = (
     ExitCode.INTERRUPTED,
     ExitCode.SHORT,
@@ -79,13 +70,7 @@ class Outcome:
     seconds: float
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(
-        subparsers,
-        "all",
-        "the main job: show a crash, check the models, test the engine and its backends",
-        "lychgate all --reports reports /mnt/disk-under-test",
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "directory", nargs="?", metavar="DIR", help="where the backends keep their files"
     )

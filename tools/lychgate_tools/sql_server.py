@@ -25,7 +25,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib.util import find_spec
 from pathlib import Path
-from types import TracebackType
 from typing import ClassVar, Self
 
 from lychgate.sql.options import driver_of
@@ -111,19 +110,11 @@ class SqlServer(ABC):
                 raise UserError(f"{self.engine}: no server could be made: {said}")
             self.start()
         except BaseException:
-            self._remove()
+            self.__exit__()
             raise
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        self._remove()
-
-    def _remove(self) -> None:
+    def __exit__(self, *_: object) -> None:
         if self._process is not None:
             self.stop(self.CRASH)
         shutil.rmtree(self.directory, ignore_errors=True)

@@ -21,11 +21,10 @@ import threading
 import time
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
-from types import TracebackType
 from typing import TextIO, TypeAlias
 
 Subparsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
-"""What a subcommand's `add_parser` is given; argparse has no public name for it."""
+"""The subcommands of a parser; argparse has no public name for it."""
 
 
 class ExitCode(IntEnum):
@@ -72,7 +71,10 @@ def add_command(
         epilog=f"example:\n  {example}",
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--json", action="store_true", help="print the result as JSON")
+    # without a default, which would undo a `--json` before an action: `dead --json list`
+    parser.add_argument(
+        "--json", action="store_true", default=argparse.SUPPRESS, help="print the result as JSON"
+    )
     return parser
 
 
@@ -197,14 +199,8 @@ class Progress:
     def __enter__(self) -> Progress:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        with self._guard:
-            self._clear()
+    def __exit__(self, *_: object) -> None:
+        self.clear()
 
     def update(self, done: float, note: str = "", share: float = 0.0) -> None:
         """`done` of `total` units are done; `note` says what is being worked on.

@@ -29,17 +29,9 @@ from lychgate_tools.bench import (
 from lychgate_tools.bench.measure import Result, surroundings
 from lychgate_tools.bench.store import Plan
 from lychgate_tools.operate.doctor.mounts import mount_of
-from lychgate_tools.ui import (
-    ExitCode,
-    Progress,
-    Subparsers,
-    UserError,
-    add_command,
-    print_json,
-    table,
-    unknown,
-)
+from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, table, unknown
 
+EXAMPLE = "lychgate bench dead-add compaction --path /srv/queue --size 100000"
 BENCHES: dict[str, Callable[[Plan], list[Result]]] = {
     "goals": goals.goals,
     "callers": goals.callers,
@@ -66,13 +58,7 @@ _BYTES_A_RECORD = 300
 _COPIES = 4  # of the biggest store that exist at one time
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(
-        subparsers,
-        "bench",
-        "measure the engine next to bare system calls and other queues, as ratios",
-        "lychgate bench dead-add compaction --path /srv/queue --size 100000",
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(BENCHES))
     parser.add_argument("--path", metavar="DIR", help="measure on this disk (a temporary directory "
                         "is made in DIR and removed; default: the system's one)")  # fmt: skip

@@ -28,27 +28,15 @@ from lychgate_tools.check.options import duration, memory, positive
 from lychgate_tools.check.spec_dir import Spec, locate, reports_dir
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner
-from lychgate_tools.ui import (
-    ExitCode,
-    Progress,
-    Subparsers,
-    UserError,
-    add_command,
-    colour,
-    print_json,
-    table,
-)
+from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, table
 
+EXAMPLE = """lychgate check --class quick
+  lychgate check --trace Lock
+  lychgate check --mutants"""
 _TIMEOUT_S = {"quick": 300.0, "full": 7200.0, "nightly": 36000.0}
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(
-        subparsers,
-        "check",
-        "model-check the TLA+ spec and compare with its manifest",
-        "lychgate check --class quick\n  lychgate check --trace Lock\n  lychgate check --mutants",
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("models", nargs="*", metavar="MODEL", help="only these models")
     parser.add_argument(
         "--class",

@@ -23,16 +23,7 @@ from typing import Any
 
 from lychgate_tools.check import manifest as manifests
 from lychgate_tools.check.spec_dir import Spec, locate
-from lychgate_tools.ui import (
-    ExitCode,
-    Progress,
-    Subparsers,
-    UserError,
-    add_command,
-    print_json,
-    unknown,
-    wrapped,
-)
+from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, unknown, wrapped
 from lychgate_tools.walk import bindings, graph
 
 ANYWHERE = "anywhere"
@@ -285,7 +276,7 @@ FORMATS: dict[str, Callable[[Drawn], str]] = {
     "svg": as_svg,
 }
 
-_EXAMPLE = """lychgate diagram lock
+EXAMPLE = """lychgate diagram lock
   lychgate diagram sql-task --format mermaid
   lychgate diagram --format svg --output docs/diagrams
 
@@ -293,10 +284,7 @@ exit codes:
   0 drawn   2 Graphviz or Java is missing   4 usage   130 interrupted"""
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(
-        subparsers, "diagram", "draw the state diagrams of the protocols from TLC's graph", _EXAMPLE
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     names = ", ".join(DIAGRAMS)
     parser.add_argument("names", nargs="*", metavar="NAME", help=f"only these: {names}")
     parser.add_argument("--format", choices=tuple(FORMATS), default="text", help="(default: text)")

@@ -47,18 +47,10 @@ from lychgate_tools.check.spec_dir import read
 from lychgate_tools.tlc import cfg, sany, toolchain
 from lychgate_tools.tlc.output import Verdict
 from lychgate_tools.tlc.runner import Runner, Task
-from lychgate_tools.ui import (
-    ExitCode,
-    Progress,
-    Subparsers,
-    UserError,
-    add_command,
-    colour,
-    print_json,
-    seconds,
-    table,
-)
+from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, seconds, table
 
+EXAMPLE = """lychgate mutate My.tla My.cfg Live.cfg
+  lychgate mutate My.tla --only Send --budget 2m"""
 REASONS = "survivors.toml"
 _LIVE = ("$WF", "$SF", "<>", "~>", "\\leadsto")
 _PATIENCE, _PATIENCE_MIN_S = 5.0, 30.0  # a mutant may take so many times as long as the control
@@ -122,13 +114,7 @@ class Tried:
         return replace(self, verdict=verdict, same=self.same and earlier.same)
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(
-        subparsers,
-        "mutate",
-        "break any TLA+ specification in many small ways and list what no property notices",
-        "lychgate mutate My.tla My.cfg Live.cfg\n  lychgate mutate My.tla --only Send --budget 2m",
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("module", metavar="MODULE.tla", help="the root module")
     parser.add_argument(
         "config",

@@ -14,21 +14,14 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
-from lychgate_conformance import (
-    AdapterFault,
-    Case,
-    Options,
-    Report,
-    UsageError,
-)
-from lychgate_conformance import run as run_cases
+from lychgate_conformance import AdapterFault, Case, Options, Report, UsageError, run as run_cases
 from lychgate_conformance.blackbox.schedule import Schedule
 from lychgate_conformance.harness.context import CALL_LIMIT_S
 from lychgate_conformance.runner.html import as_html
 from lychgate_conformance.runner.junit import as_junit
 from lychgate_conformance.runner.known_failures import read_expected
-from lychgate_conformance.runner.report import as_json, as_text
 from lychgate_conformance.runner.options import select
+from lychgate_conformance.runner.report import as_json, as_text
 from lychgate_conformance.runner.smoke import ADAPTER, smoke
 from lychgate_tools.conform import listing
 from lychgate_tools.conform.target import (
@@ -44,10 +37,9 @@ from lychgate_tools.conform.target import (
     surroundings,
     writable_path,
 )
-from lychgate_tools.ui import ExitCode, Progress, Subparsers, UserError, add_command, print_json
+from lychgate_tools.ui import ExitCode, Progress, UserError, print_json
 
-_SUMMARY = "find out which guarantees of a backend hold, with real files and processes"
-_EXAMPLE = f"""lychgate conform disk
+EXAMPLE = f"""lychgate conform disk
   lychgate conform shop.storage:make_backend --level 0 --report reports
   lychgate conform disk --case L1-KILL-007 --seed 3
   lychgate conform delivery --level 3
@@ -62,8 +54,7 @@ language that speaks the protocol of docs/protocol.md; try `lychgate smoke` on i
 {CODES}"""
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "conform", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_target_arguments(parser)
     parser.add_argument("--level", type=int, action="append", default=[], help="only this level")
     parser.add_argument("--case", metavar="ID", action="append", default=[], help="only this case")

@@ -8,10 +8,9 @@ from pathlib import Path
 from lychgate_conformance.runner.known_failures import expected_of, read_expected, write_expected
 from lychgate_conformance.runner.verify import faults, read_report
 from lychgate_tools.conform.target import faults_in_words
-from lychgate_tools.ui import ExitCode, Subparsers, UserError, add_command, print_json
+from lychgate_tools.ui import ExitCode, UserError, print_json
 
-_SUMMARY = "create or update a list of known failures from a report"
-_EXAMPLE = """lychgate expect reports/conform-disk.json --write known.json --reason issue-12
+EXAMPLE = """lychgate expect reports/conform-disk.json --write known.json --reason issue-12
   lychgate expect reports/conform-disk.json --old known.json
 
 The report is one of `lychgate conform … --report DIR`; `lychgate conform … --expect known.json`
@@ -22,8 +21,7 @@ exit codes:
   0 nothing to change, or written   1 the list and the report differ   4 usage"""
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "expect", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("report", help="a report of `lychgate conform`, as JSON")
     parser.add_argument("--write", metavar="FILE", help="write the list to this file")
     parser.add_argument(

@@ -10,15 +10,13 @@ from lychgate_conformance.claims import PROFILES, as_mapping
 from lychgate_conformance.harness.case import LEVELS, suite_digest
 from lychgate_conformance.mutants import all_mutants
 from lychgate_conformance.runner.options import select
-from lychgate_tools.ui import ExitCode, Subparsers, UserError, add_command, print_json, table
+from lychgate_tools.ui import ExitCode, UserError, print_json, table
 
-_SUMMARY = "list the cases of the conformance suite, and its mutants"
-_EXAMPLE = """lychgate list --level 1
+EXAMPLE = """lychgate list --level 1
   lychgate list --profile delivery --json"""
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "list", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--level", type=int, action="append", default=[], help="only this level")
     parser.add_argument("--case", metavar="ID", action="append", default=[], help="only this case")
     parser.add_argument(

@@ -14,8 +14,15 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from lychgate_conformance import Case, Options, Report, Target, UsageError, load_target
-from lychgate_conformance import run as run_cases
+from lychgate_conformance import (
+    Case,
+    Options,
+    Report,
+    Target,
+    UsageError,
+    load_target,
+    run as run_cases,
+)
 from lychgate_conformance.blackbox.explain import WATCHERS
 from lychgate_conformance.blackbox.explorer import Failure
 from lychgate_conformance.harness.target import load_command
@@ -26,10 +33,9 @@ from lychgate_conformance.runner.verify import read_report, same_suite
 from lychgate_tools.conform import replay_state
 from lychgate_tools.conform.target import faults_in_words, known_case, surroundings
 from lychgate_tools.simulator import replay_command
-from lychgate_tools.ui import ExitCode, Progress, Subparsers, UserError, add_command, print_json
+from lychgate_tools.ui import ExitCode, Progress, UserError, print_json
 
-_SUMMARY = "run again what failed: the cases of a report, or a simulated run"
-_EXAMPLE = """lychgate replay reports/conform-disk.json
+EXAMPLE = """lychgate replay reports/conform-disk.json
   lychgate replay reports/conform-disk.json --case L1-KILL-007
   lychgate replay reports/conform-my-adapter.json --image 3f2a90c1
   lychgate replay --mutant no-tail-repair
@@ -43,8 +49,7 @@ exit codes:
 _TROUBLE = ("fail", "harness error", "inconclusive")
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "replay", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "report",
         nargs="?",

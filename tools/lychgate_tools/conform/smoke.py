@@ -29,18 +29,16 @@ from lychgate_tools.conform.target import (
     spec_of,
     writable_path,
 )
-from lychgate_tools.ui import Subparsers, add_command, colour, print_json, seconds
+from lychgate_tools.ui import colour, print_json, seconds
 
-_SUMMARY = "check whether an adapter is correct"
-_EXAMPLE = """lychgate smoke -- node my_adapter.mjs
+EXAMPLE = """lychgate smoke -- node my_adapter.mjs
   lychgate smoke shop.storage:make_backend
 
 exit codes:
   0 all well   1 a fault of the backend   3 a fault of the adapter   4 usage"""
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "smoke", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_target_arguments(parser)
     parser.add_argument(
         "--call-limit",

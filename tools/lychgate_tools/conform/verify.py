@@ -13,11 +13,10 @@ from pathlib import Path
 
 from lychgate_conformance.runner.verify import faults, read_report, same_suite
 from lychgate_tools.conform.target import faults_in_words
-from lychgate_tools.ui import ExitCode, Subparsers, UserError, add_command, print_json
+from lychgate_tools.ui import ExitCode, UserError, print_json
 
-_SUMMARY = "recompute the verdict of a conformance report from its cases"
 _NAMESPACE = "lychgate"
-_EXAMPLE = """lychgate verify reports/conform-disk.json
+EXAMPLE = """lychgate verify reports/conform-disk.json
   lychgate verify reports/conform-disk.json --signers allowed_signers
 
 It shows that the report agrees with itself and, where this is the suite that it names, that no
@@ -30,8 +29,7 @@ exit codes:
   0 the verdict stands   1 it does not   4 usage"""
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "verify", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("report", help="a report of `lychgate conform`, as JSON")
     parser.add_argument(
         "--signers", metavar="FILE", help="also check REPORT.sig: one of these people signed it"

@@ -19,25 +19,13 @@ from lychgate_tools.litmus.judge import Judge, Verdict
 from lychgate_tools.litmus.program import Litmus
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.litmus.real import variants
-from lychgate_tools.ui import (
-    ExitCode,
-    Progress,
-    Subparsers,
-    UserError,
-    add_command,
-    print_json,
-    table,
-    unknown,
-)
+from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, table, unknown
+
+EXAMPLE = """lychgate litmus append-in-block replace-no-fsync --fs ext4
+  lychgate litmus --list"""
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(
-        subparsers,
-        "litmus",
-        "compare what real file systems leave after a crash with the models",
-        "lychgate litmus append-in-block replace-no-fsync --fs ext4\n  lychgate litmus --list",
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("programs", nargs="*", metavar="PROGRAM", help="only these (see --list)")
     parser.add_argument(
         "--fs",

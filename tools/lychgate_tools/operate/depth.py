@@ -14,16 +14,12 @@ from lychgate.core.driver import run as drive
 from lychgate.core.os_fs import OsFs
 from lychgate.disk.backend import FSYNC_FREQUENCY_S, PREFIX, DiskPrograms
 from lychgate.records import JSON
-from lychgate_tools.ui import ExitCode, Subparsers, UserError, add_command, plain, print_json
+from lychgate_tools.ui import ExitCode, UserError, plain, print_json
+
+EXAMPLE = "lychgate depth storage --late 60"
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(
-        subparsers,
-        "depth",
-        "print how many tasks wait in a store, and for how long",
-        "lychgate depth storage --late 60",
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("store", metavar="STORE", help="a directory, or the URL of a database")
     parser.add_argument(
         "--prefix", default=PREFIX, help="prefix of a disk store (default: %(default)s)"

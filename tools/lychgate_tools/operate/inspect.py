@@ -38,8 +38,9 @@ from lychgate.delivery.format import (
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, parse_segment_name
 from lychgate.disk.format import WalAdd, parse_wal, record_id
 from lychgate.disk.lines import LineScanner
-from lychgate_tools.ui import ExitCode, Subparsers, UserError, add_command, print_json, table
+from lychgate_tools.ui import ExitCode, UserError, print_json, table
 
+EXAMPLE = "lychgate inspect outbox/segment-00000000000000000001.log"
 _WAL = re.compile(r".*0-\d{8}-\d+-[0-9a-f]{16}")
 _SHOWN_BYTES = 40
 _CHUNK_BYTES = 1024 * 1024
@@ -56,13 +57,7 @@ class Row:
     ok: bool = True
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(
-        subparsers,
-        "inspect",
-        "explain a file of the engine, damaged or not; changes nothing",
-        "lychgate inspect outbox/segment-00000000000000000001.log",
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("file", metavar="FILE", help="the file")
     parser.add_argument(
         "--as", dest="name", metavar="NAME", help="original name of a renamed file"

@@ -16,10 +16,9 @@ from lychgate import ConfigError, SchemaError, SqlError
 from lychgate.sql.driver import Driver, apply_command
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import ENGINES, VERSION, apply, statements, status
-from lychgate_tools.ui import ExitCode, Subparsers, UserError, add_command, print_json
+from lychgate_tools.ui import ExitCode, UserError, print_json
 
-_SUMMARY = "create or inspect the tables of the SQL backend"
-_EXAMPLE = """lychgate sql apply sqlite:///tasks.db
+EXAMPLE = """lychgate sql apply sqlite:///tasks.db
   lychgate sql status postgresql://admin@db.example/shop
   lychgate sql print --engine postgres --since 0
   lychgate sql status 'mariadb://db.example/shop?read_default_file=/home/ada/.my.cnf'
@@ -28,8 +27,7 @@ Leave passwords out of URLs: PostgreSQL reads PGPASSWORD and ~/.pgpass, MariaDB 
 URL names. Without a URL the command takes the one in LYCHGATE_SQL_URL."""
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "sql", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("action", choices=("print", "apply", "status"), help="what to do")
     parser.add_argument("url", nargs="?", help="the database (default: LYCHGATE_SQL_URL)")
     parser.add_argument("--engine", choices=ENGINES, help="with print: database engine")

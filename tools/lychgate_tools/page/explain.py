@@ -14,8 +14,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.crash.machine import Machine
+from lychgate_conformance.crash.state import CrashState
 from lychgate_tools.check import manifest as manifests
 from lychgate_tools.check.command import limits_for
 from lychgate_tools.check.models import task_of
@@ -35,19 +35,9 @@ from lychgate_tools.simulator.workload import parse_workload
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.output import Verdict
 from lychgate_tools.tlc.runner import Runner
-from lychgate_tools.ui import (
-    ExitCode,
-    Progress,
-    Subparsers,
-    UserError,
-    add_command,
-    print_json,
-    table,
-    unknown,
-)
+from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, table, unknown
 
-_SUMMARY = "show a crash, a race or a failed call as a lesson"
-_EXAMPLE = """lychgate explain --list
+EXAMPLE = """lychgate explain --list
   lychgate explain ghost-inode --output ghost.html
   lychgate explain torn-append --run /tmp/torn
 
@@ -69,8 +59,7 @@ class Made:
     on_real_files: RealFiles
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "explain", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", nargs="?", metavar="NAME", help="the scenario")
     parser.add_argument("--list", action="store_true", help="list the scenarios")
     output.add_options(parser)
@@ -262,5 +251,3 @@ def _guard(kind: str, name: str) -> dict[str, Any]:
     if kind in _COMMANDS:
         found["command"] = _COMMANDS[kind].format(name)
     return found
-
-

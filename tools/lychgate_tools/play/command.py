@@ -21,11 +21,11 @@ from lychgate_tools.simulator.plan import Setting
 from lychgate_tools.simulator.replay import command
 from lychgate_tools.simulator.start_images import find_start
 from lychgate_tools.simulator.workload import parse_workload
-from lychgate_tools.ui import ExitCode, Subparsers, UserError, add_command, print_json, unknown
+from lychgate_tools.ui import ExitCode, UserError, print_json, unknown
 
 _DEFAULT = "two;0;add:a/remove:p"
 
-_EXAMPLE = """lychgate play
+EXAMPLE = """lychgate play
   lychgate play --level 3
   lychgate play --mutant no-fsync-data
   lychgate play 'two;0;add:a|list/remove:p' --model ext4-ordered
@@ -35,10 +35,7 @@ moves in a store of your own choice:
 """ + HELP
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(
-        subparsers, "play", "a game: you have one power cut, lose a record", _EXAMPLE
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--level", type=int, metavar="N", help=f"start at level 1 to {len(LEVELS)}")
     parser.add_argument(
         "workload",

@@ -27,18 +27,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lychgate_tools.check.spec_dir import checkout
-from lychgate_tools.ui import (
-    ExitCode,
-    Progress,
-    Subparsers,
-    UserError,
-    add_command,
-    colour,
-    print_json,
-    table,
-    unknown,
-)
+from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, table, unknown
 
+EXAMPLE = "lychgate contracts --per-condition 10"
 PACKAGES = ("lychgate", "lychgate_conformance", "lychgate_tools")
 _CONTRACT = re.compile(r"^\s*post(?:\[[^\]]*\])?:", re.M)
 _JOBS = 2
@@ -62,13 +53,7 @@ class Finding:
         return self.verdict in ("refuted", "unreached")
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(
-        subparsers,
-        "contracts",
-        "explore the contracts of the plain functions with CrossHair",
-        "lychgate contracts --per-condition 10",
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("functions", nargs="*", metavar="FUNCTION", help="only these")
     parser.add_argument(
         "--per-condition",

@@ -20,23 +20,13 @@ from lychgate_tools.project.traceability import (
     read_requirements,
     stale,
 )
-from lychgate_tools.ui import (
-    ExitCode,
-    Subparsers,
-    UserError,
-    add_command,
-    print_json,
-    table,
-    unknown,
-)
+from lychgate_tools.ui import ExitCode, UserError, print_json, table, unknown
 
-_SUMMARY = "show what specifies, implements and tests each requirement"
-_EXAMPLE = """lychgate requirements D17
+EXAMPLE = """lychgate requirements D17
   lychgate requirements --check"""
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "requirements", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "ids", metavar="ID", nargs="*", help="show everything about these requirements"
     )

@@ -20,7 +20,7 @@ from lychgate_tools.simulator.campaign import (
     find_part,
     run_parts,
 )
-from lychgate_tools.simulator.explorer import ExplorerBounds, EngineFinding
+from lychgate_tools.simulator.explorer import EngineFinding, ExplorerBounds
 from lychgate_tools.simulator.mutant import MutantTarget
 from lychgate_tools.simulator.mutant_search import find_mutant
 from lychgate_tools.simulator.start_images import find_start
@@ -28,17 +28,9 @@ from lychgate_tools.simulator.summary import fields, line, smaller, tell
 from lychgate_tools.simulator.target import ATTEMPTS, ROTATE_NEVER, SimulatedEngine
 from lychgate_tools.simulator.throughput import measure
 from lychgate_tools.simulator.workload import Workload, parse_workload, steps_of
-from lychgate_tools.ui import (
-    ExitCode,
-    Progress,
-    Subparsers,
-    UserError,
-    add_command,
-    colour,
-    print_json,
-)
+from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json
 
-_EXAMPLE = """lychgate explore --budget 600
+EXAMPLE = """lychgate explore --budget 600
   lychgate explore --part kills --part rotation --model ext4-ordered --json
   lychgate explore --workload two;0;add:a/remove:p --preemptions 2
   lychgate explore --workload new;0;add:a --mutant no-fsync-data
@@ -48,10 +40,7 @@ exit codes:
   0 nothing found   1 a guarantee is violated   4 usage   130 interrupted (the summary is whole)"""
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(
-        subparsers, "explore", "crash the engine everywhere on a simulated disk", _EXAMPLE
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--part",
         action="append",

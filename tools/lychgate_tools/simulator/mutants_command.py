@@ -27,20 +27,9 @@ from lychgate_tools.simulator.mutant_search import (
 )
 from lychgate_tools.simulator.plan import RunPlan
 from lychgate_tools.simulator.replay import command
-from lychgate_tools.ui import (
-    ExitCode,
-    Progress,
-    Subparsers,
-    UserError,
-    add_command,
-    colour,
-    print_json,
-    table,
-    unknown,
-)
+from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, table, unknown
 
-_SUMMARY = "inject faults into the engine or into backends; each one must be found"
-_EXAMPLE = """lychgate mutants engine
+EXAMPLE = """lychgate mutants engine
   lychgate mutants engine no-tail-repair ghost-inode --json
   lychgate mutants engine --search 60 --jobs 2
   lychgate mutants suite --level 0 --level 1 --jobs 2
@@ -57,8 +46,7 @@ exit codes:
 _REQUIREMENT = re.compile(r"\b[DWUF]\d+\b")
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "mutants", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "what", choices=["engine", "suite"], help="mutants of the engine, or of the suite"
     )

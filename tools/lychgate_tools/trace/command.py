@@ -33,17 +33,10 @@ from lychgate_tools.trace.format import Trace, read
 from lychgate_tools.trace.simulated import DeadTasksPlan
 from lychgate_tools.trace.simulated_delivery import DeliveryPlan
 from lychgate_tools.trace.simulated_wal import WalPlan
-from lychgate_tools.ui import (
-    ExitCode,
-    Progress,
-    Subparsers,
-    UserError,
-    add_command,
-    print_json,
-    seconds,
-    table,
-)
+from lychgate_tools.ui import ExitCode, Progress, UserError, add_command, print_json, seconds, table
 
+EXAMPLE = """lychgate trace record simulator --count 20 --out traces
+  lychgate trace check traces/simulator-1.jsonl"""
 Record = Callable[[TextIO, int, int], int]
 """Writes the trace of a seed and a number of calls; how many steps it has."""
 
@@ -82,30 +75,12 @@ SOURCES: dict[str, tuple[Record, str]] = {
 }  # fmt: skip
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(
-        subparsers,
-        "trace",
-        "record traces of the engine and check them against the spec with TLC",
-        "lychgate trace record simulator --count 20 --out traces\n"
-        "  lychgate trace check traces/simulator-1.jsonl",
-    )
-    verbs = parser.add_subparsers(
-        dest="verb", metavar="record|check", required=True, parser_class=type(parser)
-    )
-    _add_record(verbs)
-    _add_check(verbs)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    verbs = parser.add_subparsers(dest="verb", metavar="record|check", required=True)
 
-
-def _add_record(verbs: Subparsers) -> None:
     known = "\n".join(f"  {name:25} {about}" for name, (_, about) in SOURCES.items())
-    record = verbs.add_parser(
-        "record",
-        help="write traces",
-        description=f"write traces, one file for each seed\n\nsources:\n{known}",
-        epilog="example:\n  lychgate trace record processes --calls 40 --out traces",
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
+    example = f"lychgate trace record processes --calls 40 --out traces\n\nsources:\n{known}"
+    record = add_command(verbs, "record", "write traces, one file for each seed", example)
     record.add_argument("source", choices=list(SOURCES), metavar="SOURCE")
     record.add_argument("--out", default=".", metavar="DIR", help="write traces to this directory")
     record.add_argument("--seed", type=positive, default=1, metavar="N", help="the first seed")
@@ -113,18 +88,9 @@ def _add_record(verbs: Subparsers) -> None:
     record.add_argument(
         "--calls", type=positive, default=20, metavar="N", help="calls of each task or process"
     )
-    record.add_argument("--json", action="store_true", default=argparse.SUPPRESS,
-                        help="print the result as JSON")  # fmt: skip
 
-
-def _add_check(verbs: Subparsers) -> None:
-    check = verbs.add_parser(
-        "check",
-        help="check traces against the spec",
-        description="check traces against the spec, all in one run of TLC for each module",
-        epilog="example:\n  lychgate trace check traces/*.jsonl",
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
+    summary = "check traces against the spec, all in one run of TLC for each module"
+    check = add_command(verbs, "check", summary, "lychgate trace check traces/*.jsonl")
     check.add_argument("files", nargs="+", metavar="FILE")
     check.add_argument("--spec", metavar="DIR", help="the directory with manifest.toml")
     check.add_argument(
@@ -139,8 +105,6 @@ def _add_check(verbs: Subparsers) -> None:
     check.add_argument(
         "--invariants", action="store_true", help="also check the invariants of the specification"
     )
-    check.add_argument("--json", action="store_true", default=argparse.SUPPRESS,
-                       help="print the result as JSON")  # fmt: skip
 
 
 def run(args: argparse.Namespace) -> int:

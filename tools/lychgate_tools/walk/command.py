@@ -18,18 +18,12 @@ from lychgate_tools.check.manifest import Model
 from lychgate_tools.check.models import default_jobs
 from lychgate_tools.check.spec_dir import Spec, locate
 from lychgate_tools.tlc import toolchain
-from lychgate_tools.ui import (
-    ExitCode,
-    Progress,
-    Subparsers,
-    UserError,
-    add_command,
-    print_json,
-    seconds,
-    table,
-)
+from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, seconds, table
 from lychgate_tools.walk import bindings, graph
 from lychgate_tools.walk.tour import Walk, walk
+
+EXAMPLE = """lychgate walk
+  lychgate walk Lock --json"""
 
 
 @dataclass(frozen=True)
@@ -47,13 +41,7 @@ class WalkOutcome:
         return 100 * self.walk.walked / self.walk.edges if self.walk.edges else 100.0
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(
-        subparsers,
-        "walk",
-        "test the engine along every edge of TLC's state graphs",
-        "lychgate walk\n  lychgate walk Lock --json",
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("models", nargs="*", metavar="MODEL", help="only these models")
     parser.add_argument("--spec", metavar="DIR", help="the directory with manifest.toml")
     parser.add_argument(

@@ -47,7 +47,7 @@ _RESTORE_BYTES_MAX = 4 * 1024 * 1024
 
 
 def list_(store: Store, args: argparse.Namespace) -> int:
-    """A page, oldest first."""
+    """A page, oldest first. For `find`, the filter has the text."""
     after = parse_cursor(args.cursor) if args.cursor else None
     wanted = (
         record
@@ -67,11 +67,6 @@ def list_(store: Store, args: argparse.Namespace) -> int:
         _say("none")
     _warn_damaged(store)
     return ExitCode.OK
-
-
-def find(store: Store, args: argparse.Namespace) -> int:
-    """The same among the records that contain a text, which the filter has."""
-    return list_(store, args)
 
 
 def show(store: Store, args: argparse.Namespace) -> int:

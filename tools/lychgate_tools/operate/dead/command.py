@@ -21,10 +21,9 @@ from lychgate_tools.operate.dead.app import load_codec
 from lychgate_tools.operate.dead.database import SqlStore
 from lychgate_tools.operate.dead.disk import DiskStore
 from lychgate_tools.operate.dead.records import Filter, Store, parse_time
-from lychgate_tools.ui import ExitCode, Subparsers, UserError, add_command
+from lychgate_tools.ui import ExitCode, UserError, add_command
 
-_SUMMARY = "list, show, retry, remove, export or verify dead tasks while workers run"
-_EXAMPLE = """lychgate dead list storage --class 'shop.*' --since 7d
+EXAMPLE = """lychgate dead list storage --class 'shop.*' --since 7d
   lychgate dead show storage 00001764500000000000-0123456789abcdef
   lychgate dead retry sqlite:///tasks.db --all --rate 20 --dry-run
   lychgate dead export storage --output dead.jsonl
@@ -35,7 +34,7 @@ since the epoch. --class and --error are patterns (*, ?), and may be given sever
 _ACTIONS: dict[str, tuple[Callable[[Store, argparse.Namespace], int], str, str]] = {
     "list": (actions.list_, "list dead tasks, oldest first", "list storage --limit 20"),
     "show": (actions.show, "show everything about these tasks", "show storage ID"),
-    "find": (actions.find, "list dead tasks that contain a text", "find storage timeout"),
+    "find": (actions.list_, "list dead tasks that contain a text", "find storage timeout"),
     "count": (actions.count, "count dead tasks", "count storage --by error"),
     "retry": (actions.retry, "requeue dead tasks with new ids", "retry storage --all"),
     "remove": (actions.remove, "remove dead tasks by id", "remove storage ID"),
@@ -49,17 +48,10 @@ _FILTERED = ("list", "find", "count", "retry", "purge", "export")
 _CHANGES = ("retry", "remove", "purge", "import")
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "dead", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     choices = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
     for name, (_, summary, example) in _ACTIONS.items():
-        action = choices.add_parser(
-            name,
-            help=summary,
-            description=summary,
-            epilog=f"example:\n  lychgate dead {example}",
-            formatter_class=argparse.RawDescriptionHelpFormatter,
-        )
+        action = add_command(choices, name, summary, f"lychgate dead {example}")
         action.add_argument("store", metavar="STORE", help="a directory, or the URL of a database")
         _add_own(action, name)
         if name in _FILTERED:
@@ -75,10 +67,6 @@ def add_parser(subparsers: Subparsers) -> None:
             )
         action.add_argument(
             "--prefix", default=PREFIX, help="prefix of a disk store (default: %(default)s)"
-        )
-        # what stood before the action must not be undone by a default
-        action.add_argument(
-            "--json", action="store_true", default=argparse.SUPPRESS, help="print JSON lines"
         )
 
 

@@ -17,23 +17,12 @@ import sys
 from dataclasses import asdict
 
 from lychgate_tools.operate.doctor.check import FAILS, OK, UNKNOWN, WARNING, Check
-from lychgate_tools.ui import (
-    ExitCode,
-    Subparsers,
-    UserError,
-    add_command,
-    colour,
-    plain,
-    print_json,
-)
+from lychgate_tools.ui import ExitCode, UserError, colour, plain, print_json
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(
-        subparsers,
-        "doctor",
-        "check whether a directory is suitable for a store",
-        "lychgate doctor /srv/queue",
-    )
+EXAMPLE = "lychgate doctor /srv/queue"
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="the directory; it may be missing")
 
 

@@ -13,19 +13,10 @@ from lychgate_conformance.adapters.third_party import all_stores, spec
 from lychgate_tools.parallel import each
 from lychgate_tools.project.results import mutants, page
 from lychgate_tools.project.results.stores import Held, hold
-from lychgate_tools.ui import (
-    ExitCode,
-    Progress,
-    Subparsers,
-    UserError,
-    add_command,
-    print_json,
-    unknown,
-)
+from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, unknown
 
 PARTS = ("stores", "mutants")
-_SUMMARY = "test third-party stores and the suite's own mutants; write the page of the results"
-_EXAMPLE = """lychgate results --check docs/results.md
+EXAMPLE = """lychgate results --check docs/results.md
   lychgate results --write docs/results.md
   lychgate results --part stores --store litequeue_store:Full
   lychgate results --part mutants --write docs/results.md --jobs 2
@@ -37,8 +28,7 @@ exit codes:
   0 done   1 the page is incomplete, or a mutant survives   2 a store is missing   4 usage"""
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "results", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--write", metavar="FILE", help="update this page and its data")
     parser.add_argument("--check", metavar="FILE", help="only check that this page is complete")
     parser.add_argument("--part", choices=PARTS, action="append", default=[], help="only this part")

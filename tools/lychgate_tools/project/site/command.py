@@ -16,16 +16,14 @@ from pathlib import Path
 
 from lychgate_tools.check.spec_dir import checkout
 from lychgate_tools.project.site.links import broken
-from lychgate_tools.ui import ExitCode, Subparsers, UserError, add_command, print_json
+from lychgate_tools.ui import ExitCode, UserError, print_json
 
-_SUMMARY = "make a static, searchable site of the pages, with working links"
-_EXAMPLE = "lychgate site site/"
+EXAMPLE = "lychgate site site/"
 _MARK = "lychgate-site.txt"
 """In each site that was made: who has it may be made again, anything else is left alone."""
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "site", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "directory", metavar="DIR", type=Path, help="directory of the site; created if missing"
     )

@@ -33,10 +33,9 @@ from lychgate.sql.schema import apply, check, status
 from lychgate_tools.bench.measure import surroundings
 from lychgate_tools.project.soak.worker import PRODUCERS
 from lychgate_tools.sql_server import SERVERS
-from lychgate_tools.ui import ExitCode, Progress, Subparsers, UserError, add_command, print_json
+from lychgate_tools.ui import ExitCode, Progress, UserError, print_json
 
-_SUMMARY = "test a database under load while workers are replaced and killed"
-_EXAMPLE = """lychgate soak
+EXAMPLE = """lychgate soak
   lychgate soak --engine mariadb --workers 8 --tasks 2000
   lychgate soak 'postgresql://app@db.example/test'
 
@@ -228,8 +227,7 @@ def outcome(url: str, plan: Plan, fleet: Fleet, log: str, seconds: float) -> Out
 # --- the command --------------------------------------------------------------------------------
 
 
-def add_parser(subparsers: Subparsers) -> None:
-    parser = add_command(subparsers, "soak", _SUMMARY, _EXAMPLE)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "url", nargs="?", help="a database with empty tables (default: start a server)"
     )
