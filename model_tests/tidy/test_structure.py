@@ -22,16 +22,6 @@ PACKAGES = {
 }
 
 
-_CONFORM = "lychgate_conformance"
-KNOWN_CYCLES = {
-    f"{_CONFORM}.harness.context": {
-        f"{_CONFORM}.harness.{it}" for it in ("delivery_queue", "store", "target")
-    },
-    f"{_CONFORM}.runner.smoke": {f"{_CONFORM}.runner.smoke_delivery"},
-}
-"""Imports that close a cycle and are to be removed."""
-
-
 def _modules() -> dict[str, Path]:
     """Every module of the three packages, by its dotted name."""
     found = {}
@@ -68,9 +58,6 @@ def test_no_import_cycles() -> None:
     modules = _modules()
     graph = {name: set(_imported(path, modules)) & set(modules) for name, path in modules.items()}
     assert len(graph) > 300
-    for name, known in KNOWN_CYCLES.items():
-        assert known <= graph[name], f"{name} has changed: take it out of KNOWN_CYCLES"
-        graph[name] -= known
     assert not cycle(graph), " <- ".join(cycle(graph))
     assert cycle({"a": {"b"}, "b": {"a"}})
 
