@@ -39,16 +39,11 @@ _CODES: tuple[tuple[type[LychgateError], str], ...] = (
 class CodedError(Exception):
     """An error with its code; the cause is the engine's own."""
 
-    def __init__(self, code: str, cause: LychgateError) -> None:
+    def __init__(self, cause: LychgateError) -> None:
         super().__init__(f"{type(cause).__name__}: {cause}")
-        self.code = code
+        self.code = next((code for kind, code in _CODES if isinstance(cause, kind)), "internal")
         self.definite = cause.definite
         self.errno: int | None = getattr(cause, "errno", None)
-
-
-def _coded(error: LychgateError) -> CodedError:
-    code = next((code for kind, code in _CODES if isinstance(error, kind)), "internal")
-    return CodedError(code, error)
 
 
 class Engine:
@@ -67,7 +62,7 @@ class Engine:
         try:
             self._queue = DeliveryQueue(path, clock=self._now, **limits)
         except LychgateError as error:
-            raise _coded(error) from error
+            raise CodedError(error) from error
 
     def _now(self) -> float:
         if self._now_ms is None:
@@ -82,7 +77,7 @@ class Engine:
         try:
             return getattr(self._queue, method)(*args, **kwargs)
         except LychgateError as error:
-            raise _coded(error) from error
+            raise CodedError(error) from error
 
     def enqueue(self, payload: bytes) -> Answer:
         answer = self._do("enqueue", payload)

@@ -28,7 +28,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from lychgate_conformance.adapters.third_party.mapping_adapter import make_directory
+from lychgate_conformance.adapters.sqlite_store import file_prefix
 
 Task = tuple[str, Any, float | None]
 
@@ -58,11 +58,8 @@ class KeyValue:
     def __init__(
         self, factory: Callable[[str], Any], path: str, prefix: str, fsync_frequency: float = 0.0
     ) -> None:
-        if "/" in prefix or "\0" in prefix:
-            raise ValueError("a prefix is the start of a file name")
-        make_directory(Path(path).absolute())
         self.factory = factory
-        self.path = os.path.join(os.path.abspath(path), f"{prefix}store")
+        self.path = f"{file_prefix(path, prefix)}store"
         self.claims = {**CLAIMS, **getattr(factory, "claims", {})}
         self.start()
 

@@ -30,6 +30,34 @@ def _fsync(directory: Path) -> None:
         os.close(fd)
 
 
+def make_directory(directory: Path) -> None:
+    """Creates it with its parents, and makes each new directory entry durable."""
+    for parent in reversed([it for it in (directory, *directory.parents) if not it.exists()]):
+        parent.mkdir(exist_ok=True)
+        _fsync(parent.parent)
+
+
+def file_prefix(path: str, prefix: str) -> str:
+    """Creates the directory of a store. The paths of all its files begin with the result."""
+    if "/" in prefix or "\0" in prefix:
+        raise ValueError("a prefix is the start of a file name")
+    make_directory(Path(path).absolute())
+    return os.path.join(Path(path).absolute(), prefix)
+
+
+def dead_record(
+    task_id: str, context: object, exception: object, task_class: str, attempts: int
+) -> dict[str, Any]:
+    """The fields of a dead task."""
+    try:
+        message = str(exception)
+    except Exception:  # its text cannot be made, and the task must not be lost for that
+        message = ""
+    names = ("task_id", "task_class", "attempts", "context", "error_class", "error_message")
+    values = (task_id, task_class, attempts, context, type(exception).__qualname__, message)
+    return dict(zip(names, values, strict=True)) | {"failed_at": time.time(), "enqueued_at": None}
+
+
 class Rollback:
     """A rollback journal."""
 
@@ -40,15 +68,9 @@ class Rollback:
     }  # fmt: skip
 
     def __init__(self, path: str, prefix: str, fsync_frequency: float = 0.0) -> None:
-        if "/" in prefix or "\0" in prefix:
-            raise ValueError("a prefix is the start of a file name")
-        directory = Path(path).absolute()
-        for parent in reversed([it for it in (directory, *directory.parents) if not it.exists()]):
-            parent.mkdir(exist_ok=True)
-            _fsync(parent.parent)
-        file = directory / f"{prefix}db"
+        file = Path(f"{file_prefix(path, prefix)}db")
         os.close(os.open(file, os.O_RDWR | os.O_CREAT, 0o600))  # SQLite lets the umask decide
-        _fsync(directory)
+        _fsync(file.parent)
         self.db = sqlite3.connect(file, timeout=30.0, isolation_level=None)
         for pragma in self.pragmas:
             self.db.execute(f"PRAGMA {pragma}")
@@ -73,14 +95,7 @@ class Rollback:
     def add_dead_task(
         self, task_id: str, context: Any, exception: object, task_class: str, attempts: int
     ) -> None:
-        try:
-            message = str(exception)
-        except Exception:  # its text cannot be made, and the task must not be lost for that
-            message = ""
-        names = ("task_id", "task_class", "attempts", "context", "error_class", "error_message")
-        values = (task_id, task_class, attempts, context, type(exception).__name__, message)
-        times = {"failed_at": time.time(), "enqueued_at": None}
-        record = json.dumps(dict(zip(names, values, strict=True)) | times)
+        record = json.dumps(dead_record(task_id, context, exception, task_class, attempts))
         self.db.execute("INSERT INTO dead (id, record) VALUES (?, ?)", (task_id, record))
 
     def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[Any]:
