@@ -57,11 +57,8 @@ class QueueChecker(Checker):
             return Outcome(_NOTHING, str(error))
 
     def further(self, left: Left, view: View) -> str:
-        size = sum(
-            len(content)
-            for path, content in ({} if isinstance(left, Path) else left.files()).items()
-            if "segment" in path or "manifest" in path
-        )
+        files = {} if isinstance(left, Path) else left.files()
+        size = sum(len(content) for path, content in files.items() if is_log(path))
         if size > self._bytes_max:
             return f"{size} bytes of log and manifests; the bound is {self._bytes_max}"
         return super().further(left, view)
@@ -124,6 +121,11 @@ def bytes_max(limits: Mapping[str, object]) -> float:
     if not isinstance(segments, int) or not isinstance(size, int):
         return math.inf
     return 2 * segments * size + _MANIFESTS_BYTES
+
+
+def is_log(name: str) -> bool:
+    """Whether a file counts towards that bound."""
+    return "segment" in name or "manifest" in name
 
 
 class QueueExplorer(Explorer):

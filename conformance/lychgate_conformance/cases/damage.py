@@ -25,12 +25,13 @@ from lychgate_conformance.harness.assertions import (
     expect_order,
     refused,
 )
-from lychgate_conformance.harness.case import case
+from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import PREFIX, Context
 from lychgate_conformance.harness.store import Store
 from lychgate_conformance.verdict import NotMeasured
 
-LAYOUT = "stores, disk_layout"
+case = CaseGroup("stores, disk_layout")
+
 JUNK = (
     b"\n",
     b"junk\n",
@@ -42,12 +43,11 @@ JUNK = (
 )
 
 
-def three(context: Context) -> Store:
-    """A store with the dead tasks a, b and c."""
-    store = context.open()
+def three(context: Context, store: Store) -> list[bytes]:
+    """Adds the dead tasks a, b and c; their lines."""
     for task_id in "abc":
         store.add_dead_task(task_id, {"id": task_id})
-    return store
+    return lines(data_file(context))
 
 
 def rewrite(context: Context, content: bytes) -> None:
@@ -73,49 +73,42 @@ def repaired(context: Context, store: Store, before: str) -> None:
     expect_dead(again, before[1:] + "n")
 
 
-@case("L0-DMG-001", "junk lines are skipped, the dead tasks around them are not", "D16, F3", LAYOUT)
-def junk_is_skipped(context: Context) -> None:
-    store = three(context)
-    a, b, c = lines(data_file(context))
+@case("L0-DMG-001", "junk lines are skipped, the dead tasks around them are not", "D16, F3")
+def junk_is_skipped(context: Context, store: Store) -> None:
+    a, b, c = three(context, store)
     rewrite(context, JUNK[0] + a + b"".join(JUNK) + b + JUNK[2] + c + JUNK[1])
     expect_dead(store, "abc")
     expect_dead(context.reopen(store), "abc")
 
 
-@case("L0-DMG-002", "a line with a wrong CRC is not listed and not found", "D16", LAYOUT)
-def bad_crc_is_skipped(context: Context) -> None:
-    store = three(context)
-    a, b, c = lines(data_file(context))
+@case("L0-DMG-002", "a line with a wrong CRC is not listed and not found", "D16")
+def bad_crc_is_skipped(context: Context, store: Store) -> None:
+    a, b, c = three(context, store)
     for at in (0, len(b) // 2, len(b) - 2):
         rewrite(context, a + flip(b, at) + c)
         expect_dead(store, "ac")
         expect(store.find_dead_task("b") is None, f"b is found with byte {at} changed")
 
 
-@case("L0-DMG-003", "a last line without its newline is torn, whatever its CRC", "D16", LAYOUT)
-def torn_line_is_skipped(context: Context) -> None:
-    store = three(context)
-    a, b, c = lines(data_file(context))
+@case("L0-DMG-003", "a last line without its newline is torn, whatever its CRC", "D16")
+def torn_line_is_skipped(context: Context, store: Store) -> None:
+    a, b, c = three(context, store)
     for torn in (c[:-1], c[:-2], c[:9], c[:1]):
         rewrite(context, a + b + torn)
         expect_dead(store, "ab")
         expect(store.find_dead_task("c") is None, "a torn record is found")
 
 
-@case(
-    "L0-DMG-004", "adding after a torn line harms neither the new record nor the old", "D11", LAYOUT
-)
-def torn_tail_is_repaired(context: Context) -> None:
-    store = three(context)
-    a, b, c = lines(data_file(context))
+@case("L0-DMG-004", "adding after a torn line harms neither the new record nor the old", "D11")
+def torn_tail_is_repaired(context: Context, store: Store) -> None:
+    a, b, c = three(context, store)
     rewrite(context, a + b + c[: len(c) // 2])
     repaired(context, store, "ab")
 
 
-@case("L0-DMG-005", "a torn line in a file of nothing else is repaired", "D11", LAYOUT)
-def only_a_torn_line(context: Context) -> None:
-    store = three(context)
-    a, _, _ = lines(data_file(context))
+@case("L0-DMG-005", "a torn line in a file of nothing else is repaired", "D11")
+def only_a_torn_line(context: Context, store: Store) -> None:
+    a, _, _ = three(context, store)
     rewrite(context, a[:-1])
     expect_dead(store, "")
     store.add_dead_task("n", {"id": "n"})
@@ -123,58 +116,45 @@ def only_a_torn_line(context: Context) -> None:
 
 
 @case(
-    "L0-DMG-006",
-    "a whole line that lacks only its newline does not swallow the next",
-    "D11, D16",
-    LAYOUT,
+    "L0-DMG-006", "a whole line that lacks only its newline does not swallow the next", "D11, D16"
 )
-def missing_newline(context: Context) -> None:
-    store = three(context)
-    a, b, c = lines(data_file(context))
+def missing_newline(context: Context, store: Store) -> None:
+    a, b, c = three(context, store)
     rewrite(context, a + b + c[:-1])
     repaired(context, store, "ab")
 
 
-@case("L0-DMG-007", "a tail of NULs is repaired", "D28", LAYOUT)
-def nul_tail(context: Context) -> None:
-    store = three(context)
-    a, b, c = lines(data_file(context))
+@case("L0-DMG-007", "a tail of NULs is repaired", "D28")
+def nul_tail(context: Context, store: Store) -> None:
+    a, b, c = three(context, store)
     rewrite(context, a + b + b"\0" * len(c))
     repaired(context, store, "ab")
 
 
-@case(
-    "L0-DMG-008",
-    "NULs after part of a line, and NULs longer than a block, are repaired",
-    "D28",
-    LAYOUT,
-)
-def nul_after_fragment(context: Context) -> None:
-    store = three(context)
-    a, b, c = lines(data_file(context))
+@case("L0-DMG-008", "NULs after part of a line, and NULs longer than a block, are repaired", "D28")
+def nul_after_fragment(context: Context, store: Store) -> None:
+    a, b, c = three(context, store)
     rewrite(context, a + b + c[:20] + b"\0" * 10_000)
     repaired(context, store, "ab")
 
 
-@case("L0-DMG-009", "a NUL tail of 32 MB is no more than a torn line", "D28, F3", LAYOUT)
-def huge_nul_tail(context: Context) -> None:
-    store = three(context)
+@case("L0-DMG-009", "a NUL tail of 32 MB is no more than a torn line", "D28, F3")
+def huge_nul_tail(context: Context, store: Store) -> None:
+    three(context, store)
     with data_file(context).open("ab") as file:
         file.truncate(file.tell() + 32 * 1024 * 1024)
     repaired(context, store, "abc")
 
 
-@case("L0-DMG-010", "NULs and then whole lines: the lines after them count", "D28, D16", LAYOUT)
-def nul_in_the_middle(context: Context) -> None:
-    store = three(context)
-    a, b, c = lines(data_file(context))
+@case("L0-DMG-010", "NULs and then whole lines: the lines after them count", "D28, D16")
+def nul_in_the_middle(context: Context, store: Store) -> None:
+    a, b, c = three(context, store)
     rewrite(context, a + b"\0" * 300 + b"\n" + b + c)
     repaired(context, store, "abc")
 
 
-@case("L0-DMG-011", "a newer damaged record does not hide an older whole one", "D26", LAYOUT)
-def damaged_does_not_hide(context: Context) -> None:
-    store = context.open()
+@case("L0-DMG-011", "a newer damaged record does not hide an older whole one", "D26")
+def damaged_does_not_hide(context: Context, store: Store) -> None:
     store.add_dead_task("job", {"n": 1})
     store.add_dead_task("job", {"n": 2})
     old, new = lines(data_file(context))
@@ -184,10 +164,9 @@ def damaged_does_not_hide(context: Context) -> None:
         expect(found is not None and found.context == {"n": 1}, f"find gives {found!r}")
 
 
-@case("L0-DMG-012", "adding touches no complete line, not even a damaged one", "D11", LAYOUT)
-def complete_lines_are_untouched(context: Context) -> None:
-    store = three(context)
-    a, b, c = lines(data_file(context))
+@case("L0-DMG-012", "adding touches no complete line, not even a damaged one", "D11")
+def complete_lines_are_untouched(context: Context, store: Store) -> None:
+    a, b, c = three(context, store)
     content = a + JUNK[1] + flip(b, 12) + c
     rewrite(context, content + c[:15])
     store.add_dead_task("n", {"id": "n"})
@@ -195,10 +174,9 @@ def complete_lines_are_untouched(context: Context) -> None:
     expect(now.startswith(content), "complete lines in front of a torn one were changed")
 
 
-@case("L0-DMG-013", "removing drops damaged lines and keeps every whole one", "D12", LAYOUT)
-def removing_drops_damage(context: Context) -> None:
-    store = three(context)
-    a, b, c = lines(data_file(context))
+@case("L0-DMG-013", "removing drops damaged lines and keeps every whole one", "D12")
+def removing_drops_damage(context: Context, store: Store) -> None:
+    a, b, c = three(context, store)
     rewrite(context, JUNK[1] + a + flip(b, 12) + JUNK[2] + b + c[:11])
     expect_equal("the count", store.remove_dead_tasks(["a"]), 1)
     expect_dead(store, "b")
@@ -206,21 +184,17 @@ def removing_drops_damage(context: Context) -> None:
     expect(left == [b], f"{len(left)} lines are left, expected the one of b")
 
 
-@case(
-    "L0-DMG-014", "a damaged record of a requested id is not counted as found", "D12, D16", LAYOUT
-)
-def damaged_is_not_found(context: Context) -> None:
-    store = three(context)
-    a, b, c = lines(data_file(context))
+@case("L0-DMG-014", "a damaged record of a requested id is not counted as found", "D12, D16")
+def damaged_is_not_found(context: Context, store: Store) -> None:
+    a, b, c = three(context, store)
     rewrite(context, a + flip(b, 12) + c[:-1])
     expect_equal("the count", store.remove_dead_tasks(["b", "c"]), 0)
     expect_dead(store, "a")
 
 
-@case("L0-DMG-015", "what was skipped and repaired is counted in stats", "D33", LAYOUT)
-def damage_is_counted(context: Context) -> None:
-    store = three(context)
-    a, b, c = lines(data_file(context))
+@case("L0-DMG-015", "what was skipped and repaired is counted in stats", "D33")
+def damage_is_counted(context: Context, store: Store) -> None:
+    a, b, c = three(context, store)
     before = store.optional("stats")
     rewrite(context, a + flip(b, 12) + c[:20])
     store.list_dead_tasks()
@@ -231,9 +205,9 @@ def damage_is_counted(context: Context) -> None:
     expect(bool(grown), "a skipped line and a repaired tail show nowhere in stats")
 
 
-@case("L0-DMG-016", "an orphan staging file is not read and not in the way", "D18", LAYOUT)
-def orphan_staging(context: Context) -> None:
-    store = three(context)
+@case("L0-DMG-016", "an orphan staging file is not read and not in the way", "D18")
+def orphan_staging(context: Context, store: Store) -> None:
+    three(context, store)
     whole = data_file(context).read_bytes()
     store.close()
     staging_file(context).write_bytes(whole + whole.replace(b'"a"', b'"z"') + b"torn")
@@ -244,9 +218,9 @@ def orphan_staging(context: Context) -> None:
     expect_dead(context.reopen(store), "bc")
 
 
-@case("L0-DMG-017", "an empty data file is a store without dead tasks", "D9", LAYOUT)
-def empty_data_file(context: Context) -> None:
-    store = three(context)
+@case("L0-DMG-017", "an empty data file is a store without dead tasks", "D9")
+def empty_data_file(context: Context, store: Store) -> None:
+    three(context, store)
     store.close()
     rewrite(context, b"")
     store = context.open()
@@ -259,7 +233,6 @@ def empty_data_file(context: Context) -> None:
     "L0-DMG-018",
     "a directory in place of the data file is a clear error, and stays where it is",
     "F3",
-    LAYOUT,
 )
 def directory_for_data(context: Context) -> None:
     data_file(context).mkdir(parents=True)
@@ -271,9 +244,8 @@ def directory_for_data(context: Context) -> None:
     expect(data_file(context).is_dir(), "the directory is gone")
 
 
-@case("L0-DMG-019", "a directory in place of a tasks file stops nobody", "W14, F3", LAYOUT)
-def directory_for_wal(context: Context) -> None:
-    store = context.open()
+@case("L0-DMG-019", "a directory in place of a tasks file stops nobody", "W14, F3")
+def directory_for_wal(context: Context, store: Store) -> None:
     kept = store.add_task("kept", publish_at=YEAR_9999)
     store.close()
     (context.path / f"{PREFIX}0-20200101-77-00112233445566aa").mkdir()
@@ -282,9 +254,8 @@ def directory_for_wal(context: Context) -> None:
     expect_ids("pending tasks", store.pending_ids(), [kept, new])
 
 
-@case("L0-DMG-020", "a foreign tasks file of junk stops nobody", "W14, F3", LAYOUT)
-def junk_wal(context: Context) -> None:
-    store = context.open()
+@case("L0-DMG-020", "a foreign tasks file of junk stops nobody", "W14, F3")
+def junk_wal(context: Context, store: Store) -> None:
     kept = store.add_task("kept", publish_at=YEAR_9999)
     store.close()
     junk = context.path / f"{PREFIX}0-20200101-77-00112233445566aa"
@@ -303,22 +274,25 @@ def waiting_file(context: Context, count: int = 4) -> list[str]:
     return ids
 
 
-@case("L0-DMG-021", "damaged lines of a tasks file are skipped, the others replayed", "W7", LAYOUT)
+def expect_waiting(context: Context, store: Store, ids: list[str]) -> Store:
+    """These tasks wait, also after the store is opened again; the new store."""
+    expect_ids("pending tasks", store.pending_ids(), ids)
+    store = context.reopen(store)
+    expect_ids("pending tasks after reopening", store.pending_ids(), ids)
+    return store
+
+
+@case("L0-DMG-021", "damaged lines of a tasks file are skipped, the others replayed", "W7")
 def damaged_wal(context: Context) -> None:
     ids = waiting_file(context)
     file = the_wal_file(context)
     found = lines(file)
     file.write_bytes(found[0] + flip(found[1], 13) + JUNK[1] + found[2] + b"\0\0\n" + found[3])
     store = context.open()
-    expect_ids("pending tasks", store.pending_ids(), [ids[0], ids[2], ids[3]])
-    expect_ids(
-        "pending tasks after reopening",
-        context.reopen(store).pending_ids(),
-        [ids[0], ids[2], ids[3]],
-    )
+    expect_waiting(context, store, [ids[0], ids[2], ids[3]])
 
 
-@case("L0-DMG-022", "a torn tasks file takes new tasks without harm to either", "W6", LAYOUT)
+@case("L0-DMG-022", "a torn tasks file takes new tasks without harm to either", "W6")
 def torn_wal(context: Context) -> None:
     for keep in (1, -1):
         ids = waiting_file(context)
@@ -327,26 +301,23 @@ def torn_wal(context: Context) -> None:
         file.write_bytes(b"".join(found[:-1]) + found[-1][:keep])
         store = context.open()
         new = store.add_task("new", publish_at=YEAR_9999)
-        expect_ids("pending tasks", store.pending_ids(), [*ids[:-1], new])
-        store = context.reopen(store)
-        expect_ids("pending tasks after reopening", store.pending_ids(), [*ids[:-1], new])
+        store = expect_waiting(context, store, [*ids[:-1], new])
         for task_id in [*ids[:-1], new]:
             store.remove_task(task_id)
         store.close()
 
 
-@case("L0-DMG-023", "a tasks file with a tail of NULs is replayed up to it", "W6, D28", LAYOUT)
+@case("L0-DMG-023", "a tasks file with a tail of NULs is replayed up to it", "W6, D28")
 def nul_wal(context: Context) -> None:
     ids = waiting_file(context)
     with the_wal_file(context).open("ab") as file:
         file.write(b"\0" * 5000)
     store = context.open()
     new = store.add_task("new", publish_at=YEAR_9999)
-    expect_ids("pending tasks", store.pending_ids(), [*ids, new])
-    expect_ids("pending tasks after reopening", context.reopen(store).pending_ids(), [*ids, new])
+    expect_waiting(context, store, [*ids, new])
 
 
-@case("L0-DMG-024", "a task that cannot be decoded is reported and not lost", "W7, D30", LAYOUT)
+@case("L0-DMG-024", "a task that cannot be decoded is reported and not lost", "W7, D30")
 def undecodable_task(context: Context) -> None:
     ids = waiting_file(context, 2)
     file = the_wal_file(context)
@@ -358,31 +329,19 @@ def undecodable_task(context: Context) -> None:
         store.close()
 
 
-@case(
-    "L0-DMG-025",
-    "a dead task whose context cannot be decoded is listed all the same",
-    "D30",
-    LAYOUT,
-)
-def undecodable_context(context: Context) -> None:
-    store = three(context)
-    found = lines(data_file(context))[1]
+@case("L0-DMG-025", "a dead task whose context cannot be decoded is listed all the same", "D30")
+def undecodable_context(context: Context, store: Store) -> None:
+    a, found, c = three(context, store)
     body = found[9:-1].replace(b'"context":{"id":"b"}', b'"codec":"cipher","data":"AAECAw=="')
     if body == found[9:-1]:
         raise NotMeasured("the dead-task line keeps its context in another form")
-    a, _, c = lines(data_file(context))
     rewrite(context, a + seal(body) + c)
     expect_order("dead tasks", store.dead_ids(), ["a", "b", "c"])
     expect_equal("the count", store.remove_dead_tasks(["a"]), 1)
     expect_order("dead tasks", store.dead_ids(), ["b", "c"])
 
 
-@case(
-    "L0-DMG-026",
-    "a tasks file that is a dangling symlink or a pipe stops nobody",
-    "F3, W14",
-    LAYOUT,
-)
+@case("L0-DMG-026", "a tasks file that is a dangling symlink or a pipe stops nobody", "F3, W14")
 def strange_wals(context: Context) -> None:
     waiting_file(context, 1)
     (context.path / f"{PREFIX}0-20200101-77-00112233445566aa").symlink_to(context.root / "nowhere")

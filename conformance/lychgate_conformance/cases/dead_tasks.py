@@ -13,13 +13,12 @@ from lychgate_conformance.harness.assertions import (
     expect_value,
     refused,
 )
-from lychgate_conformance.harness.case import case
+from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.store import Store
 from lychgate_conformance.protocol.wire import ErrorText, Opaque
 
-ORDERED = "stores, list_order=file"
-KEPT = "stores, duplicates=kept"
+case = CaseGroup("stores")
 
 
 def fill(store: Store, count: int) -> list[str]:
@@ -31,8 +30,7 @@ def fill(store: Store, count: int) -> list[str]:
 
 
 @case("L0-DEAD-001", "a dead task is listed with everything that was said of it", "D2, D30")
-def record_is_whole(context: Context) -> None:
-    store = context.open()
+def record_is_whole(store: Store) -> None:
     before = time.time()
     store.add_dead_task("job", {"order": 7}, ErrorText("no stock"), "shop.Ship", 21)
     after = time.time()
@@ -49,16 +47,14 @@ def record_is_whole(context: Context) -> None:
 
 
 @case("L0-DEAD-002", "a dead task is found by its id, the same as it is listed", "D2, D16")
-def found_is_listed(context: Context) -> None:
-    store = context.open()
+def found_is_listed(store: Store) -> None:
     fill(store, 5)
     for dead in store.list_dead_tasks():
         expect(store.find_dead_task(dead.task_id) == dead, f"find gives another {dead.task_id}")
 
 
 @case("L0-DEAD-003", "an unknown id is not found, nor is one that only looks alike", "D2, D16")
-def unknown_is_not_found(context: Context) -> None:
-    store = context.open()
+def unknown_is_not_found(store: Store) -> None:
     expect(store.find_dead_task("job") is None, "something is found in an empty store")
     store.add_dead_task("job-1")
     for other in ("job", "job-", "job-11", "JOB-1", "ob-1"):
@@ -66,15 +62,13 @@ def unknown_is_not_found(context: Context) -> None:
 
 
 @case("L0-DEAD-004", "nothing is dead in a new store", "D2")
-def nothing_is_dead(context: Context) -> None:
-    store = context.open()
+def nothing_is_dead(store: Store) -> None:
     expect_equal("dead tasks", store.dead_ids(), [])
     expect_equal("a page of dead tasks", store.list_dead_tasks(10, 5), [])
 
 
-@case("L0-DEAD-005", "dead tasks are listed in the order of their adding", "D16", ORDERED)
-def listed_in_order(context: Context) -> None:
-    store = context.open()
+@case("L0-DEAD-005", "dead tasks are listed in the order of their adding", "D16", "list_order=file")
+def listed_in_order(context: Context, store: Store) -> None:
     ids = [f"task-{n}" for n in range(30)]
     context.rng.shuffle(ids)
     for task_id in ids:
@@ -83,8 +77,7 @@ def listed_in_order(context: Context) -> None:
 
 
 @case("L0-DEAD-006", "pages of any size put together are the whole list", "D16")
-def pages_are_the_whole(context: Context) -> None:
-    store = context.open()
+def pages_are_the_whole(store: Store) -> None:
     fill(store, 23)
     whole = store.dead_ids()
     for size in (1, 2, 7, 23, 24):
@@ -97,8 +90,7 @@ def pages_are_the_whole(context: Context) -> None:
 
 
 @case("L0-DEAD-007", "limit and offset at their ends: none, beyond, from the middle on", "D16")
-def paging_at_the_ends(context: Context) -> None:
-    store = context.open()
+def paging_at_the_ends(store: Store) -> None:
     fill(store, 6)
     whole = store.dead_ids()
     expect_equal("limit 0", store.list_dead_tasks(0), [])
@@ -111,8 +103,7 @@ def paging_at_the_ends(context: Context) -> None:
 
 
 @case("L0-DEAD-008", "remove counts the distinct ids that it found", "D12")
-def remove_counts(context: Context) -> None:
-    store = context.open()
+def remove_counts(store: Store) -> None:
     ids = fill(store, 6)
     count = store.remove_dead_tasks([ids[0], "unknown", ids[3], ids[0]])
     expect_equal("the count", count, 2)
@@ -120,8 +111,7 @@ def remove_counts(context: Context) -> None:
 
 
 @case("L0-DEAD-009", "removing no ids at all gives 0 and changes nothing", "D12")
-def remove_nothing(context: Context) -> None:
-    store = context.open()
+def remove_nothing(store: Store) -> None:
     expect_equal("the count in an empty store", store.remove_dead_tasks([]), 0)
     ids = fill(store, 3)
     expect_equal("the count", store.remove_dead_tasks([]), 0)
@@ -129,8 +119,7 @@ def remove_nothing(context: Context) -> None:
 
 
 @case("L0-DEAD-010", "removing unknown ids gives 0 and changes nothing", "D12")
-def remove_unknown(context: Context) -> None:
-    store = context.open()
+def remove_unknown(store: Store) -> None:
     expect_equal("the count in an empty store", store.remove_dead_tasks(["unknown"]), 0)
     ids = fill(store, 3)
     count = store.remove_dead_tasks(["unknown", "task", "task-000"])
@@ -139,8 +128,7 @@ def remove_unknown(context: Context) -> None:
 
 
 @case("L0-DEAD-011", "what is not removed stays whole and in order", "D12, D17")
-def survivors_are_untouched(context: Context) -> None:
-    store = context.open()
+def survivors_are_untouched(context: Context, store: Store) -> None:
     ids = fill(store, 40)
     before = {it.task_id: it for it in store.list_dead_tasks()}
     order = store.dead_ids()
@@ -154,8 +142,7 @@ def survivors_are_untouched(context: Context) -> None:
 
 
 @case("L0-DEAD-012", "remove takes every record of an id and counts it once", "D26, D12")
-def remove_takes_all_records(context: Context) -> None:
-    store = context.open()
+def remove_takes_all_records(store: Store) -> None:
     for n in range(3):
         store.add_dead_task("twice", {"n": n})
         store.add_dead_task(f"other-{n}")
@@ -165,8 +152,7 @@ def remove_takes_all_records(context: Context) -> None:
 
 
 @case("L0-DEAD-013", "find gives the newest of several records of an id", "D26")
-def find_gives_the_newest(context: Context) -> None:
-    store = context.open()
+def find_gives_the_newest(store: Store) -> None:
     for n in range(3):
         store.add_dead_task("twice", {"n": n}, attempts=n)
         store.add_dead_task(f"other-{n}")
@@ -174,9 +160,8 @@ def find_gives_the_newest(context: Context) -> None:
     expect(found is not None and found.context == {"n": 2}, f"find gave {found!r}")
 
 
-@case("L0-DEAD-014", "list shows every record of an id, in order", "D26, D16", KEPT)
-def list_shows_duplicates(context: Context) -> None:
-    store = context.open()
+@case("L0-DEAD-014", "list shows every record of an id, in order", "D26, D16", "duplicates=kept")
+def list_shows_duplicates(store: Store) -> None:
     for n in range(3):
         store.add_dead_task("twice", {"n": n})
     expect_equal(
@@ -185,8 +170,7 @@ def list_shows_duplicates(context: Context) -> None:
 
 
 @case("L0-DEAD-015", "a dead task that was removed can die again", "U8, D12")
-def add_after_remove(context: Context) -> None:
-    store = context.open()
+def add_after_remove(store: Store) -> None:
     for n in range(3):
         store.add_dead_task("job", {"n": n})
         expect_equal("dead tasks", store.dead_ids(), ["job"])
@@ -200,8 +184,7 @@ def add_after_remove(context: Context) -> None:
     "an exception of a class that nobody can import is kept by name and text",
     "D25, D30",
 )
-def foreign_exception(context: Context) -> None:
-    store = context.open()
+def foreign_exception(store: Store) -> None:
     store.add_dead_task("job", exception=ErrorText("card declined", "foreign"))
     dead = store.list_dead_tasks()[0]
     name = dead.error_class.rpartition(".")[2]
@@ -210,15 +193,13 @@ def foreign_exception(context: Context) -> None:
 
 
 @case("L0-DEAD-017", "an exception whose text cannot be made does not lose the task", "D25")
-def mute_exception(context: Context) -> None:
-    store = context.open()
+def mute_exception(store: Store) -> None:
     store.add_dead_task("job", {"n": 1}, ErrorText("", "mute"))
     expect_equal("dead tasks", store.dead_ids(), ["job"])
 
 
 @case("L0-DEAD-018", "a huge error text is kept or cut, never the reason to fail", "D25")
-def huge_error_text(context: Context) -> None:
-    store = context.open()
+def huge_error_text(store: Store) -> None:
     store.add_dead_task("before")
     store.add_dead_task("job", exception=ErrorText("disk on fire " * 1_000_000))
     store.add_dead_task("after")
@@ -229,8 +210,7 @@ def huge_error_text(context: Context) -> None:
 
 
 @case("L0-DEAD-019", "an error text may hold anything", "D25")
-def any_error_text(context: Context) -> None:
-    store = context.open()
+def any_error_text(store: Store) -> None:
     texts = [
         "two\nlines",
         "nul\0nul",
@@ -249,8 +229,7 @@ def any_error_text(context: Context) -> None:
 
 
 @case("L0-DEAD-020", "a context may be any JSON value", "D30, D25")
-def any_context(context: Context) -> None:
-    store = context.open()
+def any_context(context: Context, store: Store) -> None:
     for n, value in enumerate(JSON_VALUES):
         store.add_dead_task(f"job-{n}", value)
     found = {it.task_id: it.context for it in store.list_dead_tasks()}
@@ -262,8 +241,7 @@ def any_context(context: Context) -> None:
 @case(
     "L0-DEAD-021", "a context that cannot be stored is refused; the store stays usable", "D25, D10"
 )
-def unstorable_context(context: Context) -> None:
-    store = context.open()
+def unstorable_context(store: Store) -> None:
     store.add_dead_task("before")
     error = refused(lambda: store.add_dead_task("bad", {"deep": [Opaque()]}))
     store.add_dead_task("after")
@@ -274,14 +252,8 @@ def unstorable_context(context: Context) -> None:
     expect("before" in ids and "after" in ids, f"a neighbour of the refused record is lost: {ids}")
 
 
-@case(
-    "L0-DEAD-022",
-    "removing from one list touches nothing in the other",
-    "D2, U3",
-    "stores, caller_ids",
-)
-def removals_are_apart(context: Context) -> None:
-    store = context.open()
+@case("L0-DEAD-022", "removing from one list touches nothing in the other", "D2, U3", "caller_ids")
+def removals_are_apart(store: Store) -> None:
     store.add_task("w", task_id="both")
     store.add_dead_task("both")
     expect_equal("the count", store.remove_dead_tasks(["both"]), 1)
@@ -293,8 +265,7 @@ def removals_are_apart(context: Context) -> None:
 
 
 @case("L0-DEAD-023", "attempts are kept as they are", "D30")
-def attempts_are_kept(context: Context) -> None:
-    store = context.open()
+def attempts_are_kept(store: Store) -> None:
     for n in (0, 1, 20, 10**6):
         store.add_dead_task(f"job-{n}", attempts=n)
     for n in (0, 1, 20, 10**6):
@@ -303,8 +274,7 @@ def attempts_are_kept(context: Context) -> None:
 
 
 @case("L0-DEAD-024", "looking changes nothing", "D16")
-def looking_changes_nothing(context: Context) -> None:
-    store = context.open()
+def looking_changes_nothing(store: Store) -> None:
     fill(store, 5)
     first = store.list_dead_tasks()
     store.find_dead_task("task-0002")
@@ -318,8 +288,7 @@ def looking_changes_nothing(context: Context) -> None:
     "D8, D12",
     limit_s=120.0,
 )
-def hundreds(context: Context) -> None:
-    store = context.open()
+def hundreds(store: Store) -> None:
     ids = fill(store, 400)
     expect_ids("dead tasks", store.dead_ids(), ids)
     whole = store.dead_ids()
@@ -330,8 +299,7 @@ def hundreds(context: Context) -> None:
 
 
 @case("L0-DEAD-026", "every record can go and the store goes on", "D12")
-def remove_everything(context: Context) -> None:
-    store = context.open()
+def remove_everything(store: Store) -> None:
     ids = fill(store, 7)
     expect_equal("the count", store.remove_dead_tasks(ids), 7)
     expect_equal("dead tasks", store.dead_ids(), [])

@@ -2,17 +2,26 @@
 
 from __future__ import annotations
 
-from lychgate_conformance.cases.support.delivery import Consumer, again, only, queue_case, standing
+from lychgate_conformance.cases.support.delivery import (
+    Consumer,
+    again,
+    only,
+    put_and_take,
+    put_some,
+    standing,
+)
 from lychgate_conformance.harness.assertions import expect, expect_equal
+from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.oracle.delivery_history import History
+from lychgate_conformance.harness.delivery_queue import Queue
+
+case = CaseGroup("", profile="delivery")
 
 ANY_BYTES = bytes(range(256)) + b"\r\n\0" + b"\xff" * 7
 
 
-@queue_case("L0-QPUT-001", "payloads of any bytes come back as they were", "L1, L2")
-def payloads(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QPUT-001", "payloads of any bytes come back as they were", "L1, L2")
+def payloads(queue: Queue) -> None:
     sent = [ANY_BYTES, b"\0", b"{}\n", b"\x80" * 33, ANY_BYTES * 100]
     seqs = [queue.put(payload) for payload in sent]
     expect_equal("the payloads shown", [it.payload for it in queue.items()], sent)
@@ -21,16 +30,14 @@ def payloads(context: Context) -> None:
     expect_equal("the payloads claimed", [it.payload for it in claimed], sent)
 
 
-@queue_case("L0-QPUT-002", "a new queue is empty", "L1, L15")
-def empty(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QPUT-002", "a new queue is empty", "L1, L15")
+def empty(queue: Queue) -> None:
     expect_equal("items", queue.items(), [])
     expect_equal("claim", queue.claim(), None)
 
 
-@queue_case("L0-QPUT-003", "numbers rise and are not given again when items are done", "L7")
-def numbers_rise(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QPUT-003", "numbers rise and are not given again when items are done", "L7")
+def numbers_rise(queue: Queue) -> None:
     given: list[int] = []
     for n in range(12):
         given.append(queue.put(b"%d" % n))
@@ -39,27 +46,24 @@ def numbers_rise(context: Context) -> None:
     expect(given == sorted(set(given)) and given[0] > 0, f"the numbers given are {given}")
 
 
-@queue_case("L0-QPUT-004", "items are numbered one by one", "L6", needs="dense_numbers")
-def numbers_are_dense(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QPUT-004", "items are numbered one by one", "L6", "dense_numbers")
+def numbers_are_dense(queue: Queue) -> None:
     first = queue.put(b"first")
     claimed = queue.take()
     queue.ack(claimed.seq, claimed.receipt)
     expect_equal("the numbers", [queue.put(b"x") for _ in range(3)], [first + n for n in (1, 2, 3)])
 
 
-@queue_case("L0-QPUT-005", "its files are in its directory and nowhere else", "L10", "uses_path")
-def files(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QPUT-005", "its files are in its directory and nowhere else", "L10", "uses_path")
+def files(context: Context, queue: Queue) -> None:
     queue.put(b"x")
     there = sorted(it.name for it in context.root.iterdir())
     expect_equal("what stands beside it", there, [context.path.name])
     expect(any(context.path.iterdir()), "its directory is empty, and it holds an item")
 
 
-@queue_case("L0-QPUT-006", "the same payload twice is two items", "L1")
-def twice(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QPUT-006", "the same payload twice is two items", "L1")
+def twice(queue: Queue) -> None:
     first, second = queue.put(b"same"), queue.put(b"same")
     expect(first != second, f"both have the number {first}")
     claimed = queue.take()
@@ -67,7 +71,7 @@ def twice(context: Context) -> None:
     expect_equal("the item that is left", only(queue).payload, b"same")
 
 
-@queue_case("L0-QPUT-007", "two queues in two directories know nothing of each other", "L1, L3")
+@case("L0-QPUT-007", "two queues in two directories know nothing of each other", "L1, L3")
 def two_queues(context: Context) -> None:
     one, other = (context.open_queue(context.root / name) for name in ("one", "other"))
     one.put(b"one")
@@ -80,28 +84,24 @@ def two_queues(context: Context) -> None:
 # --- claiming ---------------------------------------------------------------------------------
 
 
-@queue_case("L0-QCLAIM-001", "an item is claimed once while its lease lasts", "L1, L5")
-def leased(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QCLAIM-001", "an item is claimed once while its lease lasts", "L1, L5")
+def leased(queue: Queue) -> None:
     queue.put(b"x")
     queue.take(queue.short_ms)
     expect_equal("a second claim", queue.claim(), None)
     expect_equal("its state", only(queue).state, "leased")
 
 
-@queue_case(
-    "L0-QCLAIM-002", "items are claimed in the order of their numbers", "L1",
-    needs="claim_order=number",
-)  # fmt: skip
-def in_order(context: Context) -> None:
-    queue = context.open_queue()
-    seqs = [queue.put(b"%d" % n) for n in range(15)]
+@case(
+    "L0-QCLAIM-002", "items are claimed in the order of their numbers", "L1", "claim_order=number"
+)
+def in_order(queue: Queue) -> None:
+    seqs = put_some(queue, 15)
     expect_equal("the order", [queue.take().seq for _ in seqs], seqs)
 
 
-@queue_case("L0-QCLAIM-003", "an item whose lease has run out is claimed again", "L5")
-def runs_out(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QCLAIM-003", "an item whose lease has run out is claimed again", "L5")
+def runs_out(queue: Queue) -> None:
     seq = queue.put(b"x")
     queue.take(queue.short_ms)
     queue.pass_time(queue.short_ms)
@@ -110,11 +110,9 @@ def runs_out(context: Context) -> None:
     expect_equal("the item", (claimed.seq, claimed.payload), (seq, b"x"))
 
 
-@queue_case("L0-QCLAIM-004", "each claim has a receipt of its own", "L5", needs="receipts")
-def receipts_differ(context: Context) -> None:
-    queue = context.open_queue()
-    queue.put(b"x")
-    claimed = queue.take()
+@case("L0-QCLAIM-004", "each claim has a receipt of its own", "L5", "receipts")
+def receipts_differ(queue: Queue) -> None:
+    claimed = put_and_take(queue)
     seen = [claimed.receipt]
     for _ in range(4):
         claimed = again(queue, claimed)
@@ -122,22 +120,18 @@ def receipts_differ(context: Context) -> None:
     expect(None not in seen and len(set(seen)) == 5, f"the receipts are {seen}")
 
 
-@queue_case(
-    "L0-QCLAIM-005", "an item that was given back comes before later ones", "L1",
-    needs="claim_order=number",
-)  # fmt: skip
-def back_in_order(context: Context) -> None:
-    queue = context.open_queue()
-    seqs = [queue.put(b"%d" % n) for n in range(3)]
+@case("L0-QCLAIM-005", "an item that was given back comes before later ones",
+      "L1", "claim_order=number")  # fmt: skip
+def back_in_order(queue: Queue) -> None:
+    seqs = put_some(queue, 3)
     first, second = queue.take(), queue.take()
     expect_equal("retry", queue.retry(second.seq, second.receipt), "OK")
     expect_equal("retry", queue.retry(first.seq, first.receipt), "OK")
     expect_equal("the order", [queue.take().seq for _ in seqs], seqs)
 
 
-@queue_case("L0-QCLAIM-006", "a claim tells when its lease ends", "L5, L15")
-def lease_ends(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QCLAIM-006", "a claim tells when its lease ends", "L5, L15")
+def lease_ends(queue: Queue) -> None:
     queue.put(b"x")
     before = queue.now_ms
     claimed = queue.take(90_000)
@@ -146,9 +140,8 @@ def lease_ends(context: Context) -> None:
     expect_equal("what items shows", only(queue).until_ms, claimed.until_ms)
 
 
-@queue_case("L0-QCLAIM-007", "an item is not claimed before its delay is over", "L1, L15")
-def delayed(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QCLAIM-007", "an item is not claimed before its delay is over", "L1, L15")
+def delayed(queue: Queue) -> None:
     seq = queue.put(b"x")
     claimed = queue.take()
     expect_equal("retry", queue.retry(seq, claimed.receipt, queue.short_ms), "OK")
@@ -158,9 +151,8 @@ def delayed(context: Context) -> None:
     expect_equal("the item claimed", queue.take().seq, seq)
 
 
-@queue_case("L0-QCLAIM-008", "claims are counted, item by item", "L5, L7")
-def counted(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QCLAIM-008", "claims are counted, item by item", "L5, L7")
+def counted(queue: Queue) -> None:
     queue.put(b"x")
     expect_equal("attempts before", only(queue).attempts, 0)
     claimed = queue.take()
@@ -169,11 +161,9 @@ def counted(context: Context) -> None:
         claimed = again(queue, claimed)
 
 
-@queue_case("L0-QCLAIM-009", "looking at the items changes nothing", "L1")
-def looking(context: Context) -> None:
-    queue = context.open_queue()
-    for n in range(3):
-        queue.put(b"%d" % n)
+@case("L0-QCLAIM-009", "looking at the items changes nothing", "L1")
+def looking(queue: Queue) -> None:
+    put_some(queue, 3)
     queue.take()
     before = queue.items()
     expect_equal("items, looked at again", queue.items() == before, True)
@@ -181,11 +171,9 @@ def looking(context: Context) -> None:
                  [True, True, False])  # fmt: skip
 
 
-@queue_case("L0-QCLAIM-010", "nothing is claimed of what is leased, delayed or set aside", "L1, L8")
-def nothing_left(context: Context) -> None:
-    queue = context.open_queue()
-    for n in range(3):
-        queue.put(b"%d" % n)
+@case("L0-QCLAIM-010", "nothing is claimed of what is leased, delayed or set aside", "L1, L8")
+def nothing_left(queue: Queue) -> None:
+    put_some(queue, 3)
     queue.take()
     second, third = queue.take(), queue.take()
     queue.retry(second.seq, second.receipt, 600_000)
@@ -198,12 +186,10 @@ def nothing_left(context: Context) -> None:
 # --- ending -----------------------------------------------------------------------------------
 
 
-@queue_case("L0-QEND-001", "an item that was acked is gone", "L1")
-def acked(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QEND-001", "an item that was acked is gone", "L1")
+def acked(queue: Queue) -> None:
     queue.put(b"one")
-    queue.put(b"two")
-    claimed = queue.take(queue.short_ms)
+    claimed = put_and_take(queue, b"two", lease_ms=queue.short_ms)
     expect_equal("ack", queue.ack(claimed.seq, claimed.receipt), "OK")
     queue.pass_time(queue.short_ms)
     left = only(queue)
@@ -212,11 +198,9 @@ def acked(context: Context) -> None:
     expect_equal("what is claimed after it", queue.claim(), None)
 
 
-@queue_case("L0-QEND-002", "acking twice is answered with ALREADY_DONE", "L1, L15")
-def acked_twice(context: Context) -> None:
-    queue = context.open_queue()
-    queue.put(b"x")
-    claimed = queue.take()
+@case("L0-QEND-002", "acking twice is answered with ALREADY_DONE", "L1, L15")
+def acked_twice(queue: Queue) -> None:
+    claimed = put_and_take(queue)
     expect_equal("ack", queue.ack(claimed.seq, claimed.receipt), "OK")
     expect_equal("ack again", queue.ack(claimed.seq, claimed.receipt), "ALREADY_DONE")
     expect_equal("retry", queue.retry(claimed.seq, claimed.receipt), "ALREADY_DONE")
@@ -224,19 +208,16 @@ def acked_twice(context: Context) -> None:
     expect_equal("items", queue.items(), [])
 
 
-@queue_case("L0-QEND-003", "an item that is given back keeps its payload", "L1, L7")
-def given_back(context: Context) -> None:
-    queue = context.open_queue()
-    queue.put(ANY_BYTES)
-    claimed = queue.take()
+@case("L0-QEND-003", "an item that is given back keeps its payload", "L1, L7")
+def given_back(queue: Queue) -> None:
+    claimed = put_and_take(queue, ANY_BYTES)
     expect_equal("retry", queue.retry(claimed.seq, claimed.receipt), "OK")
     expect_equal("its state", only(queue).state, "available")
     expect_equal("the payload", queue.take().payload, ANY_BYTES)
 
 
-@queue_case("L0-QEND-004", "an item set aside keeps its payload and the reason", "L1, L8")
-def set_aside(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QEND-004", "an item set aside keeps its payload and the reason", "L1, L8")
+def set_aside(queue: Queue) -> None:
     seq = queue.put(ANY_BYTES)
     claimed = queue.take(queue.short_ms)
     said = queue.quarantine(seq, "no such address", claimed.receipt)
@@ -247,36 +228,28 @@ def set_aside(context: Context) -> None:
     expect_equal("claim", queue.claim(), None)
 
 
-@queue_case("L0-QEND-005", "a second quarantine is answered so, and the first reason stays", "L8")
-def first_reason(context: Context) -> None:
-    queue = context.open_queue()
-    queue.put(b"x")
-    claimed = queue.take()
+@case("L0-QEND-005", "a second quarantine is answered so, and the first reason stays", "L8")
+def first_reason(queue: Queue) -> None:
+    claimed = put_and_take(queue)
     queue.quarantine(claimed.seq, "first", claimed.receipt)
     said = queue.quarantine(claimed.seq, "second", claimed.receipt)
     expect_equal("the second", said, "ALREADY_DONE")
     expect_equal("the reason", only(queue).reason, "first")
 
 
-@queue_case("L0-QEND-006", "what is set aside cannot be acked or given back", "L8")
-def quarantine_is_no_ack(context: Context) -> None:
-    queue = context.open_queue()
-    queue.put(b"x")
-    claimed = queue.take()
+@case("L0-QEND-006", "what is set aside cannot be acked or given back", "L8")
+def quarantine_is_no_ack(queue: Queue) -> None:
+    claimed = put_and_take(queue)
     queue.quarantine(claimed.seq, "no", claimed.receipt)
     expect_equal("ack", queue.ack(claimed.seq, claimed.receipt), "ALREADY_DONE")
     expect_equal("retry", queue.retry(claimed.seq, claimed.receipt), "ALREADY_DONE")
     expect_equal("its state", only(queue).state, "quarantined")
 
 
-@queue_case(
-    "L0-QEND-007", "a late consumer with an old receipt changes nothing and is told", "L5",
-    needs="receipts",
-)  # fmt: skip
-def late_consumer(context: Context) -> None:
-    queue = context.open_queue()
-    queue.put(b"x")
-    late = queue.take(queue.short_ms)
+@case("L0-QEND-007", "a late consumer with an old receipt changes nothing and is told",
+      "L5", "receipts")  # fmt: skip
+def late_consumer(queue: Queue) -> None:
+    late = put_and_take(queue, lease_ms=queue.short_ms)
     queue.pass_time(queue.short_ms)
     new = queue.take()
     before = standing(queue)
@@ -287,12 +260,10 @@ def late_consumer(context: Context) -> None:
     expect_equal("the ack of the new claim", queue.ack(new.seq, new.receipt), "OK")
 
 
-@queue_case("L0-QEND-008", "the first consumer may finish after its lease has run out", "L5")
-def late_and_alone(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QEND-008", "the first consumer may finish after its lease has run out", "L5")
+def late_and_alone(queue: Queue) -> None:
     for n, end in enumerate(("ack", "retry", "quarantine")):
-        queue.put(b"%d" % n)
-        claimed = queue.take(queue.short_ms)
+        claimed = put_and_take(queue, b"%d" % n, lease_ms=queue.short_ms)
         queue.pass_time(queue.short_ms)
         said = {
             "ack": lambda: queue.ack(claimed.seq, claimed.receipt),
@@ -302,38 +273,33 @@ def late_and_alone(context: Context) -> None:
         expect_equal(end, said, "OK")
 
 
-@queue_case("L0-QEND-009", "what nobody has claimed cannot be ended", "L1, L15")
-def not_claimed(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QEND-009", "what nobody has claimed cannot be ended", "L1, L15")
+def not_claimed(queue: Queue) -> None:
     seq = queue.put(b"x")
     said = {queue.ack(seq), queue.retry(seq), queue.quarantine(seq, "no")}
     expect_equal("the results", sorted(said), ["NOT_CLAIMED"])
     expect_equal("its state", only(queue).state, "available")
 
 
-@queue_case("L0-QEND-010", "a number that was never given is not found", "L15")
-def not_found(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QEND-010", "a number that was never given is not found", "L15")
+def not_found(queue: Queue) -> None:
     seq = queue.put(b"x")
     said = {queue.ack(seq + 7), queue.retry(seq + 7), queue.quarantine(seq + 7, "no")}
     expect_equal("the results", sorted(said), ["NOT_FOUND"])
 
 
-@queue_case("L0-QEND-011", "a reason may be any text", "L8")
-def any_reason(context: Context) -> None:
-    queue = context.open_queue()
+@case("L0-QEND-011", "a reason may be any text", "L8")
+def any_reason(queue: Queue) -> None:
     reasons = ["", "two\nlines", "caf\u00e9 \U0001f4ee", '{"code": 550}']
     for reason in reasons:
-        queue.put(reason.encode())
-        claimed = queue.take()
+        claimed = put_and_take(queue, reason.encode())
         expect_equal("quarantine", queue.quarantine(claimed.seq, reason, claimed.receipt), "OK")
     expect_equal("the reasons", [it.reason for it in queue.items()], reasons)
 
 
-@queue_case("L0-QEND-012", "an end without a receipt ends what is claimed", "L5")
-def no_receipt(context: Context) -> None:
-    queue = context.open_queue()
-    seqs = [queue.put(b"%d" % n) for n in range(3)]
+@case("L0-QEND-012", "an end without a receipt ends what is claimed", "L5")
+def no_receipt(queue: Queue) -> None:
+    seqs = put_some(queue, 3)
     for _ in seqs:
         queue.take()
     said = [queue.ack(seqs[0]), queue.retry(seqs[1]), queue.quarantine(seqs[2], "no")]
@@ -345,25 +311,22 @@ def no_receipt(context: Context) -> None:
 # --- many calls -------------------------------------------------------------------------------
 
 
-@queue_case("L0-QSEQ-001", "random calls on a queue give what the contract says", "L1, L5, L7, L8")
-def random_calls(context: Context) -> None:
-    queue, history = context.open_queue(), History(context.claims)
-    consumer = Consumer(queue, context.rng.randrange)
+@case("L0-QSEQ-001", "random calls on a queue give what the contract says", "L1, L5, L7, L8")
+def random_calls(context: Context, queue: Queue) -> None:
+    consumer = Consumer(context)
     for _ in range(250):
-        consumer.saw(history.make(queue, consumer.call()))
+        consumer.work(queue, 1)
         if queue.sets_time and context.rng.randrange(6) == 0:
             queue.pass_time(30_000)
-    history.make(queue, queue.call("items"))
-    history.judge()
+    consumer.look(queue)
+    consumer.history.judge()
 
 
-@queue_case("L0-QSEQ-002", "random calls on a queue that is closed and opened", "L4, L5, L7, L8")
-def random_reopenings(context: Context) -> None:
-    queue, history = context.open_queue(), History(context.claims)
-    consumer = Consumer(queue, context.rng.randrange)
-    for n in range(120):
-        consumer.saw(history.make(queue, consumer.call()))
-        if n % 12 == 11:
-            queue = consumer.queue = context.reopen_queue(queue)
-            history.make(queue, queue.call("items"))
-    history.judge()
+@case("L0-QSEQ-002", "random calls on a queue that is closed and opened", "L4, L5, L7, L8")
+def random_reopenings(context: Context, queue: Queue) -> None:
+    consumer = Consumer(context)
+    for _ in range(10):
+        consumer.work(queue, 12)
+        queue = context.reopen_queue(queue)
+        consumer.look(queue)
+    consumer.history.judge()

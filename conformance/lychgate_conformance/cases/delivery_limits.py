@@ -4,16 +4,21 @@ from __future__ import annotations
 
 from typing import Any
 
+from lychgate_conformance.blackbox.delivery_checker import bytes_max, is_log
 from lychgate_conformance.cases.support.delivery import (
     again,
     bytes_below,
     only,
-    queue_case,
+    put_and_take,
+    put_some,
     standing,
 )
 from lychgate_conformance.harness.assertions import expect, expect_equal, refused
+from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.delivery_queue import Queue
+
+case = CaseGroup("", profile="delivery")
 
 SMALL: dict[str, Any] = {
     "items_max": 40,
@@ -22,14 +27,13 @@ SMALL: dict[str, Any] = {
     "segments_max": 3,
 }
 """Limits under which a few dozen calls are a lot."""
-MANIFESTS_BYTES = 2 * 48
 REASON_BYTES_MAX = 4096
 
 
-@queue_case("L0-QROOM-001", "over the limit of items an enqueue is refused", "L6", needs="limits")
+@case("L0-QROOM-001", "over the limit of items an enqueue is refused", "L6", "limits")
 def too_many(context: Context) -> None:
     queue = context.open_queue(items_max=3)
-    seqs = [queue.put(b"%d" % n) for n in range(3)]
+    seqs = put_some(queue, 3)
     expect_equal("the fourth", queue.enqueue(b"fourth"), "FULL")
     expect_equal("the items", [it.seq for it in queue.items()], seqs)
     claimed = queue.take()
@@ -40,8 +44,7 @@ def too_many(context: Context) -> None:
         expect_equal("the next number: a refusal uses none", seq, max(seqs) + 1)
 
 
-@queue_case("L0-QROOM-002", "a payload over its limit is refused, and takes no room", "L6",
-            needs="limits")  # fmt: skip
+@case("L0-QROOM-002", "a payload over its limit is refused, and takes no room", "L6", "limits")
 def too_large(context: Context) -> None:
     queue = context.open_queue(payload_bytes_max=100)
     first = queue.put(b"x" * 100)
@@ -52,28 +55,24 @@ def too_large(context: Context) -> None:
         expect_equal("the next number: a refusal uses none", second, first + 1)
 
 
-@queue_case("L0-QROOM-003", "a reason over its budget is cut, not refused", "L8", needs="limits")
+@case("L0-QROOM-003", "a reason over its budget is cut, not refused", "L8", "limits")
 def long_reason(context: Context) -> None:
     queue = context.open_queue(payload_bytes_max=100)
     for text in ("r" * 500, "é" * 99):
-        queue.put(b"x")
-        claimed = queue.take()
+        claimed = put_and_take(queue)
         expect_equal("quarantine", queue.quarantine(claimed.seq, text, claimed.receipt), "OK")
         kept = queue.items()[-1].reason or ""
         expect(text.startswith(kept), "the reason kept is not the beginning of the one given")
         size = len(kept.encode())
         expect(98 <= size <= 100, f"{size} bytes of the reason are kept; the budget is 100")
     queue = context.open_queue(context.root / "large", payload_bytes_max=10_000)
-    queue.put(b"x")
-    claimed = queue.take()
+    claimed = put_and_take(queue)
     queue.quarantine(claimed.seq, "r" * 9_000, claimed.receipt)
     expect_equal("bytes kept of 9000", len(only(queue).reason or ""), REASON_BYTES_MAX)
 
 
-@queue_case(
-    "L0-QROOM-004", "what is acked does not stay in its files for ever", "L7",
-    needs="reclaims_space, uses_path",
-)  # fmt: skip
+@case("L0-QROOM-004", "what is acked does not stay in its files for ever",
+      "L7", "reclaims_space, uses_path")  # fmt: skip
 def acked_is_reclaimed(context: Context) -> None:
     limits = SMALL if context.claims.limits else {}
     queue = context.open_queue(**limits)
@@ -81,24 +80,20 @@ def acked_is_reclaimed(context: Context) -> None:
     first = queue.take()
     queue.quarantine(first.seq, "kept", first.receipt)
     for _ in range(150):
-        queue.put(bytes(200))
-        claimed = queue.take()
+        claimed = put_and_take(queue, bytes(200))
         expect_equal("ack", queue.ack(claimed.seq, claimed.receipt), "OK")
     expect_equal("what is left", only(queue).seq, kept)
     size = bytes_below(context.path)
     expect(size < 40_000, f"one item is left, and {size} bytes of its files")
 
 
-@queue_case(
-    "L0-QROOM-005", "the history of retries does not stay in its files for ever", "L7",
-    needs="reclaims_space, uses_path",
-)  # fmt: skip
+@case("L0-QROOM-005", "the history of retries does not stay in its files for ever",
+      "L7", "reclaims_space, uses_path")  # fmt: skip
 def retries_are_reclaimed(context: Context) -> None:
     limits = SMALL if context.claims.limits else {}
     queue = context.open_queue(**limits)
     queue.put(b"other")
-    queue.put(bytes(150))
-    claimed = queue.take()
+    claimed = put_and_take(queue, bytes(150))
     for _ in range(250):
         claimed = again(queue, claimed)
     expect_equal("attempts", queue.items()[0].attempts, 251)
@@ -115,10 +110,8 @@ def fill(queue: Queue, size: int) -> list[int]:
     return seqs
 
 
-@queue_case(
-    "L0-QROOM-006", "every item that was accepted can reach its end, in a full queue too", "L9",
-    needs="limits",
-)  # fmt: skip
+@case("L0-QROOM-006", "every item that was accepted can reach its end, in a full queue too",
+      "L9", "limits")  # fmt: skip
 def ends_have_room(context: Context) -> None:
     for size in (1, 60, 200):
         queue = context.open_queue(context.root / str(size), **SMALL)
@@ -134,10 +127,10 @@ def ends_have_room(context: Context) -> None:
         queue.close()
 
 
-@queue_case("L0-QROOM-007", "its log files keep within their bound", "L12", "disk_bound, uses_path")
+@case("L0-QROOM-007", "its log files keep within their bound", "L12", "disk_bound, uses_path")
 def disk_bound(context: Context) -> None:
     queue = context.open_queue(**SMALL)
-    bound = 2 * SMALL["segments_max"] * SMALL["segment_bytes"] + MANIFESTS_BYTES
+    bound = bytes_max(SMALL)
     for n in range(300):
         queue.enqueue(bytes(n % 200))
         claimed = queue.claim()
@@ -149,15 +142,11 @@ def disk_bound(context: Context) -> None:
                 queue.ack(claimed.seq, claimed.receipt)
             else:
                 queue.retry(claimed.seq, claimed.receipt)
-        size = sum(it.stat().st_size for it in context.path.rglob("*") if _is_log(it.name))
+        size = sum(it.stat().st_size for it in context.path.rglob("*") if is_log(it.name))
         expect(size <= bound, f"{size} bytes of log and manifests; the bound is {bound}")
 
 
-def _is_log(name: str) -> bool:
-    return "segment" in name or "manifest" in name
-
-
-@queue_case("L0-QROOM-008", "a full queue keeps what it holds, and goes on", "L6, L9", "limits")
+@case("L0-QROOM-008", "a full queue keeps what it holds, and goes on", "L6, L9", "limits")
 def goes_on(context: Context) -> None:
     queue = context.open_queue(**SMALL)
     seqs = fill(queue, 100)
@@ -171,9 +160,7 @@ def goes_on(context: Context) -> None:
     expect(queue.put(bytes(100)) > max(seqs), "a number is given a second time")
 
 
-@queue_case(
-    "L0-QROOM-009", "limits that are too small for what is there are refused", "L12", needs="limits"
-)
+@case("L0-QROOM-009", "limits that are too small for what is there are refused", "L12", "limits")
 def smaller_limits(context: Context) -> None:
     queue = context.open_queue(**SMALL)
     seqs = fill(queue, 100)

@@ -5,16 +5,23 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from lychgate_conformance.cases.kill import kill_opening
-from lychgate_conformance.cases.support.delivery import Consumer, only, queue_case, standing
-from lychgate_conformance.harness.assertions import expect, expect_equal
+from lychgate_conformance.cases.support.delivery import (
+    Consumer,
+    only,
+    put_and_take,
+    put_some,
+    standing,
+)
+from lychgate_conformance.cases.support.processes import kill_within
+from lychgate_conformance.harness.assertions import expect, expect_equal, refused
+from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context, ProcessWorker
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS, LEASE_MS, Queue
-from lychgate_conformance.harness.store import CallError
-from lychgate_conformance.oracle.delivery_history import History
-from lychgate_conformance.verdict import NotClaimed
+from lychgate_conformance.verdict import Failed, NotClaimed
 
-RESTART = "survives_restart"
-KILL = "survives_process_kill"
+case = CaseGroup("", profile="delivery")
+restart_case = CaseGroup("survives_restart", profile="delivery")
+kill_case = CaseGroup("survives_process_kill", profile="delivery")
 
 
 def of_every_kind(queue: Queue) -> None:
@@ -28,8 +35,8 @@ def of_every_kind(queue: Queue) -> None:
     queue.retry(claims[3].seq, claims[3].receipt)
 
 
-@queue_case("L1-QOPEN-001", "items of every kind outlive closing and another process", "L4, L5, L7",
-            RESTART)  # fmt: skip
+@restart_case("L1-QOPEN-001", "items of every kind outlive closing and another process",
+              "L4, L5, L7")  # fmt: skip
 def outlives_closing(context: Context) -> None:
     first = context.worker()
     queue = first.open_queue()
@@ -44,8 +51,7 @@ def outlives_closing(context: Context) -> None:
     expect_equal("items after a second restart are the same", third.items() == before, True)
 
 
-@queue_case("L1-QOPEN-002", "items of every kind outlive an exit without closing", "L4, L5, L7",
-            RESTART)  # fmt: skip
+@restart_case("L1-QOPEN-002", "items of every kind outlive an exit without closing", "L4, L5, L7")
 def outlives_an_exit(context: Context) -> None:
     outlive(context, ProcessWorker.exit, "an exit")
 
@@ -61,8 +67,7 @@ def outlive(context: Context, ends: Callable[[ProcessWorker], object], how: str)
     expect_equal(f"items after {how} are those before", again.items() == before, True)
 
 
-@queue_case("L1-QOPEN-003", "numbers are not given again after a restart of an empty queue", "L7",
-            RESTART)  # fmt: skip
+@restart_case("L1-QOPEN-003", "numbers are not given again after a restart of an empty queue", "L7")
 def numbers_after_a_restart(context: Context) -> None:
     given: list[int] = []
     for _ in range(4):
@@ -77,14 +82,12 @@ def numbers_after_a_restart(context: Context) -> None:
     expect(given == sorted(set(given)), f"the numbers given are {given}")
 
 
-@queue_case("L1-QOPEN-004", "a claim from before a restart can be finished after it", "L5", RESTART)
-def finished_later(context: Context) -> None:
-    first = context.worker()
-    queue = first.open_queue()
-    for n in range(3):
-        queue.put(b"%d" % n)
+@restart_case("L1-QOPEN-004", "a claim from before a restart can be finished after it", "L5")
+def finished_later(context: Context, worker: ProcessWorker) -> None:
+    queue = worker.open_queue()
+    put_some(queue, 3)
     claims = [queue.take() for _ in range(3)]
-    first.exit()
+    worker.exit()
     again = context.worker().open_queue()
     said = [
         again.ack(claims[0].seq, claims[0].receipt),
@@ -95,29 +98,25 @@ def finished_later(context: Context) -> None:
     expect_equal("what is left", [it.state for it in again.items()], ["available", "quarantined"])
 
 
-@queue_case("L1-QOPEN-005", "a lease that ran out meanwhile leaves the first consumer its claim",
-            "L5, L11", RESTART)  # fmt: skip
-def ran_out_meanwhile(context: Context) -> None:
-    first = context.worker()
-    queue = first.open_queue()
-    queue.put(b"x")
-    claimed = queue.take(queue.short_ms)
+@restart_case("L1-QOPEN-005", "a lease that ran out meanwhile leaves the first consumer its claim",
+              "L5, L11")  # fmt: skip
+def ran_out_meanwhile(context: Context, worker: ProcessWorker) -> None:
+    queue = worker.open_queue()
+    claimed = put_and_take(queue, lease_ms=queue.short_ms)
     queue.pass_time(queue.short_ms)
-    first.exit()
+    worker.exit()
     again = context.worker().open_queue(now_ms=BEGIN_MS + queue.short_ms)
     expect_equal("its state", only(again).state, "available")
     expect_equal("ack", again.ack(claimed.seq, claimed.receipt), "OK")
 
 
-@queue_case("L1-QOPEN-006", "a lease lasts through a restart, and ends when it was to", "L5, L7",
-            RESTART)  # fmt: skip
-def lease_lasts(context: Context) -> None:
-    first = context.worker()
-    queue = first.open_queue()
+@restart_case("L1-QOPEN-006", "a lease lasts through a restart, and ends when it was to", "L5, L7")
+def lease_lasts(context: Context, worker: ProcessWorker) -> None:
+    queue = worker.open_queue()
     seq = queue.put(b"x")
     claimed = queue.take(2 * queue.short_ms)
     queue.pass_time(queue.short_ms // 2)
-    first.exit()
+    worker.exit()
     again = context.worker().open_queue(now_ms=BEGIN_MS + queue.short_ms // 2)
     expect_equal("claim within the lease", again.claim(), None)
     expect_equal("the end of the lease", only(again).until_ms, claimed.until_ms)
@@ -126,41 +125,33 @@ def lease_lasts(context: Context) -> None:
     expect_equal("attempts", only(again).attempts, 2)
 
 
-@queue_case("L1-QOPEN-007", "an old receipt stays old through a restart", "L5",
-            f"{RESTART}, receipts")  # fmt: skip
-def old_receipt(context: Context) -> None:
-    first = context.worker()
-    queue = first.open_queue()
-    queue.put(b"x")
-    late = queue.take()
+@restart_case("L1-QOPEN-007", "an old receipt stays old through a restart", "L5", "receipts")
+def old_receipt(context: Context, worker: ProcessWorker) -> None:
+    queue = worker.open_queue()
+    late = put_and_take(queue)
     queue.retry(late.seq, late.receipt)
     new = queue.take()
-    first.exit()
+    worker.exit()
     again = context.worker().open_queue()
     expect_equal("an ack by the late one", again.ack(late.seq, late.receipt), "CLAIM_LOST")
     expect_equal("an ack by the new one", again.ack(new.seq, new.receipt), "OK")
 
 
-@queue_case("L1-QOPEN-008", "random calls on a queue in one process after the other",
-            "L4, L5, L7, L8", RESTART)  # fmt: skip
+@restart_case("L1-QOPEN-008", "random calls on a queue in one process after the other",
+              "L4, L5, L7, L8")  # fmt: skip
 def many_processes(context: Context) -> None:
-    history = History(context.claims)
-    consumer = None
+    consumer = Consumer(context)
     for _ in range(5):
         worker = context.worker()
         queue = worker.open_queue()
-        consumer = consumer or Consumer(queue, context.rng.randrange)
-        consumer.queue = queue
-        history.make(queue, queue.call("items"))
-        for _ in range(40):
-            consumer.saw(history.make(queue, consumer.call()))
+        consumer.look(queue)
+        consumer.work(queue, 40)
         worker.exit()
-    history.judge()
+    consumer.history.judge()
 
 
-@queue_case("L1-QOPEN-009", "recovery in place changes nothing and expires no claim", "L11")
-def recover_in_place(context: Context) -> None:
-    queue = context.open_queue()
+@case("L1-QOPEN-009", "recovery in place changes nothing and expires no claim", "L11")
+def recover_in_place(queue: Queue) -> None:
     if not queue.offers("recover"):
         raise NotClaimed("the queue has no recover()")
     of_every_kind(queue)
@@ -176,17 +167,13 @@ def recover_in_place(context: Context) -> None:
 
 def locked_out(worker: ProcessWorker | Context) -> None:
     """An opening that has to be refused, and in the right words."""
-    try:
-        worker.open_queue()
-    except CallError as error:
-        expect_equal("the error of a second opening", error.code, "locked")
-        expect(error.definite is not False, "the refusal says that something may have happened")
-        return
-    expect(False, "a second instance was let into the directory")
+    if (error := refused(worker.open_queue)) is None:
+        raise Failed("a second instance was let into the directory")
+    expect_equal("the error of a second opening", error.code, "locked")
+    expect(error.definite is not False, "the refusal says that something may have happened")
 
 
-@queue_case("L1-QLOCK-001", "a second process is locked out, and the first goes on", "L3",
-            "exclusive")  # fmt: skip
+@case("L1-QLOCK-001", "a second process is locked out, and the first goes on", "L3", "exclusive")
 def second_process(context: Context) -> None:
     queue = context.worker().open_queue()
     queue.put(b"before")
@@ -195,32 +182,26 @@ def second_process(context: Context) -> None:
     expect_equal("its items", [it.payload for it in queue.items()], [b"before", b"after"])
 
 
-@queue_case("L1-QLOCK-002", "a second opening in one process is locked out", "L3", "exclusive")
-def second_opening(context: Context) -> None:
-    queue = context.open_queue()
+@case("L1-QLOCK-002", "a second opening in one process is locked out", "L3", "exclusive")
+def second_opening(context: Context, queue: Queue) -> None:
     queue.put(b"x")
     locked_out(context)
     expect_equal("what is claimed", queue.take().payload, b"x")
 
 
-@queue_case("L1-QLOCK-003", "the lock goes with a close, an exit and a kill", "L3",
-            f"exclusive, {RESTART}, {KILL}")  # fmt: skip
+@restart_case("L1-QLOCK-003", "the lock goes with a close, an exit and a kill",
+              "L3", "exclusive, survives_process_kill")  # fmt: skip
 def lock_goes(context: Context) -> None:
     for n, end in enumerate(("close", "exit", "kill")):
         worker = context.worker()
         queue = worker.open_queue()
         queue.put(b"%d" % n)
-        if end == "close":
-            queue.close()
-        elif end == "exit":
-            worker.exit()
-        else:
-            worker.kill()
+        {"close": queue.close, "exit": worker.exit, "kill": worker.kill}[end]()
     last = context.worker().open_queue()
     expect_equal("the items", [it.payload for it in last.items()], [b"0", b"1", b"2"])
 
 
-@queue_case("L1-QLOCK-004", "of several that open at once one gets in", "L3", "exclusive")
+@case("L1-QLOCK-004", "of several that open at once one gets in", "L3", "exclusive")
 def at_once(context: Context) -> None:
     for attempt in range(3):
         workers = context.workers(3)
@@ -229,17 +210,13 @@ def at_once(context: Context) -> None:
             worker.open_queue(context.root / f"elsewhere-{worker.process.pid}-{attempt}")
         for worker in workers:
             worker.begin_queue(path)
-        got_in = 0
-        for worker in workers:
-            try:
-                worker.end_open()
-                got_in += 1
-            except CallError as error:
-                expect_equal("the error of those that did not", error.code, "locked")
-        expect_equal("how many got in", got_in, 1)
+        errors = [refused(worker.end_open) for worker in workers]
+        for error in filter(None, errors):
+            expect_equal("the error of those that did not", error.code, "locked")
+        expect_equal("how many got in", errors.count(None), 1)
 
 
-@queue_case("L1-QLOCK-005", "a locked-out process changes nothing", "L3", "exclusive, uses_path")
+@case("L1-QLOCK-005", "a locked-out process changes nothing", "L3", "exclusive, uses_path")
 def locked_out_changes_nothing(context: Context) -> None:
     queue = context.worker().open_queue()
     of_every_kind(queue)
@@ -256,69 +233,55 @@ def _contents(context: Context) -> dict[str, bytes]:
 # --- kills ------------------------------------------------------------------------------------
 
 
-@queue_case("L1-QKILL-001", "acknowledged items outlive a kill", "L2, L4", KILL)
-def items_outlive(context: Context) -> None:
-    worker = context.worker()
+@kill_case("L1-QKILL-001", "acknowledged items outlive a kill", "L2, L4")
+def items_outlive(context: Context, worker: ProcessWorker) -> None:
     queue = worker.open_queue()
-    seqs = [queue.put(b"%d" % n) for n in range(20)]
+    seqs = put_some(queue, 20)
     worker.kill()
     again = context.worker().open_queue()
     expect_equal("the items", [it.seq for it in again.items()], seqs)
     expect(again.put(b"next") > max(seqs), "a number is given a second time")
 
 
-@queue_case("L1-QKILL-002", "acknowledged claims and their ends outlive a kill", "L2, L5", KILL)
+@kill_case("L1-QKILL-002", "acknowledged claims and their ends outlive a kill", "L2, L5")
 def ends_outlive(context: Context) -> None:
     outlive(context, ProcessWorker.kill, "a kill")
 
 
-@queue_case("L1-QKILL-003", "killed while enqueuing: all acknowledged, at most one more", "L2, L4",
-            KILL)  # fmt: skip
+@kill_case("L1-QKILL-003", "killed while enqueuing: all acknowledged, at most one more", "L2, L4")
 def killed_while_enqueuing(context: Context) -> None:
     for attempt in range(3):
         path = context.path / str(attempt)
         worker = context.worker()
         queue = worker.open_queue(path)
         payloads = [b"%d:" % n + bytes(3000) for n in range(60)]
-        for payload in payloads:
-            worker.send(queue.call("enqueue", payload))
-        taken = [worker.take() for _ in range(context.rng.randrange(1, 50))]
-        acked = len(taken) + len(worker.kill())
+        calls = [queue.call("enqueue", payload) for payload in payloads]
+        acked = len(kill_within(worker, calls, context.rng.randrange(1, 50)))
         shown = [it.payload for it in context.worker().open_queue(path).items()]
         good = payloads[:acked], payloads[: acked + 1]
         expect(shown in good, f"{len(shown)} items after {acked} were acknowledged, or others")
 
 
-@queue_case("L1-QKILL-004", "random calls on a queue that is killed again and again",
-            "L2, L4, L5, L7, L8", KILL)  # fmt: skip
+@kill_case("L1-QKILL-004", "random calls on a queue that is killed again and again",
+           "L2, L4, L5, L7, L8")  # fmt: skip
 def killed_again_and_again(context: Context) -> None:
-    history = History(context.claims)
-    consumer = None
+    consumer = Consumer(context)
     for _ in range(6):
         worker = context.worker()
         queue = worker.open_queue()
         began = queue.now_ms
-        consumer = consumer or Consumer(queue, context.rng.randrange)
-        consumer.queue = queue
-        history.make(queue, queue.call("items"))
-        for _ in range(20):
-            consumer.saw(history.make(queue, consumer.call()))
-        calls = [consumer.call() for _ in range(30)]
-        for call in calls:
-            worker.send(call)
-        replies = [worker.take() for _ in range(context.rng.randrange(25))]
-        replies += worker.kill()
-        history.killed(calls, replies, (began, queue.now_ms))
-    worker = context.worker()
-    queue = worker.open_queue()
-    history.make(queue, queue.call("items"))
-    history.judge()
+        consumer.look(queue)
+        consumer.work(queue, 20)
+        calls = [consumer.call(queue) for _ in range(30)]
+        replies = kill_within(worker, calls, context.rng.randrange(25))
+        consumer.history.killed(calls, replies, (began, queue.now_ms))
+    consumer.look(context.worker().open_queue())
+    consumer.history.judge()
 
 
-@queue_case("L1-QKILL-005", "killed while opening a queue, again and again: nothing is lost",
-            "L4, L10", KILL)  # fmt: skip
-def killed_while_opening(context: Context) -> None:
-    worker = context.worker()
+@kill_case("L1-QKILL-005", "killed while opening a queue, again and again: nothing is lost",
+           "L4, L10")  # fmt: skip
+def killed_while_opening(context: Context, worker: ProcessWorker) -> None:
     queue = worker.open_queue()
     of_every_kind(queue)
     for n in range(60):

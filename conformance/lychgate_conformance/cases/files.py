@@ -17,12 +17,13 @@ from lychgate_conformance.cases.support.disk_files import (
 )
 from lychgate_conformance.cases.tasks import YEAR_9999
 from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids, refused
-from lychgate_conformance.harness.case import BATCH_S, case
+from lychgate_conformance.harness.case import BATCH_S, CaseGroup
 from lychgate_conformance.harness.context import PREFIX, Context
 from lychgate_conformance.harness.store import Store
 
-FILES = "stores, uses_path"
-LAYOUT = "stores, disk_layout"
+case = CaseGroup("stores, uses_path")
+layout_case = CaseGroup("stores, disk_layout")
+reopen_case = CaseGroup("stores, uses_path, survives_restart")
 
 
 def work(store: Store, mark: str) -> str:
@@ -50,7 +51,7 @@ def snapshot(root: Path) -> dict[str, tuple[bytes, int]]:
     return {str(it.relative_to(root)): (it.read_bytes(), it.stat().st_mtime_ns) for it in files}
 
 
-@case("L0-FILE-001", "every file is below the path and begins with the prefix", "D6, D7", FILES)
+@case("L0-FILE-001", "every file is below the path and begins with the prefix", "D6, D7")
 def files_are_named(context: Context) -> None:
     cwd = context.root / "cwd"
     cwd.mkdir()
@@ -65,7 +66,7 @@ def files_are_named(context: Context) -> None:
     expect_equal("names without the prefix", foreign, [])
 
 
-@case("L0-FILE-002", "files of others in the directory are not touched", "D6, D7", FILES)
+@case("L0-FILE-002", "files of others in the directory are not touched", "D6, D7")
 def foreign_files_are_untouched(context: Context) -> None:
     context.path.mkdir()
     for name in (
@@ -93,7 +94,7 @@ def foreign_files_are_untouched(context: Context) -> None:
         expect(after[name][1] == changed, f"{name} was touched")
 
 
-@case("L0-FILE-003", "files are for their owner only, whatever the umask", "D27", FILES)
+@case("L0-FILE-003", "files are for their owner only, whatever the umask", "D27")
 def modes_are_private(context: Context) -> None:
     before = context.here.umask(0)
     try:
@@ -105,9 +106,8 @@ def modes_are_private(context: Context) -> None:
         expect(mode & 0o177 == 0, f"{path.name} has mode {mode:04o}, expected 0600")
 
 
-@case("L0-FILE-004", "a removal keeps the mode that somebody gave the data file", "D27", LAYOUT)
-def compaction_keeps_the_mode(context: Context) -> None:
-    store = context.open()
+@layout_case("L0-FILE-004", "a removal keeps the mode that somebody gave the data file", "D27")
+def compaction_keeps_the_mode(context: Context, store: Store) -> None:
     store.add_dead_task("gone")
     store.add_dead_task("kept")
     data_file(context).chmod(0o640)
@@ -130,25 +130,22 @@ def apart(context: Context, prefixes: list[str]) -> None:
             store.close()
 
 
-PREFIXED = "stores, uses_path, survives_restart"
-
-
-@case("L0-FILE-005", "two prefixes, one the beginning of the other, keep apart", "D7", PREFIXED)
+@reopen_case("L0-FILE-005", "two prefixes, one the beginning of the other, keep apart", "D7")
 def prefixes_that_begin_alike(context: Context) -> None:
     apart(context, ["a-", "a-0-", "a-0-20200101-", "a", "0-", "00-"])
 
 
-@case("L0-FILE-006", "prefixes with glob characters and spaces keep apart", "D7", PREFIXED)
+@reopen_case("L0-FILE-006", "prefixes with glob characters and spaces keep apart", "D7")
 def prefixes_with_glob_characters(context: Context) -> None:
     apart(context, ["*-", "?-", "[ab]-", "a-", "b-", "a b-", ".*", "{x,y}-", "$HOME-", "~"])
 
 
-@case("L0-FILE-007", "prefixes of other scripts keep apart", "D7", PREFIXED)
+@reopen_case("L0-FILE-007", "prefixes of other scripts keep apart", "D7")
 def prefixes_of_other_scripts(context: Context) -> None:
     apart(context, ["aufträge-", "auftra\u0308ge-", "任務-", "\U0001f980-"])
 
 
-@case("L0-FILE-008", "a prefix that cannot begin a file name is refused", "D7", FILES)
+@case("L0-FILE-008", "a prefix that cannot begin a file name is refused", "D7")
 def bad_prefixes_are_refused(context: Context) -> None:
     for prefix in ("a/b-", "/", "../up-", "nul\0-"):
         error = refused(partial(context.open, prefix=prefix))
@@ -159,7 +156,7 @@ def bad_prefixes_are_refused(context: Context) -> None:
     expect_equal("files after the refusals", left, [])
 
 
-@case("L0-FILE-009", "missing directories on the way are made", "D22, D9", PREFIXED)
+@reopen_case("L0-FILE-009", "missing directories on the way are made", "D22, D9")
 def directories_are_made(context: Context) -> None:
     path = context.path / "a" / "b c" / "d"
     store = context.open(path)
@@ -168,7 +165,7 @@ def directories_are_made(context: Context) -> None:
     expect_work(context.open(path), "m", kept)
 
 
-@case("L0-FILE-010", "a path that is a symlink to a directory works", "D27", PREFIXED)
+@reopen_case("L0-FILE-010", "a path that is a symlink to a directory works", "D27")
 def linked_directory(context: Context) -> None:
     real, link = context.root / "real", context.root / "link"
     real.mkdir()
@@ -180,7 +177,7 @@ def linked_directory(context: Context) -> None:
     expect_work(context.open(real), "m", kept)
 
 
-@case("L0-FILE-011", "a relative path means the same directory after chdir", "W14", PREFIXED)
+@reopen_case("L0-FILE-011", "a relative path means the same directory after chdir", "W14")
 def relative_path(context: Context) -> None:
     first, second = context.root / "first", context.root / "second"
     first.mkdir()
@@ -194,7 +191,7 @@ def relative_path(context: Context) -> None:
     expect_work(context.open(first / "storage"), "m", kept)
 
 
-@case("L0-FILE-012", "a data file that is a symlink stays one and is followed", "D27", LAYOUT)
+@layout_case("L0-FILE-012", "a data file that is a symlink stays one and is followed", "D27")
 def linked_data_file(context: Context) -> None:
     elsewhere = context.root / "elsewhere"
     elsewhere.mkdir()
@@ -213,9 +210,8 @@ def linked_data_file(context: Context) -> None:
     expect_equal("dead tasks after reopening", context.reopen(store).dead_ids(), ["kept"])
 
 
-@case("L0-FILE-013", "the dead-task files have the names of the format", "D6", LAYOUT)
-def dead_names(context: Context) -> None:
-    store = context.open()
+@layout_case("L0-FILE-013", "the dead-task files have the names of the format", "D6")
+def dead_names(context: Context, store: Store) -> None:
     store.add_dead_task("job")
     expect(data_file(context).is_file(), f"there is no {data_file(context).name}")
     expect(lock_file(context).is_file(), f"there is no {lock_file(context).name}")
@@ -223,9 +219,8 @@ def dead_names(context: Context) -> None:
     expect_equal("files", names, sorted([data_file(context).name, lock_file(context).name]))
 
 
-@case("L0-FILE-014", "a dead task is one line with its CRC in front", "D8", LAYOUT)
-def dead_lines(context: Context) -> None:
-    store = context.open()
+@layout_case("L0-FILE-014", "a dead task is one line with its CRC in front", "D8")
+def dead_lines(context: Context, store: Store) -> None:
     for n in range(3):
         store.add_dead_task(f"job\n{n}", {"text": "two\nlines"})
     found = lines(data_file(context))
@@ -235,7 +230,7 @@ def dead_lines(context: Context) -> None:
         expect(whole, f"a line is not CRC, colon, body, newline: {line[:60]!r}")
 
 
-@case("L0-FILE-015", "a waiting task is one line of the format", "W1, W8", LAYOUT)
+@layout_case("L0-FILE-015", "a waiting task is one line of the format", "W1, W8")
 def wal_lines(context: Context) -> None:
     store = context.open(fsync_frequency=BATCH_S)
     store.add_task({"k": "two\nlines"}, task_id="a:b%c\n")
@@ -249,9 +244,8 @@ def wal_lines(context: Context) -> None:
         expect(body is not None and body.startswith(start), f"got {body!r}, expected {start!r}…")
 
 
-@case("L0-FILE-016", "no file is left behind by a removal", "D12, D18", LAYOUT)
-def no_staging_left(context: Context) -> None:
-    store = context.open()
+@layout_case("L0-FILE-016", "no file is left behind by a removal", "D12, D18")
+def no_staging_left(context: Context, store: Store) -> None:
     for n in range(4):
         store.add_dead_task(f"job-{n}")
     store.remove_dead_tasks(["job-1"])
@@ -260,12 +254,7 @@ def no_staging_left(context: Context) -> None:
     expect_equal("files", names, sorted([data_file(context).name, lock_file(context).name]))
 
 
-@case(
-    "L0-FILE-017",
-    "a finished store does not keep growing",
-    "W5, W11",
-    "stores, disk_layout, survives_restart",
-)
+@layout_case("L0-FILE-017", "a finished store does not keep growing", "W5, W11", "survives_restart")
 def files_do_not_pile_up(context: Context) -> None:
     for n in range(8):
         store = context.open()

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 
-from lychgate_conformance.cases.support.processes import all_right, dead_calls
+from lychgate_conformance.cases.support.processes import dead_calls, results, task_calls
 from lychgate_conformance.cases.tasks import YEAR_9999
 from lychgate_conformance.harness.assertions import expect_equal, expect_ids
-from lychgate_conformance.harness.case import case
+from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context, ProcessWorker
 from lychgate_conformance.harness.store import Store
 from lychgate_conformance.oracle.task_history import History
 from lychgate_conformance.verdict import NotMeasured
 
-FORK = "stores, fork_safe, multi_process"
-FORK_KILL = "stores, fork_safe, multi_process, survives_process_kill"
+case = CaseGroup("stores, fork_safe, multi_process")
+kill_case = CaseGroup("stores, fork_safe, multi_process, survives_process_kill")
 
 
 def parent(context: Context) -> tuple[ProcessWorker, Store]:
@@ -27,13 +28,11 @@ def parent(context: Context) -> tuple[ProcessWorker, Store]:
     return worker, store
 
 
-@case("L1-FORK-001", "dead tasks of parent and child are all kept", "D23, W13", FORK)
+@case("L1-FORK-001", "dead tasks of parent and child are all kept", "D23, W13")
 def dead_tasks_of_both(context: Context) -> None:
     worker, store = parent(context)
     theirs, mine = dead_calls(store, "child", 15), dead_calls(store, "parent", 15)
-    their_replies, my_replies = worker.fork(theirs, mine)
-    all_right(theirs, their_replies)
-    all_right(mine, my_replies)
+    results([theirs, mine], worker.fork(theirs, mine))
     wanted = ["before", *(f"child-{n}" for n in range(15)), *(f"parent-{n}" for n in range(15))]
     expect_ids("dead tasks", store.dead_ids(), wanted)
 
@@ -42,33 +41,31 @@ def dead_tasks_of_both(context: Context) -> None:
     "L1-FORK-002",
     "tasks of parent and child all wait when both are gone",
     "W13, W2",
-    "stores, fork_safe, multi_process, survives_restart",
+    "survives_restart",
 )
 def tasks_of_both(context: Context) -> None:
     worker, store = parent(context)
     ids = [store.add_task({"n": 0}, publish_at=YEAR_9999)]
-    plan = [store.call("add_task", {"n": n}, publish_at=YEAR_9999) for n in range(20)]
-    theirs, mine = worker.fork(plan, plan)
-    ids += [str(it) for it in [*all_right(plan, theirs), *all_right(plan, mine)]]
+    plan = task_calls(store, 20)
+    ids += results([plan, plan], worker.fork(plan, plan))
     worker.exit()
     expect_ids("pending tasks", context.worker().open().pending_ids(), ids)
 
 
-@case("L1-FORK-003", "ids of parent and child differ", "W4, W13", FORK)
+@case("L1-FORK-003", "ids of parent and child differ", "W4, W13")
 def ids_of_both(context: Context) -> None:
     worker, store = parent(context)
     store.add_task("before")
     plan = [store.call("add_task", n, publish_at=None) for n in range(40)]
-    theirs, mine = worker.fork(plan, plan)
-    ids = [*all_right(plan, theirs), *all_right(plan, mine)]
-    expect_equal("distinct ids of 80 tasks", len(set(map(str, ids))), 80)
+    ids = results([plan, plan], worker.fork(plan, plan))
+    expect_equal("distinct ids of 80 tasks", len(set(ids)), 80)
 
 
-@case(
+@kill_case(
     "L1-FORK-004",
     "a child that ends takes nothing of its parent's with it",
     "W13, W11",
-    FORK_KILL + ", pending_scope=owned_all",
+    "pending_scope=owned_all",
 )
 def child_ends(context: Context) -> None:
     worker, store = parent(context)
@@ -84,30 +81,20 @@ def child_ends(context: Context) -> None:
     expect_ids("pending tasks", context.worker().open().pending_ids(), mine)
 
 
-@case(
-    "L1-FORK-005", "an idle child does not hold its dead parent's tasks back", "W13, D23", FORK_KILL
-)
+@kill_case("L1-FORK-005", "an idle child does not hold its dead parent's tasks back", "W13, D23")
 def idle_child(context: Context) -> None:
-    worker, store = parent(context)
-    task_id = store.add_task("t", publish_at=YEAR_9999)
-    worker.fork([], linger=True)
-    worker.kill()
-    again = context.worker().open()
-    expect_ids("pending tasks", again.pending_ids(), [task_id])
-    again.add_dead_task("after")
-    expect_ids("dead tasks", again.dead_ids(), ["before", "after"])
+    holds_nothing_back(context, lambda worker: worker.fork([], linger=True))
 
 
-@case(
-    "L1-FORK-006",
-    "a program that was started meanwhile holds nothing back either",
-    "D23",
-    FORK_KILL,
-)
+@kill_case("L1-FORK-006", "a program that was started meanwhile holds nothing back either", "D23")
 def bystander(context: Context) -> None:
+    holds_nothing_back(context, ProcessWorker.start_bystander)
+
+
+def holds_nothing_back(context: Context, start: Callable[[ProcessWorker], object]) -> None:
     worker, store = parent(context)
     task_id = store.add_task("t", publish_at=YEAR_9999)
-    worker.start_bystander()
+    start(worker)
     worker.kill()
     again = context.worker().open()
     expect_ids("pending tasks", again.pending_ids(), [task_id])
@@ -119,14 +106,12 @@ def bystander(context: Context) -> None:
     "L1-FORK-007",
     "parent and child change the dead tasks at once: one order explains it",
     "D23, D15",
-    FORK,
 )
 def both_at_once(context: Context) -> None:
     worker, store = parent(context)
     history = History(context.claims)
     expect_equal("the count", store.remove_dead_tasks(["before"]), 1)
-    first = dead_calls(store, "d", 20)
-    history.did_all(0, first, [worker.ask(call.request()) for call in first])
+    history.make(0, store, *dead_calls(store, "d", 20))
     adds = dead_calls(store, "e", 20)
     removes = []
     for n in range(20):
@@ -135,13 +120,11 @@ def both_at_once(context: Context) -> None:
     theirs, mine = worker.fork(removes, adds)
     history.did_all(0, adds, mine)
     history.did_all(1, removes, theirs)
-    last = store.call("list_dead_tasks", limit=None, offset=0)
-    history.did(0, last, worker.ask(last.request()))
-    history.expect_no_errors()
+    history.make(0, store, store.call("list_dead_tasks", limit=None, offset=0))
     history.judge()
 
 
-@case("L1-FORK-008", "a child goes on while its parent closes, and after it", "D23, W13", FORK)
+@case("L1-FORK-008", "a child goes on while its parent closes, and after it", "D23, W13")
 def parent_closes(context: Context) -> None:
     wanted = []
     for first in (0, 1, 2, 4, 8, 16):  # what the parent does first: one of them meets the moment
@@ -150,9 +133,7 @@ def parent_closes(context: Context) -> None:
         mine = dead_calls(store, f"parent-{first}", first)
         if store.offers("close"):
             mine.append(store.call("close"))
-        their_replies, my_replies = worker.fork(theirs, mine)
-        all_right(theirs, their_replies)
-        all_right(mine, my_replies)
+        results([theirs, mine], worker.fork(theirs, mine))
         worker.exit()
         wanted += ["before", *(f"child-{first}-{n}" for n in range(30))]
         wanted += [f"parent-{first}-{n}" for n in range(first)]

@@ -10,18 +10,17 @@ import os
 from collections.abc import Callable
 
 from lychgate_conformance.cases.dead_tasks import fill
-from lychgate_conformance.cases.sequence import IDS, random_call
-from lychgate_conformance.cases.support.processes import all_right, dead_calls, kill_within
+from lychgate_conformance.cases.sequence import random_call
+from lychgate_conformance.cases.support.processes import all_right, dead_calls, kill_within, started
 from lychgate_conformance.cases.tasks import YEAR_9999
 from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids, expect_order
-from lychgate_conformance.harness.case import BATCH_S, case
+from lychgate_conformance.harness.case import BATCH_S, CaseGroup
 from lychgate_conformance.harness.context import Context, ProcessWorker
 from lychgate_conformance.harness.store import Call, Store
 from lychgate_conformance.oracle.task_history import History
 from lychgate_conformance.protocol.wire import ErrorText
 
-KILL = "stores, survives_process_kill"
-KILL_IDS = "stores, survives_process_kill, caller_ids"
+case = CaseGroup("stores, survives_process_kill")
 
 
 def successor(context: Context) -> Store:
@@ -29,18 +28,16 @@ def successor(context: Context) -> Store:
     return context.worker().open()
 
 
-@case("L1-KILL-001", "acknowledged tasks outlive a kill", "W3, W8", KILL)
-def tasks_outlive(context: Context) -> None:
-    worker = context.worker()
+@case("L1-KILL-001", "acknowledged tasks outlive a kill", "W3, W8")
+def tasks_outlive(context: Context, worker: ProcessWorker) -> None:
     store = worker.open(fsync_frequency=BATCH_S)
     ids = [store.add_task({"n": n}, publish_at=YEAR_9999) for n in range(20)]
     worker.kill()
     expect_ids("pending tasks", successor(context).pending_ids(), ids)
 
 
-@case("L1-KILL-002", "acknowledged dead tasks outlive a kill, in their order", "D17", KILL)
-def dead_tasks_outlive(context: Context) -> None:
-    worker = context.worker()
+@case("L1-KILL-002", "acknowledged dead tasks outlive a kill, in their order", "D17")
+def dead_tasks_outlive(context: Context, worker: ProcessWorker) -> None:
     store = worker.open()
     ids = fill(store, 10)
     worker.kill()
@@ -50,9 +47,8 @@ def dead_tasks_outlive(context: Context) -> None:
         expect_order("dead tasks", listed, ids)
 
 
-@case("L1-KILL-003", "acknowledged removals outlive a kill", "D17, W3", KILL)
-def removals_outlive(context: Context) -> None:
-    worker = context.worker()
+@case("L1-KILL-003", "acknowledged removals outlive a kill", "D17, W3")
+def removals_outlive(context: Context, worker: ProcessWorker) -> None:
     store = worker.open(fsync_frequency=BATCH_S)
     dead = fill(store, 6)
     tasks = [store.add_task(n, publish_at=YEAR_9999) for n in range(6)]
@@ -65,16 +61,16 @@ def removals_outlive(context: Context) -> None:
     expect_ids("pending tasks", again.pending_ids(), tasks[3:])
 
 
-def some_replies(context: Context, calls: list[Call]) -> int:
-    """After how many replies to kill: any number but all of them."""
-    return context.rng.randrange(1, len(calls) - 1)
+def kill_somewhere(context: Context, worker: ProcessWorker, calls: list[Call]) -> list[object]:
+    """Kills a worker after any number of replies but all; the results, none of them an error."""
+    return all_right(calls, kill_within(worker, calls, context.rng.randrange(1, len(calls) - 1)))
 
 
 @case(
     "L1-KILL-004",
     "killed while adding tasks: all acknowledged ones wait, at most one more",
     "W3, W8",
-    KILL_IDS,
+    "caller_ids",
 )
 def killed_while_adding_tasks(context: Context) -> None:
     for attempt in range(3):
@@ -85,8 +81,7 @@ def killed_while_adding_tasks(context: Context) -> None:
             store.call("add_task", payload, publish_at=YEAR_9999, task_id=f"t{n}")
             for n in range(200)
         ]
-        replies = kill_within(worker, calls, some_replies(context, calls))
-        all_right(calls, replies)
+        replies = kill_somewhere(context, worker, calls)
         waiting = context.worker().open(context.path / str(attempt)).pending_tasks()
         ids = sorted((it.task_id for it in waiting), key=lambda it: int(it[1:]))
         acknowledged = [f"t{n}" for n in range(len(replies))]
@@ -99,15 +94,13 @@ def killed_while_adding_tasks(context: Context) -> None:
     "L1-KILL-005",
     "killed while adding dead tasks: all acknowledged ones, at most one more",
     "D17, D10",
-    KILL,
 )
 def killed_while_adding_dead(context: Context) -> None:
     for attempt in range(3):
         worker = context.worker()
         store = worker.open(context.path / str(attempt))
         calls = dead_calls(store, "d", 60)
-        replies = kill_within(worker, calls, some_replies(context, calls))
-        all_right(calls, replies)
+        replies = kill_somewhere(context, worker, calls)
         again = context.worker().open(context.path / str(attempt))
         ids = again.dead_ids()
         acknowledged = [f"d-{n}" for n in range(len(replies))]
@@ -121,15 +114,12 @@ def killed_while_adding_dead(context: Context) -> None:
     "L1-KILL-006",
     "killed while removing dead tasks: each removal happened or not, nothing else",
     "D17, D18",
-    KILL,
 )
 def killed_while_removing_dead(context: Context) -> None:
     history = History(context.claims)
-    first = context.worker()
-    store = first.open()
+    store = successor(context)
     history.begin(0)
-    adds = dead_calls(store, "d", 40)
-    history.did_all(0, adds, [first.ask(call.request()) for call in adds])
+    history.make(0, store, *dead_calls(store, "d", 40))
     for number in range(1, 4):
         worker = context.worker()
         store = worker.open()
@@ -138,18 +128,16 @@ def killed_while_removing_dead(context: Context) -> None:
         context.rng.shuffle(some)
         calls = [store.call("remove_dead_tasks", some[n : n + 2]) for n in range(0, 24, 2)]
         history.killed(number, calls, kill_within(worker, calls, context.rng.randrange(8)))
-    look(context, history, 9)
-    history.expect_no_errors()
+    look_and_judge(context, history)
+
+
+def look_and_judge(context: Context, history: History) -> None:
+    """A new process sees everything there is."""
+    store = successor(context)
+    history.begin(9)
+    listing = store.call("list_dead_tasks", limit=None, offset=0)
+    history.make(9, store, listing, store.call("pending_tasks"))
     history.judge()
-
-
-def look(context: Context, history: History, number: int) -> None:
-    """A new process that sees everything there is."""
-    worker = context.worker()
-    store = worker.open()
-    history.begin(number)
-    for call in (store.call("list_dead_tasks", limit=None, offset=0), store.call("pending_tasks")):
-        history.did(number, call, worker.ask(call.request()))
 
 
 def handoff(store: Store, count: int) -> list[Call]:
@@ -165,7 +153,10 @@ def handoff(store: Store, count: int) -> list[Call]:
 
 
 @case(
-    "L1-KILL-007", "killed while giving tasks up: every task waits or is dead", "U3, D17", KILL_IDS
+    "L1-KILL-007",
+    "killed while giving tasks up: every task waits or is dead",
+    "U3, D17",
+    "caller_ids",
 )
 def killed_in_handoff(context: Context) -> None:
     for attempt in range(3):
@@ -174,8 +165,7 @@ def killed_in_handoff(context: Context) -> None:
         for n in range(30):
             store.add_task({"n": n}, publish_at=YEAR_9999, task_id=f"t{n}")
         calls = handoff(store, 30)
-        replies = kill_within(worker, calls, some_replies(context, calls))
-        all_right(calls, replies)
+        kill_somewhere(context, worker, calls)
         again = context.worker().open(context.path / str(attempt))
         dead, waiting = again.dead_ids(), again.pending_ids()
         lost = {f"t{n}" for n in range(30)} - {*dead, *waiting}
@@ -188,10 +178,9 @@ def killed_in_handoff(context: Context) -> None:
     "L1-KILL-008",
     "killed while bringing dead tasks back: every task waits or is dead",
     "U4, D17",
-    KILL_IDS,
+    "caller_ids",
 )
-def killed_in_retry(context: Context) -> None:
-    worker = context.worker()
+def killed_in_retry(context: Context, worker: ProcessWorker) -> None:
     store = worker.open()
     ids = fill(store, 20)
     calls: list[Call] = []
@@ -202,8 +191,7 @@ def killed_in_retry(context: Context) -> None:
         if store.offers("sync"):
             calls.append(store.call("sync"))
         calls.append(store.call("remove_dead_tasks", [task_id]))
-    replies = kill_within(worker, calls, some_replies(context, calls))
-    all_right(calls, replies)
+    kill_somewhere(context, worker, calls)
     again = successor(context)
     dead, waiting = again.dead_ids(), again.pending_ids()
     lost = [it for it in ids if it not in dead and f"new-{it}" not in waiting]
@@ -214,7 +202,7 @@ def killed_in_retry(context: Context) -> None:
     "L1-KILL-009",
     "random calls, killed again and again, give what the contract says",
     "D17, W3, W5, W6, W7",
-    "stores, survives_process_kill, caller_ids, not pending_scope=due_unclaimed",
+    "caller_ids, not pending_scope=due_unclaimed",
 )
 def killed_again_and_again(context: Context) -> None:
     history = History(context.claims)
@@ -222,22 +210,19 @@ def killed_again_and_again(context: Context) -> None:
         worker = context.worker()
         store = worker.open()
         history.begin(number)
-        calls = [random_call(store, context.rng, IDS) for _ in range(60)]
+        calls = [random_call(store, context.rng) for _ in range(60)]
         history.killed(number, calls, kill_within(worker, calls, context.rng.randrange(50)))
-    look(context, history, 9)
-    history.expect_no_errors()
-    history.judge()
+    look_and_judge(context, history)
 
 
 @case(
     "L1-KILL-010",
     "a killed process leaves no lock behind for the living",
     "D13, D14",
-    "stores, survives_process_kill, multi_process",
+    "multi_process",
 )
 def no_lock_is_left(context: Context) -> None:
-    living = context.worker()
-    mine = living.open()
+    mine = successor(context)
     mine.add_dead_task("before")
     known = {"before"}
     for attempt in range(4):
@@ -250,16 +235,14 @@ def no_lock_is_left(context: Context) -> None:
         expect(not lost, f"lost: {sorted(lost)}")
 
 
-@case("L1-KILL-011", "killed while opening, again and again: nothing is lost", "W2, W5, D9", KILL)
-def killed_while_opening(context: Context) -> None:
-    worker = context.worker()
+@case("L1-KILL-011", "killed while opening, again and again: nothing is lost", "W2, W5, D9")
+def killed_while_opening(context: Context, worker: ProcessWorker) -> None:
     store = worker.open()
     tasks = [store.add_task({"n": n, "pad": "x" * 2000}, publish_at=YEAR_9999) for n in range(150)]
     dead = fill(store, 5)
     worker.kill()
     for attempt in range(6):
-        opener = context.worker()
-        opener.open(context.root / "elsewhere")  # it has started and imported everything
+        (opener,) = started(context, 1)
         kill_opening(context, opener, attempt % 2 == 0, opener.begin_open)
     again = successor(context)
     expect_ids("pending tasks", again.pending_ids(), tasks)
@@ -295,7 +278,7 @@ def files_of(context: Context) -> list[tuple[str, int, int, int]]:
     "L1-KILL-012",
     "two processes killed at once lose nothing of either",
     "W2, W5, D17",
-    "stores, survives_process_kill, multi_process",
+    "multi_process",
 )
 def two_are_killed(context: Context) -> None:
     workers = context.workers(2)

@@ -7,10 +7,11 @@ from contextlib import contextmanager
 
 from lychgate_conformance.cases.support.disk_files import data_file, lines, seal
 from lychgate_conformance.harness.assertions import expect, expect_equal
-from lychgate_conformance.harness.case import case
+from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context, ProcessWorker
 
-LAYOUT = "stores, disk_layout"
+case = CaseGroup("stores, disk_layout")
+
 MB = 1024 * 1024
 
 
@@ -25,9 +26,8 @@ def at_most(worker: ProcessWorker, limit: int, what: str) -> Iterator[None]:
     )
 
 
-@case("L1-MEM-001", "a tail of 200 MB of NULs takes no memory to speak of", "D28, F3", LAYOUT)
-def huge_tail(context: Context) -> None:
-    worker = context.worker()
+@case("L1-MEM-001", "a tail of 200 MB of NULs takes no memory to speak of", "D28, F3")
+def huge_tail(context: Context, worker: ProcessWorker) -> None:
     store = worker.open()
     store.add_dead_task("a")
     with data_file(context).open("ab") as file:
@@ -42,10 +42,8 @@ def huge_tail(context: Context) -> None:
     "L1-MEM-002",
     "a page, a search and a removal in a large store take little memory",
     "D8, D12, D16",
-    LAYOUT,
 )
-def large_store(context: Context) -> None:
-    worker = context.worker()
+def large_store(context: Context, worker: ProcessWorker) -> None:
     store = worker.open()
     store.add_dead_task("job-00000", {"pad": "x" * 900})
     body = lines(data_file(context))[0][9:-1]

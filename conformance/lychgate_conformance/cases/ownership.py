@@ -6,20 +6,18 @@ For backends whose `pending_tasks` shows what the process owns (`pending_scope=o
 from __future__ import annotations
 
 from lychgate_conformance.cases.support.disk_files import is_wal
-from lychgate_conformance.cases.support.processes import open_all
+from lychgate_conformance.cases.support.processes import open_all, open_at_once, started
 from lychgate_conformance.cases.tasks import YEAR_9999
 from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids
-from lychgate_conformance.harness.case import case
-from lychgate_conformance.harness.context import Context
-from lychgate_conformance.harness.store import value_of
+from lychgate_conformance.harness.case import CaseGroup
+from lychgate_conformance.harness.context import Context, ProcessWorker
 
-OWNED = "stores, multi_process, survives_process_kill, pending_scope=owned_all"
-OWNED_IDS = OWNED + ", caller_ids"
+case = CaseGroup("stores, multi_process, survives_process_kill, pending_scope=owned_all")
 
 
-@case("L1-OWN-001", "the tasks of a living process are its own", "W2, W7", OWNED)
+@case("L1-OWN-001", "the tasks of a living process are its own", "W2, W7")
 def living_owner(context: Context) -> None:
-    (_, a), (_, b) = open_all(context, 2)
+    _, (a, b) = open_all(context, 2)
     first = a.add_task("a", publish_at=YEAR_9999)
     second = b.add_task("b", publish_at=YEAR_9999)
     third = context.worker().open()
@@ -28,9 +26,9 @@ def living_owner(context: Context) -> None:
     expect_ids("the newcomer's tasks", third.pending_ids(), [])
 
 
-@case("L1-OWN-002", "a newcomer takes over from the dead, not from the living", "W2", OWNED)
+@case("L1-OWN-002", "a newcomer takes over from the dead, not from the living", "W2")
 def orphan_is_taken_over(context: Context) -> None:
-    (_, living), (dying, dead) = open_all(context, 2)
+    (_, dying), (living, dead) = open_all(context, 2)
     mine = living.add_task("living", publish_at=YEAR_9999)
     orphans = [dead.add_task({"n": n}, publish_at=YEAR_9999) for n in range(5)]
     dying.kill()
@@ -39,7 +37,7 @@ def orphan_is_taken_over(context: Context) -> None:
     expect_ids("the living one's tasks", living.pending_ids(), [mine])
 
 
-@case("L1-OWN-003", "what was taken over outlives the next kill, and the next", "W5, W2", OWNED)
+@case("L1-OWN-003", "what was taken over outlives the next kill, and the next", "W5, W2")
 def taken_over_again(context: Context) -> None:
     ids: list[str] = []
     for n in range(4):
@@ -51,15 +49,15 @@ def taken_over_again(context: Context) -> None:
     expect_ids("pending tasks", context.worker().open().pending_ids(), ids)
 
 
-@case("L1-OWN-004", "what was removed does not come back by taking over", "W5, W7", OWNED_IDS)
+@case("L1-OWN-004", "what was removed does not come back by taking over", "W5, W7", "caller_ids")
 def removed_stays_removed(context: Context) -> None:
-    opened = open_all(context, 2)
-    for n, (_, store) in enumerate(opened):
+    workers, stores = open_all(context, 2)
+    for n, store in enumerate(stores):
         for k in range(6):
             store.add_task("t", publish_at=YEAR_9999, task_id=f"t{n}{k}")
         for k in range(3):
             store.remove_task(f"t{n}{k}")
-    for worker, _ in opened:
+    for worker in workers:
         worker.kill()
     wanted = [f"t{n}{k}" for n in range(2) for k in range(3, 6)]
     for _ in range(3):
@@ -69,10 +67,13 @@ def removed_stays_removed(context: Context) -> None:
 
 
 @case(
-    "L1-OWN-005", "a removal in one process does not reach the same id of another", "W12", OWNED_IDS
+    "L1-OWN-005",
+    "a removal in one process does not reach the same id of another",
+    "W12",
+    "caller_ids",
 )
 def same_id_in_two(context: Context) -> None:
-    (first, a), (second, b) = open_all(context, 2)
+    (first, second), (a, b) = open_all(context, 2)
     a.add_task("a's", publish_at=YEAR_9999, task_id="job")
     b.add_task("b's", publish_at=YEAR_9999, task_id="job")
     b.remove_task("job")
@@ -83,14 +84,8 @@ def same_id_in_two(context: Context) -> None:
     expect_equal("the task", waiting[0].task, "a's")
 
 
-@case(
-    "L1-OWN-006",
-    "comings and goings of others leave the files of the living alone",
-    "W11, W2",
-    OWNED,
-)
-def others_come_and_go(context: Context) -> None:
-    worker = context.worker()
+@case("L1-OWN-006", "comings and goings of others leave the files of the living alone", "W11, W2")
+def others_come_and_go(context: Context, worker: ProcessWorker) -> None:
     store = worker.open()
     ids = [store.add_task("first", publish_at=YEAR_9999)]
     for n in range(3):
@@ -112,21 +107,14 @@ def others_come_and_go(context: Context) -> None:
     "L1-OWN-007",
     "newcomers that open at once share what the dead left, each task once",
     "W2, W11, W5",
-    OWNED,
 )
 def orphans_are_shared(context: Context) -> None:
-    opened = open_all(context, 4)
-    ids: list[str] = []
-    for _, store in opened:
-        ids += [store.add_task("t", publish_at=YEAR_9999) for _ in range(5)]
-    newcomers = context.workers(3)
-    for worker in newcomers:
-        worker.open(context.root / "elsewhere")  # they have started
-    for worker, _ in opened:
+    workers, stores = open_all(context, 4)
+    ids = [store.add_task("t", publish_at=YEAR_9999) for store in stores for _ in range(5)]
+    newcomers = started(context, 3)
+    for worker in workers:
         worker.kill()
-    stores = [worker.begin_open() for worker in newcomers]
-    for worker in newcomers:
-        worker.end_open()
+    stores = open_at_once(newcomers)
     stores.append(context.worker().open())  # too late for anything
     found = [task_id for store in stores for task_id in store.pending_ids()]
     expect_ids("tasks of all newcomers", found, ids)
@@ -136,27 +124,14 @@ def orphans_are_shared(context: Context) -> None:
     "L1-OWN-008",
     "the files of the dead are cleared away once they are taken over",
     "W11, W5",
-    OWNED + ", disk_layout",
+    "disk_layout",
 )
 def files_are_cleared(context: Context) -> None:
-    opened = open_all(context, 3)
-    ids = [store.add_task("t", publish_at=YEAR_9999) for _, store in opened]
-    for worker, _ in opened:
+    workers, stores = open_all(context, 3)
+    ids = [store.add_task("t", publish_at=YEAR_9999) for store in stores]
+    for worker in workers:
         worker.kill()
     store = context.worker().open()
     expect_ids("pending tasks", store.pending_ids(), ids)
     files = [it.name for it in context.path.iterdir() if is_wal(it.name)]
     expect(len(files) <= 1, f"{len(files)} tasks files are left after taking over from three")
-
-
-@case("L1-ID-001", "ids of processes that run at once differ", "W4", "stores, multi_process")
-def ids_differ(context: Context) -> None:
-    opened = open_all(context, 3)
-    plans = [[store.call("add_task", n, publish_at=None) for n in range(50)] for _, store in opened]
-    ids: list[str] = []
-    for (worker, _), plan in zip(opened, plans, strict=True):
-        for call in plan:
-            worker.send(call)
-    for (worker, _), plan in zip(opened, plans, strict=True):
-        ids += [str(value_of(call, worker.take())) for call in plan]
-    expect_equal("distinct ids of 150 tasks", len(set(ids)), 150)

@@ -3,28 +3,22 @@
 from __future__ import annotations
 
 from lychgate_conformance.cases.dead_tasks import fill
-from lychgate_conformance.cases.sequence import IDS, random_call
+from lychgate_conformance.cases.sequence import random_call
 from lychgate_conformance.cases.tasks import YEAR_9999
 from lychgate_conformance.harness.assertions import expect_equal, expect_ids, expect_order
-from lychgate_conformance.harness.case import BATCH_S, case
-from lychgate_conformance.harness.context import Context
+from lychgate_conformance.harness.case import BATCH_S, CaseGroup
+from lychgate_conformance.harness.context import Context, ProcessWorker
 from lychgate_conformance.oracle.task_history import History
 
-RESTART = "stores, survives_restart"
+case = CaseGroup("stores, survives_restart")
 
 
-@case(
-    "L1-OPEN-001",
-    "a later process finds the waiting tasks, payload and time included",
-    "W2, W7",
-    RESTART,
-)
-def tasks_are_found(context: Context) -> None:
-    first = context.worker()
-    store = first.open()
+@case("L1-OPEN-001", "a later process finds the waiting tasks, payload and time included", "W2, W7")
+def tasks_are_found(context: Context, worker: ProcessWorker) -> None:
+    store = worker.open()
     added = {store.add_task({"n": n}, publish_at=YEAR_9999 + n): n for n in range(20)}
     store.close()
-    first.exit()
+    worker.exit()
     waiting = context.worker().open().pending_tasks()
     expect_ids("pending tasks", [it.task_id for it in waiting], added)
     for it in waiting:
@@ -32,50 +26,47 @@ def tasks_are_found(context: Context) -> None:
         expect_equal("publish_at", it.publish_at, YEAR_9999 + added[it.task_id])
 
 
-@case("L1-OPEN-002", "a later process finds the dead tasks as they were", "D17, D16", RESTART)
-def dead_tasks_are_found(context: Context) -> None:
-    first = context.worker()
-    store = first.open()
+@case("L1-OPEN-002", "a later process finds the dead tasks as they were", "D17, D16")
+def dead_tasks_are_found(context: Context, worker: ProcessWorker) -> None:
+    store = worker.open()
     fill(store, 20)
     before = store.list_dead_tasks()
     store.close()
-    first.exit()
+    worker.exit()
     after = context.worker().open().list_dead_tasks()
     expect_order("dead tasks", [it.task_id for it in after], [it.task_id for it in before])
     for now, then in zip(after, before, strict=True):
         expect_equal("a dead task", repr(now), repr(then))
 
 
-@case("L1-OPEN-003", "what was removed does not come back in a later process", "D17, W7", RESTART)
-def removed_stays_removed(context: Context) -> None:
-    first = context.worker()
-    store = first.open()
+@case("L1-OPEN-003", "what was removed does not come back in a later process", "D17, W7")
+def removed_stays_removed(context: Context, worker: ProcessWorker) -> None:
+    store = worker.open()
     dead = fill(store, 10)
     tasks = [store.add_task(n, publish_at=YEAR_9999) for n in range(10)]
     store.remove_dead_tasks(dead[::2])
     for task_id in tasks[::2]:
         store.remove_task(task_id)
     store.close()
-    first.exit()
+    worker.exit()
     again = context.worker().open()
     expect_ids("dead tasks", again.dead_ids(), dead[1::2])
     expect_ids("pending tasks", again.pending_ids(), tasks[1::2])
 
 
-@case("L1-OPEN-004", "a process that ends without closing loses nothing", "W8, W3", RESTART)
-def exit_without_close(context: Context) -> None:
-    first = context.worker()
-    store = first.open(fsync_frequency=BATCH_S)
+@case("L1-OPEN-004", "a process that ends without closing loses nothing", "W8, W3")
+def exit_without_close(context: Context, worker: ProcessWorker) -> None:
+    store = worker.open(fsync_frequency=BATCH_S)
     tasks = [store.add_task(n, publish_at=YEAR_9999) for n in range(20)]
     store.remove_task(tasks[0])
     dead = fill(store, 5)
-    first.exit()
+    worker.exit()
     again = context.worker().open()
     expect_ids("pending tasks", again.pending_ids(), tasks[1:])
     expect_ids("dead tasks", again.dead_ids(), dead)
 
 
-@case("L1-OPEN-005", "many generations lose nothing and double nothing", "W2, W5, W11", RESTART)
+@case("L1-OPEN-005", "many generations lose nothing and double nothing", "W2, W5, W11")
 def generations(context: Context) -> None:
     tasks: list[str] = []
     dead: list[str] = []
@@ -98,7 +89,7 @@ def generations(context: Context) -> None:
     "L1-OPEN-006",
     "a later process may retry and remove what an earlier one added",
     "U2, W10, W12",
-    "stores, survives_restart, caller_ids",
+    "caller_ids",
 )
 def later_process_goes_on(context: Context) -> None:
     first = context.worker()
@@ -116,12 +107,7 @@ def later_process_goes_on(context: Context) -> None:
     expect_equal("the retried task", waiting["retried"], "second")
 
 
-@case(
-    "L1-OPEN-007",
-    "text of any kind outlives the process",
-    "D25, W1",
-    "stores, survives_restart, caller_ids, any_text",
-)
+@case("L1-OPEN-007", "text of any kind outlives the process", "D25, W1", "caller_ids, any_text")
 def text_outlives(context: Context) -> None:
     ids = ["a:b", "%", "two\nlines", "\0", "\ud83d", "日本", "x" * 3000]
     first = context.worker()
@@ -144,7 +130,7 @@ def text_outlives(context: Context) -> None:
     "L1-OPEN-008",
     "random calls in process after process give what the contract says",
     "D2, D12, D17, D26, W2, W7",
-    "stores, survives_restart, caller_ids, not pending_scope=due_unclaimed",
+    "caller_ids, not pending_scope=due_unclaimed",
 )
 def random_generations(context: Context) -> None:
     history = History(context.claims)
@@ -152,12 +138,9 @@ def random_generations(context: Context) -> None:
         worker = context.worker()
         store = worker.open()
         history.begin(number)
-        for _ in range(40):
-            call = random_call(store, context.rng, IDS)
-            history.did(number, call, worker.ask(call.request()))
+        history.make(number, store, *(random_call(store, context.rng) for _ in range(40)))
         worker.exit()
         history.end(number)
-    history.expect_no_errors()
     history.judge()
 
 
@@ -165,7 +148,6 @@ def random_generations(context: Context) -> None:
     "L1-OPEN-009",
     "a process whose clock is a day behind loses nothing, and nothing of it is lost",
     "D17, W2, W4",
-    RESTART,
 )
 def clock_behind(context: Context) -> None:
     tasks: list[str] = []

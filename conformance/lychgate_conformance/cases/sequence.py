@@ -4,24 +4,26 @@ from __future__ import annotations
 
 import random
 
-from lychgate_conformance.harness.case import case
+from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.store import Call, Store
 from lychgate_conformance.oracle.task_history import History
 from lychgate_conformance.protocol.wire import ErrorText
 from lychgate_conformance.verdict import NotClaimed
 
+case = CaseGroup("stores, caller_ids, not pending_scope=due_unclaimed")
+
 IDS = [f"job-{n}" for n in range(6)]
 
 
-def random_call(store: Store, rng: random.Random, ids: list[str], dead_only: bool = False) -> Call:
+def random_call(store: Store, rng: random.Random, dead_only: bool = False) -> Call:
     """One call with ids from a small set, so that calls meet; of the methods that there are."""
 
     def call(method: str, *args: object, **kwargs: object) -> Call:
         return Call(store.handle, method, args, tuple(kwargs.items()))
 
-    task_id = rng.choice(ids)
-    some = rng.sample(ids, rng.randint(0, 3))
+    task_id = rng.choice(IDS)
+    some = rng.sample(IDS, rng.randint(0, 3))
     n = rng.randrange(1000)
     calls = [
         call("add_dead_task", task_id, {"n": n}, ErrorText(f"e{n}"), "shop.Ship", n),
@@ -60,17 +62,12 @@ def run_sequence(context: Context, count: int, objects: int, reopen: float) -> N
             history.end(worker)
             stores[worker] = context.open()
             history.begin(worker)
-        call = random_call(stores[worker], context.rng, IDS)
-        history.did(worker, call, context.here.ask(call.request()))
-    history.expect_no_errors()
+        history.make(worker, stores[worker], random_call(stores[worker], context.rng))
     history.judge()
 
 
 @case(
-    "L0-SEQ-001",
-    "a random sequence of calls gives what the contract says",
-    "D2, D12, D16, D26, W7",
-    "stores, caller_ids, not pending_scope=due_unclaimed",
+    "L0-SEQ-001", "a random sequence of calls gives what the contract says", "D2, D12, D16, D26, W7"
 )
 def one_object(context: Context) -> None:
     run_sequence(context, 300, objects=1, reopen=0.0)
@@ -80,7 +77,7 @@ def one_object(context: Context) -> None:
     "L0-SEQ-002",
     "so it does when the store is closed and opened on the way",
     "D2, D17, W2, W7",
-    "stores, caller_ids, survives_restart, not pending_scope=due_unclaimed",
+    "survives_restart",
 )
 def with_reopening(context: Context) -> None:
     run_sequence(context, 250, objects=1, reopen=0.1)
@@ -90,7 +87,7 @@ def with_reopening(context: Context) -> None:
     "L0-SEQ-003",
     "so it does with several objects on one store",
     "D31, D13, W2, W12",
-    "stores, caller_ids, survives_restart, multi_thread, not pending_scope=due_unclaimed",
+    "survives_restart, multi_thread",
 )
 def several_objects(context: Context) -> None:
     run_sequence(context, 250, objects=3, reopen=0.05)

@@ -12,10 +12,12 @@ from lychgate_conformance.harness.assertions import (
     expect_value,
     refused,
 )
-from lychgate_conformance.harness.case import BATCH_S, case
+from lychgate_conformance.harness.case import BATCH_S, CaseGroup
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.store import Store
 from lychgate_conformance.protocol.wire import Opaque
+
+case = CaseGroup("stores")
 
 JSON_VALUES: tuple[object, ...] = (
     None,
@@ -40,22 +42,19 @@ YEAR_9999 = 253_402_214_400.0
 
 
 @case("L0-ADD-001", "a task added without an id gets one and waits under it", "D2")
-def add_gives_an_id(context: Context) -> None:
-    store = context.open()
+def add_gives_an_id(store: Store) -> None:
     task_id = store.add_task({"n": 1})
     expect_ids("pending tasks", store.pending_ids(), [task_id])
 
 
-@case("L0-ADD-002", "a task added with an id keeps that id", "D2", "stores, caller_ids")
-def add_keeps_the_callers_id(context: Context) -> None:
-    store = context.open()
+@case("L0-ADD-002", "a task added with an id keeps that id", "D2", "caller_ids")
+def add_keeps_the_callers_id(store: Store) -> None:
     expect_equal("the id that add_task gave", store.add_task([1], task_id="job-1"), "job-1")
     expect_ids("pending tasks", store.pending_ids(), ["job-1"])
 
 
 @case("L0-ADD-003", "generated ids differ, also after removals", "W4")
-def ids_differ(context: Context) -> None:
-    store = context.open()
+def ids_differ(store: Store) -> None:
     ids = []
     for n in range(200):
         ids.append(store.add_task(n))
@@ -64,12 +63,7 @@ def ids_differ(context: Context) -> None:
     expect_equal("distinct ids of 200 tasks", len(set(ids)), 200)
 
 
-@case(
-    "L0-ADD-004",
-    "generated ids differ from those before a reopening",
-    "W4",
-    "stores, survives_restart",
-)
+@case("L0-ADD-004", "generated ids differ from those before a reopening", "W4", "survives_restart")
 def ids_differ_after_reopening(context: Context) -> None:
     ids: list[str] = []
     for _ in range(4):
@@ -81,9 +75,8 @@ def ids_differ_after_reopening(context: Context) -> None:
     expect_equal("distinct ids of 100 tasks", len(set(ids)), 100)
 
 
-@case("L0-ADD-005", "the same id again replaces payload and time", "U2", "stores, caller_ids")
-def retry_replaces(context: Context) -> None:
-    store = context.open()
+@case("L0-ADD-005", "the same id again replaces payload and time", "U2", "caller_ids")
+def retry_replaces(store: Store) -> None:
     store.add_task("first", task_id="job")
     store.add_task("other", task_id="other")
     store.add_task("second", publish_at=YEAR_9999, task_id="job")
@@ -92,17 +85,15 @@ def retry_replaces(context: Context) -> None:
     expect_equal("the retried task", list(waiting["job"]), ["second", YEAR_9999])
 
 
-@case("L0-ADD-006", "a retry may take the delay away", "U2", "stores, caller_ids")
-def retry_takes_the_delay_away(context: Context) -> None:
-    store = context.open()
+@case("L0-ADD-006", "a retry may take the delay away", "U2", "caller_ids")
+def retry_takes_the_delay_away(store: Store) -> None:
     store.add_task("first", publish_at=YEAR_9999, task_id="job")
     store.add_task("second", task_id="job")
     expect_equal("publish_at after the retry", store.pending_tasks()[0].publish_at, None)
 
 
 @case("L0-ADD-007", "every JSON value comes back as it was", "D30")
-def json_values_come_back(context: Context) -> None:
-    store = context.open()
+def json_values_come_back(context: Context, store: Store) -> None:
     added = {store.add_task(value): value for value in JSON_VALUES}
     waiting = {it.task_id: it.task for it in store.pending_tasks()}
     expect_ids("pending tasks", waiting, added)
@@ -111,8 +102,7 @@ def json_values_come_back(context: Context) -> None:
 
 
 @case("L0-ADD-008", "a task that cannot be stored is refused and leaves nothing", "D25")
-def unstorable_task_is_refused(context: Context) -> None:
-    store = context.open()
+def unstorable_task_is_refused(store: Store) -> None:
     before = store.add_task("before")
     error = refused(lambda: store.add_task({"deep": [Opaque()]}))
     if error is not None:
@@ -123,24 +113,18 @@ def unstorable_task_is_refused(context: Context) -> None:
 
 
 @case("L0-ADD-009", "what the caller does to a task after adding it changes nothing", "W8")
-def later_changes_do_not_matter(context: Context) -> None:
-    store = context.open()
+def later_changes_do_not_matter(store: Store) -> None:
     store.make(store.call("add_task", {"items": [1, 2]}, publish_at=None, task_id=None), spoil=True)
     expect_equal("the task", store.pending_tasks()[0].task, {"items": [1, 2]})
 
 
 @case("L0-PEND-001", "nothing waits in a new store", "D2")
-def nothing_waits(context: Context) -> None:
-    expect_equal("pending tasks", store_ids(context), [])
-
-
-def store_ids(context: Context) -> list[str]:
-    return context.open().pending_ids()
+def nothing_waits(store: Store) -> None:
+    expect_equal("pending tasks", store.pending_ids(), [])
 
 
 @case("L0-PEND-002", "every waiting task is listed once, with its payload", "D2, W7")
-def all_are_listed(context: Context) -> None:
-    store = context.open()
+def all_are_listed(store: Store) -> None:
     added = {store.add_task({"n": n}): n for n in range(50)}
     waiting = store.pending_tasks()
     expect_ids("pending tasks", [it.task_id for it in waiting], added)
@@ -149,8 +133,7 @@ def all_are_listed(context: Context) -> None:
 
 
 @case("L0-PEND-003", "an immediate task has no time, a delayed one keeps its own", "U1, W14")
-def times_are_kept(context: Context) -> None:
-    store = context.open()
+def times_are_kept(store: Store) -> None:
     soon = round(time.time() + 3.25, 2)
     times = [None, soon, soon + 0.5, 1_000_000_000.0, YEAR_9999, YEAR_9999 * 10]
     added = {store.add_task("t", publish_at=at): at for at in times}
@@ -163,11 +146,8 @@ def times_are_kept(context: Context) -> None:
             expect(close, f"publish_at {wanted!r} came back as {it.publish_at!r}")
 
 
-@case(
-    "L0-PEND-004", "asking twice changes nothing", "W7", "stores, not pending_scope=due_unclaimed"
-)
-def asking_twice_changes_nothing(context: Context) -> None:
-    store = context.open()
+@case("L0-PEND-004", "asking twice changes nothing", "W7", "not pending_scope=due_unclaimed")
+def asking_twice_changes_nothing(store: Store) -> None:
     for n in range(10):
         store.add_task(n, publish_at=YEAR_9999 if n % 2 else None)
     first = sorted(store.pending_tasks(), key=lambda it: it.task_id)
@@ -179,10 +159,9 @@ def asking_twice_changes_nothing(context: Context) -> None:
     "L0-PEND-005",
     "what the caller does to a listed result changes nothing",
     "W7",
-    "stores, not pending_scope=due_unclaimed",
+    "not pending_scope=due_unclaimed",
 )
-def results_are_copies(context: Context) -> None:
-    store = context.open()
+def results_are_copies(store: Store) -> None:
     task_id = store.add_task([1])
     store.make(store.call("pending_tasks"), spoil=True)
     expect_ids("pending tasks", store.pending_ids(), [task_id])
@@ -192,8 +171,7 @@ def results_are_copies(context: Context) -> None:
 
 
 @case("L0-PEND-006", "waiting tasks and dead tasks do not show in each other's list", "D2")
-def lists_are_apart(context: Context) -> None:
-    store = context.open()
+def lists_are_apart(store: Store) -> None:
     waiting = store.add_task("w")
     store.add_dead_task("dead-1")
     expect_ids("pending tasks", store.pending_ids(), [waiting])
@@ -202,8 +180,7 @@ def lists_are_apart(context: Context) -> None:
 
 
 @case("L0-REM-001", "a removed task does not wait any more, the others do", "D2")
-def removed_is_gone(context: Context) -> None:
-    store = context.open()
+def removed_is_gone(store: Store) -> None:
     ids = [store.add_task(n) for n in range(10)]
     for task_id in ids[::2]:
         store.remove_task(task_id)
@@ -211,8 +188,7 @@ def removed_is_gone(context: Context) -> None:
 
 
 @case("L0-REM-002", "removing an unknown id is no error and changes nothing", "W10")
-def unknown_is_no_error(context: Context) -> None:
-    store = context.open()
+def unknown_is_no_error(store: Store) -> None:
     store.remove_task("never-added")
     task_id = store.add_task("t")
     store.remove_task("never-added-either")
@@ -220,17 +196,15 @@ def unknown_is_no_error(context: Context) -> None:
 
 
 @case("L0-REM-003", "removing a task twice is no error and takes no other with it", "W10")
-def removing_twice(context: Context) -> None:
-    store = context.open()
+def removing_twice(store: Store) -> None:
     ids = [store.add_task(n) for n in range(4)]
     for _ in range(3):
         store.remove_task(ids[1])
     expect_ids("pending tasks", store.pending_ids(), [ids[0], ids[2], ids[3]])
 
 
-@case("L0-REM-004", "removing touches no id that only looks alike", "W1, D2", "stores, caller_ids")
-def only_the_named_one(context: Context) -> None:
-    store = context.open()
+@case("L0-REM-004", "removing touches no id that only looks alike", "W1, D2", "caller_ids")
+def only_the_named_one(store: Store) -> None:
     ids = ["a", "ab", "a:b", "a:", "A", "a ", " a", "a-1", "a%3A", "a%3Ab"]
     for task_id in ids:
         store.add_task(task_id, task_id=task_id)
@@ -240,9 +214,8 @@ def only_the_named_one(context: Context) -> None:
     expect_ids("pending tasks", store.pending_ids(), left)
 
 
-@case("L0-REM-005", "a task that was removed can be added again", "U2, U4", "stores, caller_ids")
-def add_after_remove(context: Context) -> None:
-    store = context.open()
+@case("L0-REM-005", "a task that was removed can be added again", "U2, U4", "caller_ids")
+def add_after_remove(store: Store) -> None:
     for n in range(3):
         store.add_task(n, task_id="job")
         store.remove_task("job")
@@ -251,8 +224,7 @@ def add_after_remove(context: Context) -> None:
 
 
 @case("L0-REM-006", "thousands of removals of unknown ids cost no task", "W10", limit_s=120.0)
-def unknown_removals_cost_nothing(context: Context) -> None:
-    store = context.open()
+def unknown_removals_cost_nothing(store: Store) -> None:
     ids = [store.add_task(n, publish_at=YEAR_9999) for n in range(3)]
     for n in range(2000):
         store.remove_task(f"unknown-{n}")
@@ -260,8 +232,7 @@ def unknown_removals_cost_nothing(context: Context) -> None:
 
 
 @case("L0-ROT-001", "a waiting task outlives any amount of traffic", "W5, W10", limit_s=120.0)
-def traffic_costs_nothing(context: Context) -> None:
-    store = context.open()
+def traffic_costs_nothing(store: Store) -> None:
     delayed = [store.add_task({"n": n}, publish_at=YEAR_9999) for n in range(5)]
     payload = "x" * 1_000_000
     for n in range(48):
@@ -287,11 +258,10 @@ def traffic(store: Store, megabytes: int) -> list[str]:
     "L0-ROT-002",
     "after any amount of traffic a reopened store has what waits and nothing that is done",
     "W5, W7",
-    "stores, survives_restart",
+    "survives_restart",
     limit_s=120.0,
 )
-def traffic_and_reopening(context: Context) -> None:
-    store = context.open()
+def traffic_and_reopening(context: Context, store: Store) -> None:
     delayed = traffic(store, 40)
     for _ in range(2):
         store = context.reopen(store)
@@ -302,19 +272,17 @@ def traffic_and_reopening(context: Context) -> None:
     "L0-ROT-003",
     "what is done does not stay in the files, delayed tasks or not",
     "W5, W10",
-    "stores, uses_path, reclaims_space",
+    "uses_path, reclaims_space",
     limit_s=120.0,
 )
-def files_shrink(context: Context) -> None:
-    store = context.open()
+def files_shrink(context: Context, store: Store) -> None:
     traffic(store, 72)
     size = sum(it.stat().st_size for it in context.path.iterdir())
     expect(size < 40_000_000, f"after 72 MB of traffic there are {size // 1_000_000} MB in files")
 
 
 @case("L0-OPT-001", "tick gives the next time it is due, or nothing", "D1, D2")
-def tick_gives_a_time(context: Context) -> None:
-    store = context.open()
+def tick_gives_a_time(store: Store) -> None:
     task_id = store.add_task("t")
     now = time.time()
     due = store.optional("tick", now)
@@ -325,8 +293,7 @@ def tick_gives_a_time(context: Context) -> None:
 
 
 @case("L0-OPT-002", "sync changes nothing that can be seen", "D2")
-def sync_changes_nothing(context: Context) -> None:
-    store = context.open()
+def sync_changes_nothing(store: Store) -> None:
     task_id = store.add_task("t")
     store.add_dead_task("dead")
     store.optional("sync")
@@ -336,8 +303,7 @@ def sync_changes_nothing(context: Context) -> None:
 
 
 @case("L0-OPT-003", "stats are counts by name, and looking changes nothing", "D33")
-def stats_are_counts(context: Context) -> None:
-    store = context.open()
+def stats_are_counts(store: Store) -> None:
     store.add_task("t")
     store.remove_task("unknown")
     first = store.optional("stats")
@@ -353,7 +319,7 @@ def stats_are_counts(context: Context) -> None:
     "L0-OPT-004",
     "close keeps everything, for an object opened later",
     "D1, D2, W8",
-    "stores, survives_restart",
+    "survives_restart",
 )
 def close_keeps_everything(context: Context) -> None:
     store = context.open(fsync_frequency=BATCH_S)

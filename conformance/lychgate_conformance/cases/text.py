@@ -11,11 +11,14 @@ from functools import partial
 from typing import TypeVar
 
 from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids
-from lychgate_conformance.harness.case import case
+from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.harness.store import CallError
+from lychgate_conformance.harness.store import CallError, Store
 from lychgate_conformance.protocol.wire import short
 from lychgate_conformance.verdict import Failed
+
+case = CaseGroup("stores")
+ids_case = CaseGroup("stores, caller_ids")
 
 SIZE_16_MB = 16 * 1024 * 1024
 
@@ -103,24 +106,17 @@ UNICODE = [
 SURROGATES = ["\ud83d", "\udc00", "a\udfffb", "\ud83d\ud83d", "\udc80"]
 
 
-@case(
-    "L0-TEXT-001", "task ids may hold separators, newlines and NUL", "D25, W1", "stores, caller_ids"
-)
+@ids_case("L0-TEXT-001", "task ids may hold separators, newlines and NUL", "D25, W1")
 def separators_in_task_ids(context: Context) -> None:
     keep_task_ids(context, SEPARATORS)
 
 
-@case(
-    "L0-TEXT-002",
-    "task ids of other scripts stay apart and are not normalised",
-    "D25, W1",
-    "stores, caller_ids",
-)
+@ids_case("L0-TEXT-002", "task ids of other scripts stay apart and are not normalised", "D25, W1")
 def unicode_in_task_ids(context: Context) -> None:
     keep_task_ids(context, UNICODE)
 
 
-@case("L0-TEXT-003", "task ids may hold lone surrogates", "D25, W1", "stores, caller_ids")
+@ids_case("L0-TEXT-003", "task ids may hold lone surrogates", "D25, W1")
 def surrogates_in_task_ids(context: Context) -> None:
     keep_task_ids(context, SURROGATES)
 
@@ -141,8 +137,7 @@ def surrogates_in_dead_ids(context: Context) -> None:
 
 
 @case("L0-TEXT-007", "payloads may hold any text", "D25, W1")
-def any_payload(context: Context) -> None:
-    store = context.open()
+def any_payload(context: Context, store: Store) -> None:
     kept: dict[str, object] = {}
     for text in [*SEPARATORS, *UNICODE, *SURROGATES]:
         task: object = {text: [text]}
@@ -156,8 +151,7 @@ def any_payload(context: Context) -> None:
 
 
 @case("L0-TEXT-008", "a task of 16 MB comes back whole", "D25", limit_s=120.0)
-def big_task(context: Context) -> None:
-    store = context.open()
+def big_task(context: Context, store: Store) -> None:
     small = store.add_task("small")
     big = "0123456789abcdef" * (SIZE_16_MB // 16)
     kept = accepted(context, "a task of 16 MB", lambda: store.add_task(big))
@@ -168,8 +162,7 @@ def big_task(context: Context) -> None:
 
 
 @case("L0-TEXT-009", "a context of 16 MB comes back whole and can be removed", "D25", limit_s=120.0)
-def big_context(context: Context) -> None:
-    store = context.open()
+def big_context(context: Context, store: Store) -> None:
     store.add_dead_task("small")
     big = {"blob": "0123456789abcdef" * (SIZE_16_MB // 16)}
     if not accepted(context, "a context of 16 MB", lambda: store.add_dead_task("big", big)):
@@ -183,9 +176,7 @@ def big_context(context: Context) -> None:
     expect_ids("dead tasks", store.dead_ids(), ["small", "last"])
 
 
-@case(
-    "L0-TEXT-010", "an id of thousands of characters stays whole", "D25, W1", "stores, caller_ids"
-)
+@ids_case("L0-TEXT-010", "an id of thousands of characters stays whole", "D25, W1")
 def long_ids(context: Context) -> None:
     ids = ["x" * 5000, "x" * 5000 + "y", "\n" * 3000, "日" * 4000]
     keep_task_ids(context, ids)

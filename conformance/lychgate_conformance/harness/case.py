@@ -9,45 +9,24 @@ from __future__ import annotations
 
 import functools
 import hashlib
+import inspect
+import pkgutil
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from importlib import import_module
 from pathlib import Path
 
+from lychgate_conformance import cases
 from lychgate_conformance.claims import Claims, as_mapping, claim_names
 from lychgate_conformance.harness.context import Context
 
-Function = Callable[[Context], None]
+Function = Callable[..., None]
 
 BATCH_S = 3600.0
 """An `fsync_frequency` so long that nothing is fsynced unless somebody asks for it."""
 
 _ID = re.compile(r"L([0-9])-([A-Z]+)-[0-9]{3}")
-_MODULES = (
-    "tasks",
-    "dead_tasks",
-    "text",
-    "nil",
-    "files",
-    "damage",
-    "sequence",
-    "restart",
-    "kill",
-    "race",
-    "ownership",
-    "fork",
-    "threads",
-    "memory",
-    "call_kill",
-    "host_crash",
-    "fault",
-    "pause",
-    "delivery",
-    "delivery_limits",
-    "delivery_restart",
-    "delivery_crash",
-)
 
 LEVELS = {
     0: "contract",
@@ -89,7 +68,7 @@ class Case:
     title: str
     requires: tuple[str, ...]
     needs: tuple[str, ...]
-    function: Function
+    function: Callable[[Context], None]
     limit_s: float
     profile: str = "tasks"
 
@@ -105,7 +84,7 @@ class Case:
 
     def __reduce__(self) -> tuple[Callable[[str], Case], tuple[str]]:
         """Another process has the same cases."""
-        return _case_of, (self.id,)
+        return case_of, (self.id,)
 
     def unmet(self, claims: Claims) -> str | None:
         """The first need that the claims do not meet, in words; None when all are met."""
@@ -123,30 +102,48 @@ class Case:
 
 _registry: dict[str, Case] = {}
 
+_ARGUMENTS: dict[str, Callable[[Context], object]] = {
+    "context": lambda context: context,
+    "store": Context.open,
+    "queue": Context.open_queue,
+    "worker": Context.worker,
+}
 
-def case(
-    case_id: str,
-    title: str,
-    requires: str,
-    needs: str = "stores",
-    limit_s: float = 60.0,
-    profile: str = "tasks",
-) -> Callable[[Function], Function]:
-    """Registers a function as a case. `requires` and `needs` are comma-separated."""
-    match = _ID.fullmatch(case_id)
-    assert match is not None, case_id
-    assert case_id not in _registry, f"{case_id} is taken"
-    level = int(match.group(1))
-    cited = tuple(word.strip() for word in requires.split(","))
-    needed = tuple(word.strip() for word in needs.split(",") if word.strip())
-    for need in needed:
-        assert need.removeprefix("not ").partition("=")[0] in claim_names(profile), need
 
-    def register(function: Function) -> Function:
-        _registry[case_id] = Case(case_id, level, title, cited, needed, function, limit_s, profile)
-        return function
+@dataclass(frozen=True, slots=True)
+class CaseGroup:
+    """Cases of one profile that need the same claims."""
 
-    return register
+    needs: str = "stores"
+    profile: str = "tasks"
+
+    def __call__(
+        self, case_id: str, title: str, requires: str, needs: str = "", limit_s: float = 60.0
+    ) -> Callable[[Function], None]:
+        """Registers a function as a case. `requires` and further `needs` are comma-separated.
+
+        As in pytest, the names of its parameters say what it gets: see `_ARGUMENTS`.
+        """
+        match = _ID.fullmatch(case_id)
+        assert match is not None, case_id
+        assert case_id not in _registry, f"{case_id} is taken"
+        level = int(match.group(1))
+        cited = tuple(word.strip() for word in requires.split(","))
+        needed = tuple(word.strip() for word in f"{self.needs},{needs}".split(",") if word.strip())
+        for need in needed:
+            assert need.removeprefix("not ").partition("=")[0] in claim_names(self.profile), need
+
+        def register(function: Function) -> None:
+            arguments = [_ARGUMENTS[name] for name in inspect.signature(function).parameters]
+
+            @functools.wraps(function)
+            def run(context: Context) -> None:
+                function(*(it(context) for it in arguments))
+
+            found = Case(case_id, level, title, cited, needed, run, limit_s, self.profile)
+            _registry[case_id] = found
+
+        return register
 
 
 def script_case(
@@ -158,18 +155,19 @@ def script_case(
     def function(context: Context) -> None:
         play(context, *args, **options)
 
-    case(case_id, title, requires, needs, limit_s, profile)(function)
+    CaseGroup(needs, profile)(case_id, title, requires, limit_s=limit_s)(function)
 
 
 @functools.cache
 def all_cases() -> tuple[Case, ...]:
     """Every case, in the order of the ids."""
-    for name in _MODULES:
-        import_module(f"lychgate_conformance.cases.{name}")
+    for module in pkgutil.iter_modules(cases.__path__):
+        import_module(f"{cases.__name__}.{module.name}")
     return tuple(_registry[case_id] for case_id in sorted(_registry))
 
 
-def _case_of(case_id: str) -> Case:
+def case_of(case_id: str) -> Case:
+    """The case of an id that exists."""
     return next(it for it in all_cases() if it.id == case_id)
 
 

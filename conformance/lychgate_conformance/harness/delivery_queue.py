@@ -11,7 +11,7 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass
 
-from lychgate_conformance.harness.store import Asked, Call, need, value_of
+from lychgate_conformance.harness.store import Asked, Call, OpenBackend, value_of
 from lychgate_conformance.protocol.wire import Json, decode, encode, short
 from lychgate_conformance.verdict import Failed
 
@@ -46,28 +46,15 @@ class Item:
     payload: bytes
 
 
-class Queue:
+class Queue(OpenBackend):
     """The facade of one opened queue."""
 
     def __init__(self, worker: Asked, handle: int, now_ms: int | None) -> None:
-        self._worker = worker
-        self.handle = handle
+        super().__init__(worker, handle)
         self._now_ms = now_ms
-
-    def call(self, method: str, *args: object) -> Call:
-        """A call, not made yet. NotClaimed when the queue has no such method."""
-        need(self._worker, method)
-        return Call(self.handle, method, args)
-
-    def ask(self, call: Call) -> Json:
-        """The reply to a call, whatever it is."""
-        return self._worker.ask(call.request())
 
     def make(self, call: Call) -> object:
         return result_of(call, self.ask(call))
-
-    def offers(self, method: str) -> bool:
-        return method in self._worker.methods
 
     # --- the calls of the profile ---------------------------------------------------------------
 
@@ -114,10 +101,6 @@ class Queue:
 
     def recover(self) -> None:
         self.make(self.call("recover"))
-
-    def close(self) -> None:
-        self.make(self.call("close"))
-        self._worker.ask({"do": "forget", "store": self.handle})
 
     # --- time ---------------------------------------------------------------------------------
 

@@ -89,12 +89,6 @@ def open_request(handle: int, path: object, **options: object) -> Json:
     return {"do": "open", "store": handle, "path": str(path), "options": options}
 
 
-def need(worker: Asked, method: str) -> None:
-    """NotClaimed when the backend lacks a method."""
-    if method not in worker.methods:
-        raise NotClaimed(f"not claimed: the backend has no {method}()")
-
-
 def value_of(call: Call, reply: Json) -> object:
     """What a reply says, as the type that the method promises. CallError when it raised."""
     if "error" in reply:
@@ -105,8 +99,8 @@ def value_of(call: Call, reply: Json) -> object:
     return reply["ok"] if check is None else check(reply["ok"])
 
 
-class Store:
-    """The facade of one opened backend object."""
+class OpenBackend:
+    """One opened backend object of either profile."""
 
     def __init__(self, worker: Asked, handle: int) -> None:
         self._worker = worker
@@ -114,8 +108,27 @@ class Store:
 
     def call(self, method: str, *args: object, **kwargs: object) -> Call:
         """A call, not made yet. NotClaimed when the backend has no such method."""
-        need(self._worker, method)
+        if not self.offers(method):
+            raise NotClaimed(f"not claimed: the backend has no {method}()")
         return Call(self.handle, method, args, tuple(kwargs.items()))
+
+    def offers(self, method: str) -> bool:
+        return method in self._worker.methods
+
+    def close(self) -> None:
+        """Close it where it can be closed; otherwise let go of it."""
+        if self.offers("close"):
+            call = self.call("close")
+            value_of(call, self.ask(call))
+        self._worker.ask({"do": "forget", "store": self.handle})
+
+    def ask(self, call: Call) -> Json:
+        """The reply to a call, whatever it is."""
+        return self._worker.ask(call.request())
+
+
+class Store(OpenBackend):
+    """The calls of a task store."""
 
     def make(self, call: Call, spoil: bool = False) -> object:
         reply = self._worker.ask({**call.request(), "spoil": spoil})
@@ -173,23 +186,9 @@ class Store:
         assert isinstance(count, int)
         return count
 
-    # --- what not every backend has -----------------------------------------------------------
-
-    def offers(self, method: str) -> bool:
-        return method in self._worker.methods
-
     def optional(self, method: str, *args: object) -> object:
         """Call a method whose result has no shape of its own."""
         return decode(self.make(self.call(method, *args)))
-
-    def close(self) -> None:
-        """Close it where it can be closed; otherwise let go of it."""
-        if self.offers("close"):
-            self.make(self.call("close"))
-        self.forget()
-
-    def forget(self) -> None:
-        self._worker.ask({"do": "forget", "store": self.handle})
 
 
 # --- shapes of answers ------------------------------------------------------------------------

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from lychgate_conformance.claims import Claims
-from lychgate_conformance.harness.store import Call, CallError, Dead, Pending, value_of
+from lychgate_conformance.harness.store import Call, CallError, Dead, Pending, Store, value_of
 from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.tasks import Did, Fate, Operation, Record
 from lychgate_conformance.protocol.wire import ErrorText, Json, encode
@@ -93,28 +93,25 @@ class History:
         now = time.monotonic_ns()
         self._dids.append(Did(worker, oracle.End(), now, now))
 
-    def did(self, worker: int, call: Call, reply: Json) -> object:
-        """A call and its reply. An error is an outcome too: definite, or not known to be."""
+    def make(self, worker: int, store: Store, *calls: Call) -> None:
+        """Makes calls, one after the other, and notes them."""
+        self.did_all(worker, calls, [store.ask(call) for call in calls])
+
+    def _did(self, worker: int, call: Call, reply: Json) -> None:
         begun, ended = reply["t"]
         self._last[worker] = ended
-        operation = operation_of(call)
         try:
             value = value_of(call, reply)
         except CallError as error:
             self._errors.append(error)
-            fate = Fate.FAILED if error.definite else Fate.MAYBE
-            self._dids.append(Did(worker, operation, begun, ended, fate))
-            return error
-        result = result_of(value)
+            return
         if call.method == "add_task" and value != dict(call.kwargs)["task_id"]:
             raise Failed(f"add_task gave the id {value!r} for {call.kwargs!r}")
-        self._dids.append(Did(worker, operation, begun, ended, Fate.RETURNED, result))
-        return value
+        self._dids.append(Did(worker, operation_of(call), begun, ended, result=result_of(value)))
 
     def did_all(self, worker: int, calls: Sequence[Call], replies: Sequence[Json]) -> None:
-        assert len(calls) == len(replies)
         for call, reply in zip(calls, replies, strict=True):
-            self.did(worker, call, reply)
+            self._did(worker, call, reply)
 
     def killed(self, worker: int, calls: Sequence[Call], replies: Sequence[Json]) -> None:
         """A worker that was killed within `calls`: the first call without a reply may have
@@ -126,15 +123,12 @@ class History:
             self._dids.append(Did(worker, operation, self._last[worker], now, Fate.MAYBE))
         self.end(worker)
 
-    def expect_no_errors(self) -> None:
-        """Failed when a call raised; for cases in which none has a reason to."""
+    def judge(self) -> None:
+        """Failed when a call raised, or when no order of the calls explains what was seen."""
         if self._errors:
             raise Failed(f"{len(self._errors)} calls raised without a reason: {self._errors[0]}")
-
-    def judge(self, initial: Iterable[oracle.State] = (oracle.State(),)) -> None:
-        """Failed when no order of the calls explains what was seen."""
         try:
-            found = oracle.outcomes(self._dids, self._rules, initial)
+            found = oracle.outcomes(self._dids, self._rules)
         except oracle.TooMany as error:
             raise Inconclusive(str(error)) from error
         if isinstance(found, oracle.Violation):

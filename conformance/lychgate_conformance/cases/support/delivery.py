@@ -2,22 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from pathlib import Path
 
-from lychgate_conformance.harness.case import Function, case
+from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.delivery_queue import LEASE_MS, Claimed, Item, Queue
 from lychgate_conformance.harness.store import Call
+from lychgate_conformance.oracle.delivery_history import History
 from lychgate_conformance.verdict import Failed
 
 REASONS = ("no such address", "refused by the receiver", "")
-
-
-def queue_case(
-    case_id: str, title: str, requires: str, needs: str = "", limit_s: float = 60.0
-) -> Callable[[Function], Function]:
-    """Registers a function as a case of the profile; `needs` are claims beyond it."""
-    return case(case_id, title, requires, needs, limit_s, "delivery")
 
 
 def again(queue: Queue, claimed: Claimed) -> Claimed:
@@ -25,6 +18,17 @@ def again(queue: Queue, claimed: Claimed) -> Claimed:
     if (said := queue.retry(claimed.seq, claimed.receipt)) != "OK":
         raise Failed(f"retry of a claimed item gave {said}")
     return queue.take()
+
+
+def put_and_take(queue: Queue, payload: bytes = b"x", lease_ms: int = LEASE_MS) -> Claimed:
+    """Enqueues an item, and claims the next one."""
+    queue.put(payload)
+    return queue.take(lease_ms)
+
+
+def put_some(queue: Queue, count: int) -> list[int]:
+    """Enqueues items with different payloads; their numbers."""
+    return [queue.put(b"%d" % n) for n in range(count)]
 
 
 def only(queue: Queue) -> Item:
@@ -46,37 +50,43 @@ def bytes_below(path: Path) -> int:
 
 
 class Consumer:
-    """Makes random calls; knows of the queue what a consumer would."""
+    """Makes random calls, and keeps their history; knows of the queue what a consumer would."""
 
-    def __init__(self, queue: Queue, choose: Callable[[int], int]) -> None:
-        self.queue = queue
-        self._choose = choose
+    def __init__(self, context: Context) -> None:
+        self.history = History(context.claims)
+        self._choose = context.rng.randrange
         self._made = 0
         self.claims: list[Claimed] = []
         """Every claim that was ever given, old ones included."""
 
-    def call(self) -> Call:
+    def call(self, queue: Queue) -> Call:
         """The next call."""
         self._made += 1
         kind = self._choose(10)
         if kind < 3:
-            return self.queue.call("enqueue", b"%d:" % self._made + bytes(self._choose(60)))
+            return queue.call("enqueue", b"%d:" % self._made + bytes(self._choose(60)))
         if kind < 6 or not self.claims:
-            return self.queue.call("claim", self._length())
+            return queue.call("claim", self._length())
         claimed = self.claims[-1 - self._choose(min(4, len(self.claims)))]
         receipt = claimed.receipt if self._choose(4) else None
         if kind == 6:
-            return self.queue.call("ack", claimed.seq, receipt)
+            return queue.call("ack", claimed.seq, receipt)
         if kind == 7:
-            return self.queue.call("retry", claimed.seq, receipt, self._length() - 1_000)
+            return queue.call("retry", claimed.seq, receipt, self._length() - 1_000)
         if kind == 8:
             reason = REASONS[self._choose(len(REASONS))]
-            return self.queue.call("quarantine", claimed.seq, receipt, reason)
-        return self.queue.call("items")
+            return queue.call("quarantine", claimed.seq, receipt, reason)
+        return queue.call("items")
 
-    def saw(self, answer: object) -> None:
-        if isinstance(answer, Claimed):
-            self.claims.append(answer)
+    def work(self, queue: Queue, count: int) -> None:
+        """Makes so many calls."""
+        for _ in range(count):
+            answer = self.history.make(queue, self.call(queue))
+            if isinstance(answer, Claimed):
+                self.claims.append(answer)
+
+    def look(self, queue: Queue) -> None:
+        self.history.make(queue, queue.call("items"))
 
     def _length(self) -> int:
         return (1_000, 60_000, LEASE_MS)[self._choose(3)]

@@ -4,19 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from lychgate_conformance.cases.sequence import IDS, random_call
+from lychgate_conformance.cases.tasks import YEAR_9999
+from lychgate_conformance.harness.assertions import expect_ids
 from lychgate_conformance.harness.context import Context, ProcessWorker
 from lychgate_conformance.harness.store import Call, Store, value_of
-from lychgate_conformance.oracle.task_history import History
 from lychgate_conformance.protocol.wire import ErrorText, Json
 
-Opened = tuple[ProcessWorker, Store]
 
-
-def open_all(context: Context, count: int) -> list[Opened]:
+def open_all(context: Context, count: int) -> tuple[list[ProcessWorker], list[Store]]:
     """Processes with the store open, started side by side."""
     workers = context.workers(count)
-    return [(worker, worker.open()) for worker in workers]
+    return workers, [worker.open() for worker in workers]
 
 
 def race(workers: Sequence[ProcessWorker], plans: Sequence[Sequence[Call]]) -> list[list[Json]]:
@@ -35,21 +33,25 @@ def kill_within(worker: ProcessWorker, calls: Sequence[Call], after: int) -> lis
     return [*(worker.take() for _ in range(after)), *worker.kill()]
 
 
-def run_random(
-    context: Context,
-    history: History,
-    opened: Sequence[Opened],
-    count: int,
-    dead_only: bool = False,
-) -> None:
-    """`count` random calls in each process at once, written into the history."""
-    plans = [
-        [random_call(store, context.rng, IDS, dead_only) for _ in range(count)]
-        for _, store in opened
-    ]
-    answers = race([worker for worker, _ in opened], plans)
-    for number, (plan, replies) in enumerate(zip(plans, answers, strict=True)):
-        history.did_all(number, plan, replies)
+def open_at_once(workers: Sequence[ProcessWorker]) -> list[Store]:
+    """All workers open the store at the same time."""
+    stores = [worker.begin_open() for worker in workers]
+    for worker in workers:
+        worker.end_open()
+    return stores
+
+
+def started(context: Context, count: int) -> list[ProcessWorker]:
+    """Processes that have imported everything, by opening another store."""
+    workers = context.workers(count)
+    for worker in workers:
+        worker.open(context.root / "elsewhere")
+    return workers
+
+
+def task_calls(store: Store, count: int) -> list[Call]:
+    """Adds of delayed tasks without ids."""
+    return [store.call("add_task", {"n": n}, publish_at=YEAR_9999) for n in range(count)]
 
 
 def dead_calls(store: Store, mark: str, count: int) -> list[Call]:
@@ -64,3 +66,18 @@ def dead_calls(store: Store, mark: str, count: int) -> list[Call]:
 def all_right(calls: Sequence[Call], replies: Sequence[Json]) -> list[object]:
     """The values of replies, none of which may be an error."""
     return [value_of(call, reply) for call, reply in zip(calls, replies, strict=False)]
+
+
+def results(plans: Sequence[Sequence[Call]], answers: Sequence[Sequence[Json]]) -> list[str]:
+    """The same for several plans, as one list of texts."""
+    return [str(it) for pair in zip(plans, answers, strict=True) for it in all_right(*pair)]
+
+
+def expect_all_added(
+    stores: Sequence[Store], plans: Sequence[Sequence[Call]], answers: Sequence[Sequence[Json]]
+) -> None:
+    """No add of a dead task raised, and each store lists exactly these."""
+    results(plans, answers)
+    wanted = [str(call.args[0]) for plan in plans for call in plan]
+    for store in stores:
+        expect_ids("dead tasks", store.dead_ids(), wanted)
