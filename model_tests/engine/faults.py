@@ -18,7 +18,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
-from lychgate.core.driver import Execution, drive, run
+from lychgate.aio.driver import drive
+from lychgate.core.driver import Execution, run
 from lychgate.core.fs import Fs, OpenMode, Status
 from lychgate.core.mutex import Bell
 from lychgate.core.op import Op, Program

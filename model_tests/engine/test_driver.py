@@ -21,7 +21,8 @@ import pytest
 from engine.faults import FaultyFs, Fault, Store, is_free
 
 from lychgate import StorageError
-from lychgate.core.driver import drive, run
+from lychgate.aio.driver import drive
+from lychgate.core.driver import run
 from lychgate.core.fs import OpenMode
 from lychgate.core.op import Op, Program, StepError, with_release, with_undo
 from lychgate.core.steps import FsyncDir, MakeDir, Sleep, UnlinkWal

@@ -15,7 +15,8 @@ import pytest
 from engine.faults import FaultyFs
 
 from lychgate import DeadTasksLockTimeout, Disk, StorageError, aio
-from lychgate.core.driver import drive, run
+from lychgate.aio.driver import drive
+from lychgate.core.driver import run
 from lychgate.core.op import Op, Program
 from lychgate.core.steps import FsyncData
 from lychgate.disk import turns as turns_module

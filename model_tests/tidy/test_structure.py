@@ -64,7 +64,7 @@ def test_no_import_cycles() -> None:
 
 BUDGET = {
     "lychgate": 1_200,  # testing.py: a store in memory, and a clock (U16)
-    "lychgate/aio": 800,
+    "lychgate/aio": 1_050,  # the drivers for asyncio came from core and queue
     "lychgate/core": 1_700,  # whom a file belongs to, and turns of callers (D38, D14)
     "lychgate/delivery": 2_200,
     "lychgate/disk": 2_420,  # files that somebody else changes (D37), and snapshots

@@ -23,7 +23,7 @@ OUTSIDE = {"os", "time", "random", "socket", "subprocess", "tempfile", "shutil",
 """What a decision of the engine may not depend on: the world comes in through the port."""
 OUTSIDE_ALLOWED = {
     "core/os_fs.py": "the port on the real system",
-    "core/threads.py": "hears of forks",
+    "aio/threads.py": "hears of forks, and lets its threads run",
     "queue/clock.py": "the queue's clock and chance, behind an interface of their own",
     "sql/sqlite_files.py": "names of files, beside what SQLite itself does with them",
     "sql/fork.py": "hears of forks",

@@ -7,7 +7,7 @@
         await queue.run()
 
 What blocks the event loop (D31): every call but the fsyncs, for as long as the page cache takes;
-the fsyncs run in the loop's default executor, and so do the calls of `Sql`. Tasks of one loop,
+the fsyncs run in threads of the engine's own, and so do the calls of `Sql`. Tasks of one loop,
 threads and processes may share a store. A cancelled call of `Disk` frees what it holds and leaves
 the store as after a failure (D10).
 """
@@ -19,11 +19,12 @@ from pathlib import PurePath
 from typing import Any, Self, TypeVar
 
 from lychgate.aio.delivery import DeliveryQueue
+from lychgate.aio.driver import drive
 from lychgate.aio.queue import Queue
 from lychgate.aio.sql import Sql
 from lychgate.backend import Depth, PendingTask
 from lychgate.config import checked
-from lychgate.core.driver import Observer, drive
+from lychgate.core.driver import Observer
 from lychgate.core.op import Program
 from lychgate.core.os_fs import OsFs
 from lychgate.disk.backend import FSYNC_FREQUENCY_S, PATH, PREFIX, DiskPrograms

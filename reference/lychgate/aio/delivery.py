@@ -6,7 +6,8 @@ from collections.abc import AsyncIterator, Callable
 from pathlib import PurePath
 from typing import Self, TypeVar
 
-from lychgate.core.driver import Observer, drive
+from lychgate.aio.driver import drive
+from lychgate.core.driver import Observer
 from lychgate.core.op import Program
 from lychgate.core.os_fs import OsFs
 from lychgate.delivery.errors import Result

@@ -21,17 +21,11 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, ParamSpec, Self, TypeVar, overload
 
+from lychgate.aio.driver import drive_async, run_in_loop, run_in_thread
 from lychgate.backend import CHANGES, AsyncBackend, Depth, probe
 from lychgate.queue import lifecycle, requeue, run_loop
 from lychgate.queue.clock import Clock, SystemClock
-from lychgate.queue.driver import (
-    Effect,
-    Program,
-    Run,
-    drive_async,
-    run_in_loop,
-    run_in_thread,
-)
+from lychgate.queue.driver import Effect, Program, Run
 from lychgate.queue.errors import QueueBusy, QueueClosed
 from lychgate.queue.job import Item, Phase
 from lychgate.queue.log import log as _log

@@ -11,8 +11,8 @@ import inspect
 from collections.abc import Iterable
 from typing import Any, Self
 
+from lychgate.aio.threads import in_thread
 from lychgate.backend import Depth, PendingTask
-from lychgate.core.threads import in_thread
 from lychgate.records import DeadTask
 from lychgate.sql.backend import Sql as _Sql
 

@@ -11,10 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import threading
-from collections.abc import Awaitable, Callable, Coroutine, Generator
-from contextlib import suppress
-from contextvars import copy_context
+from collections.abc import Callable, Coroutine, Generator
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -55,22 +52,6 @@ def drive(program: Program[R], perform: Callable[[Effect], object]) -> R:
     return execution.result
 
 
-async def drive_async(program: Program[R], perform: Callable[[Effect], Awaitable[object]]) -> R:
-    """Drive a program to its end under asyncio."""
-    execution = Execution(program)
-    value: object = None
-    error: BaseException | None = None
-    while execution.resume(value, error):
-        value, error = None, None
-        try:
-            value = await perform(execution.step)
-        except GeneratorExit:
-            raise  # thrown away, not cancelled
-        except BaseException as raised:
-            error = raised
-    return execution.result
-
-
 def run_here(item: Item) -> BaseException | None:
     """Run a task in this thread: what it raised, whatever that is (U9)."""
     with running_as(Current(item.task_id, item.job.attempts, item.job.retry_of)):
@@ -82,42 +63,3 @@ def run_here(item: Item) -> BaseException | None:
         except BaseException as error:
             return error
     return None
-
-
-async def run_in_loop(item: Item) -> BaseException | None:
-    """Run an `async def` task: what it raised. A cut is no outcome and goes through."""
-    with running_as(Current(item.task_id, item.job.attempts, item.job.retry_of)):
-        try:
-            args, kwargs = arguments(item.job.args, item.job.kwargs)
-            result = item.spec.call(*args, **kwargs)
-            assert inspect.isawaitable(result), "an async def gives an awaitable"
-            await result
-        except GeneratorExit:
-            raise
-        except asyncio.CancelledError as error:
-            this = asyncio.current_task()
-            if this is not None and this.cancelling():
-                raise
-            return error  # the task's own doing
-        except BaseException as error:
-            return error
-    return None
-
-
-async def run_in_thread(item: Item) -> BaseException | None:
-    """Run a plain function in a thread: what it raised. A cut leaves the thread behind."""
-    loop = asyncio.get_running_loop()
-    outcome: asyncio.Future[BaseException | None] = loop.create_future()
-
-    def settle(raised: BaseException | None) -> None:
-        if not outcome.done():
-            outcome.set_result(raised)
-
-    def work() -> None:
-        raised = run_here(item)
-        with suppress(RuntimeError):  # the loop has closed in the meantime
-            loop.call_soon_threadsafe(settle, raised)
-
-    context = copy_context()
-    threading.Thread(target=context.run, args=(work,), name=item.task_id, daemon=True).start()
-    return await outcome

@@ -19,7 +19,8 @@ from random import Random
 from typing import Any, TextIO
 
 from lychgate import DeadTasksLockTimeout, StorageError
-from lychgate.core.driver import Observer, drive
+from lychgate.aio.driver import drive
+from lychgate.core.driver import Observer
 from lychgate.core.op import Op
 from lychgate.core.os_fs import OsFs
 from lychgate.core.steps import Sleep

@@ -1,0 +1,155 @@
+"""The drivers for asyncio: of steps (see `core/driver.py`), and of the queue (`queue/driver.py`).
+
+Rules of this file
+  * Cancellation enters a program only while it sleeps or waits for the disk. A call that a thread
+    has begun is always waited for: its descriptor must not be closed under it.
+  * If an asyncio task is thrown away unfinished, the clean-up of its program still runs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import threading
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from contextvars import copy_context
+from typing import TypeVar
+
+from lychgate.aio.threads import in_thread
+from lychgate.core.driver import Execution, Observer, run
+from lychgate.core.fs import Fs
+from lychgate.core.op import Op, Program
+from lychgate.core.steps import Sleep
+from lychgate.errors import LychgateError
+from lychgate.queue.driver import Effect, Program as QueueProgram, run_here
+from lychgate.queue.job import Item, arguments
+from lychgate.queue.task import Current, running_as
+
+R = TypeVar("R")
+
+
+async def drive(program: Program[R], fs: Fs, observe: Observer | None = None) -> R:
+    """Drive a program to its end under asyncio.
+
+    Only `Sleep` and the ops that wait for the disk (fsyncs, in a thread) let other tasks run; every
+    other call is made in the loop, which it blocks for as long as the page cache takes.
+    """
+    execution = Execution(program)
+    value: object = None
+    error: BaseException | None = None
+    while execution.resume(value, error):
+        op = execution.step
+        value, error = None, None
+        try:
+            if isinstance(op, Sleep):
+                await _sleep(op)
+            elif op.waits_for_disk:
+                value = await _in_thread(op, fs)
+            else:
+                value = op.perform(fs)
+        except GeneratorExit:
+            # This task is thrown away, not cancelled. Nothing can be awaited any more, but the lock
+            # must not stay taken for as long as the process lives.
+            try:
+                run(program, fs, observe, asyncio.CancelledError())
+            except (asyncio.CancelledError, LychgateError):
+                pass
+            raise
+        except BaseException as raised:
+            error = raised
+        if observe is not None:
+            observe(op, value, error)
+    return execution.result
+
+
+async def _sleep(op: Sleep) -> None:
+    if op.bell is None:
+        await asyncio.sleep(op.seconds)
+        return
+    loop, rung = asyncio.get_running_loop(), asyncio.Event()
+
+    def wake() -> None:
+        try:
+            loop.call_soon_threadsafe(rung.set)
+        except RuntimeError:
+            pass  # that loop is closed, and nobody sleeps in it any more
+
+    if op.bell.connect(wake):
+        try:
+            async with asyncio.timeout(op.seconds):
+                await rung.wait()
+        except TimeoutError:
+            pass
+    op.bell.rung = False
+
+
+async def _in_thread(op: Op[R], fs: Fs) -> R:
+    call = in_thread(op.perform, fs)
+    cancelled: asyncio.CancelledError | None = None
+    while not call.done():
+        try:
+            await asyncio.wait([call])
+        except asyncio.CancelledError as raised:
+            cancelled = raised
+    if cancelled is not None:
+        call.exception()  # seen, so that asyncio does not report it; the cancellation goes first
+        raise cancelled
+    return call.result()
+
+
+async def drive_async(
+    program: QueueProgram[R], perform: Callable[[Effect], Awaitable[object]]
+) -> R:
+    """Drive a program of the queue to its end under asyncio."""
+    execution = Execution(program)
+    value: object = None
+    error: BaseException | None = None
+    while execution.resume(value, error):
+        value, error = None, None
+        try:
+            value = await perform(execution.step)
+        except GeneratorExit:
+            raise  # thrown away, not cancelled
+        except BaseException as raised:
+            error = raised
+    return execution.result
+
+
+async def run_in_loop(item: Item) -> BaseException | None:
+    """Run an `async def` task: what it raised. A cut is no outcome and goes through."""
+    with running_as(Current(item.task_id, item.job.attempts, item.job.retry_of)):
+        try:
+            args, kwargs = arguments(item.job.args, item.job.kwargs)
+            result = item.spec.call(*args, **kwargs)
+            assert inspect.isawaitable(result), "an async def gives an awaitable"
+            await result
+        except GeneratorExit:
+            raise
+        except asyncio.CancelledError as error:
+            this = asyncio.current_task()
+            if this is not None and this.cancelling():
+                raise
+            return error  # the task's own doing
+        except BaseException as error:
+            return error
+    return None
+
+
+async def run_in_thread(item: Item) -> BaseException | None:
+    """Run a plain function in a thread: what it raised. A cut leaves the thread behind."""
+    loop = asyncio.get_running_loop()
+    outcome: asyncio.Future[BaseException | None] = loop.create_future()
+
+    def settle(raised: BaseException | None) -> None:
+        if not outcome.done():
+            outcome.set_result(raised)
+
+    def work() -> None:
+        raised = run_here(item)
+        with suppress(RuntimeError):  # the loop has closed in the meantime
+            loop.call_soon_threadsafe(settle, raised)
+
+    context = copy_context()
+    threading.Thread(target=context.run, args=(work,), name=item.task_id, daemon=True).start()
+    return await outcome
