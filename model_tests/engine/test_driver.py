@@ -8,6 +8,7 @@ import gc
 import inspect
 import os
 import pickle
+import selectors
 import signal
 import sys
 import threading
@@ -329,3 +330,26 @@ def test_an_op_is_one_suspension() -> None:
 
     made = program()
     assert not finished(made) and finished(made)
+
+
+def test_a_busy_loop_lets_the_thread_of_an_fsync_run(tmp_path: Path) -> None:
+    """U18, L16: a loop that never idles may win the interpreter lock every time. Here it does."""
+
+    class KeepsTheLock(selectors.SelectSelector):
+        def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+            return [] if timeout == 0 else super().select(timeout)
+
+    async def main() -> None:
+        async with asyncio.timeout(20):
+            for _ in range(3):
+                syncing = asyncio.create_task(drive(_sync(tmp_path, []), FaultyFs()))
+                while not syncing.done():
+                    await asyncio.sleep(0)
+
+    before = sys.getswitchinterval()
+    sys.setswitchinterval(60)
+    try:
+        with asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(KeepsTheLock())) as loop:
+            loop.run(main())
+    finally:
+        sys.setswitchinterval(before)

@@ -9,22 +9,45 @@ from __future__ import annotations
 
 import asyncio
 import os
+import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import copy_context
-from typing import ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar
+from weakref import WeakValueDictionary
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
 _THREADS_MAX = 32
+_PAUSE_S, _PAUSE_EVERY_S = 0.0001, 0.005
+
+_calls: WeakValueDictionary[int, set[Future[Any]]] = WeakValueDictionary()
+"""The calls under way, by the id of their loop. Only the loop's timer keeps a set alive."""
 
 
 def in_thread(call: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[R]:
     """Begin a call in a thread. Cancelling the future does not end a call that has begun."""
     context = copy_context()
     begun = _pool().submit(lambda: context.run(call, *args, **kwargs))
+    loop = asyncio.get_running_loop()
+    calls = _calls.setdefault(id(loop), set())
+    if not calls:
+        loop.call_later(_PAUSE_EVERY_S, _pause, calls)
+    calls.add(begun)
     return asyncio.wrap_future(begun)
+
+
+def _pause(calls: set[Future[Any]]) -> None:
+    """Let the threads have the interpreter lock, until their calls have ended.
+
+    A busy loop releases that lock for each poll, and has it back before another thread wakes up.
+    Each release also restarts the time after which that thread could demand the lock.
+    """
+    calls -= {call for call in calls if call.done()}
+    if calls:
+        time.sleep(_PAUSE_S)
+        asyncio.get_running_loop().call_later(_PAUSE_EVERY_S, _pause, calls)
 
 
 _pools: list[ThreadPoolExecutor] = []
