@@ -8,8 +8,10 @@ import signal
 import threading
 import time
 from collections.abc import Callable
+from itertools import count
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 from engine.faults import FaultyFs
@@ -20,6 +22,7 @@ from lychgate.core.driver import run
 from lychgate.core.op import Op, Program
 from lychgate.core.steps import FsyncData
 from lychgate.disk import turns as turns_module
+from lychgate.disk.lines import seal
 from lychgate.disk.turns import Turns
 
 
@@ -238,3 +241,42 @@ def test_a_signal_handler_does_not_wait_for_the_call_that_it_interrupts(tmp_path
     finally:
         signal.signal(signal.SIGUSR1, before)
     assert [(error.errno, error.definite) for error in errors] == [(errno.EDEADLK, True)]
+
+
+def test_a_cancellation_does_not_hide_a_failed_fsync_from_the_others(tmp_path: Path) -> None:
+    """D41, F2: a second fsync would succeed and write nothing, so the others need a new file."""
+
+    async def work() -> None:
+        store = await aio.Disk.open(tmp_path)
+        fsync, calls, loop = store._fs.fsync, count(1), asyncio.get_running_loop()
+
+        def second_one_fails(fd: int) -> None:
+            if next(calls) == 2:
+                loop.call_soon_threadsafe(adds[1].cancel)
+                raise OSError(errno.EIO, "io")
+            fsync(fd)
+
+        before = (await store.stats())["dead_files_republished"]
+        with mock.patch.object(store._fs, "fsync", second_one_fails):
+            adds = [asyncio.create_task(store.add_dead_task(key, {}, "", "", 1)) for key in "abc"]
+            await adds[2]
+        assert adds[1].cancelled()
+        assert (await store.stats())["dead_files_republished"] == before + 1
+        await store.close()
+
+    asyncio.run(work())
+
+
+def test_ctrl_c_does_not_hide_a_failed_fsync_either(tmp_path: Path) -> None:
+    """D41, F2: the signal arrives during the fsync, and its handler raises after it."""
+
+    def observe(op: Op[Any], value: object, error: BaseException | None) -> None:
+        if isinstance(op, FsyncData) and error is not None:
+            raise KeyboardInterrupt
+
+    with Disk(tmp_path, observe=observe) as disk:
+        durable, line = mock.Mock(), seal(b"a")
+        with mock.patch.object(disk._fs, "fsync", side_effect=[OSError(errno.EIO, "io"), None]):
+            with pytest.raises(KeyboardInterrupt):
+                disk._run(disk._programs._dead.add(line, durable))
+        durable.assert_not_called()

@@ -93,8 +93,7 @@ async def _in_thread(op: Op[R], fs: Fs) -> R:
         except asyncio.CancelledError as raised:
             cancelled = raised
     if cancelled is not None:
-        call.exception()  # seen, so that asyncio does not report it; the cancellation goes first
-        raise cancelled
+        raise cancelled from call.exception()
     return call.result()
 
 

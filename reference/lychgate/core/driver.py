@@ -7,7 +7,7 @@ Rules of this file
   * A driver performs one op, sends its result (or throws its error) into the program, and repeats.
   * Trace events come from drivers and from nowhere else.
   * An interrupt (Ctrl-C, a signal handler that raises) enters the program at the step in hand, so
-    that its clean-up runs.
+    that its clean-up runs. If the step has failed as well, its error is the `__cause__`.
 """
 
 from __future__ import annotations
@@ -84,4 +84,5 @@ def run(
         except BaseException as raised:
             if inspect.getcoroutinestate(program) != inspect.CORO_SUSPENDED:
                 raise  # it comes out of the program
+            raised.__cause__ = error or raised.__cause__
             error = raised  # an interrupt between two steps

@@ -258,11 +258,12 @@ class DeadStore:
         attempt.definite = False
         try:
             await FsyncData(fd)
-        except (GeneratorExit, StepError):
-            raise
-        except BaseException:  # an interrupt of this caller, and others rely on the fsync (D41)
-            await FsyncData(fd=fd)
-            attempt.durable()
+        except BaseException as error:
+            # Others rely on the fsync of an interrupted caller (D41). If it has failed, a second
+            # one would prove nothing (F2): the next leader writes their records to a new file.
+            if error.__cause__ is None and not isinstance(error, GeneratorExit):
+                await FsyncData(fd=fd)
+                attempt.durable()
             raise
         attempt.durable()
 

@@ -158,7 +158,8 @@ class SimulatedRun:
         except (OSError, CancelledError) as raised:
             error = raised
         if worker.fs.is_cancelled:
-            error = CancelledError()
+            cause, error = error, CancelledError()
+            error.__cause__ = cause if isinstance(cause, OSError) else None  # as in the drivers
         action = op.action
         outcome = result if error is None else repr(error)
         self.trace.append((worker.number, action, op))
