@@ -226,7 +226,7 @@ class Store:
         """No lock or flag is taken, and the engine knows every descriptor that is open (F2)."""
         held = self.programs._dead._lock._mine()
         own = self.programs._wal._by_process.get(os.getpid())
-        assert not held.flag.locked()
+        assert not held.flag
         known = {held.fd} if held.fd is not None else set()
         if own is not None:
             known |= {file.fd for file in own.retired}

@@ -163,7 +163,7 @@ def test_interrupts_at_any_instruction_leave_no_lock(tmp_path: Path, call: str) 
             pass
         finally:
             sys.setprofile(None)
-        assert is_free(store.lock_file()) and not store.programs._dead._lock._mine().flag.locked()
+        assert is_free(store.lock_file()) and not store.programs._dead._lock._mine().flag
     assert 20 < place < 999
     assert "a" in store.dead() or call == "remove_dead"
     assert "a" in store.pending() or call == "remove"

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from lychgate.disk import copiers
-from lychgate.disk.copiers import Choosing, Dropping
+from lychgate.disk.copiers import Dropping, DroppingIds
 from lychgate.disk.format import dead_line, record_id
 from lychgate.disk.lines import all_valid, is_valid, seal
 from lychgate.records import JSON, DeadTask, id_text
@@ -50,7 +50,7 @@ def test_drops_every_record_of_the_ids_and_nothing_else(
     edges = sorted({0, len(data), *(cut for cut in cuts if cut < len(data))})
     for searched in (0, len(keys)):  # few ids are searched for, many are compared line by line
         with mock.patch.object(copiers, "SEARCHED_MAX", searched):
-            copier = Dropping(keys)
+            copier = DroppingIds(keys)
             written = b"".join(copier.feed(data[start:end]) for start, end in pairwise(edges))
         assert (written, copier.found, copier.bad) == (kept, found, bad)
 
@@ -64,7 +64,7 @@ def test_drops_the_chosen_records_and_nothing_else(
     chosen = {line[9:-1] for n, line in enumerate(content) if n in numbers}
     valid = [line for line in content if is_valid(line[:-1])]
     kept = [line for line in valid if line[9:-1] not in chosen]
-    copier = Choosing(lambda body: body in chosen)
+    copier = Dropping(lambda body: body in chosen)
     written = b"".join(copier.feed(data[at : at + size]) for at in range(0, len(data), size))
     assert (written, copier.count) == (b"".join(kept), len(valid) - len(kept))
     assert copier.bad == len(content) - len(valid)

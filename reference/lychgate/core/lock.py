@@ -132,7 +132,7 @@ class StoreLock:
                 held.fd = await OpenLock(self._path)
             if not await self._try(held, held.fd):
                 return False
-            if await with_undo(_check(held.fd, self._path), partial(self._drop, held)):
+            if await with_undo(CheckLock(held.fd, self._path), partial(self._drop, held)):
                 return True
             self._stats.count("lock_files_replaced")
             await self._drop(held)
@@ -150,7 +150,7 @@ class StoreLock:
     async def _unlock(self, held: Held) -> None:
         assert held.fd is not None
         try:
-            await with_undo(_unlock(held.fd), partial(self._drop, held))
+            await with_undo(Unlock(held.fd), partial(self._drop, held))
         except StepError:
             pass  # closing the only descriptor has freed the lock as well
         held.locked = False
@@ -194,14 +194,6 @@ class StoreLock:
         finally:
             if fiber in held.flag:
                 held.flag.remove(fiber)
-
-
-async def _check(fd: int, path: str) -> bool:
-    return await CheckLock(fd, path)
-
-
-async def _unlock(fd: int) -> None:
-    await Unlock(fd)
 
 
 async def _write_mark(op: SetMark | ClearMark) -> None:

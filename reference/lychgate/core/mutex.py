@@ -37,9 +37,6 @@ class Flag(list[object]):
         """The fiber that has it, or None."""
         return next(iter(self), None)
 
-    def locked(self) -> bool:
-        return bool(self)
-
 
 class Bell:
     """Ends the sleep of one fiber early. It may ring before the sleep and repeatedly."""

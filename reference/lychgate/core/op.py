@@ -15,7 +15,8 @@ a suspended coroutine raises GeneratorExit, and no program awaits anything on th
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Awaitable, Callable, Coroutine, Generator
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, ClassVar, Generic, TypeVar, dataclass_transform, final
 
@@ -37,17 +38,15 @@ class StepError(Exception):
 
 @dataclass_transform(frozen_default=True)
 def step(cls: type[T]) -> type[T]:
-    """The dataclass of a step: slotted, and frozen for the type checker.
+    """The dataclass of a step: frozen for the type checker.
 
     Freezing at run time as well would make every step a tenth dearer.
     """
-    return dataclass(slots=True, unsafe_hash=True)(cls)
+    return dataclass(unsafe_hash=True)(cls)
 
 
 class Op(ABC, Generic[R_co]):
     """One step. Subclasses are declared with `step` and hold the step's arguments."""
-
-    __slots__ = ()
 
     action: ClassVar[str]
     """The name of the TLA+ action that this step is."""
@@ -75,33 +74,20 @@ Program = Coroutine[Op[Any], Any, R]
 """What an `async def` over ops gives: yields ops, is sent their results, returns an `R`."""
 
 
-async def _quietly(clean_up: Callable[[], Program[None]]) -> None:
-    """Clean up after an error that the caller must see, whatever becomes of the cleaning."""
-    try:
-        await clean_up()
-    except StepError:
-        pass
-
-
-async def with_undo(body: Program[R], undo: Callable[[], Program[None]]) -> R:
+async def with_undo(body: Awaitable[R], undo: Callable[[], Awaitable[None]]) -> R:
     """Run `body`; if it fails or is cancelled, run `undo`. A crash runs nothing."""
     try:
         return await body
     except GeneratorExit:
         raise
     except BaseException:
-        await _quietly(undo)
+        with suppress(StepError):  # the caller must see the first error
+            await undo()
         raise
 
 
-async def with_release(body: Program[R], release: Callable[[], Program[None]]) -> R:
+async def with_release(body: Awaitable[R], release: Callable[[], Awaitable[None]]) -> R:
     """Run `body`, then `release`: on success, on error, on cancellation, but not in a crash."""
-    try:
-        result = await body
-    except GeneratorExit:
-        raise
-    except BaseException:
-        await _quietly(release)
-        raise
+    result = await with_undo(body, release)
     await release()
     return result

@@ -151,43 +151,31 @@ class MakeDir(Op[None]):
 class FsyncParent(_FsyncDir):
     """Makes a directory that was just made durable in its parent (D22)."""
 
-    __slots__ = ()
-
 
 # --- the lock file (spec/DeadTasks.tla) -------------------------------------------------------
 
 
 class OpenLock(_Open):
-    __slots__ = ()
     _mode = OpenMode.LOCK
 
 
 class LockTry(_TryLock):
     """One attempt on the dead-task lock. The fiber flag is already held (D15)."""
 
-    __slots__ = ()
 
-
-class CheckLock(_IsNamed):
-    __slots__ = ()
+class CheckLock(_IsNamed): ...
 
 
 class ReadMark(_Read):
     """Reads the dirty flag: was the last change finished, in this boot, with no failure (D32)?"""
 
-    __slots__ = ()
-
 
 class SetMark(_Overwrite):
     """Marks the store unfinished, before the first change of an operation."""
 
-    __slots__ = ()
-
 
 class ClearMark(_Overwrite):
     """Marks the store finished: everything before it is durable, names included."""
-
-    __slots__ = ()
 
 
 @step
@@ -198,8 +186,7 @@ class Unlock(Op[None]):
         fs.unlock(self.fd)
 
 
-class CloseLock(_Close):
-    __slots__ = ()
+class CloseLock(_Close): ...
 
 
 # --- dead-task data and staging (spec/DeadTasks.tla) ------------------------------------------
@@ -208,7 +195,6 @@ class CloseLock(_Close):
 class OpenData(_Open):
     """Opens the live file by its path; only ever under the lock, never kept (D13)."""
 
-    __slots__ = ()
     _mode = OpenMode.APPEND
 
 
@@ -223,41 +209,32 @@ class StatData(Op[Status]):
 class ReadTail(_Read):
     """Reads backward for the last newline (D11)."""
 
-    __slots__ = ()
+
+class TruncateTail(_Truncate): ...
 
 
-class TruncateTail(_Truncate):
-    __slots__ = ()
+class AppendRecord(_Append): ...
 
 
-class AppendRecord(_Append):
-    __slots__ = ()
+class FsyncData(_Fsync): ...
 
 
-class FsyncData(_Fsync):
-    __slots__ = ()
-
-
-class CloseData(_Close):
-    __slots__ = ()
+class CloseData(_Close): ...
 
 
 class ReadLive(_Read):
     """Reads the live file from the front: to copy it, or, without the lock, to list and to find."""
 
-    __slots__ = ()
     waits_for_disk = True
 
 
 class CreateStaging(_Open):
     """A new inode every time: a reused one could show its old bytes after a crash (D29)."""
 
-    __slots__ = ()
     _mode = OpenMode.CREATE_NEW
 
 
-class UnlinkStaging(_Unlink):
-    __slots__ = ()
+class UnlinkStaging(_Unlink): ...
 
 
 @step
@@ -273,16 +250,13 @@ class MatchOwner(Op[None]):
         fs.set_owner(self.fd, self.mode, self.uid, self.gid)
 
 
-class WriteStaging(_Append):
-    __slots__ = ()
+class WriteStaging(_Append): ...
 
 
-class FsyncStaging(_Fsync):
-    __slots__ = ()
+class FsyncStaging(_Fsync): ...
 
 
-class CloseStaging(_Close):
-    __slots__ = ()
+class CloseStaging(_Close): ...
 
 
 @step
@@ -296,8 +270,6 @@ class RenameStaging(Op[None]):
 
 class FsyncDir(_FsyncDir):
     """Makes the live name durable."""
-
-    __slots__ = ()
 
 
 # --- the WAL (spec/Wal.tla) -------------------------------------------------------------------
@@ -314,71 +286,49 @@ class ListWals(Op[list[str]]):
 class ClaimOpen(_Open):
     """Opens a file that another process may own, or may have left."""
 
-    __slots__ = ()
 
-
-class ClaimTry(_TryLock):
-    __slots__ = ()
+class ClaimTry(_TryLock): ...
 
 
 class ClaimCheck(_IsNamed):
     """A lock won on an unlinked file is worth nothing (W11)."""
 
-    __slots__ = ()
 
-
-class ReadWal(_Read):
-    __slots__ = ()
+class ReadWal(_Read): ...
 
 
 class CreateWal(_Open):
-    __slots__ = ()
     _mode = OpenMode.CREATE_NEW
 
 
 class OwnTry(_TryLock):
     """Locks a file that was just created; never waits (W11)."""
 
-    __slots__ = ()
-
 
 class OwnCheck(_IsNamed):
     """Between creation and lock another process may have taken and unlinked the new file."""
 
-    __slots__ = ()
 
-
-class AppendWal(_Append):
-    __slots__ = ()
+class AppendWal(_Append): ...
 
 
 class TruncateWal(_Truncate):
     """Takes back the bytes of an append that failed part way (W6)."""
 
-    __slots__ = ()
-
 
 class CopyWal(_Append):
     """Writes a batch of live records into the new file: rotation and merging (W5)."""
 
-    __slots__ = ()
 
-
-class FsyncWal(_Fsync):
-    __slots__ = ()
+class FsyncWal(_Fsync): ...
 
 
 class FsyncWalDir(_FsyncDir):
     """Makes the names of WAL files durable: one that came, or one that went."""
 
-    __slots__ = ()
-
 
 class UnlinkWal(_Unlink):
     """Before the lock goes: unlink, then close (W11)."""
 
-    __slots__ = ()
 
-
-class CloseWal(_Close):
-    __slots__ = ()
+class CloseWal(_Close): ...

@@ -31,43 +31,33 @@ class ListQueue(Op[list[str]]):
 class FsyncQueueDir(_FsyncDir):
     """Makes names durable: those of segments before they count, a selection, an end (L10, L12)."""
 
-    __slots__ = ()
-
 
 # --- manifest and format marker ---------------------------------------------------------------
 
 
-class OpenMeta(_Open):
-    __slots__ = ()
+class OpenMeta(_Open): ...
 
 
-class ReadMeta(_Read):
-    __slots__ = ()
+class ReadMeta(_Read): ...
 
 
 class CreateMeta(_Open):
     """A new inode every time, beside the file that it will replace."""
 
-    __slots__ = ()
     _mode = OpenMode.CREATE_NEW
 
 
 class UnlinkMeta(_Unlink):
     """Removes what a publication that ended early has left."""
 
-    __slots__ = ()
+
+class WriteMeta(_Append): ...
 
 
-class WriteMeta(_Append):
-    __slots__ = ()
+class FsyncMeta(_Fsync): ...
 
 
-class FsyncMeta(_Fsync):
-    __slots__ = ()
-
-
-class CloseMeta(_Close):
-    __slots__ = ()
+class CloseMeta(_Close): ...
 
 
 @step
@@ -85,40 +75,29 @@ class RenameMeta(Op[None]):
 
 
 class OpenSegment(_Open):
-    __slots__ = ()
     _mode = OpenMode.APPEND
 
 
 class CreateSegment(_Open):
-    __slots__ = ()
     _mode = OpenMode.CREATE_NEW
 
 
-class ReadSegment(_Read):
-    __slots__ = ()
+class ReadSegment(_Read): ...
 
 
 class AppendEvent(_Append):
     """Writes one record: an item, a claim, a retry, an ack, a quarantine (L2, L5)."""
 
-    __slots__ = ()
-
 
 class CopyItems(_Append):
     """Writes items into a segment of the next generation (L7)."""
 
-    __slots__ = ()
+
+class FsyncSegment(_Fsync): ...
 
 
-class FsyncSegment(_Fsync):
-    __slots__ = ()
-
-
-class CloseSegment(_Close):
-    __slots__ = ()
+class CloseSegment(_Close): ...
 
 
 class UnlinkSegment(_Unlink):
     """Removes a segment of a generation that is not selected."""
-
-    __slots__ = ()

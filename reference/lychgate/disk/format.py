@@ -164,6 +164,7 @@ _DEAD_HEAD = (  # json.dumps of a dict would take as long as the system calls of
     '"failed_at":%r,"enqueued_at":%s'
 )
 _ID_FIRST = b'{"task_id":"'
+_ID = re.compile(re.escape(_ID_FIRST) + rb'((?:[^"\\]++|\\.)*+)"')
 _ID_AT = HEADER_BYTES + len(_ID_FIRST)
 _CONTEXT_LAST = b',"context":'  # inside a JSON string its quotes would be escaped
 
@@ -204,25 +205,12 @@ def id_field(stored: bytes) -> bytes:
 
 def record_id(body: bytes) -> bytes | None:
     """The id of a dead-task line in its stored form (`id_text`), None for foreign lines."""
-    if not body.startswith(_ID_FIRST):
-        return None
-    start = len(_ID_FIRST)
-    end = body.find(b'"', start)
-    while end >= 0 and body.endswith(b"\\", start, end):
-        backslashes = end - len(body[start:end].rstrip(b"\\")) - start
-        if backslashes % 2 == 0:
-            break
-        end = body.find(b'"', end + 1)
-    return None if end < 0 else body[start:end]
-
-
-def id_start(stored: bytes) -> bytes:
-    """An id in its stored form, cut at its first quote."""
-    return stored.partition(b'"')[0]
+    found = _ID.match(body)
+    return found[1] if found else None
 
 
 def id_starts(texts: list[bytes]) -> list[bytes]:
-    """What stands there in each of these lines: an id that has another start is another id."""
+    """The stored id of each of these lines, cut at its first quote: quicker than `record_id`."""
     return [text[_ID_AT : text.find(b'"', _ID_AT)] for text in texts]
 
 

@@ -58,7 +58,7 @@ class DeadTasksWorker:
 
     @property
     def flag(self) -> bool:
-        return self.store._lock._mine().flag.locked()
+        return bool(self.store._lock._mine().flag)
 
 
 def check_outcome(call: SteppedCall, job: Mapping[str, Any], cells: Cells) -> None:
