@@ -200,7 +200,7 @@ def test_a_call_that_waits_while_the_store_is_closed_is_told(tmp_path: Path) -> 
         with pytest.raises(ClosedError):
             late.send(None)
         with pytest.raises(ClosedError):  # its turn came after that of `close`
-            run(store.programs._tasks.add(("late", None, None)), store.fs)
+            run(store.programs._tasks.turns.share((("late", b"line"), 0.0)), store.fs)
         assert not store.fs._fds
 
 

@@ -280,3 +280,23 @@ def test_ctrl_c_does_not_hide_a_failed_fsync_either(tmp_path: Path) -> None:
             with pytest.raises(KeyboardInterrupt):
                 disk._run(disk._programs._dead.add(line, durable))
         durable.assert_not_called()
+
+
+def test_removals_share_an_fsync_with_adds(tmp_path: Path) -> None:
+    """D41, W10: workers that finish tasks do not take a turn each; an unknown id writes nothing."""
+    steps: list[str] = []
+
+    async def work() -> None:
+        async with await aio.Disk.open(
+            tmp_path, fsync_frequency=0, observe=lambda op, *_: steps.append(op.action)
+        ) as store:
+            old = await store.add_tasks([(n, None) for n in range(20)])
+            steps.clear()
+            removals = map(store.remove_task, [*old, old[-1], "unknown"])
+            await asyncio.gather(*removals, store.add_task(1, task_id="new"))
+            assert steps.count("FsyncWal") == 2
+
+    asyncio.run(work())
+    assert b"unknown" not in next(tmp_path.glob("deferred-0-*")).read_bytes()
+    with Disk(tmp_path) as disk:
+        assert disk.pending_tasks() == [("new", 1, None)]

@@ -95,7 +95,8 @@ def test_the_engine_takes_every_step_of_the_small_models(
 
 async def _leaves_at_once(self: Wal) -> None:
     """A producer leaves a file whose tasks are not durable."""
-    await self._on_own(self._let_go)
+    with self._own() as own:
+        await self._let_go(own)
 
 
 def test_the_engine_takes_every_step_of_the_two_roles(roles: Graph) -> None:
@@ -173,10 +174,11 @@ def _trusted(self: WalFile) -> object:
 
 def _forgetful(self: WalFile, task_id: str, length: int, line: bytes | None) -> None:
     """Memory keeps no line that an fsync has not covered."""
-    _added(self, task_id, length, None)
+    _appended(self, task_id, length, line)
+    self.unsynced.clear()
 
 
-_added = WalFile.added
+_appended = WalFile.appended
 
 MUTANTS: list[tuple[object, str, Callable[..., Any], str]] = [
     (Wal, "_make_durable", _fsync_first, "sync begins with ('FsyncWal', 'own')"),
@@ -187,7 +189,7 @@ MUTANTS: list[tuple[object, str, Callable[..., Any], str]] = [
     (Wal, "_fsync", _fsync_twice, "FsyncWal"),
     (Wal, "_unlink_retired", _gives_up, "has failed, and sync begins with"),
     (WalFile, "on_disk", _trusted, "ReadWal own"),
-    (WalFile, "added", _forgetful, "tail"),
+    (WalFile, "appended", _forgetful, "tail"),
 ]
 
 

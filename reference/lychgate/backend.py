@@ -35,6 +35,9 @@ R = TypeVar("R")
 PendingTask = tuple[str, object, float | None]
 """Id, task, and when it is due (None: at once)."""
 
+UNREAD = object()
+"""Stands for a task that the backend has left in its store; see `read_tasks`."""
+
 CLAIM_INTERVAL_S = 5.0
 
 
@@ -99,6 +102,13 @@ class OptionalMethods(Protocol):
 
         For `owned_all` only, whose `pending_tasks` is read once in a run. A running queue that has
         room calls it every `claim_interval` seconds.
+        """
+
+    def read_tasks(self, task_ids: list[str]) -> list[PendingTask]:
+        """Those live tasks of this process that have one of these ids (W16).
+
+        With this method, `pending_tasks` and `adopt_tasks` get a time as their argument, and return
+        UNREAD in place of each task that is due after it. The queue reads those when they are due.
         """
 
     def backlog(self, limit: int) -> int:
@@ -180,6 +190,7 @@ class Abilities:
     codec: Codec | None = None  # by which the queue gives a first run what a later one would read
     add_task_within: bool = False
     add_tasks: bool = False
+    read_tasks: bool = False
 
 
 def probe(backend: object) -> Abilities:
@@ -201,7 +212,7 @@ def probe(backend: object) -> Abilities:
     return Abilities(**optional, claims=claims, claim_interval=interval, codec=codec)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Call(Generic[R]):
     """One call on the facade, to be made by a driver."""
 
@@ -225,8 +236,8 @@ def remove_task(task_id: str) -> Call[None]:
     return Call("remove_task", (task_id,))
 
 
-def pending_tasks() -> Call[list[PendingTask]]:
-    return Call("pending_tasks")
+def pending_tasks(*until: float) -> Call[list[PendingTask]]:
+    return Call("pending_tasks", until)
 
 
 def add_dead_task(
@@ -259,8 +270,12 @@ def set_running(running: bool) -> Call[None]:
     return Call("set_running", (running,))
 
 
-def adopt_tasks() -> Call[list[PendingTask]]:
-    return Call("adopt_tasks")
+def adopt_tasks(*until: float) -> Call[list[PendingTask]]:
+    return Call("adopt_tasks", until)
+
+
+def read_tasks(task_ids: list[str]) -> Call[list[PendingTask]]:
+    return Call("read_tasks", (task_ids,))
 
 
 def backlog(limit: int) -> Call[int]:

@@ -14,6 +14,7 @@ the store as after a failure (D10).
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 from pathlib import PurePath
 from typing import Any, Self, TypeVar
@@ -85,8 +86,8 @@ class Disk:
     async def remove_task(self, task_id: str) -> None:
         await self._drive(self._programs.remove_task(task_id))
 
-    async def pending_tasks(self) -> list[PendingTask]:
-        return await self._drive(self._programs.pending_tasks())
+    async def pending_tasks(self, until: float = math.inf) -> list[PendingTask]:
+        return await self._drive(self._programs.pending_tasks(until))
 
     async def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
@@ -113,8 +114,11 @@ class Disk:
     async def set_running(self, running: bool) -> None:
         await self._drive(self._programs.set_running(running))
 
-    async def adopt_tasks(self) -> list[PendingTask]:
-        return await self._drive(self._programs.adopt_tasks())
+    async def adopt_tasks(self, until: float = math.inf) -> list[PendingTask]:
+        return await self._drive(self._programs.adopt_tasks(until))
+
+    async def read_tasks(self, task_ids: list[str]) -> list[PendingTask]:
+        return await self._drive(self._programs.read_tasks(task_ids))
 
     async def backlog(self, limit: int) -> int:
         return await self._drive(self._programs.backlog(limit))

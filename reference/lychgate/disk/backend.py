@@ -21,13 +21,7 @@ from lychgate.core.op import Program, StepError, with_release
 from lychgate.core.os_fs import OsFs
 from lychgate.core.stats import Stats
 from lychgate.disk.dead_tasks import DeadStore
-from lychgate.disk.format import (
-    dead_line,
-    failed_at,
-    id_field,
-    parse_dead,
-    record_id,
-)
+from lychgate.disk.format import dead_line, failed_at, id_field, parse_dead, record_id
 from lychgate.disk.names import check_prefix
 from lychgate.disk.tasks import ADOPT_INTERVAL_S, Tasks
 from lychgate.disk.turns import NAPS_MAX, Turns
@@ -100,35 +94,37 @@ class DiskPrograms:
     ) -> str:
         self._check_open()
         key = self._ids.next() if task_id is None else check_id(task_id)
-        await self._tasks.add((key, task, publish_at))
+        await self._tasks.turns.share(self._tasks.added(key, task, publish_at))
         return key
 
     async def add_tasks(self, tasks: Iterable[tuple[object, float | None]]) -> list[str]:
         self._check_open()
-        added = [(self._ids.next(), task, publish_at) for task, publish_at in tasks]
+        added = [self._tasks.added(self._ids.next(), task, at) for task, at in tasks]
         if added:
-            await self._tasks.add(*added)
-        return [task_id for task_id, _, _ in added]
+            await self._tasks.turns.share(*added)
+        return [task_id for (task_id, _), _ in added]
 
     async def _write_dead(self, lines: list[bytes], durable: Callable[[], None]) -> None:
         await self._dead.add(b"".join(lines), durable)
 
     async def remove_task(self, task_id: str) -> None:
         self._check_open()
-        key = check_id(task_id)
-        await self._tasks.turns.take(lambda: self._tasks.remove(key))
+        await self._tasks.turns.share(((check_id(task_id), None), math.inf))
 
-    async def pending_tasks(self) -> list[PendingTask]:
+    async def pending_tasks(self, until: float = math.inf) -> list[PendingTask]:
         self._check_open()
-        return await self._tasks.turns.take(self._tasks.pending)
+        return await self._tasks.turns.take(lambda: self._tasks.pending(until))
 
     async def set_running(self, running: bool) -> None:
         self._check_open()
         await self._tasks.turns.take(lambda: self._tasks.set_running(running))
 
-    async def adopt_tasks(self) -> list[PendingTask]:
+    async def adopt_tasks(self, until: float = math.inf) -> list[PendingTask]:
         self._check_open()
-        return await self._tasks.turns.take(self._tasks.adopt)
+        return await self._tasks.turns.take(lambda: self._tasks.adopt(until))
+
+    async def read_tasks(self, task_ids: list[str]) -> list[PendingTask]:
+        return await self._tasks.turns.take(lambda: self._tasks.read(task_ids))
 
     async def backlog(self, limit: int) -> int:
         return min(limit, await self._tasks.turns.take(self._tasks.backlog))
@@ -217,25 +213,17 @@ class DiskPrograms:
             return
         end = min(now, self._facts.now()) - sweeps.period
         oldest = math.inf
-        is_late = False
 
-        def visit(body: bytes) -> bool:
-            nonlocal oldest, is_late
+        def is_over(body: bytes) -> bool:
+            nonlocal oldest
             died = failed_at(body)
-            if died is not None and died <= end:
-                is_late = True
-            elif died is not None:
+            if died is not None and died > end:
                 oldest = min(oldest, died)
-            return True
-
-        def chosen(body: bytes) -> bool:
-            died = failed_at(body)
             return died is not None and died <= end
 
         try:
-            await self._dead.scan(visit, self._dead_turns.take)
-            if is_late:
-                dropped = await self._dead_turns.take(lambda: self._dead.drop(chosen))
+            if not await self._dead.scan(lambda body: not is_over(body), self._dead_turns.take):
+                dropped = await self._dead_turns.take(lambda: self._dead.drop(is_over))
                 self._stats.count("dead_tasks_expired", dropped)
         except DeadTasksLockTimeout:
             self._stats.count("dead_sweeps_failed")  # the next sweep has them
@@ -316,9 +304,10 @@ class Disk:
         """Forget a task; an unknown id changes nothing (W10). Raises StorageError."""
         self._run(self._programs.remove_task(task_id))
 
-    def pending_tasks(self) -> list[PendingTask]:
-        """Every live task of the files that this process owns (W7). Raises StorageError."""
-        return self._run(self._programs.pending_tasks())
+    def pending_tasks(self, until: float = math.inf) -> list[PendingTask]:
+        """Every live task of the files that this process owns (W7). A task that is due after
+        `until` comes without its value, which `read_tasks` returns. Raises StorageError."""
+        return self._run(self._programs.pending_tasks(until))
 
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
@@ -326,9 +315,7 @@ class Disk:
         """Store a dead task; it is durable when this returns (D17). `exception` is kept as class
         name and text, `context` as a value of the codec. Raises Refused, DeadTasksLockTimeout
         (both: nothing written) and StorageError."""
-        self._run(
-            self._programs.add_dead_task(task_id, context, exception, task_class, attempts)
-        )
+        self._run(self._programs.add_dead_task(task_id, context, exception, task_class, attempts))
 
     def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[DeadTask]:
         """A page of dead tasks in file order (D16): every one whose add has returned, and maybe
@@ -358,9 +345,13 @@ class Disk:
         to those that do, half a second after it was added at the latest (U10)."""
         self._run(self._programs.set_running(running))
 
-    def adopt_tasks(self) -> list[PendingTask]:
+    def adopt_tasks(self, until: float = math.inf) -> list[PendingTask]:
         """Take over the tasks that no living process holds, and return them (W15)."""
-        return self._run(self._programs.adopt_tasks())
+        return self._run(self._programs.adopt_tasks(until))
+
+    def read_tasks(self, task_ids: list[str]) -> list[PendingTask]:
+        """Those of `pending_tasks` that have one of these ids (W16). Raises StorageError."""
+        return self._run(self._programs.read_tasks(task_ids))
 
     def backlog(self, limit: int) -> int:
         """How many tasks of this process are due and wait for a worker, up to `limit` (U5)."""

@@ -176,21 +176,21 @@ class DeadStore:
 
         await self._locked(body)
 
-    async def scan(self, visit: Visit, in_turn: InTurn = _at_once, part: bytes = b"") -> None:
+    async def scan(self, visit: Visit, in_turn: InTurn = _at_once, part: bytes = b"") -> bool:
         """Show every valid line to `visit`, in file order (D8, D16); with `part`, those that have
         it, and a few others. The turn and the lock are held only to open the file: other calls
-        need not wait (D36)."""
+        need not wait (D36). False if `visit` ended the scan."""
         snapshot = Snapshot()
 
-        async def read() -> None:
+        async def read() -> bool:
             await in_turn(lambda: self.open_snapshot(snapshot))
-            await self._visit(snapshot, visit, part)
+            return await self._visit(snapshot, visit, part)
 
         async def close() -> None:
             if snapshot.fd is not None:
                 await CloseData(snapshot.fd)
 
-        await self._unlocked(with_release(read(), close))
+        return await self._unlocked(with_release(read(), close))
 
     async def open_snapshot(self, snapshot: Snapshot, locks: bool = True) -> None:
         """Open the live file; the caller closes it, also after an error. Without the lock, a change
@@ -223,10 +223,10 @@ class DeadStore:
         except StepError as error:
             raise self._error(error, attempt is None or attempt.definite) from error.cause
 
-    async def _unlocked(self, body: Program[None]) -> None:
+    async def _unlocked(self, body: Program[R]) -> R:
         """Run what only reads."""
         try:
-            await body
+            return await body
         except StepError as error:
             raise self._error(error, definite=True) from error.cause
 
@@ -276,7 +276,7 @@ class DeadStore:
                 return offset + end
         return 0
 
-    async def _visit(self, snapshot: Snapshot, visit: Visit, part: bytes) -> None:
+    async def _visit(self, snapshot: Snapshot, visit: Visit, part: bytes) -> bool:
         if snapshot.end < snapshot.size:
             self._stats.count("dead_tails_skipped")
         scanner, offset = LineScanner(), 0
@@ -289,7 +289,8 @@ class DeadStore:
                 if body is None:
                     self._stats.count("dead_lines_skipped")
                 elif not visit(body):
-                    return
+                    return False
+        return True
 
     # --- copy and publish ---------------------------------------------------------------------
 

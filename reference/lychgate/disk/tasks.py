@@ -16,15 +16,18 @@ Rules of this file
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import math
+from collections.abc import Callable, Collection
 
-from lychgate.backend import Depth, PendingTask
+from lychgate.backend import UNREAD, Depth, PendingTask
 from lychgate.core.fs import Facts
+from lychgate.core.ids import added_at
+from lychgate.core.op import Program
 from lychgate.core.stats import Stats
 from lychgate.disk.format import WalAdd, decode_payload, parse_wal, wal_add_line
-from lychgate.disk.lines import is_valid
+from lychgate.disk.lines import unseal
 from lychgate.disk.turns import Turns
-from lychgate.disk.wal import Wal
+from lychgate.disk.wal import Change, Wal
 from lychgate.disk.wal_file import Visit
 from lychgate.errors import StorageError
 from lychgate.records import Codec
@@ -38,20 +41,19 @@ ADOPT_INTERVAL_S = 1.0
 FILES_MAX = 50
 """WAL files in the store from which on a producer merges those that nobody owns."""
 
-
-Added = tuple[str, bytes, float | None]
-"""Task id, line for the WAL, and when it is to run."""
+Request = tuple[Change, float]
+"""A change of the WAL, and when its task is due; never, if it is removed."""
 
 
 class Tasks:
-    """The tasks of one backend object. All methods but `__init__` are programs."""
+    """The tasks of one backend object. Its coroutines are programs."""
 
     def __init__(self, wal: Wal, codec: Codec, facts: Facts, stats: Stats) -> None:
         self._wal = wal
         self._codec = codec
         self._facts = facts
         self._stats = stats
-        self.turns = Turns[Added](facts, self._write)
+        self.turns = Turns[Request](facts, self._write)
         """Every call on tasks takes its turn here, so that one at a time changes what follows."""
         self._is_running: bool | None = None  # as the queue says
         self._started = False
@@ -66,53 +68,52 @@ class Tasks:
             await self._wal.start()
             self._started = True
 
-    async def add(self, *tasks: tuple[str, object, float | None]) -> None:
-        """Store tasks, ids with values and times, together with those of other callers that wait
-        (D41). A batch is as many callers that come together (spec/GroupCommit.tla)."""
-        await self.turns.share(
-            *((key, wal_add_line(self._codec, key, task, at), at) for key, task, at in tasks)
-        )
+    def added(self, task_id: str, task: object, publish_at: float | None) -> Request:
+        """What stores a task, if it is given to `turns.share` (D41). Raises Refused."""
+        return (task_id, wal_add_line(self._codec, task_id, task, publish_at)), publish_at or 0.0
 
-    async def _write(self, added: list[Added], durable: Callable[[], None]) -> None:
+    async def _write(self, requests: list[Request], durable: Callable[[], None]) -> None:
         await self.start()
-        await self._wal.add(*((task_id, line) for task_id, line, _ in added))
+        await self._wal.append(*[change for change, _ in requests])
         if self._is_running is False:
             now = self._facts.now()
             self._since = now if self._since is None else self._since
-            self._due += sum(due is None or due <= now for _, _, due in added)
+            self._due += sum(due <= now for _, due in requests)
             if self._wait_s(now) == 0:
                 try:
                     await self._hand_over()
                 except StorageError:
                     self._stats.count("wal_handovers_failed")  # the next call tries again
 
-    async def remove(self, task_id: str) -> None:
+    async def pending(self, until: float) -> list[PendingTask]:
         await self.start()
-        await self._wal.remove(task_id)
+        return await self._decoded(self._wal.pending, until)
 
-    async def pending(self) -> list[PendingTask]:
-        found: list[PendingTask] = []
-        await self.start()
-        await self._wal.pending(self._reader(found))
-        return found
-
-    async def adopt(self) -> list[PendingTask]:
+    async def adopt(self, until: float) -> list[PendingTask]:
         """Take over one file with tasks that no living process holds, and return them."""
         await self._wal.start(only_one=True)
-        found: list[PendingTask] = []
-        await self._wal.pending(self._reader(found), only_new=True)
-        return found
+        return await self._decoded(lambda visit: self._wal.pending(visit, only_new=True), until)
 
-    def _reader(self, found: list[PendingTask]) -> Visit:
+    async def read(self, task_ids: Collection[str]) -> list[PendingTask]:
+        return await self._decoded(lambda visit: self._wal.read(visit, task_ids), math.inf)
+
+    async def _decoded(
+        self, show: Callable[[Visit], Program[None]], until: float
+    ) -> list[PendingTask]:
+        """The tasks whose lines `show` visits. Those due after `until` stay UNREAD (W16)."""
+        found: list[PendingTask] = []
+
         def visit(line: bytes) -> None:
-            record = parse_wal(line[9:-1]) if is_valid(line[:-1]) else None
+            record = parse_wal(unseal(line[:-1]) or b"")
             if isinstance(record, WalAdd):
-                task = decode_payload(self._codec, record.payload)
-                found.append((record.task_id, task, record.publish_at))
+                task_id, due, payload = record
+                task = UNREAD if (due or 0) > until else decode_payload(self._codec, payload)
+                found.append((task_id, task, due))
             else:
                 self._stats.count("wal_lines_skipped")
 
-        return visit
+        await show(visit)
+        return found
 
     async def set_running(self, running: bool) -> None:
         """Become a worker or a producer."""
@@ -153,9 +154,8 @@ class Tasks:
 
     async def depth(self) -> Depth:
         """What all processes have, read without their locks (U17)."""
-        now, times = self._facts.now(), dict[str, float]()
-        for name in await self._wal.files():
-            times |= await self._wal.due_times(name)
+        now, tasks = self._facts.now(), await self._decoded(self._wal.visit_all, -math.inf)
+        times = {task_id: due or added_at(task_id) for task_id, _, due in tasks}
         ages = [now - at for at in times.values() if at <= now]
         return Depth(len(times), len(ages), max(ages, default=None))
 

@@ -18,14 +18,14 @@ Rules of this file
 from __future__ import annotations
 
 import errno
-from collections.abc import Callable, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
-from typing import TypeVar
 
 from lychgate.core.fs import Facts, FileCut
 from lychgate.core.ids import TaskIds
 from lychgate.core.io import is_displaced, is_missing
-from lychgate.core.op import Program, StepError, with_release, with_undo
+from lychgate.core.op import StepError, with_release, with_undo
 from lychgate.core.stats import Stats
 from lychgate.core.steps import (
     AppendWal,
@@ -50,14 +50,15 @@ from lychgate.disk.wal_file import (
     copy_live,
     discard_wal,
     new_name,
-    read_due_times,
     replay_wal,
+    visit_file,
     visit_live,
     write_wal,
 )
 from lychgate.errors import ClosedError, StorageError
 
-R = TypeVar("R")
+Change = tuple[str, bytes | None]
+"""A task's id, and the line that adds it; None removes it."""
 
 ROTATE_BYTES = 32 * 1024 * 1024
 """The size at which a file is rotated the first time (W5)."""
@@ -86,17 +87,14 @@ class Wal:
     async def start(self, only_one: bool = False) -> None:
         """Take over every file that no living process owns (W2), or only one that has tasks, since
         other workers may be idle (W15)."""
-
-        async def body(own: Own) -> None:
+        with self._own() as own:
             if own.file is not None and (own.file.dirty or own.file.suspect):  # a worker that runs
                 await self._make_durable(own)
             for name in await self.files():
                 await self._take_over(own, f"{self._directory}/{name}")
-                if only_one and own.file and own.came & own.file.live.keys():
+                if only_one and own.file and own.file.live.keys() & own.came:
                     break
             await self._settle(own)
-
-        await self._on_own(body)
 
     async def files(self) -> list[str]:
         """The names of all WAL files of this store."""
@@ -106,95 +104,79 @@ class Wal:
             raise self._error(error, definite=True) from error.cause
         return [name for name in names if is_wal_name(self._prefix, name)]
 
-    async def due_times(self, name: str) -> dict[str, float]:
-        """When the live tasks of any process's file are due."""
-        return await read_due_times(f"{self._directory}/{name}")
+    async def visit_all(self, visit: Visit) -> None:
+        """Show the live records of all processes, read without their locks (U17)."""
+        for name in await self.files():
+            with suppress(StepError):  # a file that is gone or unreadable has none (W14)
+                await visit_file(f"{self._directory}/{name}", visit)
+
+    async def read(self, visit: Visit, task_ids: Collection[str]) -> None:
+        """Show the live records of these ids."""
+        with self._own() as own:
+            if own.file is not None:
+                await visit_live(own.file, visit, task_ids)
 
     async def let_go(self) -> str | None:
         """Make everything durable, and leave the file to the processes that run tasks (U10); its
         name, None if no task was left."""
-
-        async def body(own: Own) -> str | None:
+        with self._own() as own:
             await self._make_durable(own)
             name = own.file.path.rpartition("/")[2] if own.file and own.file.live else None
             await self._let_go(own)
             return name
 
-        return await self._on_own(body)
-
-    async def add(self, *records: tuple[str, bytes]) -> None:
-        """Append add records, ids with lines, in one write; one of a known id is replaced (U2)."""
-
-        async def body(own: Own) -> None:
-            file = await self._writable(own)
-            await self._append(own, file, records, adds=True)
-
-        await self._on_own(body)
-
-    async def remove(self, task_id: str) -> None:
-        """Append a remove record, if the task is live here; else change nothing (W10)."""
-
-        async def body(own: Own) -> None:
-            if own.file is not None and task_id in own.file.live:
-                file = await self._writable(own)
-                await self._append(own, file, [(task_id, wal_remove_line(task_id))], adds=False)
+    async def append(self, *changes: Change) -> None:
+        """Add and remove tasks with one write. An add replaces the task of a known id (U2). The
+        removal of a task that is not live here changes nothing (W10)."""
+        with self._own() as own:
+            live = own.file.live if own.file else {}
+            if needed := [(key, line) for key, line in changes if line or key in live]:
+                await self._append(own, await self._writable(own), needed)
             elif own.file is not None and (own.file.suspect or own.unsettled):
                 await self._writable(own)  # this may repeat a remove whose fsync failed (W9)
             elif own.is_late(self._frequency, self._facts.now()):
                 await self._make_durable(own)
 
-        await self._on_own(body)
-
     async def pending(self, visit: Visit, only_new: bool = False) -> None:
         """Show every live record of this process, or those that were taken over since the last
         call (W15), in file order; changes nothing (W7)."""
-
-        async def body(own: Own) -> None:
+        with self._own() as own:
             if own.file is None:
                 return
             file = own.file
             if file.dirty and not file.suspect and own.is_late(self._frequency, self._facts.now()):
-                try:
+                with suppress(StorageError, StepError):  # a reader needs no fsync
                     await self._fsync(own, file)
-                except (StorageError, StepError):
-                    pass  # a reader needs no fsync; the next change moves the file
-                file = own.file
-            await visit_live(file, visit, own.came if only_new else None)
+            await visit_live(own.file, visit, own.came if only_new else None)
             own.came.clear()
-
-        await self._on_own(body)
 
     async def tick(self, now: float) -> float | None:
         """fsync the batch when it is due at `now`; when the next one is due, or None (D1)."""
-
-        async def body(own: Own) -> float | None:
+        with self._own() as own:
             if own.is_late(self._frequency, now) or own.unsettled:
                 await self._make_durable(own)
             return own.due
 
-        return await self._on_own(body)
-
     async def sync(self) -> None:
         """Make everything acknowledged so far durable."""
-        await self._on_own(self._make_durable)
+        with self._own() as own:
+            await self._make_durable(own)
 
     async def close(self) -> None:
         """Make everything durable and let the file go: unlinked when nothing in it is live."""
-
-        async def body(own: Own) -> None:
+        with self._own(closing=True) as own:
             own.closed = True
             await with_release(self._make_durable(own), partial(self._let_go, own))
 
-        await self._on_own(body, closing=True)
-
-    async def _on_own(self, body: Callable[[Own], Program[R]], closing: bool = False) -> R:
-        """Run a call on what this process has."""
+    @contextmanager
+    def _own(self, closing: bool = False) -> Iterator[Own]:
+        """The files of this process, for one call. A step that fails raises StorageError."""
         pid = self._facts.pid()
         own = self._by_process.get(pid) or self._by_process.setdefault(pid, Own(ROTATE_BYTES))
         if own.closed and not closing:  # while this call waited for its turn
             raise ClosedError("this backend was closed; open a new one")
         try:
-            return await body(own)
+            yield own
         except StepError as error:
             raise self._error(error, definite=True) from error.cause
 
@@ -234,15 +216,11 @@ class Wal:
         await FsyncWalDir(self._directory)
         return True
 
-    async def _append(
-        self, own: Own, file: WalFile, records: Sequence[tuple[str, bytes]], adds: bool
-    ) -> None:
-        await write_wal(file, AppendWal, b"".join(line for _, line in records), self._stats)
-        for task_id, line in records:
-            if adds:
-                file.added(task_id, len(line), line)
-            else:
-                file.removed(task_id, len(line))
+    async def _append(self, own: Own, file: WalFile, changes: Sequence[Change]) -> None:
+        lines = [line or wal_remove_line(task_id) for task_id, line in changes]
+        await write_wal(file, AppendWal, b"".join(lines), self._stats)
+        for (task_id, added), line in zip(changes, lines):
+            file.appended(task_id, len(line), added)
         now = self._facts.now()
         if own.due is None:
             own.due = now + self._frequency
@@ -291,7 +269,7 @@ class Wal:
 
     async def _let_go(self, own: Own) -> None:
         file, own.file, own.due = own.file, None, None
-        left, own.retired = own.retired, []
+        left, own.retired, own.came = own.retired, [], []
         for old in left:  # could not be unlinked: the next start merges them again
             await close_wal(old.fd)
         if file is not None and (file.live or file.suspect):
@@ -332,7 +310,7 @@ class Wal:
             await copy_live(old.fd, old.on_disk(), new, self._stats)
             for task_id, line in old.unsynced.items():
                 await write_wal(new, CopyWal, line, self._stats)
-                new.added(task_id, len(line), None)
+                new.appended(task_id, len(line), line)
             await FsyncWal(new.fd)
 
         await with_undo(fill(), retire)
@@ -361,7 +339,7 @@ class Wal:
         self._ids.observe(replay.newest)
         self._stats.count("wal_lines_skipped", replay.bad)
         if replay.live:
-            own.came.update(replay.live)
+            own.came.extend(replay.live)
             target = await self._sound(own)
             try:
                 await copy_live(fd, replay.live, target, self._stats)

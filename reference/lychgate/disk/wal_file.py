@@ -5,14 +5,15 @@ What is appended to it, and when it is made durable or replaced, is `wal.py`'s b
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Set
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 from itertools import accumulate
 
 from lychgate.core.fs import Facts
-from lychgate.core.ids import added_at, newest_id
+from lychgate.core.ids import newest_id
 from lychgate.core.io import append_all, is_missing, read_all
 from lychgate.core.op import StepError, with_release, with_undo
 from lychgate.core.stats import Stats
@@ -31,26 +32,15 @@ from lychgate.disk.format import WalAdd, parse_usual, parse_wal
 from lychgate.disk.lines import Line, LineScanner
 from lychgate.disk.names import wal_name
 
-BATCH_BYTES = 1024 * 1024
+BATCH_BYTES = 256 * 1024
 """What one ReadWal reads and one CopyWal writes."""
-
 
 Visit = Callable[[bytes], None]
 """Called with each live record's line, newline included."""
 
-
 Slot = tuple[int, int]
 """A line's place in a file: offset and length in bytes, newline included. A plain tuple, since
 there may be millions of them."""
-
-
-@dataclass(slots=True)
-class Run:
-    """Live records that lie side by side, and are read and written in one piece."""
-
-    start: int
-    end: int
-    members: list[Slot]
 
 
 @dataclass(slots=True)
@@ -70,11 +60,11 @@ class WalFile:
     dirty: bool = False  # bytes were written since the last successful fsync
     suspect: bool = False
 
-    def added(self, task_id: str, length: int, line: bytes | None) -> None:
-        """Note an add record that the kernel has taken; `line` if this is its only copy."""
+    def appended(self, task_id: str, length: int, line: bytes | None) -> None:
+        """Note a record that the kernel has taken: the line of an add, or None for a removal."""
         self._forget(task_id)
-        self.live[task_id] = (self.size, length)
         if line is not None:
+            self.live[task_id] = (self.size, length)
             self.unsynced[task_id] = line
         self.size += length
         self.dirty = True
@@ -84,12 +74,6 @@ class WalFile:
         for task_id in self.live.keys() & records.keys():
             self._forget(task_id)
         self.live.update(records)
-
-    def removed(self, task_id: str, length: int) -> None:
-        """Note a remove record that the kernel has taken."""
-        self._forget(task_id)
-        self.size += length
-        self.dirty = True
 
     def _forget(self, task_id: str) -> None:
         self.live.pop(task_id, None)
@@ -128,7 +112,7 @@ class Own:
         self.names_unsynced = False  # an unlink that is not durable yet
         self.due: float | None = None  # when the batch must be fsynced
         self.limit = limit
-        self.came: set[str] = set()  # taken over, and not yet shown to the queue
+        self.came: list[str] = []  # taken over, and not yet shown to the queue
         self.closed = False
 
     def is_late(self, frequency: float, now: float) -> bool:
@@ -178,7 +162,7 @@ class Replay:
         return True
 
 
-def runs(slots: Iterable[Slot]) -> Iterator[Run]:
+def runs(slots: Iterable[Slot]) -> Iterator[list[Slot]]:
     """Join neighbours into runs of at most BATCH_BYTES (a longer record is a run of its own).
 
     `slots` are in file order.
@@ -188,11 +172,11 @@ def runs(slots: Iterable[Slot]) -> Iterator[Run]:
     for number, (offset, length) in enumerate(slots):
         if offset != end or end + length - start > BATCH_BYTES:
             if number:
-                yield Run(start, end, slots[first:number])
+                yield slots[first:number]
             start, first = offset, number
         end = offset + length
     if slots:
-        yield Run(start, end, slots[first:])
+        yield slots[first:]
 
 
 def new_name(prefix: str, facts: Facts) -> str:
@@ -203,10 +187,8 @@ def new_name(prefix: str, facts: Facts) -> str:
 
 async def close_wal(fd: int) -> None:
     """A close(2) that fails has closed the descriptor, and freed its lock, all the same."""
-    try:
+    with suppress(StepError):
         await CloseWal(fd)
-    except StepError:
-        pass
 
 
 async def claim_wal(path: str) -> int | None:
@@ -242,25 +224,32 @@ async def replay_wal(fd: int) -> Replay:
     return replay
 
 
-async def visit_live(file: WalFile, visit: Visit, only: Set[str] | None) -> None:
+async def visit_live(file: WalFile, visit: Visit, only: Collection[str] | None = None) -> None:
     """Show the live records in file order; all of them, or those of some ids."""
-    if only is None:
-        slots = list(file.on_disk().values())
-    else:
-        durable = (only & file.live.keys()) - file.unsynced.keys()
-        slots = sorted(file.live[key] for key in durable)
-    for run in runs(slots):
-        data = await read_run(file.fd, run)
-        for offset, length in run.members:
-            visit(data[offset - run.start : offset - run.start + length])
+    wanted = file.live.keys() if only is None else file.live.keys() & only
+    for run in runs(sorted(file.live[key] for key in wanted if key not in file.unsynced)):
+        data, start = await read_run(file.fd, run), run[0][0]
+        for offset, length in run:
+            visit(data[offset - start : offset - start + length])
     for key, line in file.unsynced.items():
-        if only is None or key in only:
+        if key in wanted:
             visit(line)
 
 
-async def read_run(fd: int, run: Run) -> bytes:
-    """The lines of a run."""
-    return await read_all(ReadWal, fd, run.start, run.end - run.start)
+async def visit_file(path: str, visit: Visit) -> None:
+    """Show the live records of a file that another process may own."""
+    fd = await ClaimOpen(path)
+
+    async def read() -> None:
+        await visit_live(WalFile(path, fd, live=(await replay_wal(fd)).live), visit)
+
+    await with_release(read(), partial(close_wal, fd))
+
+
+async def read_run(fd: int, run: list[Slot]) -> bytes:
+    """Lines that lie side by side, read in one piece."""
+    (start, _), (last, length) = run[0], run[-1]
+    return await read_all(ReadWal, fd, start, last + length - start)
 
 
 async def write_wal(
@@ -292,36 +281,6 @@ async def discard_wal(file: WalFile, stats: Stats) -> None:
     await close_wal(file.fd)
 
 
-async def read_due_times(path: str) -> dict[str, float]:
-    """When each live task of a file is due, and for one that is due at once when it was added.
-
-    A file that cannot be read, or has gone meanwhile, has none (W14).
-    """
-    found: dict[str, float] = {}
-    scanner, offset = LineScanner(), 0
-    try:
-        fd = await ClaimOpen(path)
-    except StepError:
-        return found
-
-    async def read() -> None:
-        nonlocal offset
-        while chunk := await ReadWal(fd, offset, BATCH_BYTES):
-            offset += len(chunk)
-            for line in scanner.feed(chunk):
-                record = None if line.body is None else parse_wal(line.body)
-                if isinstance(record, WalAdd):
-                    found[record.task_id] = record.publish_at or added_at(record.task_id)
-                elif record is not None:
-                    found.pop(record.task_id, None)
-
-    try:
-        await with_release(read(), partial(close_wal, fd))
-    except StepError:
-        pass
-    return found
-
-
 async def copy_live(
     source: int, records: Mapping[str, Slot], target: WalFile, stats: Stats
 ) -> None:
@@ -330,7 +289,7 @@ async def copy_live(
     for run in runs(records.values()):
         data = await read_run(source, run)
         await write_wal(target, CopyWal, data, stats)
-        is_moved = is_moved or target.size != run.start
+        is_moved = is_moved or target.size != run[0][0]
         target.size += len(data)
         target.dirty = True
     if is_moved:

@@ -8,7 +8,7 @@ Rules of this file
     every wait uses it, so that a clock which is set back makes none longer (U11).
   * A task is due as soon as either clock says so (`Timetable`). Everything else that the queue
     waits for goes by `DueTime`: it follows `elapsed`, and jumps ahead when the wall clock does.
-  * A wait may end early for no reason. Who waits looks again at what it waited for.
+  * A wait may end early for no reason. The caller looks again at what it waited for.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ import random
 import threading
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import count
 from typing import Generic, Protocol, TypeVar
 
@@ -74,10 +75,6 @@ class DueTime:
             self._ahead += max(jump, 0.0)
         return elapsed + self._ahead
 
-    def of(self, moment: float) -> float:
-        """When the wall clock will show this moment, if nobody sets it."""
-        return self.now() + moment - self._clock.now()
-
 
 class Timetable(Generic[T]):
     """Things that wait for a moment of the wall clock, the earliest first.
@@ -99,6 +96,8 @@ class Timetable(Generic[T]):
     def add(self, moment: float, thing: T) -> bool:
         """Put a thing in; whether it is the first to be due."""
         due = self._clock.elapsed() + moment - self._clock.now()
+        if not self._heap:
+            self._apart = moment - due
         heapq.heappush(self._heap, (due, next(self._order), due, moment, thing))
         return self._heap[0][4] is thing
 
@@ -122,9 +121,6 @@ class Timetable(Generic[T]):
         """Until the first thing is due; infinite when nothing waits."""
         return self._heap[0][0] - self._clock.elapsed() if self._heap else math.inf
 
-    def clear(self) -> None:
-        self._heap.clear()
-
 
 class SystemClock:
     """The real one."""
@@ -145,8 +141,6 @@ class SystemClock:
         condition.wait(min(seconds, WAIT_S_MAX))
 
     async def pause(self, event: asyncio.Event, seconds: float) -> None:
-        try:
+        with suppress(TimeoutError):
             async with asyncio.timeout(min(seconds, WAIT_S_MAX)):
                 await event.wait()
-        except TimeoutError:
-            pass

@@ -134,8 +134,7 @@ async def look(core: Core) -> None:
     try:
         core.looked(await backlog(core.limits.high_water))
     except Exception:
-        _log.exception("the backlog could not be read; using the last one")
-        core.count("store_errors")
+        store_failed(core, "the backlog could not be read; using the last one")
 
 
 # --- one run ----------------------------------------------------------------------------------
@@ -150,7 +149,7 @@ async def attempt(core: Core, item: Item) -> None:
     if isinstance(error, KeyboardInterrupt):
         await give_back(core, item)
         core.forget(item)
-        core.interrupt()
+        core.stop(interrupted=True)
         return
     is_counted = core.conclude(item)
     if error is None:
@@ -179,8 +178,7 @@ async def _count(core: Core, item: Item) -> bool:
         await dead_letter(core, item.task_id, to_json(given_back(item.job)), error)
         core.forget(item)
     except Exception:
-        _log.exception("task %s was not run: its run could not be counted", item.task_id)
-        core.count("store_errors")
+        store_failed(core, "task %s was not run: its run could not be counted", item.task_id)
         due = core.clock.now() + STORE_RETRY_S
         core.reschedule(item, given_back(item.job), item.publish_at, due)
     return False
@@ -206,8 +204,7 @@ async def _failed(core: Core, item: Item, error: BaseException) -> None:
         core.forget(item)
         return
     except Exception:
-        _log.exception("the retry of task %s could not be stored; memory has it", item.task_id)
-        core.count("store_errors")
+        store_failed(core, "the retry of task %s could not be stored; memory has it", item.task_id)
     else:
         core.count("retried")
         if core.abilities.claims:
@@ -244,8 +241,7 @@ async def remove(core: Core, task_id: str) -> None:
     except ClaimLost:
         lost(core, task_id)
     except Exception:
-        _log.exception("task %s is done and could not be removed yet", task_id)
-        core.count("store_errors")
+        store_failed(core, "task %s is done and could not be removed yet", task_id)
         core.owe(task_id)
 
 
@@ -259,10 +255,14 @@ async def give_back(core: Core, item: Item) -> None:
     except ClaimLost:
         lost(core, item.task_id)
     except Exception:
-        _log.exception("the run of task %s could not be taken back", item.task_id)
-        core.count("store_errors")
+        store_failed(core, "the run of task %s could not be taken back", item.task_id)
 
 
 def lost(core: Core, task_id: str) -> None:
     _log.warning("task %s belongs to another worker by now", task_id)
     core.count("claims_lost")
+
+
+def store_failed(core: Core, text: str, *args: object) -> None:
+    _log.exception(text, *args)
+    core.count("store_errors")

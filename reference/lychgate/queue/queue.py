@@ -289,7 +289,7 @@ class Queue:
             if core.stopping:
                 self._give_grace(core)
         except KeyboardInterrupt:
-            core.interrupt()
+            core.stop(interrupted=True)
         with core.lock:
             core.taking = False
             self._work.notify_all()

@@ -7,23 +7,28 @@ run loop; a process that only enqueues has its ticks from here as well.
 from __future__ import annotations
 
 from lychgate.backend import (
+    UNREAD,
     ClaimLost,
     add_task,
     adopt_tasks,
     pending_tasks,
+    read_tasks,
     set_running,
     sync,
     tick,
 )
 from lychgate.queue.errors import Unloadable, WorkerDied
 from lychgate.queue.job import Job, found, from_json, to_json
-from lychgate.queue.lifecycle import dead_letter, give_back, lost, remove
+from lychgate.queue.lifecycle import dead_letter, give_back, lost, remove, store_failed
 from lychgate.queue.log import log as _log
 from lychgate.queue.scheduler import STORE_RETRY_S, Core
 from lychgate.queue.task import TaskSpec
 
 CLAIM_RETRY_S = 1.0
 """Seconds until a claim that failed is made again, at least: each failure is logged."""
+
+READ_AHEAD_S = 60.0
+"""A task that is due later stays in the store until then, where the backend can do that (W16)."""
 
 
 async def load(core: Core) -> None:
@@ -44,24 +49,38 @@ async def unload(core: Core) -> None:
     try:
         await set_running(False)
     except Exception:
-        _log.exception("the store keeps tasks for this process, which runs none any more")
-        core.count("store_errors")
+        store_failed(core, "the store keeps tasks for this process, which runs none any more")
 
 
 async def take_in(core: Core) -> None:
     """Read, adopt or claim tasks (W7, Q5)."""
     adopts = core.loaded and core.abilities.adopt_tasks
-    pending = await (adopt_tasks() if adopts else pending_tasks())
+    until = [core.clock.now() + READ_AHEAD_S] if core.abilities.read_tasks else []
+    pending = await (adopt_tasks(*until) if adopts else pending_tasks(*until))
     found = len(pending)
     if found:
         _log.info("took over %d tasks", found)
     pending.reverse()
     while pending:  # each is freed as soon as it is taken in
         task_id, value, publish_at = pending.pop()
-        if not core.knows(task_id):
+        if value is UNREAD and publish_at is not None:
+            core.read_later(task_id, publish_at)
+        elif not core.knows(task_id):
             await _revive(core, task_id, value, publish_at)
     if core.abilities.claims or core.abilities.adopt_tasks:
         core.claim_at = core.time.now() + (0.0 if found else core.abilities.claim_interval)
+
+
+async def _read(core: Core, task_ids: list[str]) -> None:
+    """Take in a portion of the unread tasks that are due (W16)."""
+    try:
+        for task_id, value, publish_at in await read_tasks(task_ids):
+            await _revive(core, task_id, value, publish_at)
+        core.unread.difference_update(task_ids)
+    except Exception:
+        store_failed(core, "tasks that are due could not be read; trying again")
+        for task_id in task_ids:
+            core.read_later(task_id, core.clock.now() + STORE_RETRY_S, again=True)
 
 
 async def _revive(core: Core, task_id: str, value: object, publish_at: float | None) -> None:
@@ -74,7 +93,7 @@ async def _revive(core: Core, task_id: str, value: object, publish_at: float | N
             core.count("unloadable")
             await dead_letter(core, task_id, value, error)
         return
-    core.unloadable.forget(task_id)
+    core.unloadable.since.pop(task_id, None)
     if job.crashes >= core.limits.crashes_max:
         died = WorkerDied(f"{job.crashes} workers in a row died while they ran this task")
         _log.error("task %s (%s): %s", task_id, job.task, died)
@@ -87,7 +106,7 @@ async def _leave(
     core: Core, task_id: str, value: object, publish_at: float | None, error: Unloadable
 ) -> bool:
     """Leave a task to a release that knows it; False when it has waited long enough (U12)."""
-    is_new = task_id not in core.unloadable
+    is_new = task_id not in core.unloadable.since
     wait_s = core.unloadable.leave(task_id, value, publish_at)
     if wait_s is None:
         return False
@@ -116,19 +135,19 @@ async def turn(core: Core) -> None:
     now = core.time.now()
     if now >= core.owed_at:
         await _pay(core)
-    if now >= core.unloadable.look_at:
-        for task_id, waiting in core.unloadable.due():
-            if not core.abilities.claims:
-                await _revive(core, task_id, waiting.value, waiting.publish_at)
-    if core.tick_at is not None and now >= core.tick_at:
+    for task in list(core.unloadable.again.due()):
+        if not core.abilities.claims:
+            await _revive(core, *task)
+    if task_ids := core.due_unread():
+        await _read(core, task_ids)
+    if now >= core.tick_at:
         await _tick(core)
     if core.hungry():
         try:
             await take_in(core)
             core.failing = False
         except Exception:
-            _log.exception("no tasks could be claimed; trying again")
-            core.count("store_errors")
+            store_failed(core, "no tasks could be claimed; trying again")
             core.failing = True
             core.claim_at = core.time.now() + max(core.abilities.claim_interval, CLAIM_RETRY_S)
 
@@ -155,8 +174,7 @@ async def _tick(core: Core) -> None:
     except Exception:
         if core.closed:
             return
-        _log.exception("the backend's tick failed; trying again")
-        core.count("store_errors")
+        store_failed(core, "the backend's tick failed; trying again")
         seconds = STORE_RETRY_S
     core.ticked(changes, seconds)
 
@@ -171,5 +189,4 @@ async def leave(core: Core) -> None:
         try:
             await sync()
         except Exception:
-            _log.exception("the store could not be synced at the end")
-            core.count("store_errors")
+            store_failed(core, "the store could not be synced at the end")

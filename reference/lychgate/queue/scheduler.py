@@ -15,12 +15,12 @@ from __future__ import annotations
 
 import math
 import threading
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable
-from dataclasses import dataclass
+from itertools import islice
+from typing import NamedTuple
 
 from lychgate.backend import Abilities
-from lychgate.core.stats import Stats
 from lychgate.queue.clock import Clock, DueTime, Timetable
 from lychgate.queue.errors import QueueClosed, QueueFull
 from lychgate.queue.job import Item, Job, Phase, begun
@@ -34,11 +34,13 @@ STORE_RETRY_S = 5.0
 LOOK_S = 1.0
 """Seconds between two looks of a producer at what waits in the store (U5)."""
 
+READ_MAX = 1000
+"""Unread tasks that one turn of the run loop reads."""
+
 _TICK_S_MIN = 0.01  # a backend that names a time already past must not make the loop spin
 
 
-@dataclass(frozen=True, slots=True)
-class Wakeups:
+class Wakeups(NamedTuple):
     """How the core tells its queue that somebody may go on. Called with the lock held."""
 
     work: Callable[[], None]  # a task is due and a run may start
@@ -64,7 +66,7 @@ class Core:
         self.clock = clock
         self.time = DueTime(clock)  # of every moment that is kept here (U11)
         self.lock = lock
-        self._stats = Stats()
+        self._counts = Counter[str]()
         self.loaded = False  # memory has what this process is to run
         self.is_role_known = False  # to the store
         self.changing_role = False  # no enqueue begins; `run` begins or ends
@@ -74,22 +76,27 @@ class Core:
         self.interrupted = False  # a task raised KeyboardInterrupt
         self.owed: dict[str, None] = {}  # ids to remove again: the first removal failed
         self.changes = 0  # calls since the start after which a tick may be wanted
-        self.tick_at: float | None = 0.0 if abilities.tick else None
+        self.tick_at = 0.0 if abilities.tick else math.inf
         self.claim_at = 0.0 if abilities.claims else math.inf  # also: when to adopt tasks
-        self.to_dead_letter: dict[str, tuple[object, BaseException]] = {}  # a move has failed
         self.failing = False  # the last claim failed: nobody knows whether anything is due
         self.owed_at = math.inf
-        self.unloadable = Unloadables(limits.unloadable_timeout, self.time)
         self._wakeups = wakeups
-        self._items: dict[str, Item] = {}
-        self._delayed = Timetable[Item](clock)
-        self._ready: deque[Item] = deque()
-        self._suspects: deque[Item] = deque()
         self._running: dict[str, Item] = {}
         self._admitted = 0  # producers between `admit` and the end of their enqueue
         self._pressure = False
         self._stored = 0  # a producer's estimate of what is due in the store
         self._look_at = 0.0
+        self._drop_waiting()
+
+    def _drop_waiting(self) -> None:
+        self._items: dict[str, Item] = {}
+        self._ready: deque[Item] = deque()
+        self._suspects: deque[Item] = deque()
+        self._delayed = Timetable[Item](self.clock)
+        self.unread: set[str] = set()  # tasks of which memory has only id and time (W16)
+        self._to_read = Timetable[str](self.clock)
+        self.unloadable = Unloadables(self.limits.unloadable_timeout, self.clock, self.time)
+        self.to_dead_letter: dict[str, tuple[object, BaseException]] = {}  # a move has failed
 
     # --- producers ----------------------------------------------------------------------------
 
@@ -113,14 +120,11 @@ class Core:
         if self.changing_role:
             return math.inf
         left = deadline - self.clock.elapsed()
-        if left <= 0 or self.stopping:
-            raise self._full()
-        return min(left, LOOK_S) if self.is_producer else left
-
-    def _full(self) -> QueueFull:
         if self.stopping:
-            return QueueFull("the queue is full and stopping; enqueue again after the next start")
-        return QueueFull(
+            raise QueueFull("the queue is full and stopping; enqueue again after the next start")
+        if left > 0:
+            return min(left, LOOK_S) if self.is_producer else left
+        raise QueueFull(
             f"{self.backlog()} tasks are due or running, and for {self.limits.enqueue_timeout:g} s "
             f"they did not fall to {self.limits.low}; run more workers, raise high_water, or "
             "enqueue again later"
@@ -138,14 +142,8 @@ class Core:
     def backlog(self) -> int:
         """Tasks that are due, run, or are owed a removal. Those that wait for a later time do not
         count: a mark that they held up would hold up every producer for years."""
-        return (
-            len(self._ready)
-            + len(self._suspects)
-            + len(self._running)
-            + len(self.owed)
-            + self._admitted
-            + self._stored
-        )
+        in_memory = len(self._ready) + len(self._suspects) + len(self._running)
+        return in_memory + len(self.owed) + self._admitted + self._stored
 
     def _weigh(self) -> None:
         limits, before = self.limits, self._pressure
@@ -171,17 +169,13 @@ class Core:
         with self.lock:
             self.loaded, self.changing_role, self._stored, self._look_at = loaded, False, 0, 0.0
             if self.is_producer:
-                self._delayed.clear()
-                for waiting in (self._items, self._ready, self._suspects):
-                    waiting.clear()
-                self.to_dead_letter.clear()
-                self.unloadable.clear()
+                self._drop_waiting()
             self._weigh()
             self._wakeups.room()
 
     def needs_keeper(self) -> bool:
         """Whether a producer has ticks or removals to make, but no run loop (U18)."""
-        has_work = self.tick_at is not None or bool(self.owed)
+        has_work = self.tick_at < math.inf or bool(self.owed)
         return self.is_producer and not self.changing_role and not self.closed and has_work
 
     def begin_look(self) -> bool:
@@ -210,14 +204,28 @@ class Core:
 
     def knows(self, task_id: str) -> bool:
         """Whether a task is in memory already."""
-        return task_id in self._items or (not self.abilities.claims and task_id in self.unloadable)
+        is_left = not self.abilities.claims and task_id in self.unloadable.since
+        return is_left or task_id in self.unread or task_id in self._items
+
+    def read_later(self, task_id: str, due: float, again: bool = False) -> None:
+        """Note a task whose value stays in the store until it is due."""
+        with self.lock:
+            if task_id in self.unread if again else not self.knows(task_id):
+                self.unread.add(task_id)
+                self._to_read.add(due, task_id)
+
+    def due_unread(self) -> list[str]:
+        with self.lock:
+            return list(islice(self._to_read.due(), READ_MAX))
 
     def schedule(self, task_id: str, spec: TaskSpec, job: Job, publish_at: float | None) -> None:
-        """Take in a task that the store holds. A claimed one is due, whatever our clock says."""
+        """Take in a stored task. A claimed or unread one is due, whatever the wall clock says."""
         with self.lock:
             assert task_id not in self._items, "a store gives an id once, and a start asks `knows`"
             item = self._items[task_id] = Item(task_id, spec, job, publish_at)
-            self._wait(item, None if self.abilities.claims else publish_at)
+            is_due = self.abilities.claims or task_id in self.unread
+            self.unread.discard(task_id)
+            self._wait(item, None if is_due else publish_at)
 
     def reschedule(self, item: Item, job: Job, publish_at: float | None, due: float) -> None:
         """Put a task back that ran or could not run; due by then."""
@@ -269,10 +277,9 @@ class Core:
     def conclude(self, item: Item) -> bool:
         """The run has ended. False when its count was given back in the meantime."""
         with self.lock:
-            if item.phase is Phase.RELEASED:
-                return False
-            item.phase = Phase.CONCLUDING
-            return True
+            if item.phase is not Phase.RELEASED:
+                item.phase = Phase.CONCLUDING
+            return item.phase is Phase.CONCLUDING
 
     def release(self, item: Item) -> bool:
         """Grace ran out. False when the run has ended after all."""
@@ -304,17 +311,13 @@ class Core:
 
     # --- the run loop -------------------------------------------------------------------------
 
-    def stop(self) -> None:
-        """Take no more work (U9)."""
+    def stop(self, interrupted: bool = False) -> None:
+        """Take no more work (U9). If `interrupted`, the run loop raises KeyboardInterrupt."""
         with self.lock:
+            self.interrupted |= interrupted
             self.stopping, self.taking = True, False
             self._wakeups.room()
             self._wakeups.loop()
-
-    def interrupt(self) -> None:
-        """A task raised KeyboardInterrupt: stop, and let the run loop raise it."""
-        self.interrupted = True
-        self.stop()
 
     def owe(self, task_id: str, dead: tuple[object, BaseException] | None = None) -> None:
         """The task is done, or `dead`, and the store could not be told yet (U3)."""
@@ -343,13 +346,13 @@ class Core:
             if seconds is not None:
                 self.tick_at = now + max(seconds, _TICK_S_MIN)
             else:
-                self.tick_at = None if self.changes == changes else now
+                self.tick_at = math.inf if self.changes == changes else now
 
     def touched(self) -> None:
         """A call changed the store: the backend may want a tick that it did not ask for (D1)."""
         with self.lock:
             self.changes += 1
-            if self.abilities.tick and self.tick_at is None:
+            if self.abilities.tick and self.tick_at == math.inf:
                 self.tick_at = self.time.now()
                 self._wakeups.loop()
 
@@ -367,30 +370,28 @@ class Core:
         with self.lock:
             self._promote()
             is_busy = self._ready or self._suspects or self._running or self.hungry()
-            return not (is_busy or self.failing)
+            return not (is_busy or self.failing or self._to_read.seconds() <= 0)
 
     def seconds_to_turn(self) -> float:
         """How long the run loop may wait; infinite when only a wake-up can bring work."""
         with self.lock:
             self._promote()
-            moments = [self.owed_at, self.unloadable.look_at]
-            moments.append(math.inf if self.tick_at is None else self.tick_at)
-            if self._has_room():
-                moments.append(self.claim_at)
-            return max(0.0, min(min(moments) - self.time.now(), self._delayed.seconds()))
+            claim_at = self.claim_at if self._has_room() else math.inf
+            first = min(self.owed_at, self.tick_at, claim_at) - self.time.now()
+            tables = (self._delayed, self._to_read, self.unloadable.again)
+            return max(0.0, min(first, *(table.seconds() for table in tables)))
 
     def count(self, name: str) -> None:
         """One more of what `stats` tells (D33)."""
         with self.lock:
-            self._stats.count(name)
+            self._counts[f"queue_{name}"] += 1
 
     def snapshot(self) -> dict[str, int]:
         """The queue's counters and its sizes now."""
         with self.lock:
             self._promote()
-            sizes = {
+            return dict(sorted(self._counts.items())) | {
                 "queue_backlog": self.backlog(),
-                "queue_delayed": len(self._delayed),
+                "queue_delayed": len(self._delayed) + len(self.unread),
                 "queue_running": len(self._running),
             }
-            return {**{f"queue_{k}": v for k, v in self._stats.snapshot().items()}, **sizes}

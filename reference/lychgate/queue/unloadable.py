@@ -12,63 +12,29 @@ The run loop alone uses this, so there is no lock. Its memory holds nothing that
 
 from __future__ import annotations
 
-import math
-from dataclasses import dataclass
-
-from lychgate.queue.clock import DueTime
+from lychgate.backend import PendingTask
+from lychgate.queue.clock import Clock, DueTime, Timetable
 
 _WAIT_S_MIN, _WAIT_S_MAX = 1.0, 60.0
 
 
-@dataclass(slots=True)
-class Waiting:
-    """A task as it is stored; `since` is when it was due and could not be loaded."""
-
-    value: object
-    publish_at: float | None
-    since: float
-    look_at: float
-
-
 class Unloadables:
-    """What one queue has met and could not load."""
+    """The tasks that one queue has met and could not load."""
 
-    def __init__(self, timeout: float, time: DueTime) -> None:
+    def __init__(self, timeout: float, clock: Clock, time: DueTime) -> None:
         self._timeout = timeout
+        self._clock = clock
         self._time = time
-        self._waiting: dict[str, Waiting] = {}
-        self.look_at = math.inf
-        """When the next one is to be tried again."""
-
-    def __contains__(self, task_id: str) -> bool:
-        return task_id in self._waiting
+        self.since: dict[str, float] = {}  # when each was due and could not be loaded
+        self.again = Timetable[PendingTask](clock)
 
     def leave(self, task_id: str, value: object, publish_at: float | None) -> float | None:
         """Seconds until it is tried again, None when it has waited long enough."""
-        now = self._time.now()
-        due = now if publish_at is None else max(now, self._time.of(publish_at))
-        known = self._waiting.pop(task_id, None)
-        since = due if known is None else known.since
-        if now - since >= self._timeout:
+        now, early_s = self._time.now(), max(0.0, (publish_at or 0.0) - self._clock.now())
+        waited_s = now - self.since.setdefault(task_id, now + early_s)
+        if waited_s >= self._timeout:
+            del self.since[task_id]
             return None
-        wait_s = max(due - now, min(max(now - since, _WAIT_S_MIN), _WAIT_S_MAX))
-        self._waiting[task_id] = Waiting(value, publish_at, since, now + wait_s)
-        self.look_at = min(self.look_at, now + wait_s)
+        wait_s = max(early_s, min(max(waited_s, _WAIT_S_MIN), _WAIT_S_MAX))
+        self.again.add(self._clock.now() + wait_s, (task_id, value, publish_at))
         return wait_s
-
-    def forget(self, task_id: str) -> None:
-        """It could be loaded after all."""
-        self._waiting.pop(task_id, None)
-
-    def due(self) -> list[tuple[str, Waiting]]:
-        """Those to be tried again now."""
-        now = self._time.now()
-        found = [(task_id, it) for task_id, it in self._waiting.items() if it.look_at <= now]
-        later = (it.look_at for it in self._waiting.values() if it.look_at > now)
-        self.look_at = min(later, default=math.inf)
-        return found
-
-    def clear(self) -> None:
-        """The process runs no tasks any more."""
-        self._waiting.clear()
-        self.look_at = math.inf

@@ -189,6 +189,7 @@ def _function(module: ModuleType, name: str) -> FunctionType:
     found: object = module
     for part in name.split("."):
         found = getattr(found, part)
+    found = getattr(found, "__wrapped__", found)  # behind `contextmanager`
     assert isinstance(found, FunctionType), f"{name} is a plain function or method"
     return found
 

@@ -216,7 +216,7 @@ class _WalRun:
 
 def _program(wal: Wal, op: str, name: str) -> Program[Any]:
     if op == "add":
-        return wal.add((name, wal_add_line(JSON, name, None, None)))
+        return wal.append((name, wal_add_line(JSON, name, None, None)))
     if op == "remove":
-        return wal.remove(name)
+        return wal.append((name, None))
     return {"start": wal.start, "sync": wal.sync, "close": wal.close}[op]()

@@ -53,12 +53,13 @@ class _IdsProcess:
 
     def make(self) -> str:
         task_id = self.ids.next()
-        run(self.wal.add((task_id, _line(task_id))), self.fs)
+        run(self.wal.append((task_id, _line(task_id))), self.fs)
         return task_id
 
     def forget(self, task_id: str) -> None:
-        run(self.wal.remove(task_id), self.fs)
-        run(self.wal._on_own(self.wal._rotate_by_size), self.fs)
+        run(self.wal.append((task_id, None)), self.fs)
+        with self.wal._own() as own:
+            run(self.wal._rotate_by_size(own), self.fs)
 
     def held(self) -> set[str]:
         own = self.wal._by_process.get(self.fs.pid())

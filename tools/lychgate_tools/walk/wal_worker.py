@@ -165,11 +165,16 @@ def _program(wal: Wal, entry: str) -> Program[Any]:
     """A call, or a part of one that the model takes by itself; a record stands for its writing."""
     if entry[0] in "+-":
         task = entry[1:]
-        return wal.add((task, line_of(entry))) if entry[0] == "+" else wal.remove(task)
+        return wal.append((task, line_of(entry) if entry[0] == "+" else None))
+
+    async def on_own(part: Callable[[Own], Program[object]]) -> object:
+        with wal._own() as own:
+            return await part(own)
+
     parts: dict[str, Callable[[], Program[object]]] = {
         "start": wal.start,
-        "create": lambda: wal._on_own(wal._writable),
-        "rotate": lambda: wal._on_own(wal._rotate_by_size),
+        "create": lambda: on_own(wal._writable),
+        "rotate": lambda: on_own(wal._rotate_by_size),
         "sync": wal.sync,
         "tick": lambda: wal.tick(math.inf),
         "close": wal.close,

@@ -123,7 +123,7 @@ class DiskStore:
     def add_task(self, codec: Codec, task: object, publish_at: object) -> str:
         task_id = self._ids.next()
         line = wal_add_line(codec, task_id, task, checked_time(publish_at))
-        run(self._wal.add((task_id, line)), self._fs)
+        run(self._wal.append((task_id, line)), self._fs)
         return task_id
 
     def sync(self) -> None:
