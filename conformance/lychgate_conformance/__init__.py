@@ -48,24 +48,14 @@ __all__ = [
     "run",
 ]
 
-_HOME = {
-    "AdapterFault": "verdict",
-    "Case": "harness.case",
-    "Claims": "claims",
-    "Options": "runner.options",
-    "Report": "runner.result",
-    "Target": "harness.target",
-    "UsageError": "verdict",
-    "Verdict": "verdict",
-    "all_cases": "harness.case",
-    "load_target": "harness.target",
-    "run": "runner.run",
-}
+
+_MODULES = "verdict claims harness.case harness.target runner.result runner.options runner.run"
+"""Where the public names are, the quickest to import first."""
 
 
 def __getattr__(name: str) -> object:
     """The public name, from its module, on first use."""
-    if name not in _HOME:
+    if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    value: object = getattr(import_module(f"{__name__}.{_HOME[name]}"), name)
-    return value
+    modules = (import_module(f"{__name__}.{it}") for it in _MODULES.split())
+    return next(getattr(it, name) for it in modules if hasattr(it, name))

@@ -16,7 +16,6 @@ from dataclasses import asdict, dataclass, fields, replace
 
 from lychgate_conformance.verdict import UsageError
 
-
 SHARED_MEMORY = "-shm"
 """The end of the names of SQLite's index of a WAL: mapped, shared, and rebuilt on opening."""
 REBUILT = (SHARED_MEMORY,)
@@ -167,6 +166,11 @@ def as_mapping(claims: Claims) -> dict[str, bool | str]:
     return {name: values[name] for name in claim_names(claims.profile)}
 
 
+def as_word(value: object) -> str:
+    """The value of a claim as people write it."""
+    return ("yes" if value else "no") if isinstance(value, bool) else str(value)
+
+
 def merge(base: Claims, declared: Mapping[str, object]) -> Claims:
     """`base` with the declared values over it. UsageError names what is not a claim."""
     profile = str(_value("profile", declared.get("profile", base.profile)))
@@ -199,15 +203,7 @@ def parse(text: str) -> dict[str, object]:
     name, equals, word = text.partition("=")
     if name in _WORDS or name in _TEXTS:
         return {name: word}
-    known = {
-        "": True,
-        "yes": True,
-        "true": True,
-        "1": True,
-        "no": False,
-        "false": False,
-        "0": False,
-    }
-    if word.lower() not in known or (equals and not word):
+    is_yes = not equals or word.lower() in ("yes", "true", "1")
+    if not is_yes and word.lower() not in ("no", "false", "0"):
         raise UsageError(f"claim {name} is yes or no, not {word!r}")
-    return {name: known[word.lower()]}
+    return {name: is_yes}

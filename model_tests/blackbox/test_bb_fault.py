@@ -28,7 +28,7 @@ from lychgate_conformance.claims import Claims
 from lychgate_conformance.harness.context import Clock
 from lychgate_conformance.harness.target import load_target
 from lychgate_conformance.mutants.stores.remote import RemoteStore
-from lychgate_conformance.protocol.host import Hosts
+from lychgate_conformance.protocol.host import Pool
 from lychgate_conformance.runner.run import Patience
 
 needs_strace = pytest.mark.skipif(
@@ -44,7 +44,7 @@ Faulters = Callable[..., Faulter]
 @pytest.fixture
 def faulters(tmp_path: Path) -> Iterator[Faulters]:
     """Makes faulters that leave nothing behind."""
-    made: list[tuple[Faulter, Hosts]] = []
+    made: list[tuple[Faulter, Pool]] = []
 
     def make(spec: str, records: bool = False, other: bool = False) -> Faulter:
         target = load_target(spec)

@@ -29,11 +29,9 @@ from pathlib import Path
 
 from lychgate_conformance.blackbox.reboot import can_reboot, reboot_words
 from lychgate_conformance.blackbox.script import canonical
-from lychgate_conformance.blackbox.strace_adapter import new_host
 from lychgate_conformance.blackbox.words import Word, call_of, offered, parse_words
 from lychgate_conformance.crash.state import CrashState, Directory, Symlink
-from lychgate_conformance.harness.context import PREFIX
-from lychgate_conformance.harness.store import Call, CallError, open_request, value_of
+from lychgate_conformance.harness.store import PREFIX, Call, CallError, open_request, value_of
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.oracle.after_crash import View
 from lychgate_conformance.oracle.task_history import result_of
@@ -96,7 +94,7 @@ class Checker:
     @property
     def host(self) -> KillableHost:
         if self._host is None:
-            self._host = new_host(self._target, self.prefix())
+            self._host = self._target.new_process(self.prefix())
         return self._host
 
     def prefix(self) -> tuple[str, ...]:

@@ -38,13 +38,12 @@ from lychgate_conformance.blackbox.recording import (
 from lychgate_conformance.blackbox.scope import CONNECTION, About, below, unseen
 from lychgate_conformance.blackbox.script import Answered, Script, checked, place_acks
 from lychgate_conformance.blackbox.strace import Call, Event, TraceError
-from lychgate_conformance.blackbox.strace_adapter import new_host
 from lychgate_conformance.blackbox.strace_attach import Attached, family
 from lychgate_conformance.blackbox.words import Word, offered, parse_words
 from lychgate_conformance.blackbox.world import NotUnderstood
 from lychgate_conformance.crash.micro_ops import Recorder
 from lychgate_conformance.crash.state import CrashState, crash_state_of
-from lychgate_conformance.protocol.host import Hosts, KillableHost
+from lychgate_conformance.protocol.host import KillableHost, Pool
 from lychgate_conformance.verdict import Failed, Inconclusive, NotMeasured
 
 OTHER = parse_words("2/open 2/dead:other 2/list 2/close")
@@ -91,7 +90,7 @@ class Faulter:
     def __init__(
         self,
         explorer: Explorer,
-        pool: Hosts | None,
+        pool: Pool | None,
         setup: Setup | None = None,
         *,
         records: bool = False,
@@ -210,7 +209,7 @@ class Faulter:
         """A directory, and an adapter that has done the script before."""
         if self._host is None or self._injector is None:
             self._injector = Injector(FAILING_ON_CONNECTIONS if self._remote else FAILING)
-            self._host = new_host(self.explorer.target, self._injector.words)
+            self._host = self.explorer.target.new_process(self._injector.words)
             before = Life(self.explorer, self._host, self._world(), script)
             for word in script.words:
                 before.do(word)
@@ -248,7 +247,7 @@ class Faulter:
                 call.injected = True
 
     def _new_host(self) -> KillableHost:
-        return new_host(self.explorer.target) if self._pool is None else self._pool.take()
+        return self.explorer.target.new_process() if self._pool is None else self._pool.take()
 
     def _world(self) -> Path:
         world = self.explorer.world()

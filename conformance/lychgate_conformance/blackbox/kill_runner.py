@@ -37,7 +37,7 @@ from lychgate_conformance.blackbox.words import Word, call_of
 from lychgate_conformance.crash.micro_ops import Recorder
 from lychgate_conformance.crash.state import crash_state_of
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.protocol.host import Hosts, KillableHost
+from lychgate_conformance.protocol.host import KillableHost, Pool
 from lychgate_conformance.verdict import BackendDied
 
 _WARM = 9001
@@ -67,7 +67,7 @@ class Killed:
 class Killer:
     """Kills one target's adapters."""
 
-    def __init__(self, target: Target, pool: Hosts, left: Callable[[], float]) -> None:
+    def __init__(self, target: Target, pool: Pool, left: Callable[[], float]) -> None:
         self.target = target
         self.base = memory_directory("lychgate-kills-")
         self._remote = not target.claims.uses_path

@@ -27,7 +27,7 @@ from lychgate_conformance.harness.target import Target
 from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.task_history import operation_of, result_of
 from lychgate_conformance.oracle.tasks import Did, Fate, Rules
-from lychgate_conformance.protocol.host import Hosts, KillableHost
+from lychgate_conformance.protocol.host import KillableHost, Pool
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Failed, Inconclusive
 
@@ -49,7 +49,7 @@ _HANDLES = 9000
 class ScheduleRunner:
     """Workers that play schedules on one target; the same ones as long as they are sound."""
 
-    def __init__(self, target: Target, pool: Hosts, left: Callable[[], float]) -> None:
+    def __init__(self, target: Target, pool: Pool, left: Callable[[], float]) -> None:
         self.target = target
         self.left = left
         self.base = memory_directory("lychgate-schedules-")

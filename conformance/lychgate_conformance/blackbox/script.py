@@ -21,8 +21,7 @@ from typing import Any
 
 from lychgate_conformance.blackbox.words import Word, call_of, parse_words
 from lychgate_conformance.claims import Claims
-from lychgate_conformance.harness.context import PREFIX
-from lychgate_conformance.harness.store import Call, CallError, open_request, value_of
+from lychgate_conformance.harness.store import PREFIX, Call, CallError, open_request, value_of
 from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.after_crash import View, after_host_crash, fits, views
 from lychgate_conformance.oracle.task_history import operation_of, result_of

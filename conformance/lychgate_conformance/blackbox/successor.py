@@ -18,7 +18,7 @@ from lychgate_conformance.blackbox.recording import read_trace
 from lychgate_conformance.blackbox.scope import path_in
 from lychgate_conformance.blackbox.script import Answered, Script, checked, place_acks
 from lychgate_conformance.blackbox.strace import Call, Event
-from lychgate_conformance.blackbox.strace_adapter import Traced, new_host
+from lychgate_conformance.blackbox.strace_adapter import Traced
 from lychgate_conformance.blackbox.strace_attach import Attached
 from lychgate_conformance.blackbox.words import Word
 from lychgate_conformance.crash.state import crash_state_of
@@ -75,7 +75,7 @@ def _succeed(explorer: Explorer, before: Script, after: Script, place: Strike) -
     answered: list[Answered] = []
     output = world.with_suffix(".first")
     injector = Injector([place.name])
-    first = new_host(explorer.target, injector.words)
+    first = explorer.target.new_process(injector.words)
     stdout = first.output
     second = None
     try:

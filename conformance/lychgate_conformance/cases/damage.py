@@ -26,8 +26,8 @@ from lychgate_conformance.harness.assertions import (
     refused,
 )
 from lychgate_conformance.harness.case import CaseGroup
-from lychgate_conformance.harness.context import PREFIX, Context
-from lychgate_conformance.harness.store import Store
+from lychgate_conformance.harness.context import Context
+from lychgate_conformance.harness.store import PREFIX, Store
 from lychgate_conformance.verdict import NotMeasured
 
 case = CaseGroup("stores, disk_layout")

@@ -18,8 +18,8 @@ from lychgate_conformance.cases.support.disk_files import (
 from lychgate_conformance.cases.tasks import YEAR_9999
 from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids, refused
 from lychgate_conformance.harness.case import BATCH_S, CaseGroup
-from lychgate_conformance.harness.context import PREFIX, Context
-from lychgate_conformance.harness.store import Store
+from lychgate_conformance.harness.context import Context
+from lychgate_conformance.harness.store import PREFIX, Store
 
 case = CaseGroup("stores, uses_path")
 layout_case = CaseGroup("stores, disk_layout")
@@ -55,7 +55,7 @@ def snapshot(root: Path) -> dict[str, tuple[bytes, int]]:
 def files_are_named(context: Context) -> None:
     cwd = context.root / "cwd"
     cwd.mkdir()
-    context.here.chdir(cwd)
+    context.chdir(cwd)
     store = context.open(prefix="mine-")
     work(store, "m")
     store.close()
@@ -96,11 +96,11 @@ def foreign_files_are_untouched(context: Context) -> None:
 
 @case("L0-FILE-003", "files are for their owner only, whatever the umask", "D27")
 def modes_are_private(context: Context) -> None:
-    before = context.here.umask(0)
+    before = context.umask(0)
     try:
         work(context.open(), "m")
     finally:
-        context.here.umask(before)
+        context.umask(before)
     for path in context.path.iterdir():
         mode = stat.S_IMODE(path.stat().st_mode)
         expect(mode & 0o177 == 0, f"{path.name} has mode {mode:04o}, expected 0600")
@@ -182,9 +182,9 @@ def relative_path(context: Context) -> None:
     first, second = context.root / "first", context.root / "second"
     first.mkdir()
     second.mkdir()
-    context.here.chdir(first)
+    context.chdir(first)
     store = context.open("storage")
-    context.here.chdir(second)
+    context.chdir(second)
     kept = work(store, "m")
     store.close()
     expect_equal("files in the other directory", [str(it) for it in second.rglob("*")], [])

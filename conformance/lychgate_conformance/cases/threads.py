@@ -24,7 +24,7 @@ random_case = CaseGroup("stores, multi_thread, caller_ids, not pending_scope=due
 @case("L1-THR-001", "dead tasks that threads add at once on one object are all listed", "D15, D31")
 def adds_on_one_object(context: Context, store: Store) -> None:
     plans = [dead_calls(store, f"t{n}", 10) for n in range(4)]
-    expect_all_added([store], plans, context.here.parallel(plans))
+    expect_all_added([store], plans, context.parallel(plans))
 
 
 @case(
@@ -35,13 +35,13 @@ def adds_on_one_object(context: Context, store: Store) -> None:
 def adds_on_several_objects(context: Context) -> None:
     stores = [context.open() for _ in range(3)]
     plans = [dead_calls(store, f"t{n}", 10) for n, store in enumerate(stores)]
-    expect_all_added(stores, plans, context.here.parallel(plans))
+    expect_all_added(stores, plans, context.parallel(plans))
 
 
 @case("L1-THR-003", "tasks that threads add at once get different ids and all wait", "D31, W4")
 def tasks_at_once(context: Context, store: Store) -> None:
     plans = [task_calls(store, 30) for _ in range(4)]
-    ids = results(plans, context.here.parallel(plans))
+    ids = results(plans, context.parallel(plans))
     expect_equal("distinct ids of 120 tasks", len(set(ids)), 120)
     expect_ids("pending tasks", store.pending_ids(), ids)
 
@@ -71,7 +71,7 @@ def random_threads(context: Context, stores: Sequence[Store]) -> None:
     for number in sorted(set(workers)):
         history.begin(number)
     plans = [[random_call(store, context.rng) for _ in range(25)] for store in stores]
-    answers = context.here.parallel(plans)
+    answers = context.parallel(plans)
     for number, plan, replies in zip(workers, plans, answers, strict=True):
         history.did_all(number, plan, replies)
     history.judge()

@@ -82,6 +82,11 @@ class Case:
         """`MUST` or `SHOULD`, as standards have it."""
         return "MUST" if self.must else "SHOULD"
 
+    def as_json(self) -> dict[str, object]:
+        """The case as reports and lists show it."""
+        named = {"id": self.id, "level": self.level, "title": self.title, "must": self.must}
+        return {**named, "requires": list(self.requires), "needs": list(self.needs)}
+
     def __reduce__(self) -> tuple[Callable[[str], Case], tuple[str]]:
         """Another process has the same cases."""
         return case_of, (self.id,)

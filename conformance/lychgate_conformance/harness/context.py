@@ -17,14 +17,11 @@ from pathlib import Path
 from lychgate_conformance.claims import Claims
 from lychgate_conformance.harness.clock_behind import behind
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS, Queue
-from lychgate_conformance.harness.store import Call, CallError, Store, open_request
+from lychgate_conformance.harness.store import OPTIONS, Call, Store, ok_of, open_request
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.protocol.host import Host, Hosts, KillableHost, ProcessHost
+from lychgate_conformance.protocol.host import Host, KillableHost, Pool, ProcessHost
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Inconclusive, NotClaimed, NotMeasured
-
-PREFIX = "deferred-"
-"""The prefix of every store that a case does not name otherwise."""
 
 _UNTIL_INPUT_ENDS = "import select; p = select.poll(); p.register(0, 0); p.poll()"
 BYSTANDER = (sys.executable, "-S", "-c", _UNTIL_INPUT_ENDS)
@@ -73,10 +70,12 @@ class Worker:
     def ask(self, request: Json) -> Json:
         return self.host.ask(request, self._clock.left())
 
+    def _do(self, verb: str, **fields: Json) -> Json:
+        return ok_of(verb, self.ask({"do": verb, **fields}))
+
     def open(self, path: Path | str | None = None, **options: object) -> Store:
         """Open the backend. CallError("open") when the factory raises."""
-        request = self._open_request(path, **options)
-        self._result("open", self.ask(request))
+        ok_of("open", self.ask(self._open_request(path, **options)))
         return Store(self, self._handles)
 
     def open_queue(
@@ -84,7 +83,7 @@ class Worker:
     ) -> Queue:
         """Open a delivery queue at this time of its clock. CallError("open") when it is refused."""
         request = self._queue_request(path, now_ms, **options)
-        self._result("open", self.ask(request))
+        ok_of("open", self.ask(request))
         return Queue(self, self._handles, request["options"].get("now_ms"))
 
     def _queue_request(
@@ -98,28 +97,18 @@ class Worker:
     def _open_request(self, path: Path | str | None = None, **options: object) -> Json:
         """Opens under the next handle."""
         self._handles += 1
-        usual = {"prefix": PREFIX, "fsync_frequency": 0.5}
+        usual = OPTIONS["tasks"]
         return open_request(self._handles, self._path if path is None else path, **usual | options)
 
     def chdir(self, path: Path) -> None:
-        self._result("chdir", self.ask({"do": "chdir", "path": str(path)}))
+        self._do("chdir", path=str(path))
 
     def umask(self, mask: int) -> int:
-        before = self._result("umask", self.ask({"do": "umask", "mask": mask}))
-        assert isinstance(before, int)
-        return before
+        return int(self._do("umask", mask=mask))
 
     def parallel(self, plans: Sequence[Sequence[Call]]) -> list[list[Json]]:
         """Each plan in a thread of its own, all at once; the replies of each."""
-        request = {"do": "parallel", "plans": [[call.request() for call in it] for it in plans]}
-        answers = self._result("parallel", self.ask(request))
-        assert isinstance(answers, list)
-        return answers
-
-    def _result(self, what: str, reply: Json) -> Json:
-        if "error" in reply:
-            raise CallError(what, reply["error"])
-        return reply["ok"]
+        return list(self._do("parallel", plans=[[call.request() for call in it] for it in plans]))
 
 
 class ProcessWorker(Worker):
@@ -146,7 +135,7 @@ class ProcessWorker(Worker):
         self.process.send(self._queue_request(path))
 
     def end_open(self) -> None:
-        self._result("open", self.take())
+        ok_of("open", self.take())
 
     def kill(self) -> list[Json]:
         """SIGKILL. The replies that it had still given, in order."""
@@ -162,33 +151,23 @@ class ProcessWorker(Worker):
     ) -> tuple[list[Json], list[Json]]:
         """Fork; the child makes `theirs` and ends (or lingers idle), the parent makes `mine`."""
         plans = [[call.request() for call in plan] for plan in (mine, theirs)]
-        request = {"do": "fork", "plans": plans, "linger": linger}
-        ours, others = self._result("fork", self.ask(request))
+        ours, others = self._do("fork", plans=plans, linger=linger)
         return others, ours
 
     def peak_memory(self) -> int:
         """The most bytes of memory that the process has had so far."""
-        peak = self._result("peak memory", self.ask({"do": "memory"}))
-        assert isinstance(peak, int)
-        return peak
+        return int(self._do("memory"))
 
     def start_bystander(self) -> None:
         """Start an unrelated program from within this worker; it lives until the case ends."""
-        request = {"do": "spawn", "words": BYSTANDER}
-        self._result("start of a program", self.ask(request))
+        self._do("spawn", words=list(BYSTANDER))
 
 
-class Context:
-    """One case's world."""
+class Context(Worker):
+    """All that one case works with. It is itself the worker on the shared host."""
 
     def __init__(
-        self,
-        target: Target,
-        host: Host,
-        pool: Hosts | None,
-        base: str | None,
-        seed: str,
-        clock: Clock,
+        self, target: Target, host: Host, pool: Pool | None, base: str, seed: str, clock: Clock
     ) -> None:
         self._pool = pool
         self.target = target
@@ -205,24 +184,13 @@ class Context:
         self.replay: tuple[str, ...] = ()
         """What a replay command needs besides the case, to do no more than show a failure."""
         self.crash_state: Json = None
-        """The crash state that failed, for the report (`blackbox._evidence`)."""
+        """The crash state that failed, for the report (`blackbox.failed_state`)."""
         self.clock = clock
         self.rng = random.Random(seed)
         self.root = Path(tempfile.mkdtemp(prefix="lychgate-case-", dir=base)).resolve()
         self.path = self.root / "store"
-        self.prefix = PREFIX
-        self.here = Worker(host, self.clock, self.path, target)
+        super().__init__(host, clock, self.path, target)
         self._processes: list[KillableHost] = []
-
-    def open(self, path: Path | str | None = None, **options: object) -> Store:
-        """Open the backend on the shared host."""
-        return self.here.open(path, **options)
-
-    def open_queue(
-        self, path: Path | None = None, now_ms: int = BEGIN_MS, **options: object
-    ) -> Queue:
-        """Open a delivery queue on the shared host."""
-        return self.here.open_queue(path, now_ms, **options)
 
     def reopen_queue(self, queue: Queue) -> Queue:
         """Close and open again, in the same process, at the same time of its clock."""
@@ -236,7 +204,7 @@ class Context:
         return self.open()
 
     @property
-    def pool(self) -> Hosts:
+    def pool(self) -> Pool:
         """Gives out processes. NotMeasured when no other process can load the backend."""
         if self._pool is None:
             raise NotMeasured("no other process can import this factory: name it as module:factory")
@@ -265,7 +233,7 @@ class Context:
 
     def errors(self) -> str:
         """The ends of what the processes of the case wrote to their standard error."""
-        texts = [host.errors() for host in (self.here.host, *self._processes)]
+        texts = [host.errors() for host in (self.host, *self._processes)]
         return "\n".join(filter(None, texts))
 
     def end(self, reset: bool) -> None:
@@ -274,6 +242,6 @@ class Context:
             process.end()
         try:
             if reset:
-                self.here.ask({"do": "reset"})
+                self.ask({"do": "reset"})
         finally:
             shutil.rmtree(self.root, ignore_errors=True)

@@ -89,14 +89,29 @@ def open_request(handle: int, path: object, **options: object) -> Json:
     return {"do": "open", "store": handle, "path": str(path), "options": options}
 
 
+PREFIX = "deferred-"
+"""The prefix of every store that a case does not name otherwise."""
+
+OPTIONS: dict[str, dict[str, Json]] = {
+    "tasks": {"prefix": PREFIX, "fsync_frequency": 0.5},
+    "delivery": {},
+}
+"""By profile: the options with which a backend is usually opened."""
+
+
+def ok_of(what: str, reply: Json) -> Json:
+    """The value of a reply. CallError when it is an error."""
+    if "error" in reply:
+        raise CallError(what, reply["error"])
+    return reply["ok"]
+
+
 def value_of(call: Call, reply: Json) -> object:
     """What a reply says, as the type that the method promises. CallError when it raised."""
-    if "error" in reply:
-        if reply["error"]["code"] == "unsupported":
-            raise NotClaimed(f"not claimed: {reply['error']['text']}")
-        raise CallError(call.method, reply["error"])
-    check = _SHAPES.get(call.method)
-    return reply["ok"] if check is None else check(reply["ok"])
+    if "error" in reply and reply["error"]["code"] == "unsupported":
+        raise NotClaimed(f"not claimed: {reply['error']['text']}")
+    value, check = ok_of(call.method, reply), _SHAPES.get(call.method)
+    return value if check is None else check(value)
 
 
 class OpenBackend:

@@ -9,19 +9,25 @@ from __future__ import annotations
 
 import shlex
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from lychgate_conformance import claims as _claims
 from lychgate_conformance.claims import Claims
-from lychgate_conformance.harness.store import open_request
-from lychgate_conformance.protocol.host import Host, Hosts, LocalHost, Pool, ProcessHost
+from lychgate_conformance.harness.store import OPTIONS, open_request
+from lychgate_conformance.protocol.host import Host, KillableHost, LocalHost, Pool, ProcessHost
 from lychgate_conformance.protocol.resolve import Factory, resolve
 from lychgate_conformance.protocol.session import Command
-from lychgate_conformance.protocol.stdio import StdioHost, StdioPool
+from lychgate_conformance.protocol.stdio import StdioHost
 from lychgate_conformance.protocol.wire import Json
-from lychgate_conformance.verdict import AdapterFault, BackendDied, Inconclusive, UsageError
+from lychgate_conformance.verdict import (
+    AdapterFault,
+    BackendDied,
+    Inconclusive,
+    NotMeasured,
+    UsageError,
+)
 
 _OPEN_LIMIT_S = 60.0
 
@@ -61,11 +67,18 @@ class Target:
         assert self.spec is not None, "a target has a name to load it by, or a factory"
         return ProcessHost(self.spec)
 
-    def new_pool(self) -> Hosts | None:
+    def new_pool(self) -> Pool | None:
         """Where level 1 runs; None when no other process can load it."""
+        backend = self.command or self.spec
+        return None if backend is None else Pool(backend)
+
+    def new_process(self, prefix: Sequence[str] = ()) -> KillableHost:
+        """A process of its own, with words in front of its command."""
         if self.command is not None:
-            return StdioPool(self.command)
-        return None if self.spec is None else Pool(self.spec)
+            return StdioHost(replace(self.command, words=(*prefix, *self.command.words)))
+        if self.spec is None:
+            raise NotMeasured("no other process can import this factory: name it as module:factory")
+        return ProcessHost.prefixed(self.spec, prefix)
 
 
 def load_command(
@@ -73,11 +86,7 @@ def load_command(
 ) -> Target:
     """The target for an adapter's command. AdapterFault when it cannot be tested at all."""
     name = shlex.join(command.words)
-    host = StdioHost(command)
-    try:
-        about = _open_once(name, host, base)
-    finally:
-        host.end()
+    about = _open_once(name, StdioHost(command), base)
     return replace(_target(name, about, _claims.STDIO, overrides), command=command)
 
 
@@ -115,10 +124,7 @@ def load_target(
     name = spec or str(getattr(backend, "__qualname__", type(backend).__qualname__))
     local = in_process or spec is None
     host: Host = LocalHost(factory) if local or spec is None else ProcessHost(spec)
-    try:
-        about = _open_once(name, host, base)
-    finally:
-        host.end()
+    about = _open_once(name, host, base)
     if about["faults"]:
         raise AdapterFault(
             f"{name} gave a {about['type']} that is no backend: {about['faults'][0]}"
@@ -132,7 +138,7 @@ def load_target(
 
 
 def _open_once(name: str, host: Host, base: str | None) -> Json:
-    """Opens the backend in an empty directory and asks what it is.
+    """Opens the backend in an empty directory, asks what it is, and ends the host.
 
     What the backend puts beside that directory goes with it.
     """
@@ -141,13 +147,14 @@ def _open_once(name: str, host: Host, base: str | None) -> Json:
         store.mkdir()
         try:
             kind = _answer(name, host, {"do": "about"})
-            usual = {"prefix": "deferred-", "fsync_frequency": 0.5}
-            options = {} if kind["profile"] == "delivery" else usual
+            options = OPTIONS["delivery" if kind["profile"] == "delivery" else "tasks"]
             _answer(name, host, open_request(1, store, **options))
             about = _answer(name, host, {"do": "describe", "store": 1})
             _answer(name, host, {"do": "reset"})
         except (BackendDied, Inconclusive) as error:
             raise AdapterFault(f"{name} cannot be opened: {error}") from error
+        finally:
+            host.end()
     return {**about, **kind}
 
 

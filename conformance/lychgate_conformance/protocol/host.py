@@ -11,21 +11,24 @@ Rules
 
 from __future__ import annotations
 
+import json
 import os
+import signal
 import subprocess
 import sys
 import time
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Protocol
 
 from lychgate_conformance.protocol.fork_server import ForkServer, python_path
-from lychgate_conformance.protocol.pipes import Pipes, Process
+from lychgate_conformance.protocol.pipes import Pipes, Process, Start
 from lychgate_conformance.protocol.resolve import Factory
 from lychgate_conformance.protocol.server import Server
-from lychgate_conformance.protocol.wire import Json, dump_line, load_line
+from lychgate_conformance.protocol.session import START_LIMIT_S, Command
+from lychgate_conformance.protocol.stdio import StdioHost
+from lychgate_conformance.protocol.wire import Json, dump_line
 from lychgate_conformance.verdict import AdapterFault, BackendDied
-
-START_LIMIT_S = 60.0
 
 
 class Host(Protocol):
@@ -89,12 +92,16 @@ class KillableHost(Host, Protocol):
 class ProcessHost:
     """A server in a process that was started for it, by a fork server or by itself."""
 
-    def __init__(self, spec: str, fork_server: ForkServer | None = None) -> None:
+    def __init__(self, spec: str, start: Start | None = None) -> None:
         self.spec = spec
-        self._pipes = Pipes(partial(_start if fork_server is None else fork_server.start, spec))
-        self._asked = 0
-        self._answered = 0
+        self._pipes = Pipes(start or partial(_start, subprocess.Popen, (), spec))
+        self._unanswered = 0
         self._greeted = False
+
+    @classmethod
+    def prefixed(cls, spec: str, prefix: Sequence[str]) -> ProcessHost:
+        """With words in front of its command. A kill also hits the processes that it starts."""
+        return cls(spec, partial(_start, _Group, prefix, spec))
 
     @property
     def pid(self) -> int:
@@ -104,18 +111,13 @@ class ProcessHost:
     def output(self) -> str:
         return self._pipes.output
 
-    @property
-    def unanswered(self) -> int:
-        """Requests that were sent and have no reply yet."""
-        return self._asked - self._answered
-
     def ask(self, request: Json, limit_s: float) -> Json:
-        assert self.unanswered == 0, "a reply to an earlier request was not taken"
+        assert self._unanswered == 0, "a reply to an earlier request was not taken"
         self.send(request)
         return self.take(limit_s)
 
     def send(self, request: Json) -> None:
-        self._asked += 1
+        self._unanswered += 1
         self._pipes.write(dump_line(request))
 
     def take(self, limit_s: float) -> Json:
@@ -144,7 +146,6 @@ class ProcessHost:
 
     def exit(self, limit_s: float) -> None:
         self.send({"do": "exit"})
-        self._answered += 1  # by its end
         deadline = time.monotonic() + limit_s
         while self._next(deadline) is not None:
             continue
@@ -162,7 +163,7 @@ class ProcessHost:
         if line is None:
             words = self._pipes.last_words()
             raise AdapterFault(f"no process can be started for {self.spec}: {words}")
-        hello = load_line(line)
+        hello = json.loads(line)
         if "error" in hello:
             raise AdapterFault(hello["error"]["text"], hello["error"]["trace"])
 
@@ -172,18 +173,8 @@ class ProcessHost:
             self._greeted = True
             self._pipes.next_line(deadline)
         line = self._pipes.next_line(deadline)
-        self._answered += line is not None
-        return None if line is None else load_line(line)
-
-
-class Hosts(Protocol):
-    """Gives out processes for the cases of one run."""
-
-    def take(self) -> KillableHost:
-        """A process that nobody has used yet."""
-
-    def end(self) -> None:
-        """Nothing that was started ahead is left."""
+        self._unanswered -= line is not None
+        return None if line is None else json.loads(line)
 
 
 class Pool:
@@ -192,19 +183,25 @@ class Pool:
     Each is handed out once; what is left is ended with the run.
     """
 
-    _AHEAD = 2
-
-    def __init__(self, spec: str) -> None:
-        self._spec = spec
-        self._ready: list[ProcessHost] = []
+    def __init__(self, backend: str | Command) -> None:
+        self._backend = backend
+        self._ahead = 1 if isinstance(backend, Command) else 2
+        self._ready: list[KillableHost] = []
         self._fork_server: ForkServer | None = None
 
-    def take(self) -> ProcessHost:
-        if self._fork_server is None and sys.platform == "linux":
-            self._fork_server = ForkServer()
-        while len(self._ready) <= self._AHEAD:
-            self._ready.append(ProcessHost(self._spec, self._fork_server))
+    def take(self) -> KillableHost:
+        """A process that nobody has used yet."""
+        while len(self._ready) <= self._ahead:
+            self._ready.append(self._new())
         return self._ready.pop(0)
+
+    def _new(self) -> KillableHost:
+        if isinstance(self._backend, Command):
+            return StdioHost(self._backend)
+        if sys.platform != "linux":
+            return ProcessHost(self._backend)
+        self._fork_server = self._fork_server or ForkServer()
+        return ProcessHost(self._backend, partial(self._fork_server.start, self._backend))
 
     def end(self) -> None:
         while self._ready:
@@ -214,9 +211,23 @@ class Pool:
             self._fork_server = None
 
 
-def _start(spec: str, stdin: int, stdout: int, stderr: int) -> Process:
-    return subprocess.Popen(
-        [sys.executable, "-m", "lychgate_conformance.protocol.child", spec],
+class _Group(subprocess.Popen[bytes]):
+    """A process and what it has started: strace would leave its child alone when it is killed."""
+
+    def kill(self) -> None:
+        if self.poll() is None:
+            try:
+                os.killpg(self.pid, signal.SIGKILL)
+            except (ProcessLookupError, PermissionError):  # nobody is left
+                super().kill()
+
+
+def _start(
+    popen: Callable[..., Process], prefix: Sequence[str], spec: str, *streams: int
+) -> Process:
+    stdin, stdout, stderr = streams
+    return popen(
+        [*prefix, sys.executable, "-m", "lychgate_conformance.protocol.child", spec],
         stdin=stdin,
         stdout=stdout,
         stderr=stderr,

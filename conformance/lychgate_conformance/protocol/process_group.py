@@ -20,7 +20,8 @@ import secrets
 import signal
 import subprocess
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
 
 _MARK = "LYCHGATE_ADAPTER"
 DISK_BYTES_MAX = 2 * 1024**3
@@ -31,25 +32,19 @@ class Group:
     """A started command. The part of `subprocess.Popen` that `Pipes` needs, for a whole group."""
 
     def __init__(
-        self,
-        command: Sequence[str],
-        stdin: int,
-        stdout: int,
-        stderr: int,
-        umask: int = -1,
-        disk_bytes_max: int = DISK_BYTES_MAX,
-        environment: Mapping[str, str] | None = None,
+        self, command: Sequence[str], umask: int, disk_bytes_max: int, *streams: int
     ) -> None:
         """OSError when there is no such command."""
         self.mark = f"{_MARK}={os.getpid()}-{secrets.token_hex(8)}"
         name, _, value = self.mark.partition("=")
         _marks.add(self.mark)
+        stdin, stdout, stderr = streams
         self._popen = subprocess.Popen(
             command,
             stdin=stdin,
             stdout=stdout,
             stderr=stderr,
-            env={**(os.environ if environment is None else environment), name: value},
+            env={**os.environ, name: value},
             start_new_session=True,  # a Ctrl-C at the terminal is ours to pass on
             umask=umask,
         )
@@ -75,10 +70,8 @@ class Group:
         """SIGKILL to the group and to every process that left it."""
         if self._swept:
             return
-        try:
+        with suppress(ProcessLookupError, PermissionError):  # nobody is left (macOS says EPERM)
             os.killpg(self.pid, signal.SIGKILL)
-        except (ProcessLookupError, PermissionError):  # nobody is left (macOS says EPERM)
-            pass
         self.wait()
         _kill_marked(self.mark)
         self._swept = True
@@ -124,10 +117,8 @@ def _kill_marked(mark: str) -> None:
     for _ in range(50):
         left = _marked(mark)
         for pid in left:
-            try:
+            with suppress(ProcessLookupError, PermissionError):
                 os.kill(pid, signal.SIGKILL)
-            except (ProcessLookupError, PermissionError):
-                continue
         if not left:
             return
         time.sleep(0.002)
@@ -157,18 +148,10 @@ def _processes() -> list[int]:
 def _has(pid: int, word: bytes) -> bool:
     """Whether a living process has the word in its environment."""
     try:
-        fd = os.open(f"/proc/{pid}/environ", os.O_RDONLY | os.O_CLOEXEC)
+        with open(f"/proc/{pid}/environ", "rb", buffering=0) as environment:
+            return word in environment.readall() + b"\0"  # a zombie's is empty
     except OSError:  # it is gone, or somebody else's
         return False
-    found = b""
-    try:
-        while chunk := os.read(fd, 1 << 20):
-            found += chunk
-    except OSError:  # it ended meanwhile; a zombie's environment is empty
-        return False
-    finally:
-        os.close(fd)
-    return word in found + b"\0"
 
 
 def size_of(directory: str) -> int:

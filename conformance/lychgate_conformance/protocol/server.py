@@ -29,6 +29,7 @@ class Server(Adapter):
     def __init__(self, factory: Factory) -> None:
         super().__init__(factory, {})
         self.home = os.getcwd()
+        self.profile = str(self.claims.get("profile", "tasks"))
         self.passed: list[Any] = []
 
     def offers(self, message: Json) -> bool:
@@ -59,11 +60,11 @@ class Server(Adapter):
     def do_about(self, message: Json) -> Json:
         """The factory's profile, and whether the suite may set the clock of what it opens."""
         settable = callable(getattr(self.factory, "clock", None))
-        return {"profile": self.claims.get("profile", "tasks"), "clock": settable}
+        return {"profile": self.profile, "clock": settable}
 
     def do_describe(self, message: Json) -> Json:
         """What a store is: see `shape.describe_backend`."""
-        return describe_backend(self.factory, self.stores[message["store"]])
+        return describe_backend(self.factory, self.stores[message["store"]], self.profile)
 
     def do_forget(self, message: Json) -> Json:
         """Lets go of a store without closing it."""

@@ -66,6 +66,14 @@ class Reply:
     begun: int
     ended: int
 
+    @classmethod
+    def of(cls, message: Json, sent: int, read: int) -> Reply:
+        """With the adapter's times, as far as they can be true: within those of its pipes."""
+        times = message.get("t") or (sent, read)
+        begun, ended = max(sent, times[0]), min(read, times[1])
+        span = (begun, ended) if begun <= ended else (sent, read)
+        return cls(message.get("ok"), message.get("error"), *span)
+
 
 @dataclass(frozen=True, slots=True)
 class Command:
@@ -83,63 +91,42 @@ class Session:
     def __init__(self, command: Command, umask: int = -1) -> None:
         self.command = command
         try:
-            self._pipes = Pipes(partial(self._start, umask))
+            self.pipes = Pipes(partial(self._start, umask))
         except OSError as error:
             what = f"{short(command.words[0])} cannot be started: {error.strerror or error}"
             raise Finding("does-not-start", what) from error
-        self._pipes.on_wait = self._watch
-        self._ids = 0
-        self._lines = 0
+        self.pipes.on_wait = self._watch
+        self.next_id = 0
+        self.line = 0
+        """How many lines of output have been read."""
         self._waiting: deque[Json] = deque()  # not sent yet
         self._open: deque[tuple[Json, int]] = deque()  # sent, when, and not answered
         self._paths: deque[str] = deque(maxlen=_PATHS_MAX)  # where stores were opened of late
         self._looked = time.monotonic()
         self._hello: Hello | None = None
 
-    def _start(self, umask: int, stdin: int, stdout: int, stderr: int) -> process_group.Group:
+    def _start(self, umask: int, *streams: int) -> process_group.Group:
         words, size = self.command.words, self.command.disk_bytes_max
-        self.group = process_group.Group(words, stdin, stdout, stderr, umask, size)
+        self.group = process_group.Group(words, umask, size, *streams)
         return self.group
-
-    @property
-    def pid(self) -> int:
-        return self.group.pid
-
-    @property
-    def output(self) -> str:
-        """The pipe of its standard output, as Linux names it."""
-        return self._pipes.output
-
-    @property
-    def unanswered(self) -> int:
-        return len(self._open) + len(self._waiting)
-
-    @property
-    def next_id(self) -> int:
-        return self._ids
-
-    @property
-    def line(self) -> int:
-        """How many lines of output have been read."""
-        return self._lines
 
     # --- the greeting -------------------------------------------------------------------------
 
     def hello(self) -> Hello:
         """The adapter's greeting, once asked for."""
         if self._hello is None:
-            self._send_now(self._request("hello", {"protocol": PROTOCOL, "suite": SUITE}))
+            self._send_now(self.request("hello", protocol=PROTOCOL, suite=SUITE))
             try:
-                said = self._take(self.command.start_limit_s)
+                said = self.take(self.command.start_limit_s)
             except BackendDied as error:
-                raise Finding("does-not-start", str(error), trace=self.errors()) from error
+                raise Finding("does-not-start", str(error), trace=self.pipes.errors()) from error
             except Inconclusive as error:
                 limit = f"{self.command.start_limit_s:g} s"
                 what = f"no greeting within {limit}"
-                raise Finding("no-greeting", what, trace=self.errors()) from error
+                raise Finding("no-greeting", what, trace=self.pipes.errors()) from error
             if said.error is not None:
                 what = f"the greeting is an error: {short(said.error['message'])}"
-                raise Finding("no-greeting", what, self._lines)
+                raise Finding("no-greeting", what, self.line)
             found = said.ok
             self._hello = Hello(
                 found["name"],
@@ -153,13 +140,10 @@ class Session:
 
     def request(self, verb: str, **fields: Json) -> Json:
         """A message with the next id, checked."""
-        return self._request(verb, fields)
-
-    def _request(self, verb: str, fields: dict[str, Json]) -> Json:
-        message = {"id": self._ids, "do": verb, **fields}
+        message = {"id": self.next_id, "do": verb, **fields}
         problem = load("protocol-1").problem(message, f"{verb}.request")
         assert problem is None, f"our own request is wrong: {problem}"
-        self._ids += 1
+        self.next_id += 1
         return message
 
     def send(self, verb: str, **fields: Json) -> None:
@@ -174,50 +158,42 @@ class Session:
             if message["path"] not in self._paths:
                 self._paths.append(message["path"])
         self._open.append((message, time.monotonic_ns()))
-        self._pipes.write(dump_line(message))
+        self.pipes.write(dump_line(message))
 
-    def send_raw(self, line: bytes, message: Json) -> None:
-        """A line of our own making, answered like `message`; for the smoke checks."""
+    def send_unchecked(self, verb: str, **fields: Json) -> None:
+        """A request that the schema does not allow; for the smoke checks."""
         self.hello()
-        self._ids = max(self._ids, message["id"] + 1)
-        self._open.append((message, time.monotonic_ns()))
-        self._pipes.write(line)
-
-    def take(self, limit_s: float) -> Reply:
-        """The next reply. BackendDied, Inconclusive or Finding when there is none."""
-        self.hello()
-        return self._take(limit_s)
+        self._send_now({"id": self.next_id, "do": verb, **fields})
+        self.next_id += 1
 
     def ask(self, verb: str, limit_s: float, **fields: Json) -> Reply:
-        assert self.unanswered == 0, "a reply to an earlier request was not taken"
+        assert not self._open, "a reply to an earlier request was not taken"
         self.send(verb, **fields)
         return self.take(limit_s)
 
-    def has_reply(self) -> bool:
-        return self._pipes.has_line()
-
-    def _take(self, limit_s: float) -> Reply:
+    def take(self, limit_s: float) -> Reply:
+        """The next reply. BackendDied, Inconclusive or Finding when there is none."""
         line = self._line(time.monotonic() + limit_s)
         if line is None:
-            rest = self._pipes.unfinished_line()
+            rest = self.pipes.unfinished_line()
             also = f", after {short(rest, 60)} without an end of line" if rest else ""
-            raise BackendDied(f"the adapter's process ended{also}: {self._pipes.last_words()}")
+            raise BackendDied(f"the adapter's process ended{also}: {self.pipes.last_words()}")
         return self._read(line)
 
     def _line(self, deadline: float) -> bytes | None:
         try:
-            line = self._pipes.next_line(deadline)
+            line = self.pipes.next_line(deadline)
         except LineTooLong:
-            self.kill()
-            raise Finding("endless-line", "a line of over 256 MiB", self._lines + 1) from None
+            self.pipes.kill()
+            raise Finding("endless-line", "a line of over 256 MiB", self.line + 1) from None
         self._watch()
-        self._lines += line is not None
+        self.line += line is not None
         return line
 
     def drain(self, limit_s: float) -> list[Reply]:
         """After a kill: the replies that had been written."""
         self._waiting.clear()
-        self._pipes.forget_unwritten()
+        self.pipes.forget_unwritten()
         deadline = time.monotonic() + limit_s
         replies = []
         while (line := self._line(deadline)) is not None:
@@ -241,8 +217,7 @@ class Session:
         if self._waiting:
             self._send_now(self._waiting.popleft())
         self._check(request, reply)
-        begun, ended = _between(reply.get("t"), sent, now)
-        return Reply(reply.get("ok"), reply.get("error"), begun, ended)
+        return Reply.of(reply, sent, now)
 
     def _message(self, line: bytes) -> Json:
         try:
@@ -330,8 +305,8 @@ class Session:
 
     def _finding(self, name: str, what: str) -> Finding:
         """A finding ends the process: nothing that it says later can be trusted."""
-        self.kill()
-        return Finding(name, what, self._lines, self.errors())
+        self.pipes.kill()
+        return Finding(name, what, self.line, self.pipes.errors())
 
     def _watch(self) -> None:
         """Now and then: does the store fill the disk?"""
@@ -348,23 +323,15 @@ class Session:
 
     # --- the end ------------------------------------------------------------------------------
 
-    def kill(self) -> None:
-        """SIGKILL to the whole group, and wait until it is gone."""
-        self._pipes.kill()
-
-    def kill_alone(self) -> None:
-        """SIGKILL to the adapter's own process: what it has started lives on, until `end`."""
-        self.group.kill_leader()
-
     def exit(self, limit_s: float) -> None:
         """The end of the input: the process ends by itself, and alone."""
         self._measure()
-        self._pipes.end_input()
+        self.pipes.end_input()
         deadline = time.monotonic() + min(limit_s, self.command.end_limit_s)
         while self.group.poll() is None:
             if time.monotonic() > deadline:
                 raise self._finding("does-not-end", "its input ended, and it goes on")
-            if self._pipes.has_line() and not self._open:  # it may still have replies to write
+            if self.pipes.has_line() and not self._open:  # it may still have replies to write
                 raise self._finding("unrequested", "lines after the end of its input")
             time.sleep(0.001)
         left = self.group.leftovers()
@@ -374,20 +341,8 @@ class Session:
 
     def end(self) -> None:
         """Nothing of the adapter is left."""
-        self._pipes.close()
+        self.pipes.close()
         self.group.reap()
-
-    def errors(self) -> str:
-        return self._pipes.errors()
-
-
-def _between(times: Json, sent: int, now: int) -> tuple[int, int]:
-    """The adapter's times, as far as they can be true: within those of its pipes."""
-    if times is not None:
-        begun, ended = max(sent, times[0]), min(now, times[1])
-        if begun <= ended:
-            return begun, ended
-    return sent, now
 
 
 def _no_number(word: str) -> float:

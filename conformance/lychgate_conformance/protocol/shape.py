@@ -68,13 +68,7 @@ def methods_of(backend: object, profile: str) -> list[str]:
     return sorted(found | {"crash_check"})
 
 
-def profile_of(factory: object) -> str:
-    """Which calls the objects of a factory have, by its claims; asked before one is opened."""
-    claims = getattr(factory, "claims", None)
-    return str(claims.get("profile", "tasks")) if isinstance(claims, Mapping) else "tasks"
-
-
-def describe_backend(factory: object, backend: object) -> dict[str, Any]:
+def describe_backend(factory: object, backend: object, profile: str) -> dict[str, Any]:
     """Its type, its faults of shape, the claims that it declares, and which family it is of."""
     declared = getattr(backend, "claims", None)
     if declared is None:
@@ -84,8 +78,8 @@ def describe_backend(factory: object, backend: object) -> dict[str, Any]:
     strange = None if declared is None or isinstance(declared, Mapping) else repr(declared)[:80]
     return {
         "type": type(backend).__qualname__,
-        "faults": shape_faults(backend, profile_of(factory)),
-        "methods": methods_of(backend, profile_of(factory)),
+        "faults": shape_faults(backend, profile),
+        "methods": methods_of(backend, profile),
         "claims": dict(declared) if isinstance(declared, Mapping) else None,
         "strange_claims": strange,
         "family": _family(backend),

@@ -49,7 +49,7 @@ class StdioHost:
 
     def __init__(self, command: Command) -> None:
         self._command = command
-        self._session: Session | None = None
+        self._session: Session | None = Session(command)
         self._umask = -1
         self._stores: set[int] = set()
         self._moved = False
@@ -58,22 +58,18 @@ class StdioHost:
 
     @property
     def session(self) -> Session:
-        """The adapter; started when it is first needed."""
+        """The adapter; after its end, a new one."""
         if self._session is None:
             self._session = Session(self._command, self._umask)
         return self._session
 
     @property
     def pid(self) -> int:
-        return self.session.pid
+        return self.session.group.pid
 
     @property
     def output(self) -> str:
-        return self.session.output
-
-    def start(self) -> None:
-        """Start ahead, so that the adapter is ready when it is needed."""
-        assert self.session.pid
+        return self.session.pipes.output
 
     # --- one request --------------------------------------------------------------------------
 
@@ -97,7 +93,7 @@ class StdioHost:
         return self._answer(self._sent.pop(0), reply)
 
     def has_reply(self) -> bool:
-        return self.session.has_reply()
+        return self.session.pipes.has_line()
 
     def drain(self, limit_s: float = 10.0) -> list[Json]:
         replies = self.session.drain(limit_s)
@@ -107,7 +103,7 @@ class StdioHost:
         """A reply, with an error as Python would have it."""
         times = [reply.begun, reply.ended]
         if reply.error is not None:
-            return {"error": _error(reply.error, self.session.errors()), "t": times}
+            return {"error": _error(reply.error, self.session.pipes.errors()), "t": times}
         if request["do"] == "close":
             self._stores.discard(request["store"])
         return {"ok": reply.ok, "t": times}
@@ -123,11 +119,8 @@ class StdioHost:
         hello = self.session.hello()
         return {
             "type": f"{hello.name} {hello.version}".strip(),
-            "faults": [],
             "methods": sorted(self._methods(request["store"], limit_s)),
             "claims": hello.claims,
-            "strange_claims": None,
-            "family": "stdio",
         }
 
     def _methods(self, store: int, limit_s: float) -> set[str]:
@@ -139,7 +132,7 @@ class StdioHost:
             try:
                 error = self.session.ask(method, limit_s, store=store, **fields).error
             except (AdapterFault, CaseEnd):  # the cases judge that
-                self._end_session()
+                self.end()
                 return found | {*_PROBES[profile], "add_dead_task"}
             if error is None or error["code"] != "unsupported":
                 found.add(method)
@@ -147,7 +140,6 @@ class StdioHost:
 
     def _do_forget(self, request: Json, limit_s: float) -> Json:
         """What was not closed stays open over there: the suite lets go of the number only."""
-        return None
 
     def _do_reset(self, request: Json, limit_s: float) -> Json:
         """Closes every store, quietly; an adapter that was moved is not used again."""
@@ -157,43 +149,42 @@ class StdioHost:
             self.session.ask("close", limit_s, store=store)
         self._stores.clear()
         if self._moved or self._umask != -1:
-            self._end_session()
+            self.end()
         self._moved, self._umask = False, -1
         return None
 
-    def _do_chdir(self, request: Json, limit_s: float) -> Json:
-        self._need("chdir", "changes its working directory")
-        self._moved = True
-        reply = self.session.ask("chdir", limit_s, path=request["path"])
+    def _offered(self, capability: str, request: Json, limit_s: float) -> Reply:
+        """The reply to a request that needs a capability. NotMeasured when it cannot be done."""
+        verb = request["do"]
+        if capability not in self.session.hello().capabilities:
+            raise NotMeasured(f"the adapter lacks the capability {capability}, which {verb} needs")
+        reply = self.session.ask(verb, limit_s, **_fields(request))
         if reply.error is not None:
-            raise NotMeasured(f"chdir is offered and fails: {reply.error['message']}")
-        return None
+            raise NotMeasured(f"{verb} is offered and fails: {reply.error['message']}")
+        return reply
+
+    def _do_chdir(self, request: Json, limit_s: float) -> Json:
+        self._moved = True
+        return self._offered("chdir", request, limit_s).ok
 
     def _do_umask(self, request: Json, limit_s: float) -> Json:
         """A process takes its umask from the one that starts it; so another one is started."""
         if not self._stores:
-            self._end_session()
+            self.end()
         self._umask = request["mask"]
         return 0o022
 
-    def _do_parallel(self, request: Json, limit_s: float) -> Json:
-        self._need("parallel", "makes calls at once")
-        return self._plans(request, limit_s)
-
-    def _plans(self, request: Json, limit_s: float) -> list[list[Json]]:
+    def _do_parallel(self, request: Json, limit_s: float) -> list[list[Json]]:
         """The replies of several lists of calls."""
-        verb, fields = request["do"], _fields(request)
-        fields["plans"] = [
+        self.session.hello()
+        plans = [
             [self.session.request(call["do"], **_fields(call)) for call in plan]
             for plan in request["plans"]
         ]
-        reply = self.session.ask(verb, limit_s, **fields)
-        if reply.error is not None:
-            raise NotMeasured(f"{verb} is offered and fails: {reply.error['message']}")
-        span = (reply.begun, reply.ended)
+        reply = self._offered(request["do"], {**request, "plans": plans}, limit_s)
         answers = []
-        for plan, said in zip(request["plans"], reply.ok, strict=True):
-            replies = [_inner(it, span) for it in said]
+        for plan, said in zip(plans, reply.ok, strict=True):
+            replies = [Reply.of(it, reply.begun, reply.ended) for it in said]
             answers.append([self._answer(*it) for it in zip(plan, replies, strict=True)])
         return answers
 
@@ -210,73 +201,32 @@ class StdioHost:
         return int(peak.split()[1]) * 1024
 
     def _do_fork(self, request: Json, limit_s: float) -> Json:
-        self._need("fork", "forks")
         self._lingers = self._lingers or request["linger"]
-        return self._plans(request, limit_s)
+        return self._do_parallel(request, limit_s)
 
     def _do_spawn(self, request: Json, limit_s: float) -> Json:
-        self._need("fork", "starts a program")
         self._lingers = True
-        reply = self.session.ask("spawn", limit_s, words=list(request["words"]))
-        if reply.error is not None:
-            raise NotMeasured(f"fork is offered and spawn fails: {reply.error['message']}")
-        return None
-
-    def _need(self, capability: str, what: str) -> None:
-        if capability not in self.session.hello().capabilities:
-            raise NotMeasured(f"no adapter {what} that lacks the capability {capability}")
+        return self._offered("fork", request, limit_s).ok
 
     # --- the end ------------------------------------------------------------------------------
 
     def kill(self) -> None:
         if self._lingers:  # the case is about what outlives it
-            self.session.kill_alone()
+            self.session.group.kill_leader()
         else:
-            self.session.kill()
+            self.session.pipes.kill()
 
     def exit(self, limit_s: float) -> None:
         self.session.exit(limit_s)
 
     def end(self) -> None:
-        self._end_session()
-
-    def _end_session(self) -> None:
         if self._session is not None:
             self._session.end()
             self._session = None
             self._stores.clear()
 
     def errors(self) -> str:
-        return "" if self._session is None else self._session.errors()
-
-
-class StdioPool:
-    """Adapters for the cases of one run, one of them started ahead."""
-
-    _AHEAD = 1
-
-    def __init__(self, command: Command) -> None:
-        self._command = command
-        self._ready: list[StdioHost] = []
-
-    def take(self) -> StdioHost:
-        while len(self._ready) <= self._AHEAD:
-            host = StdioHost(self._command)
-            host.start()
-            self._ready.append(host)
-        return self._ready.pop(0)
-
-    def end(self) -> None:
-        while self._ready:
-            self._ready.pop().end()
-
-
-def _inner(said: Json, span: tuple[int, int]) -> Reply:
-    begun, ended = said.get("t", span)
-    begun, ended = max(begun, span[0]), min(ended, span[1])
-    if begun > ended:
-        begun, ended = span
-    return Reply(said.get("ok"), said.get("error"), begun, ended)
+        return "" if self._session is None else self._session.pipes.errors()
 
 
 def _fields(request: Json) -> dict[str, Json]:

@@ -61,9 +61,7 @@ class ErrorText:
 
 def encode(value: object) -> Json:
     """`value` for `json.dumps`."""
-    if value is None or isinstance(value, (bool, str)):
-        return value
-    if isinstance(value, int):
+    if value is None or isinstance(value, (bool, str, int)):
         return value
     if isinstance(value, float):
         return value if math.isfinite(value) else _strange(value)
@@ -122,11 +120,6 @@ def decode(value: Json) -> object:
 def dump_line(message: Json) -> bytes:
     """One message as one line."""
     return json.dumps(message, separators=(",", ":")).encode("ascii") + b"\n"
-
-
-def load_line(line: bytes) -> Json:
-    """The message of a line; ValueError when it is none."""
-    return json.loads(line)
 
 
 def short(value: object, limit: int = 160) -> str:

@@ -9,13 +9,14 @@ from __future__ import annotations
 import tempfile
 import time
 import traceback
+from collections.abc import Sequence
+from dataclasses import replace
 
 from lychgate_conformance.harness.case import Case
 from lychgate_conformance.harness.context import Clock, Context
 from lychgate_conformance.harness.store import CallError
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.protocol.host import Host
-from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.runner.options import Options
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.verdict import (
@@ -50,11 +51,7 @@ class Runner:
         self._host: Host | None = None
         self._pool = target.new_pool()
         self._base: tempfile.TemporaryDirectory[str] | None = None
-        self._replay: tuple[str, ...] = ()  # words that show the last case's failure and no more
-        self._crash_state: Json = None  # the one that failed
         self.known_faults: set[str] = set()
-        self._partial = ""  # what bounds have left out of the last case
-        self._signature = ""  # the fault that the last case has named
         self._no_connection = ""  # what a case has said that saw none
 
     def run_case(self, case: Case, share_s: float | None = None) -> Result:
@@ -63,20 +60,18 @@ class Runner:
         `share_s`: its share of the budget, for cases that can use more time than they need.
         """
         if case.id in self.options.skip:
-            return self._result(case, Verdict.SKIPPED, self.options.skip[case.id])
+            return self.result(case, Verdict.SKIPPED, self.options.skip[case.id])
         claims = self.target.claims
         if (unmet := case.unmet(claims)) is not None:
             if unmet == _ELSEWHERE and case.level >= 2 and claims.survives_host_crash:
-                return self._result(case, Verdict.NOT_MEASURED, _out_of_reach(case))
-            return self._result(case, Verdict.NOT_CLAIMED, unmet)
+                return self.result(case, Verdict.NOT_MEASURED, _out_of_reach(case))
+            return self.result(case, Verdict.NOT_CLAIMED, unmet)
         if self._no_connection and case.level >= 2 and not claims.uses_path:
-            return self._result(case, Verdict.NOT_CLAIMED, self._no_connection)
+            return self.result(case, Verdict.NOT_CLAIMED, self._no_connection)
         begun = time.monotonic()
-        self._replay, self._crash_state, self._partial, self._signature = (), None, "", ""
-        verdict, message, trace, stderr = self._try(case, share_s)
-        return self._result(case, verdict, message, trace, stderr, time.monotonic() - begun)
+        return replace(self._try(case, share_s), seconds=time.monotonic() - begun)
 
-    def _try(self, case: Case, share_s: float | None) -> tuple[Verdict, str, str, str]:
+    def _try(self, case: Case, share_s: float | None) -> Result:
         if self._host is None:
             self._host = self.target.new_host()
         if self._base is None:  # what an interrupt leaves of a case goes with it
@@ -88,14 +83,14 @@ class Runner:
         context = Context(self.target, self._host, self._pool, self._base.name, seed, clock)
         context.schedule = self.options.schedule
         context.known_faults = self.known_faults
-        verdict, message, trace, stderr = Verdict.HARNESS_ERROR, "", "", ""
+        verdict, message, trace, fault = Verdict.HARNESS_ERROR, "", "", ""
         try:
             case.function(context)
             verdict, message = Verdict.PASS, "; ".join(context.notes)
         except CallError as error:
             verdict, message, trace = Verdict.FAIL, str(error), error.trace
         except CaseEnd as error:
-            verdict, message, self._signature = error.verdict, str(error), error.signature
+            verdict, message, fault = error.verdict, str(error), error.signature
             self._no_connection = message if isinstance(error, NoConnection) else ""
         except AdapterFault as error:
             verdict, message, trace = Verdict.HARNESS_ERROR, str(error), error.trace
@@ -103,12 +98,11 @@ class Runner:
             verdict, message = Verdict.HARNESS_ERROR, f"{type(error).__name__}: {error}"
             trace = traceback.format_exc()
         finally:
-            self._partial = "; ".join(context.partial)
-            if verdict is not Verdict.PASS:
-                stderr = context.errors()
-                self._replay, self._crash_state = context.replay, context.crash_state
+            stderr = "" if verdict is Verdict.PASS else context.errors()
             self._clear(context, sound=verdict is Verdict.PASS)
-        return verdict, message, trace, stderr
+        result = self.result(case, verdict, message, fault, context.replay)
+        state, partial = context.crash_state, "; ".join(context.partial)
+        return replace(result, trace=trace, stderr=stderr, crash_state=state, partial=partial)
 
     def _clear(self, context: Context, sound: bool) -> None:
         """Ends the context; a host that saw trouble is not used again."""
@@ -133,32 +127,18 @@ class Runner:
             self._base.cleanup()
             self._base = None
 
-    def without(self, case: Case, verdict: Verdict, message: str) -> Result:
-        """The result of a case that this runner did not run."""
-        return self._result(case, verdict, message)
-
-    def _result(
-        self,
-        case: Case,
-        verdict: Verdict,
-        message: str,
-        trace: str = "",
-        stderr: str = "",
-        seconds: float = 0.0,
+    def result(
+        self, case: Case, verdict: Verdict, message: str, fault: str = "", more: Sequence[str] = ()
     ) -> Result:
-        how = ("--case", case.id, "--seed", str(self.options.seed), *self._replay)
-        how += self.options.replay_options
-        target = self.target.words
-        if self.target.command is None:
-            words = ["lychgate", "conform", *target, *how]
-        else:
-            words = ["lychgate", "conform", *how, *target]
+        """`fault`: the signature, if the case names one. `more`: further words for a replay."""
+        options, target = self.options, self.target.words
+        how = ("--case", case.id, "--seed", str(options.seed), *more, *options.replay_options)
+        words = (*target, *how) if self.target.command is None else (*how, *target)
         failed = verdict is Verdict.FAIL
-        signature = (self._signature or signature_of(message, case.level == 0)) if failed else ""
-        known = self.options.expected.get(case.id)
+        signature = (fault or signature_of(message, case.level == 0)) if failed else ""
+        known = options.expected.get(case.id)
         expected = known.reason if known is not None and known.covers(signature) else None
         return Result(
-            case, verdict, message, trace, stderr, seconds, tuple(words), expected,
-            self._crash_state if failed else None, signature, self._partial if seconds else "",
-            self.options.unmeasured_ok,
+            case, verdict, message, "", "", 0.0, ("lychgate", "conform", *words), expected,
+            signature=signature, unmeasured_ok=options.unmeasured_ok,
         )  # fmt: skip

@@ -8,9 +8,10 @@ claims, and where and by which suite it was run. The script only hides rows: by 
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 
 from lychgate_conformance import frame
-from lychgate_conformance.claims import as_mapping
+from lychgate_conformance.claims import as_mapping, as_word
 from lychgate_conformance.frame import text as _text
 from lychgate_conformance.harness.case import LEVELS
 from lychgate_conformance.runner.answer import headline
@@ -74,7 +75,7 @@ def as_html(report: Report) -> str:
         *_notes(report),
         *_levels(report),
         *_cases(report),
-        *_claims(report),
+        *_pairs("Claims", {name: as_word(it) for name, it in as_mapping(report.claims).items()}),
         *_environment(report),
         f'<script type="application/json" id="report">{data}</script>',
         f"<script>{_SCRIPT}</script>",
@@ -94,7 +95,7 @@ def _notes(report: Report) -> list[str]:
     ]
     notes += [
         f"It claims less than it does: <code>{_text(it.claim)}</code> could be "
-        f"<code>{_text('yes' if it.value is True else it.value)}</code>"
+        f"<code>{_text(as_word(it.value))}</code>"
         for it in report.understated
     ]
     if not report.declared:
@@ -155,16 +156,6 @@ def _row(result: Result) -> str:
     )
 
 
-def _claims(report: Report) -> list[str]:
-    words = {True: "yes", False: "no"}
-    rows = [
-        f'<tr><th scope="row"><code>{name}</code></th>'
-        f"<td>{_text(words[value] if isinstance(value, bool) else value)}</td></tr>"
-        for name, value in as_mapping(report.claims).items()
-    ]
-    return ["<h2>Claims</h2>", '<table class="narrow"><tbody>', *rows, "</tbody></table>"]
-
-
 def _environment(report: Report) -> list[str]:
     said = as_json(report)
     pairs = {
@@ -177,8 +168,12 @@ def _environment(report: Report) -> list[str]:
         "complete": "yes" if report.complete else "no: it was interrupted",
         "seconds": round(report.seconds, 1),
     }
+    return _pairs("Run", pairs)
+
+
+def _pairs(title: str, pairs: Mapping[str, object]) -> list[str]:
     rows = [
         f'<tr><th scope="row">{_text(name)}</th><td><code>{_text(value)}</code></td></tr>'
         for name, value in pairs.items()
     ]
-    return ["<h2>Run</h2>", '<table class="narrow"><tbody>', *rows, "</tbody></table>"]
+    return [f"<h2>{title}</h2>", '<table class="narrow"><tbody>', *rows, "</tbody></table>"]

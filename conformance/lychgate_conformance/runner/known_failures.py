@@ -16,9 +16,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from lychgate_conformance.protocol.schema import load
 from lychgate_conformance.runner.result import Known
-from lychgate_conformance.runner.verify import known_ids
+from lychgate_conformance.runner.verify import known_ids, read_report
 from lychgate_conformance.verdict import UsageError
 
 SCHEMA = "lychgate-expectations/1"
@@ -27,15 +26,7 @@ SCHEMA = "lychgate-expectations/1"
 def read_expected(path: Path) -> dict[str, Known]:
     """The known failure of each case. UsageError when the file is none of these, or
     names what does not exist."""
-    try:
-        found = json.loads(path.read_text(encoding="utf-8"))
-    except OSError as error:
-        raise UsageError(f"{path} cannot be read: {error.strerror}") from error
-    except (ValueError, RecursionError) as error:
-        raise UsageError(f"{path} is no JSON: {error}") from error
-    problem = load("expectations-1").problem(found)
-    if problem is not None:
-        raise UsageError(f"{path}: {problem}")
+    found = read_report(path, "expectations-1", "list of known failures")
     known: dict[str, Known] = {}
     for it in found["failures"]:
         if it["id"] in known:

@@ -14,7 +14,7 @@ import sys
 from importlib import metadata
 from typing import Any
 
-from lychgate_conformance.claims import as_mapping
+from lychgate_conformance.claims import as_mapping, as_word
 from lychgate_conformance.harness.case import LEVELS, all_cases, suite_digest
 from lychgate_conformance.runner.answer import answers, faults_of, headline
 from lychgate_conformance.runner.result import Report, Result, verdict_word
@@ -75,12 +75,7 @@ EXECUTED = (Verdict.PASS, Verdict.FAIL, Verdict.INCONCLUSIVE, Verdict.HARNESS_ER
 
 def _result_json(result: Result) -> dict[str, Any]:
     return {
-        "id": result.case.id,
-        "level": result.case.level,
-        "title": result.case.title,
-        "requires": list(result.case.requires),
-        "needs": list(result.case.needs),
-        "must": result.case.must,
+        **result.case.as_json(),
         "verdict": result.verdict.value,
         "counts_as": result.counts_as.value,
         "partial": result.partial,
@@ -117,7 +112,7 @@ def as_text(report: Report, debug: bool = False) -> str:
     lines += _partial(report)
     lines += _table(report)
     for it in report.understated:
-        value = "yes" if it.value is True else it.value
+        value = as_word(it.value)
         lines.append(f"It claims less than it does: {it.claim}={value} ({', '.join(it.case_ids)})")
     if not report.declared:
         lines.append("The backend declares no claims, so the plain contract applied.")

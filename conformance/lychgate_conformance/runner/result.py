@@ -52,7 +52,7 @@ class Result:
     expected: str | None = None
     """Why it was known to fail."""
     crash_state: Json = None
-    """The crash state that failed, if it was one (`blackbox._evidence`)."""
+    """The crash state that failed, if it was one (`blackbox.failed_state`)."""
 
     signature: str = ""
     """The fault of a failure, the same in each run."""

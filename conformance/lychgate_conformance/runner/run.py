@@ -13,12 +13,12 @@ from dataclasses import replace
 from math import ceil
 
 from lychgate_conformance.claims import as_mapping, merge
-from lychgate_conformance.harness.case import LEVELS, Case, all_cases, suite_digest
+from lychgate_conformance.harness.case import LEVELS, Case, case_of, suite_digest
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.runner.case_runner import Runner
 from lychgate_conformance.runner.options import Options, select
 from lychgate_conformance.runner.result import Report, Result, Understated
-from lychgate_conformance.runner.workers import OneByOne, Parallel, Workers
+from lychgate_conformance.runner.workers import Parallel
 from lychgate_conformance.verdict import Verdict
 
 Progress = Callable[[int, float, Case], None]
@@ -115,10 +115,8 @@ def run(target: Target, options: Options, progress: Progress | None = None) -> R
     if options.quick:  # the report names them
         options = replace(options, case_ids=tuple(it.id for it in cases))
     runner = Runner(target, options)
-    workers: Workers = OneByOne(runner)
-    jobs = min(options.jobs, len(cases))
-    if jobs > 1 and target.factory is None:
-        workers = Parallel(target, options, jobs, runner)
+    jobs = max(1, min(options.jobs, len(cases))) if target.factory is None else 1
+    workers = Parallel(runner, jobs)
     results: list[Result] = []
     understated: tuple[Understated, ...] = ()
     patience = Patience(options.budget_s, options.fail_fast)
@@ -151,7 +149,7 @@ def run(target: Target, options: Options, progress: Progress | None = None) -> R
 
 
 def _run_all(
-    cases: Sequence[Case], workers: Workers, runner: Runner, patience: Patience,
+    cases: Sequence[Case], workers: Parallel, runner: Runner, patience: Patience,
     forecast: Forecast, results: list[Result], progress: Progress | None,
 ) -> None:  # fmt: skip
     """Fill in the results. After `patience` has ended, the rest is noted as not tried."""
@@ -161,13 +159,17 @@ def _run_all(
             case = waiting.popleft()
             if (why := patience.end()) is not None:
                 text = f"not tried: {why}"
-                results.append(runner.without(case, Verdict.INCONCLUSIVE, text))
+                results.append(runner.result(case, Verdict.INCONCLUSIVE, text))
                 continue
             if progress is not None:
                 progress(len(results), forecast.share(), case)
-            workers.begin(case, patience.share_s(ceil((len(waiting) + 1) / workers.size)))
-            continue
-        results.append(workers.take())
+            share_s = patience.share_s(ceil((len(waiting) + 1) / workers.size))
+            if workers.size > 1:
+                workers.begin(case, share_s)
+                continue
+            results.append(runner.run_case(case, share_s))
+        else:
+            results.append(workers.take())
         patience.saw(results[-1])
         forecast.saw(results[-1].case, results[-1].seconds)
 
@@ -212,9 +214,8 @@ def probe(target: Target, options: Options) -> tuple[Understated, ...]:
             continue
         higher = replace(target, claims=merge(target.claims, {name: value}))
         runner = Runner(higher, replace(options, skip={}, expected={}))
-        cases = {it.id: it for it in all_cases()}
         try:
-            passed = all(runner.run_case(cases[it]).verdict is Verdict.PASS for it in ids)
+            passed = all(runner.run_case(case_of(it)).verdict is Verdict.PASS for it in ids)
         finally:
             runner.end()
         if passed:

@@ -9,22 +9,22 @@ trusted.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from lychgate_conformance.harness.assertions import expect, expect_equal
+from lychgate_conformance.harness.context import CALL_LIMIT_S
+from lychgate_conformance.harness.delivery_queue import BEGIN_MS
 from lychgate_conformance.protocol.adapter_faults import Finding
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.protocol.wire import Json, short
 from lychgate_conformance.runner import smoke_delivery
-from lychgate_conformance.runner.smoke_adapter import OPTIONS, AdapterUnderTest
+from lychgate_conformance.runner.smoke_adapter import AdapterUnderTest
 from lychgate_conformance.verdict import BackendDied, ExitCode, Failed, Inconclusive, NotMeasured
 
-CALL_LIMIT_S = 30.0
-
+Check = Callable[[AdapterUnderTest], None]
 OK, ADAPTER, BACKEND, LEFT_OUT = "ok", "adapter", "backend", "left out"
 
 
@@ -67,11 +67,12 @@ def _greets(adapter: AdapterUnderTest) -> None:
 def _unknown(adapter: AdapterUnderTest) -> None:
     """What does not exist gets a definite error, and the adapter goes on."""
     look = "items" if adapter.queue else "pending_tasks"
-    for message in ({"do": "no_such_verb"}, {"do": look, "store": 4711}):
-        reply = adapter.raw(message)
+    for verb, fields in (("no_such_verb", {}), (look, {"store": 4711})):
+        adapter.session.send_unchecked(verb, **fields)
+        reply = adapter.session.take(adapter.limit_s)
         if reply.error is None or not reply.error["definite"]:
             said = "ok" if reply.error is None else "an error that is not definite"
-            what = f"{message['do']} of nothing was answered with {said}"
+            what = f"{verb} of nothing was answered with {said}"
             raise Finding("not-by-schema", what, adapter.session.line)
 
 
@@ -150,15 +151,19 @@ def _optional(adapter: AdapterUnderTest) -> None:
     claims = adapter.claims
     unclaimed = {"parallel": not claims.multi_thread, "fork": not claims.fork_safe}
     offered = {it for it in adapter.session.hello().capabilities if not unclaimed.get(it)}
-    for verb, fields in (("tick", {"now": time.time()}), ("sync", {}), ("stats", {})):
+    calls: dict[str, Json] = {"tick": {"now": time.time()}, "sync": {}, "stats": {}}
+    if adapter.queue:
+        calls = {"clock": {"now_ms": BEGIN_MS}, "stats": {}, "recover": {}}
+        offered -= {"parallel", "fork"}
+    for verb, fields in calls.items():
         if verb in offered:
             adapter.ask(verb, store=1, **fields)
     if "parallel" in offered:
         call = adapter.session.request("pending_tasks", store=1)
         adapter.ask("parallel", plans=[[call]])
     if "fork" in offered:
-        calls = [adapter.session.request("pending_tasks", store=1) for _ in range(2)]
-        adapter.ask("fork", plans=[[it] for it in calls], linger=False)
+        plans = [[adapter.session.request("pending_tasks", store=1)] for _ in range(2)]
+        adapter.ask("fork", plans=plans, linger=False)
     if "chdir" in offered:
         adapter.ask("chdir", path=str(adapter.path.parent))
 
@@ -176,19 +181,12 @@ def _restarts(adapter: AdapterUnderTest) -> None:
 
 
 def _crash_check(adapter: AdapterUnderTest) -> None:
-    adapter.offers("crash_check")
     wanted = adapter.pending()
-    adapter.ask("close", store=1)
-    seen = adapter.ask("crash_check", path=str(adapter.path), options=OPTIONS)
-    found = {it["task_id"]: it["task"] for it in seen["pending"]}
+    found = {it["task_id"]: it["task"] for it in adapter.crash_check()["pending"]}
     expect_equal("what crash_check sees", found, wanted)
 
 
-def _ends(adapter: AdapterUnderTest) -> None:
-    adapter.start_again()
-
-
-CHECKS: dict[str, tuple[str, Callable[[AdapterUnderTest], None]]] = {
+CHECKS: dict[str, tuple[str, Check]] = {
     "greets": ("the command starts and greets", _greets),
     "opens": ("a new store opens and is empty", _opens),
     "errors": ("what does not exist is answered with an error", _unknown),
@@ -199,18 +197,18 @@ CHECKS: dict[str, tuple[str, Callable[[AdapterUnderTest], None]]] = {
     "optional": ("what is offered is answered", _optional),
     "restarts": ("a restart keeps what was acknowledged", _restarts),
     "crash-check": ("crash_check sees what a store holds", _crash_check),
-    "ends": ("the process ends with its input, and alone", _ends),
+    "ends": ("the process ends with its input, and alone", AdapterUnderTest.start_again),
 }
 """Name: what is checked, in the order of checking."""
 
-QUEUE_CHECKS: dict[str, tuple[str, Callable[[AdapterUnderTest], None]]] = {
+QUEUE_CHECKS: dict[str, tuple[str, Check]] = {
     "greets": CHECKS["greets"],
     "opens": ("a new queue opens and is empty", smoke_delivery.opens),
     "errors": CHECKS["errors"],
     "items": ("an item is enqueued, claimed, given back and acked", smoke_delivery.items),
     "quarantine": ("an item is set aside, with its reason", smoke_delivery.quarantine),
     "refusals": ("what is refused changes nothing", smoke_delivery.refusals),
-    "optional": CHECKS["optional"][:1] + (smoke_delivery.optional,),
+    "optional": CHECKS["optional"],
     "restarts": CHECKS["restarts"][:1] + (smoke_delivery.restarts,),
     "crash-check": ("crash_check sees what a queue holds", smoke_delivery.crash_check),
     "ends": CHECKS["ends"],
@@ -223,67 +221,53 @@ def smoke(command: Command, limit_s: float = CALL_LIMIT_S, base: str | None = No
     result = Smoke(command.words)
     begun = time.monotonic()
     with TemporaryDirectory(prefix="lychgate-smoke-", dir=base) as directory:
-        with _started(command, Path(directory) / "store", limit_s, result) as adapter:
-            for name, (title, check) in _checks(adapter, result):
-                if adapter is None or result.exit_code is ExitCode.FAULT:
-                    what = "not tried after a fault of the adapter"
-                    result.outcomes.append(Outcome(name, title, LEFT_OUT, what))
-                else:
-                    result.outcomes.append(_outcome(name, title, check, adapter))
-            if adapter is not None and result.exit_code is not ExitCode.FAULT:
-                result.name = adapter.session.hello().name
+        try:
+            adapter = AdapterUnderTest(command, Path(directory) / "store", limit_s)
+        except Finding as finding:
+            result.outcomes.append(_fault("starts", "the command starts", finding))
+            result.outcomes += [_untried(name, title) for name, (title, _) in CHECKS.items()]
+        else:
+            _check_all(adapter, result)
     result.seconds = time.monotonic() - begun
     return result
 
 
-def _checks(
-    adapter: AdapterUnderTest | None, result: Smoke
-) -> Iterator[tuple[str, tuple[str, Callable[[AdapterUnderTest], None]]]]:
-    """The greeting, and then the checks of the profile that it names."""
-    first, *rest = CHECKS.items()
-    yield first
-    if adapter is not None and result.exit_code is not ExitCode.FAULT and adapter.queue:
-        first, *rest = QUEUE_CHECKS.items()
-    yield from rest
-
-
-@contextmanager
-def _started(
-    command: Command, path: Path, limit_s: float, result: Smoke
-) -> Iterator[AdapterUnderTest | None]:
+def _check_all(adapter: AdapterUnderTest, result: Smoke) -> None:
+    """The greeting, and then the checks of the profile that it names. Ends the adapter."""
     try:
-        adapter = AdapterUnderTest(command, path, limit_s)
-    except Finding as finding:
-        title = "the command starts"
-        result.outcomes.append(Outcome("starts", title, ADAPTER, str(finding), finding.name))
-        yield None
-        return
-    try:
-        yield adapter
+        result.outcomes.append(_outcome("greets", *CHECKS["greets"], adapter))
+        is_queue = result.exit_code is not ExitCode.FAULT and adapter.queue
+        for name, (title, check) in list((QUEUE_CHECKS if is_queue else CHECKS).items())[1:]:
+            if result.exit_code is ExitCode.FAULT:
+                result.outcomes.append(_untried(name, title))
+            else:
+                result.outcomes.append(_outcome(name, title, check, adapter))
+        if result.exit_code is not ExitCode.FAULT:
+            result.name = adapter.session.hello().name
     finally:
         adapter.session.end()
 
 
-def _outcome(
-    name: str, title: str, check: Callable[[AdapterUnderTest], None], adapter: AdapterUnderTest
-) -> Outcome:
+def _untried(name: str, title: str) -> Outcome:
+    return Outcome(name, title, LEFT_OUT, "not tried after a fault of the adapter")
+
+
+def _outcome(name: str, title: str, check: Check, adapter: AdapterUnderTest) -> Outcome:
     try:
         check(adapter)
+        return Outcome(name, title, OK)
     except Finding as error:
-        stderr = error.trace or adapter.session.errors()
-        return Outcome(name, title, ADAPTER, str(error), error.name, stderr)
+        finding = error
     except BackendDied as error:
-        return _fault(name, title, Finding("dies", str(error)), adapter)
+        finding = Finding("dies", str(error))
     except Inconclusive:
-        what = f"no reply to request {adapter.session.next_id - 1} in time"
-        return _fault(name, title, Finding("hangs", what), adapter)
+        finding = Finding("hangs", f"no reply to request {adapter.session.next_id - 1} in time")
     except NotMeasured as error:
         return Outcome(name, title, LEFT_OUT, str(error))
     except Failed as error:
-        return Outcome(name, title, BACKEND, str(error), stderr=adapter.session.errors())
-    return Outcome(name, title, OK)
+        return Outcome(name, title, BACKEND, str(error), stderr=adapter.session.pipes.errors())
+    return _fault(name, title, finding, adapter.session.pipes.errors())
 
 
-def _fault(name: str, title: str, finding: Finding, adapter: AdapterUnderTest) -> Outcome:
-    stderr = adapter.session.errors()
-    return Outcome(name, title, ADAPTER, str(finding), finding.name, stderr)
+def _fault(name: str, title: str, finding: Finding, stderr: str = "") -> Outcome:
+    return Outcome(name, title, ADAPTER, str(finding), finding.name, finding.trace or stderr)

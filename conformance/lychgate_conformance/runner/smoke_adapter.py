@@ -5,13 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 from lychgate_conformance.claims import STDIO, Claims, merge
+from lychgate_conformance.harness.store import OPTIONS
 from lychgate_conformance.protocol.adapter_faults import Finding
 from lychgate_conformance.protocol.session import Command, Reply, Session
 from lychgate_conformance.protocol.shape import ESSENTIAL
-from lychgate_conformance.protocol.wire import Json, dump_line, short
+from lychgate_conformance.protocol.wire import Json, short
 from lychgate_conformance.verdict import Failed, NotMeasured, UsageError
-
-OPTIONS = {"prefix": "deferred-", "fsync_frequency": 0.5}
 
 
 class AdapterUnderTest:
@@ -19,19 +18,13 @@ class AdapterUnderTest:
 
     def __init__(self, command: Command, path: Path, limit_s: float) -> None:
         self.path = path
-        self._limit_s = limit_s
-        self._command = command
+        self.limit_s = limit_s
         self.session = Session(command)
 
     @property
     def queue(self) -> bool:
         """Whether the adapter is that of a delivery queue."""
         return self.claims.profile == "delivery"
-
-    @property
-    def options(self) -> dict[str, Json]:
-        """What a store is opened with."""
-        return {} if self.queue else dict(OPTIONS)
 
     @property
     def claims(self) -> Claims:
@@ -41,10 +34,12 @@ class AdapterUnderTest:
             what = f"reply to hello: ok.claims: {error}"
             raise Finding("not-by-schema", what, self.session.line) from error
 
-    def offers(self, capability: str) -> None:
-        """NotMeasured when the adapter does not."""
-        if capability not in self.session.hello().capabilities:
-            raise NotMeasured(f"the adapter does not offer {capability}")
+    def crash_check(self) -> Json:
+        """Closes the store, and asks `crash_check` about it. NotMeasured without that verb."""
+        if "crash_check" not in self.session.hello().capabilities:
+            raise NotMeasured("the adapter does not offer crash_check")
+        self.ask("close", store=1)
+        return self.ask("crash_check", path=str(self.path), options=OPTIONS[self.claims.profile])
 
     def ask(self, verb: str, **fields: Json) -> Json:
         """What a request gives; Failed when it is refused, NotMeasured for a method that a backend
@@ -63,16 +58,10 @@ class AdapterUnderTest:
             raise NotMeasured("the backend claims to store nothing")
 
     def reply(self, verb: str, **fields: Json) -> Reply:
-        return self.session.ask(verb, self._limit_s, **fields)
+        return self.session.ask(verb, self.limit_s, **fields)
 
-    def raw(self, message: Json) -> Reply:
-        """The reply to a message that no schema knows."""
-        message = {"id": self.session.next_id, **message}
-        self.session.send_raw(dump_line(message), message)
-        return self.session.take(self._limit_s)
-
-    def open(self, store: int = 1) -> None:
-        self.ask("open", store=store, path=str(self.path), options=self.options)
+    def open(self) -> None:
+        self.ask("open", store=1, path=str(self.path), options=OPTIONS[self.claims.profile])
 
     def pending(self) -> dict[str, Json]:
         return {it["task_id"]: it["task"] for it in self.ask("pending_tasks", store=1)}
@@ -82,6 +71,6 @@ class AdapterUnderTest:
 
     def start_again(self) -> None:
         """The end of the input, then another process."""
-        self.session.exit(self._limit_s)
+        self.session.exit(self.limit_s)
         self.session.end()
-        self.session = Session(self._command)
+        self.session = Session(self.session.command)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from lychgate_conformance.harness.assertions import expect, expect_equal
+from lychgate_conformance.harness.delivery_queue import LEASE_MS
 from lychgate_conformance.protocol.adapter_faults import Finding
 from lychgate_conformance.protocol.wire import Json, encode
 from lychgate_conformance.runner.smoke_adapter import AdapterUnderTest
 
-LEASE_MS = 3_600_000
 _BYTES = encode(b"two\nlines\0\xff")
 
 
@@ -47,18 +47,6 @@ def refusals(adapter: AdapterUnderTest) -> None:
         raise Finding("lies-about-error", what, adapter.session.line)
 
 
-def optional(adapter: AdapterUnderTest) -> None:
-    """What is offered is answered."""
-    offered = adapter.session.hello().capabilities
-    if "clock" in offered:
-        adapter.ask("clock", store=1, now_ms=1_800_000_000_000)
-    for verb in ("stats", "recover"):
-        if verb in offered:
-            adapter.ask(verb, store=1)
-    if "chdir" in offered:
-        adapter.ask("chdir", path=str(adapter.path.parent))
-
-
 def restarts(adapter: AdapterUnderTest) -> None:
     """The end of the input is the end of the process, and what was acknowledged is kept."""
     seq = _put(adapter)
@@ -70,11 +58,8 @@ def restarts(adapter: AdapterUnderTest) -> None:
 
 
 def crash_check(adapter: AdapterUnderTest) -> None:
-    adapter.offers("crash_check")
     wanted = adapter.ask("items", store=1)
-    adapter.ask("close", store=1)
-    seen = adapter.ask("crash_check", path=str(adapter.path), options=adapter.options)
-    expect_equal("what crash_check sees", seen.get("items"), wanted)
+    expect_equal("what crash_check sees", adapter.crash_check().get("items"), wanted)
 
 
 def _put(adapter: AdapterUnderTest) -> int:

@@ -14,23 +14,23 @@ from typing import Any
 
 from lychgate_conformance.harness.case import all_cases, suite_digest
 from lychgate_conformance.protocol.schema import load
+from lychgate_conformance.runner.options import Options, select
 from lychgate_conformance.runner.report import EXECUTED
 from lychgate_conformance.runner.result import run_code, stale, verdict_word
-from lychgate_conformance.runner.options import Options, select
 from lychgate_conformance.verdict import UsageError, Verdict, counts_as
 
 
-def read_report(path: Path) -> Any:
-    """A report from a file. UsageError when it is none."""
+def read_report(path: Path, schema: str = "report-1", what: str = "report of this suite") -> Any:
+    """A report, or another file with a schema. UsageError when it is none."""
     try:
         report = json.loads(path.read_text(encoding="utf-8"))
     except OSError as error:
         raise UsageError(f"{path} cannot be read: {error.strerror}") from error
     except (ValueError, RecursionError) as error:
         raise UsageError(f"{path} is no JSON: {error}") from error
-    problem = load("report-1").problem(report)
+    problem = load(schema).problem(report)
     if problem is not None:
-        raise UsageError(f"{path} is no report of this suite: {problem}")
+        raise UsageError(f"{path} is no {what}: {problem}")
     return report
 
 

@@ -1,4 +1,4 @@
-"""Runs the cases in this process, or in several worker processes (`Options.jobs`).
+"""Runs the cases in several worker processes (`Options.jobs`).
 
     run ── socket ── worker: a `Runner` of its own ── the processes of its cases
         ── socket ── worker
@@ -17,15 +17,10 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Collection
 from multiprocessing.connection import Connection, wait
-from types import FrameType
-from typing import Protocol
 
-from lychgate_conformance.harness.case import Case, all_cases
-from lychgate_conformance.harness.target import Target
+from lychgate_conformance.harness.case import Case
 from lychgate_conformance.runner.case_runner import Runner
-from lychgate_conformance.runner.options import Options
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.verdict import Verdict
 
@@ -36,58 +31,11 @@ _START = (
 )
 
 
-class Workers(Protocol):
-    """Runs cases, one or several at a time."""
-
-    size: int
-    """Cases that can run at a time."""
-
-    @property
-    def running(self) -> int:
-        """Cases that were begun and whose results were not taken."""
-
-    def begin(self, case: Case, share_s: float | None) -> None:
-        """Run a case; `share_s` is its share of the budget."""
-
-    def take(self) -> Result:
-        """The result of the case that ends first."""
-
-    def end(self) -> None:
-        """Nothing that was started is left."""
-
-
-class OneByOne:
-    """In this process."""
-
-    size = 1
-
-    def __init__(self, runner: Runner) -> None:
-        self._runner = runner
-        self._next: tuple[Case, float | None] | None = None
-
-    @property
-    def running(self) -> int:
-        return int(self._next is not None)
-
-    def begin(self, case: Case, share_s: float | None) -> None:
-        assert self._next is None, "one case at a time"
-        self._next = case, share_s
-
-    def take(self) -> Result:
-        assert self._next is not None, "no case was begun"
-        (case, share_s), self._next = self._next, None
-        return self._runner.run_case(case, share_s)
-
-    def end(self) -> None:
-        self._runner.end()
-
-
 class Parallel:
     """Several at a time, in worker processes."""
 
-    def __init__(self, target: Target, options: Options, jobs: int, runner: Runner) -> None:
-        """`runner` speaks for a worker that died."""
-        self._given = target, options
+    def __init__(self, runner: Runner, jobs: int) -> None:
+        """Each worker has a runner like this one, which speaks for a worker that died."""
         self.size = jobs
         self._runner = runner
         self._idle: list[Worker] = []
@@ -100,11 +48,13 @@ class Parallel:
 
     def begin(self, case: Case, share_s: float | None) -> None:
         assert self.running < self.size, "no worker is idle"
-        worker = self._idle.pop() if self._idle else Worker(*self._given)
+        worker = self._idle.pop() if self._idle else Worker(self._runner)
         self._busy[worker.connection] = worker
-        worker.begin(case, share_s, self._known_faults)
+        worker.case = case
+        worker.connection.send((case, share_s, self._known_faults))
 
     def take(self) -> Result:
+        """The result of the case that ends first."""
         ready = wait(list(self._busy))[0]
         assert isinstance(ready, Connection)
         worker = self._busy[ready]
@@ -114,7 +64,7 @@ class Parallel:
         except (EOFError, ConnectionResetError):
             del self._busy[ready]
             text = f"the worker process ended with status {worker.end()}"
-            return self._runner.without(worker.case, Verdict.HARNESS_ERROR, text)
+            return self._runner.result(worker.case, Verdict.HARNESS_ERROR, text)
         self._idle.append(self._busy.pop(ready))
         if result.signature:
             self._known_faults.add(result.signature)
@@ -132,7 +82,7 @@ class Parallel:
 class Worker:
     """One worker process, as `run` sees it."""
 
-    def __init__(self, target: Target, options: Options) -> None:
+    def __init__(self, runner: Runner) -> None:
         ours, theirs = socket.socketpair()
         with theirs:
             words = json.dumps(sys.path), str(theirs.fileno())
@@ -145,11 +95,7 @@ class Worker:
             )
         self.connection = Connection(ours.detach())
         self.case: Case | None = None
-        self.connection.send((target, options))
-
-    def begin(self, case: Case, share_s: float | None, known_faults: Collection[str]) -> None:
-        self.case = case
-        self.connection.send((case.id, share_s, frozenset(known_faults)))
+        self.connection.send((runner.target, runner.options))
 
     def end(self) -> int:
         """Its exit status."""
@@ -165,21 +111,16 @@ def work(fd: int) -> None:
     """Run the cases that come, until the socket is closed."""
     connection = Connection(fd)
     runner: Runner | None = None
-    cases = {it.id: it for it in all_cases()}
     try:
-        signal.signal(signal.SIGTERM, _interrupt)  # until now there is nothing to clean up
+        # From here on, SIGTERM ends a case as Ctrl-C does: it leaves nothing behind.
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
         runner = Runner(*connection.recv())
         while True:
-            case_id, share_s, known_faults = connection.recv()
+            case, share_s, known_faults = connection.recv()
             runner.known_faults |= known_faults
-            connection.send(runner.run_case(cases[case_id], share_s))
+            connection.send(runner.run_case(case, share_s))
     except (EOFError, ConnectionError, KeyboardInterrupt):
         pass
     finally:
         if runner is not None:
             runner.end()
-
-
-def _interrupt(signum: int, frame: FrameType | None) -> None:
-    """SIGTERM ends a case as Ctrl-C does: it leaves nothing behind."""
-    raise KeyboardInterrupt

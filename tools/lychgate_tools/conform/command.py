@@ -14,9 +14,9 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
-from lychgate_conformance import AdapterFault, Case, Options, Report, UsageError, run as run_cases
+from lychgate_conformance import AdapterFault, Options, Report, UsageError
+from lychgate_conformance import run as run_cases
 from lychgate_conformance.blackbox.schedule import Schedule
-from lychgate_conformance.harness.context import CALL_LIMIT_S
 from lychgate_conformance.runner.html import as_html
 from lychgate_conformance.runner.junit import as_junit
 from lychgate_conformance.runner.known_failures import read_expected
@@ -33,6 +33,7 @@ from lychgate_tools.conform.target import (
     known_case,
     load,
     replay_words,
+    shown_by,
     spec_of,
     surroundings,
     writable_path,
@@ -66,13 +67,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--seed", type=int, default=0, help="seed of all random choices (default: 0)"
-    )
-    parser.add_argument(
-        "--call-limit",
-        metavar="S",
-        type=float,
-        default=CALL_LIMIT_S,
-        help="seconds for one call (default: %(default)g)",
     )
     parser.add_argument(
         "--budget", metavar="S", type=float, help="start no case after this many seconds"
@@ -125,11 +119,7 @@ def _conform(args: argparse.Namespace) -> int:
     target = load(args, claims)
     total = len(select(replace(options, profile=target.claims.profile)))
     with Progress("conform", total, "cases") as progress:
-
-        def show(done: int, share: float, case: Case) -> None:
-            progress.update(done, case.id, share)
-
-        report = run_cases(target, options, show)
+        report = run_cases(target, options, shown_by(progress))
     if args.report:
         _write(report, Path(args.report))
     if args.json:

@@ -5,12 +5,13 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
-from lychgate_conformance import Options, UsageError
+from lychgate_conformance import Options
 from lychgate_conformance.claims import PROFILES, as_mapping
 from lychgate_conformance.harness.case import LEVELS, suite_digest
 from lychgate_conformance.mutants import all_mutants
 from lychgate_conformance.runner.options import select
-from lychgate_tools.ui import ExitCode, UserError, print_json, table
+from lychgate_tools.conform.target import faults_in_words
+from lychgate_tools.ui import ExitCode, print_json, table
 
 EXAMPLE = """lychgate list --level 1
   lychgate list --profile delivery --json"""
@@ -25,11 +26,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    try:
+    with faults_in_words(debug=False):
         profile = getattr(args, "profile", None)
         listed = as_json(Options(tuple(args.level), tuple(args.case), profile))
-    except UsageError as error:
-        raise UserError(str(error), ExitCode.USAGE) from error
     if args.json:
         print_json(listed)
         return ExitCode.OK
@@ -54,13 +53,8 @@ def as_json(options: Options) -> dict[str, Any]:
         "claims": as_mapping(PROFILES[options.profile or "tasks"]),
         "cases": [
             {
-                "id": it.id,
-                "level": it.level,
+                **it.as_json(),
                 "profile": it.profile,
-                "title": it.title,
-                "requires": list(it.requires),
-                "needs": list(it.needs),
-                "must": it.must,
                 "mutants": [other.name for other in mutants if it.id in other.kills],
             }
             for it in cases

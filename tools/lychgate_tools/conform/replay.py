@@ -14,15 +14,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from lychgate_conformance import (
-    Case,
-    Options,
-    Report,
-    Target,
-    UsageError,
-    load_target,
-    run as run_cases,
-)
+from lychgate_conformance import Options, Report, Target, UsageError, load_target
+from lychgate_conformance import run as run_cases
 from lychgate_conformance.blackbox.explain import WATCHERS
 from lychgate_conformance.blackbox.explorer import Failure
 from lychgate_conformance.harness.target import load_command
@@ -31,7 +24,7 @@ from lychgate_conformance.runner.report import as_text
 from lychgate_conformance.runner.result import Known
 from lychgate_conformance.runner.verify import read_report, same_suite
 from lychgate_tools.conform import replay_state
-from lychgate_tools.conform.target import faults_in_words, known_case, surroundings
+from lychgate_tools.conform.target import faults_in_words, known_case, shown_by, surroundings
 from lychgate_tools.simulator import replay_command
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json
 
@@ -137,14 +130,8 @@ def _again(said: Any, ids: tuple[str, ...], whole: bool) -> Report:
     parts = [replace(options, case_ids=(it,), schedule=text) for it, text in schedules.items()]
     if rest := tuple(it for it in ids if it not in schedules):
         parts.append(replace(options, case_ids=rest))
-    reports = []
     with Progress("replay", len(ids), "cases") as progress:
-
-        def show(done: int, share: float, case: Case) -> None:
-            progress.update(done, case.id, share)
-
-        for part in parts:
-            reports.append(run_cases(target, part, show))
+        reports = [run_cases(target, part, shown_by(progress)) for part in parts]
     results = [it for one in reports for it in one.results]
     complete = all(it.complete for it in reports)
     results.sort(key=lambda it: it.case.id)

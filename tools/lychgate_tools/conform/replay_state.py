@@ -1,6 +1,6 @@
 """`lychgate replay REPORT --image DIGEST`: tests the same adapter on a failed crash state again.
 
-The report holds every byte of it (`blackbox._evidence`). What the adapter lists is compared with
+The report holds every byte of it (`blackbox.failed_state`). What the adapter lists is compared with
 what it listed then; whether that is allowed, the case has said.
 """
 

@@ -5,23 +5,16 @@ from __future__ import annotations
 import argparse
 import shlex
 import sys
+from dataclasses import asdict
 from typing import Any
 
 from lychgate_conformance import UsageError
 from lychgate_conformance.adapters import HOME
 from lychgate_conformance.adapters.delivery_queue import Engine
-from lychgate_conformance.claims import DISK, NIL, QUEUE, as_mapping, merge
+from lychgate_conformance.claims import DISK, NIL, QUEUE, as_mapping, as_word, merge
 from lychgate_conformance.protocol.adapter_faults import FINDINGS, PAGE
 from lychgate_conformance.protocol.session import Command
-from lychgate_conformance.runner.smoke import (
-    ADAPTER,
-    BACKEND,
-    CALL_LIMIT_S,
-    LEFT_OUT,
-    OK,
-    Smoke,
-    smoke,
-)
+from lychgate_conformance.runner.smoke import ADAPTER, BACKEND, LEFT_OUT, OK, Smoke, smoke
 from lychgate_tools.conform.target import (
     adapter_command,
     add_target_arguments,
@@ -40,13 +33,6 @@ exit codes:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_target_arguments(parser)
-    parser.add_argument(
-        "--call-limit",
-        metavar="S",
-        type=float,
-        default=CALL_LIMIT_S,
-        help="seconds for one call (default: %(default)g)",
-    )
 
 
 def run(args: argparse.Namespace) -> int:
@@ -70,11 +56,7 @@ def _wrapped(spec: str) -> Command:
     claims: tuple[str, ...] = ()
     if spec in _OWN:
         spec, said = _OWN[spec]
-        words = {True: "yes", False: "no"}
-        claims = tuple(
-            f"{name}={words[value] if isinstance(value, bool) else value}"
-            for name, value in as_mapping(said).items()
-        )
+        claims = tuple(f"{name}={as_word(value)}" for name, value in as_mapping(said).items())
     return Command((sys.executable, str(HOME / "python_adapter.py"), spec, *claims))
 
 
@@ -91,17 +73,7 @@ def as_json(result: Smoke) -> dict[str, Any]:
         "command": list(result.command),
         "name": result.name,
         "exit_code": int(result.exit_code),
-        "checks": [
-            {
-                "check": it.check,
-                "title": it.title,
-                "verdict": it.verdict,
-                "message": it.message,
-                "finding": it.finding,
-                "stderr": it.stderr,
-            }
-            for it in result.outcomes
-        ],
+        "checks": [asdict(it) for it in result.outcomes],
         "seconds": round(result.seconds, 3),
     }
 

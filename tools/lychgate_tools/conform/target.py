@@ -11,19 +11,20 @@ import os
 import shlex
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
 from lychgate_conformance import AdapterFault, Target, UsageError, all_cases, load_target
 from lychgate_conformance.claims import parse as parse_claim
+from lychgate_conformance.harness.case import Case
 from lychgate_conformance.harness.context import CALL_LIMIT_S
 from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.mutants import all_mutants, find_mutant
 from lychgate_conformance.protocol.process_group import DISK_BYTES_MAX
 from lychgate_conformance.protocol.session import START_LIMIT_S, Command
 from lychgate_tools.sql_server import server_for
-from lychgate_tools.ui import ExitCode, UserError, nearest, unknown
+from lychgate_tools.ui import ExitCode, Progress, UserError, nearest, unknown
 
 CODES = """exit codes:
   0 conformant   1 not   2 inconclusive   3 fault of the adapter or of the suite   4 usage"""
@@ -53,6 +54,13 @@ def add_target_arguments(parser: argparse.ArgumentParser) -> None:
         type=float,
         default=START_LIMIT_S,
         help="seconds for an adapter's greeting (default: %(default)g)",
+    )
+    parser.add_argument(
+        "--call-limit",
+        metavar="S",
+        type=float,
+        default=CALL_LIMIT_S,
+        help="seconds for one call (default: %(default)g)",
     )
     parser.add_argument("--debug", action="store_true", help="show tracebacks")
     parser.set_defaults(adapter=None)
@@ -125,6 +133,11 @@ def spec_of(args: argparse.Namespace) -> str:
 def claims_of(words: list[str]) -> dict[str, object]:
     """`--claim NAME=VALUE`, any number of them."""
     return {name: value for text in words for name, value in parse_claim(text).items()}
+
+
+def shown_by(progress: Progress) -> Callable[[int, float, Case], None]:
+    """Passes the progress of a run on to the terminal."""
+    return lambda done, share, case: progress.update(done, case.id, share)
 
 
 def known_case(case_id: str) -> str:

@@ -15,7 +15,8 @@ import re
 import zlib
 from pathlib import Path
 
-from lychgate_conformance.harness.context import PREFIX, Context
+from lychgate_conformance.harness.context import Context
+from lychgate_conformance.harness.store import PREFIX
 from lychgate_conformance.verdict import Failed
 
 _WAL = r"0-\d{8}-\d+-[0-9a-z]+"
