@@ -151,8 +151,8 @@ def test_a_mapped_store_is_not_measured(tmp_path: Path, explorers: Explorers) ->
 def test_what_an_adapter_offers_is_asked_once(explorers: Explorers) -> None:
     """A backend without `tick` is told from one with `sync`."""
     words = (sys.executable, str(HOME / "python_adapter.py"), f"{SQLITE}:Wal")
-    checker = explorers(load_command(Command(words))).checker(0.0, 0)
-    assert checker.offers("sync") and not checker.offers("tick")
+    checker = explorers(load_command(Command(words))).checker(Script(()), 0)
+    assert ("sync" in checker._target.methods) and not ("tick" in checker._target.methods)
 
 
 def test_a_call_that_raises_is_a_failure(explorers: Explorers) -> None:
@@ -174,7 +174,7 @@ def test_kills_happen_and_are_counted(explorers: Explorers) -> None:
             calls = killer.points(script)
             names = {it.partition("(")[0] for it in calls}
             assert {"openat", "write", "fsync", "rename", "the answer"} <= names
-            checker = explorers(target).checker(0.0, 0)
+            checker = explorers(target).checker(Script(()), 0)
             for number in range(1, len(calls) + 1, max(1, len(calls) // 6)):
                 killed = killer.kill(script, number, checker)
                 assert killed is not None and not killed.outcome.error

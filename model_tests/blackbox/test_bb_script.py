@@ -55,7 +55,7 @@ def seen(found: TaskScriptHistory, acked: int, host_crash: bool = True) -> set[I
 def test_words_and_their_text() -> None:
     text = "open 2/open task:a*9000 2/dead:b drop:a+b sync exit"
     assert str(Script(parse_words(text))) == text
-    assert Script.of(text).workers == 2
+    assert {it.worker for it in Script.of(text).words} == {1, 2}
     with pytest.raises(ValueError, match="unknown word 'add:a'"):
         parse_words("open add:a")
 

@@ -34,7 +34,7 @@ def apply(effects: Effects, call: Call) -> None:
     try:
         handler(effects, call)
     except TraceError as error:
-        raise NotUnderstood(call, str(error)) from error
+        raise NotUnderstood(call, error.args[0]) from error
     except OSError as error:
         what = f"it worked, and by the trace it should not: {error}"
         raise NotUnderstood(call, what) from error
@@ -43,44 +43,27 @@ def apply(effects: Effects, call: Call) -> None:
 # --- names ------------------------------------------------------------------------------------
 
 
-def _both(effects: Effects, call: Call, first: str | None, second: str | None) -> bool:
-    """Whether both paths are ours; a way across the border is not understood."""
-    if (first is None) != (second is None):
-        raise NotUnderstood(call, "a name moves across the border of the store's directory")
-    return first is not None
-
-
-def _rename(effects: Effects, call: Call) -> None:
-    if call.name == "rename":
-        old, new = effects.path(call, call.args[0]), effects.path(call, call.args[1])
-    else:
-        old = effects.path(call, call.args[1], call.args[0])
-        new = effects.path(call, call.args[3], call.args[2])
-    if not _both(effects, call, old, new) or old is None or new is None:
+def _rename_or_link(effects: Effects, call: Call) -> None:
+    old, new = effects.paths(call)
+    if old is None and new is None:
         return
+    if old is None or new is None:
+        raise NotUnderstood(call, "a name moves across the border of the store's directory")
     if call.name == "renameat2" and call.args[4] not in ("0", "RENAME_NOREPLACE"):
         raise NotUnderstood(call, f"the flags {call.args[4]}")
-    effects.machine.rename(old, new)
-
-
-def _link(effects: Effects, call: Call) -> None:
-    if call.name == "link":
-        old, new = effects.path(call, call.args[0]), effects.path(call, call.args[1])
-    else:
-        old = effects.path(call, call.args[1], call.args[0])
-        new = effects.path(call, call.args[3], call.args[2])
-    if _both(effects, call, old, new) and old is not None and new is not None:
-        node = effects.machine.look_up(old)
-        assert node is not None, "the call worked"
-        effects.disk.link(*effects.machine.parent_of(new), node.number)
+    if call.name.startswith("rename"):
+        effects.machine.rename(old, new)
+        return
+    node = effects.machine.look_up(old)
+    assert node is not None, "the call worked"
+    effects.disk.link(*effects.machine.parent_of(new), node.number)
 
 
 def _unlink(effects: Effects, call: Call) -> None:
-    at = call.name == "unlinkat"
-    path = effects.path(call, *(call.args[1::-1] if at else call.args[:1]))
+    (path,) = effects.paths(call)
     if path is None:
         return
-    if call.name == "rmdir" or (at and "AT_REMOVEDIR" in call.args[2]):
+    if call.name == "rmdir" or (call.name == "unlinkat" and "AT_REMOVEDIR" in call.args[2]):
         effects.disk.unlink(*effects.machine.parent_of(path))
         effects.machine.forget_paths()
     else:
@@ -88,15 +71,13 @@ def _unlink(effects: Effects, call: Call) -> None:
 
 
 def _mkdir(effects: Effects, call: Call) -> None:
-    at = call.name == "mkdirat"
-    path = effects.path(call, *(call.args[1::-1] if at else call.args[:1]))
+    (path,) = effects.paths(call)
     if path is not None:
         effects.machine.make_dir(path)
 
 
 def _symlink(effects: Effects, call: Call) -> None:
-    at = call.name == "symlinkat"
-    path = effects.path(call, *(call.args[2:0:-1] if at else call.args[1:2]))
+    (path,) = effects.paths(call)
     if path is None:
         return
     target = path_of(call.args[0])
@@ -107,8 +88,7 @@ def _symlink(effects: Effects, call: Call) -> None:
 
 
 def _mknod(effects: Effects, call: Call) -> None:
-    at = call.name == "mknodat"
-    path = effects.path(call, *(call.args[1::-1] if at else call.args[:1]))
+    (path,) = effects.paths(call)
     if path is not None:
         raise NotUnderstood(call, "a special file")
 
@@ -172,20 +152,13 @@ def _mmap(effects: Effects, call: Call) -> None:
         return
     where = descriptor_of(call.args[4])
     opened = None if where.number < 0 else effects.opened(call, call.args[4])
-    if opened is None:
-        return
-    if not where.path.endswith(effects.rebuilt):
+    if opened is not None and not where.path.endswith(effects.rebuilt):
         raise NotUnderstood(call, f"a writable shared mapping of {where.path}")
-    effects.mapped.add(opened.inode)
 
 
 def _ioctl(effects: Effects, call: Call) -> None:
     if len(call.args) > 1 and call.args[1] in ("FIOCLEX", "FIONCLEX"):
-        opened = effects.opened(call, call.args[0])
-        if opened is not None:
-            table = effects.processes.thread(call.pid).table
-            closes = call.args[1] == "FIOCLEX"
-            table.entries[descriptor_of(call.args[0]).number] = opened, closes
+        effects.close_on_exec(call, call.args[1] == "FIOCLEX")
     elif len(call.args) > 1 and call.args[1] in ("FICLONE", "FICLONERANGE", "FIDEDUPERANGE"):
         if effects.opened(call, call.args[0]) is not None:
             raise NotUnderstood(call, f"{call.args[1]} into the store")
@@ -218,19 +191,19 @@ def _stranger(effects: Effects, call: Call) -> None:
 
 
 _HANDLERS: dict[str, Callable[[Effects, Call], None]] = {
-    "open": data_calls.open_, "openat": data_calls.openat, "openat2": data_calls.openat,
-    "creat": data_calls.creat,
+    "open": data_calls.open_, "openat": data_calls.open_, "openat2": data_calls.open_,
+    "creat": data_calls.open_,
     "close": data_calls.close, "close_range": data_calls.close_range,
     "dup": data_calls.dup, "dup2": data_calls.dup, "dup3": data_calls.dup,
     "fcntl": data_calls.fcntl,
     "read": data_calls.read, "readv": data_calls.read, "lseek": data_calls.lseek,
     "write": data_calls.write, "writev": data_calls.write,
-    "pwrite64": data_calls.pwrite, "pwritev": data_calls.pwrite, "pwritev2": data_calls.pwrite,
+    "pwrite64": data_calls.write, "pwritev": data_calls.write, "pwritev2": data_calls.write,
     "sendfile": data_calls.copy, "copy_file_range": data_calls.copy, "splice": data_calls.splice,
     "ftruncate": data_calls.ftruncate, "truncate": data_calls.truncate,
     "fallocate": data_calls.fallocate,
-    "rename": _rename, "renameat": _rename, "renameat2": _rename,
-    "link": _link, "linkat": _link, "unlink": _unlink, "unlinkat": _unlink, "rmdir": _unlink,
+    **dict.fromkeys(("rename", "renameat", "renameat2", "link", "linkat"), _rename_or_link),
+    "unlink": _unlink, "unlinkat": _unlink, "rmdir": _unlink,
     "mkdir": _mkdir, "mkdirat": _mkdir, "symlink": _symlink, "symlinkat": _symlink,
     "mknod": _mknod, "mknodat": _mknod,
     "fsync": _fsync, "fdatasync": _fsync, "sync": _sync, "syncfs": _sync,

@@ -23,15 +23,16 @@ import shutil
 import tempfile
 import time
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import ClassVar
 
 from lychgate_conformance.blackbox.reboot import can_reboot, reboot_words
-from lychgate_conformance.blackbox.script import canonical
-from lychgate_conformance.blackbox.words import Word, call_of, offered, parse_words
-from lychgate_conformance.crash.state import CrashState, Directory, Symlink
-from lychgate_conformance.harness.store import PREFIX, Call, CallError, open_request, value_of
+from lychgate_conformance.blackbox.script import Script, canonical
+from lychgate_conformance.blackbox.words import call_of, offered, parse_words
+from lychgate_conformance.crash.state import CrashState
+from lychgate_conformance.harness.store import Call, value_of
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.oracle.after_crash import View
 from lychgate_conformance.oracle.task_history import result_of
@@ -40,9 +41,6 @@ from lychgate_conformance.protocol.adapter_faults import Finding
 from lychgate_conformance.protocol.host import KillableHost
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import BackendDied, Failed
-
-STORE = "store"
-"""The store's directory below the world."""
 
 _AHEAD = 12
 _LOOKS_MAX = 20
@@ -60,9 +58,7 @@ class Outcome:
 Left = CrashState | Path
 """What somebody leaves: a crash state of the files, or the world whose store lies on a server."""
 
-_NOTHING = View((), frozenset())
 _LATER = parse_words("dead:after-the-crash task:after-the-crash list pending")
-Key = tuple[object, ...]
 
 
 @dataclass(slots=True)
@@ -70,7 +66,6 @@ class _Asked:
     """A crash state whose outcome is known, or is being looked for in a directory."""
 
     crash_state: CrashState
-    key: Key
     directory: Path | None
     known: Outcome | None
 
@@ -78,15 +73,21 @@ class _Asked:
 class Checker:
     """Judges crash states for one target and one set of options."""
 
-    def __init__(self, target: Target, frequency: float, boot: int = 0) -> None:
+    NOTHING: ClassVar[View] = View((), frozenset())
+    READS: ClassVar[Mapping[str, str]] = {"pending": "pending_tasks", "dead": "list_dead_tasks"}
+    """Field in the reply to `crash_check`: the method that returns the same."""
+
+    def __init__(self, target: Target, script: Script, boot: int = 0) -> None:
+        """It opens stores with the options of this script."""
         self._target = target
-        self._frequency = frequency
+        self._script = script
+        self._methods = [it for it in (*self.READS.values(), "close") if it in target.methods]
         self._rules = Rules.of(target.claims)
         self.base = memory_directory("lychgate-crash-states-")
         self._boot = boot
         self._host: KillableHost | None = None
         self._made = 0
-        self._known: dict[Key, Outcome] = {}
+        self._known: dict[CrashState, Outcome] = {}
         self.done = 0
         """Crash states that an adapter has really looked at."""
         self.seconds = 0.0
@@ -122,10 +123,9 @@ class Checker:
         waiting: deque[_Asked] = deque()
         for crash_state in crash_states:
             begun = time.monotonic()
-            key = (crash_state.paths, crash_state.contents, crash_state.groups)
-            known = self._known.get(key)
+            known = self._known.get(crash_state)
             directory = self._ask(crash_state) if known is None else None
-            waiting.append(_Asked(crash_state, key, directory, known))
+            waiting.append(_Asked(crash_state, directory, known))
             found = self._next(waiting) if len(waiting) >= _AHEAD else None
             self.seconds += time.monotonic() - begun
             if found is not None:
@@ -155,12 +155,11 @@ class Checker:
     def _seen(self, world: Path) -> Outcome:
         try:
             self._made += 1
-            for request in self._look(world):
-                self.host.send(request)
+            self._look(world)
             return self._answer()
         except (BackendDied, Finding) as error:
             self._end_host()
-            return Outcome(_NOTHING, f"the adapter, opening the store: {error}")
+            return Outcome(self.NOTHING, f"the adapter, opening the store: {error}")
 
     def forget(self) -> None:
         """Look at every crash state anew, also at those whose outcome is known."""
@@ -169,11 +168,11 @@ class Checker:
     def _next(self, waiting: deque[_Asked]) -> tuple[CrashState, Outcome]:
         asked = waiting.popleft()
         if asked.directory is None:
-            return asked.crash_state, asked.known or self._known[asked.key]
+            return asked.crash_state, asked.known or self._known[asked.crash_state]
         try:
             found = self._answer()
         except (BackendDied, Finding) as error:  # all was well before it saw this one
-            found = Outcome(_NOTHING, f"the adapter, opening the store: {error}")
+            found = Outcome(self.NOTHING, f"the adapter, opening the store: {error}")
             self._end_host()
             for left in waiting:
                 if left.directory is not None:
@@ -181,69 +180,51 @@ class Checker:
                     left.directory = self._ask(left.crash_state)
         self.done += 1
         shutil.rmtree(asked.directory, ignore_errors=True)
-        self._known[asked.key] = found
+        self._known[asked.crash_state] = found
         return asked.crash_state, found
 
     def _ask(self, crash_state: CrashState) -> Path:
         """Write a crash state and ask for it to be looked at."""
         self._made += 1
         directory = self.base / str(self._made)
-        write_crash_state(crash_state, directory)
-        for request in self._look(directory):
-            self.host.send(request)
+        crash_state.write_to(directory)
+        self._look(directory)
         return directory
 
-    def _look(self, directory: Path) -> list[Json]:
-        """The requests of one look."""
+    def _look(self, directory: Path) -> None:
+        """Sends the requests of one look."""
         handle = self._made % 9000 + 1
-        opened = self._open(handle, directory)
-        if self.offers("crash_check"):
-            return [{"do": "crash_check", "path": opened["path"], "options": opened["options"]}]
-        return [opened, *(call.request() for call in self._calls(handle))]
-
-    def _calls(self, handle: int) -> list[Call]:
-        """What one look asks an open store."""
-        words = [Word(1, "pending"), Word(1, "list"), Word(1, "close")]
-        return [call_of(it, 0, handle) for it in self._offered(words)]
-
-    def _offered(self, words: Sequence[Word]) -> tuple[Word, ...]:
-        return offered(words, self._target.methods)
-
-    def _open(self, handle: int, directory: Path) -> Json:
-        return request_to_open(handle, directory, self._frequency)
+        opened = self._script.opening(handle, directory)
+        if "crash_check" in self._target.methods:
+            requests = [{"do": "crash_check", "path": opened["path"], "options": opened["options"]}]
+        else:
+            requests = [opened, *(Call(handle, it).request() for it in self._methods)]
+        for request in requests:
+            self.host.send(request)
 
     def _answer(self) -> Outcome:
         """The replies of one look."""
-        first = self.host.take(_LIMIT_S)
-        if self.offers("crash_check"):
-            if "error" in first:
-                return Outcome(_NOTHING, f"opened and read it raised {_shown(first)}")
-            pending, dead = ({"ok": first["ok"][name]} for name in ("pending", "dead"))
-        else:
-            names = ("pending_tasks", "list_dead_tasks", "close")
-            replies = {it: self.host.take(_LIMIT_S) for it in names if self.offers(it)}
-            if "error" in first:
-                return Outcome(_NOTHING, f"open raised {_shown(first)}")
-            for what, reply in replies.items():
-                if "error" in reply:
-                    return Outcome(_NOTHING, f"{what} raised {_shown(reply)}")
-            pending, dead = (replies.get(it, {"ok": []}) for it in names[:2])
+        at_once = "crash_check" in self._target.methods
+        asked = ["opened and read it"] if at_once else ["open", *self._methods]
+        replies = {what: self.host.take(_LIMIT_S) for what in asked}
+        for what, reply in replies.items():
+            if "error" in reply:
+                return Outcome(self.NOTHING, f"{what} raised {_shown(reply)}")
+        if at_once:
+            replies = {it: {"ok": replies[asked[0]]["ok"][name]} for name, it in self.READS.items()}
         try:
-            return Outcome(self._view(pending, dead))
-        except (Failed, CallError) as error:
-            return Outcome(_NOTHING, str(error))
+            return Outcome(self._view(replies))
+        except Failed as error:
+            return Outcome(self.NOTHING, str(error))
 
-    def _view(self, pending: Json, dead: Json) -> View:
-        tasks = result_of(value_of(call_of(Word(1, "pending"), 0, 0), pending))
-        records = result_of(value_of(call_of(Word(1, "list"), 0, 0), dead))
+    def _view(self, replies: Mapping[str, Json]) -> View:
+        """What the replies show, by method. A backend may lack the one for dead tasks."""
+        values = (value_of(Call(0, it), replies.get(it, {"ok": []})) for it in self.READS.values())
+        tasks, records = map(result_of, values)
         assert isinstance(tasks, tuple) and isinstance(records, tuple)
         if len(set(tasks)) != len(tasks):
             raise Failed(f"pending_tasks shows a task twice: {tasks}")
         return canonical(View(records, frozenset(tasks)), self._rules)
-
-    def offers(self, method: str) -> bool:
-        """Whether the backend has this method."""
-        return method in self._target.methods
 
     # --- one crash state, more closely -----------------------------------------------------------
 
@@ -252,7 +233,7 @@ class Checker:
         self._made += 1
         copy = self.base / str(self._made)
         if not isinstance(left, Path):
-            write_crash_state(left, copy)
+            left.write_to(copy)
         try:
             return self._further(left if isinstance(left, Path) else copy, view)
         except (BackendDied, Finding) as error:
@@ -263,36 +244,38 @@ class Checker:
 
     def _further(self, directory: Path, view: View) -> str:
         handle = self._made % 9000 + 1
-        answered = self.host.ask(self._open(handle, directory), _LIMIT_S)
+        answered = self.host.ask(self._script.opening(handle, directory), _LIMIT_S)
         if "error" in answered:
             return f"open raised {_shown(answered)}"
-        replies: dict[str, Json] = {"list": {"ok": []}}
-        for word in self._offered(_LATER):
-            reply = self.host.ask(call_of(word, 77, handle).request(), _LIMIT_S)
+        seen = self._use(handle, view)
+        if isinstance(seen, str):
+            return seen
+        self._look(directory)
+        again = self._answer()
+        if again.error or again.view != seen:
+            return f"opened again it shows {again.error or again.view}, not {seen}"
+        return ""
+
+    def _use(self, handle: int, view: View) -> View | str:
+        """Changes and closes an open store. Returns what it showed last, or what is wrong."""
+        replies: dict[str, Json] = {}
+        for word in offered(_LATER, self._target.methods):
+            call = call_of(word, 77, handle)
+            reply = replies[call.method] = self.host.ask(call.request(), _LIMIT_S)
             if "error" in reply:
                 return f"after its recovery {word} raised {_shown(reply)}"
-            replies[word.kind] = reply
-        seen = self._view(replies["pending"], replies["list"])
-        added = len(seen.dead) - len(view.dead), len(seen.pending - view.pending)
-        kept = _is_within(view, seen, self._rules)
-        if not kept or added[0] != ("dead" in replies) or (added[1] != 1 and self._sees_all):
-            both = f"{_ids(seen)}, not {_ids(view)} and those"
-            return f"after its recovery and two more adds it shows {both}"
-        if self.offers("close"):
-            self.host.ask(call_of(Word(1, "close"), 0, handle).request(), _LIMIT_S)
+        seen = self._view(replies)
+        has_dead = len(seen.dead) - len(view.dead) == ("add_dead_task" in replies)
+        sees_all = self._rules.pending_scope != "due_unclaimed"
+        has_task = len(seen.pending - view.pending) == 1 or not sees_all
+        if not (_is_within(view, seen, self._rules) and has_dead and has_task):
+            return f"after its recovery and two more adds it shows {seen}, not {view} and those"
+        if "close" in self._methods:
+            self.host.ask(Call(handle, "close").request(), _LIMIT_S)
         else:
             self.host.ask({"do": "forget", "store": handle}, _LIMIT_S)
             self._end_host()
-        for request in self._look(directory):
-            self.host.send(request)
-        again = self._answer()
-        if again.error or again.view != seen:
-            return f"opened again it shows {again.error or _ids(again.view)}, not {_ids(seen)}"
-        return ""
-
-    @property
-    def _sees_all(self) -> bool:
-        return self._rules.pending_scope != "due_unclaimed"
+        return seen
 
 
 def _is_within(view: View, seen: View, rules: Rules) -> bool:
@@ -301,19 +284,9 @@ def _is_within(view: View, seen: View, rules: Rules) -> bool:
     return inside and (rules.pending_scope == "due_unclaimed" or view.pending <= seen.pending)
 
 
-def _ids(view: View) -> str:
-    dead, tasks = [it.task_id for it in view.dead], sorted(it[0] for it in view.pending)
-    return f"dead={dead} waiting={tasks}"
-
-
 def _shown(reply: Json) -> str:
     error = reply["error"]
     return f"{error['type']}: {error['text'][:200]}"
-
-
-def request_to_open(handle: int, directory: Path, frequency: float) -> Json:
-    """The request that opens the store of a world."""
-    return open_request(handle, directory / STORE, prefix=PREFIX, fsync_frequency=frequency)
 
 
 def memory_directory(prefix: str) -> Path:
@@ -325,32 +298,3 @@ def memory_directory(prefix: str) -> Path:
     atexit.register(shutil.rmtree, path, ignore_errors=True)
     path.mkdir(0o700)
     return path.resolve()
-
-
-def write_crash_state(crash_state: CrashState, directory: Path) -> None:
-    """Put a crash state into a directory that this makes: `CrashState.write_to` without its
-    niceties."""
-    base = str(directory)
-    os.mkdir(base, 0o700)
-    shared = {
-        crash_state.paths[member]: group[0] for group in crash_state.groups for member in group
-    }
-    for place, (path, content) in enumerate(
-        zip(crash_state.paths, crash_state.contents, strict=True)
-    ):
-        target = f"{base}/{path}"
-        first = shared.get(path, place) if shared else place
-        if first != place:
-            os.link(f"{base}/{crash_state.paths[first]}", target)
-        elif isinstance(content, Symlink):
-            os.symlink(content.target, target)
-        elif isinstance(content, Directory):
-            os.mkdir(target, 0o700)
-        else:
-            fd = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-            try:
-                view = memoryview(content)
-                while view:
-                    view = view[os.write(fd, view) :]
-            finally:
-                os.close(fd)

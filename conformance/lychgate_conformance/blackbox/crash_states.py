@@ -17,14 +17,13 @@ from typing import TypeVar
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.blackbox.script import ScriptHistory
 from lychgate_conformance.claims import SHARED_MEMORY
-from lychgate_conformance.crash.bounded import bounded_set, kill_set
-from lychgate_conformance.crash.enumerate import Enumerator, read_free
-from lychgate_conformance.crash.micro_ops import Ack, Recorder
+from lychgate_conformance.crash.bounded import bounded_set
+from lychgate_conformance.crash.enumerate import Enumerator
+from lychgate_conformance.crash.micro_ops import Ack
 from lychgate_conformance.crash.models import MODELS, Model
 from lychgate_conformance.crash.ordered import read_log
 from lychgate_conformance.crash.state import Content, CrashState, crash_state_of
-from lychgate_conformance.crash.state_sets import CrashStates, Family, Limits, family_of
-
+from lychgate_conformance.crash.state_sets import Family, Limits, family_of
 
 _T = TypeVar("_T")
 
@@ -91,48 +90,31 @@ def groups(recording: Recording, history: ScriptHistory) -> dict[int, list[int]]
     return found
 
 
-class Enumeration(Enumerator):
-    """The simulator's, with a smaller set where the full one is out of reach."""
-
-    def __init__(self, model: Model, bounds: Bounds) -> None:
-        super().__init__(model, Limits(states_max=bounds.complete_max, torn_max=bounds.torn_max))
-        self._bounds = bounds
-
-    def try_all(self, disk: Recorder, upto: int) -> CrashStates | None:
-        """All crash states of a crash after `upto` micro-ops; None when they are too many."""
-        return self._free(disk, read_free(disk, upto, self.model))
-
-    def some(self, disk: Recorder, upto: int) -> CrashStates:
-        """A bounded set of them."""
-        bounds = self._bounds
-        limits = Limits(states_max=4 * bounds.sample, sample=bounds.sample, seed=bounds.seed + 1)
-        return bounded_set(disk, read_log(disk, upto, self.model), self.model, limits)
-
-
 def host_crashes(
     recording: Recording, points: list[int], model: Model, bounds: Bounds, partial: Partial
 ) -> Iterator[Met]:
     """The crash states of one group, the later crash points first: they have the most to lose."""
-    enumeration = Enumeration(model, bounds)
+    complete = Enumerator(model, Limits(bounds.complete_max, bounds.torn_max))
+    some = Limits(states_max=4 * bounds.sample, sample=bounds.sample, seed=bounds.seed + 1)
+    disk = recording.disk
     chance = random.Random(bounds.seed)
     seen: set[tuple[object, ...]] = set()
     tried_some = False
-    mapped = any(_is_memory(it.label) for it in recording.disk.nodes.values())
+    mapped = any(it.first_name.endswith(SHARED_MEMORY) for it in disk.nodes.values())
     for point in reversed(points):
-        crash_states = enumeration.try_all(recording.disk, point)
+        crash_states = complete.unordered(disk, point)
         if crash_states is None:
             if tried_some and point != points[0]:
                 continue  # the sets of one group differ little when almost nothing is forced
             tried_some = True
-            crash_states = enumeration.some(recording.disk, point)
+            crash_states = bounded_set(disk, read_log(disk, point, model), model, some)
             partial.bounded += 1
         elif crash_states.partial:
             partial.add(crash_states.partial)
         for family in crash_states.families:
             family = _without_rebuilt(family, recording.rebuilt)
-            mark = (family.paths, family.places, tuple(it.contents for it in family.slots))
-            if mark not in seen:
-                seen.add(mark)
+            if (key := family.key) not in seen:
+                seen.add(key)
                 for number, contents in enumerate(_chosen(family, bounds, chance, partial)):
                     crash_state = family.crash_state(contents)
                     yield Met(crash_state, point)
@@ -149,20 +131,12 @@ def kills(
     chance = random.Random(bounds.seed)
     torn = replace(bounds, family_max=bounds.torn_max)
     for point in points:
-        crash_states = kill_set(
-            recording.disk, point, read_log(recording.disk, point, model), model
-        )
-        spoken = point > 0 and isinstance(recording.disk.log[point - 1], Ack)
-        for family in (
-            crash_states.families[:1] if spoken else crash_states.families
-        ):  # no write is in flight
+        families = Enumerator(model).at(recording.disk, point).families
+        is_idle = point > 0 and isinstance(recording.disk.log[point - 1], Ack)
+        for family in families[:1] if is_idle else families:  # then no write is in flight
             family = _without_rebuilt(family, recording.rebuilt)
             for contents in _chosen(family, torn, chance, partial):
                 yield Met(family.crash_state(contents), point)
-
-
-def _is_memory(label: str) -> bool:
-    return label.rpartition("#")[0].endswith(SHARED_MEMORY)
 
 
 def _with_zeroed_memory(crash_state: CrashState) -> CrashState | None:
@@ -171,7 +145,7 @@ def _with_zeroed_memory(crash_state: CrashState) -> CrashState | None:
     logs = [path for path in crash_state.paths if path.endswith("-wal")]
     if not logs:
         return None
-    contents = dict(zip(crash_state.paths, crash_state.contents, strict=True))
+    contents = crash_state.by_path()
     for path in logs:
         contents[path.removesuffix("-wal") + SHARED_MEMORY] = bytes(_MEMORY_BYTES)
     return crash_state_of(contents)

@@ -20,16 +20,7 @@ from lychgate_conformance.blackbox.explain import lost_ops
 from lychgate_conformance.blackbox.explorer import Explorer, Failure, Recorded
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.blackbox.script import ScriptHistory
-from lychgate_conformance.crash.micro_ops import (
-    Ack,
-    EntryAdd,
-    EntryDrop,
-    MicroOp,
-    Rename,
-    Scope,
-    SizeSet,
-    UnitWrite,
-)
+from lychgate_conformance.crash.micro_ops import Ack, DataOp, EntryOp, MicroOp, Scope, entry_of
 from lychgate_conformance.crash.rewrite import Missing, with_syncs
 from lychgate_conformance.verdict import Inconclusive, NotMeasured
 
@@ -78,7 +69,7 @@ def cure_of(explorer: Explorer, failure: Failure) -> StoreCure | None:
 def _judged(explorer: Explorer, failure: Failure, missing: Sequence[Missing]) -> Failure | None:
     """The first failure of the same run with more syncs."""
     recorded = Recorded(*_with(failure, missing))
-    return explorer.judge(failure.script, recorded, host_crash=True, boot=1)
+    return explorer.judge(failure.script, recorded, boot=1)
 
 
 def _with(failure: Failure, missing: Sequence[Missing]) -> tuple[Recording, ScriptHistory]:
@@ -116,23 +107,23 @@ def _sync_for(log: Sequence[MicroOp], place: int) -> Missing:
     directory after the call."""
     op = log[place]
     end = place + 1
-    if isinstance(op, (UnitWrite, SizeSet)):
-        while end < len(log) and isinstance(it := log[end], (UnitWrite, SizeSet)):
+    if isinstance(op, DataOp):
+        while end < len(log) and isinstance(it := log[end], DataOp):
             if it.inode != op.inode:
                 break
             end += 1
         return Missing(end, Scope.FILE, op.inode)
     while end < len(log) and log[end].call == op.call and not isinstance(log[end], Ack):
         end += 1
-    assert isinstance(op, (EntryAdd, EntryDrop, Rename)), op
-    return Missing(end, Scope.DIR, op.to_parent if isinstance(op, Rename) else op.parent)
+    assert isinstance(op, EntryOp), op
+    return Missing(end, Scope.DIR, entry_of(op)[0])
 
 
 def cure_text(cure: StoreCure, recording: Recording) -> str:
     """One sentence with the proof."""
     texts: dict[str, None] = {}
     for it in sorted(cure.missing, key=lambda it: it.at):
-        name = recording.disk.nodes[it.inode].label.rpartition("#")[0] or "/"
+        name = recording.disk.nodes[it.inode].first_name or "/"
         what = f"fsync of the directory {name}" if it.scope is Scope.DIR else f"fsync({name})"
         step = recording.step_of(it.at - 1)
         texts[f"{what} after {step.text}" if step is not None else what] = None

@@ -8,27 +8,26 @@ Rules of this file
 from __future__ import annotations
 
 from lychgate_conformance.blackbox.descriptors import Opened
-from lychgate_conformance.blackbox.strace import (
-    Call,
-    bytes_of,
-    descriptor_of,
-    flags_of,
-    number_of,
-    vectors_of,
-)
+from lychgate_conformance.blackbox.strace import Call, data_of, descriptor_of, flags_of, number_of
 from lychgate_conformance.blackbox.world import Effects, NotUnderstood
 from lychgate_conformance.crash.micro_ops import Kind
 
 
-def _open_file(
-    effects: Effects, call: Call, name: str, flags: frozenset[str], at: str | None
-) -> None:
-    """open, openat, creat."""
-    path = effects.path(call, name, at)
+def _flags(call: Call) -> frozenset[str]:
+    if call.name == "creat":
+        return frozenset(("O_CREAT", "O_TRUNC", "O_WRONLY"))
+    flags = call.args[1 if call.name == "open" else 2]
+    if flags.startswith("{"):  # openat2
+        flags = flags.partition("flags=")[2].partition(",")[0].rstrip("}")
+    return flags_of(flags)
+
+
+def open_(effects: Effects, call: Call) -> None:
+    (path,), flags = effects.paths(call), _flags(call)
     real = effects.inside(descriptor_of(call.answer).path)
     thread = effects.processes.thread(call.pid)
     assert call.result is not None
-    thread.table.entries.pop(call.result, None)
+    thread.table.pop(call.result, None)
     if "O_TMPFILE" in flags and (path is not None or real is not None):
         raise NotUnderstood(call, "a file without a name")
     if path is None:
@@ -45,48 +44,32 @@ def _open_file(
             raise NotUnderstood(call, f"nothing known has the name {path}")
         parent, last = machine.parent_of(path)
         node = machine.disk.create(parent, last)
-    writes = bool(flags & {"O_WRONLY", "O_RDWR"})
     if "O_TRUNC" in flags and node.data:
         machine.disk.truncate(node.number, 0)
     synchronous = bool(flags & {"O_SYNC", "O_DSYNC"})
-    opened = Opened(node.number, writes, "O_APPEND" in flags, synchronous)
+    opened = Opened(node.number, "O_APPEND" in flags, synchronous)
     effects.open_as(call, opened, "O_CLOEXEC" in flags)
-
-
-def open_(effects: Effects, call: Call) -> None:
-    _open_file(effects, call, call.args[0], flags_of(call.args[1]), None)
-
-
-def openat(effects: Effects, call: Call) -> None:
-    flags = call.args[2]
-    if flags.startswith("{"):  # openat2
-        flags = flags.partition("flags=")[2].partition(",")[0].rstrip("}")
-    _open_file(effects, call, call.args[1], flags_of(flags), call.args[0])
-
-
-def creat(effects: Effects, call: Call) -> None:
-    _open_file(effects, call, call.args[0], frozenset(("O_CREAT", "O_TRUNC", "O_WRONLY")), None)
 
 
 def close(effects: Effects, call: Call) -> None:
     table = effects.processes.thread(call.pid).table
-    table.entries.pop(descriptor_of(call.args[0]).number, None)
+    table.pop(descriptor_of(call.args[0]).number, None)
 
 
 def close_range(effects: Effects, call: Call) -> None:
     first, last = number_of(call.args[0]), number_of(call.args[1])
     table = effects.processes.thread(call.pid).table
-    for fd in [fd for fd in table.entries if first <= fd <= last]:
+    for fd in [fd for fd in table if first <= fd <= last]:
         if "CLOEXEC" in call.args[2]:
-            table.entries[fd] = table.entries[fd][0], True
+            table[fd] = table[fd][0], True
         else:
-            del table.entries[fd]
+            del table[fd]
 
 
 def dup(effects: Effects, call: Call) -> None:
     opened = effects.opened(call, call.args[0])
     assert call.result is not None
-    effects.processes.thread(call.pid).table.entries.pop(call.result, None)
+    effects.processes.thread(call.pid).table.pop(call.result, None)
     if opened is not None:
         effects.open_as(call, opened, len(call.args) > 2 and "O_CLOEXEC" in call.args[2])
 
@@ -101,8 +84,7 @@ def fcntl(effects: Effects, call: Call) -> None:
     if command == "F_SETFL":
         opened.appends = "O_APPEND" in call.args[2]
     elif command == "F_SETFD":
-        table = effects.processes.thread(call.pid).table
-        table.entries[descriptor_of(call.args[0]).number] = opened, "FD_CLOEXEC" in call.args[2]
+        effects.close_on_exec(call, "FD_CLOEXEC" in call.args[2])
     else:
         effects.open_as(call, opened, command == "F_DUPFD_CLOEXEC")
 
@@ -110,7 +92,7 @@ def fcntl(effects: Effects, call: Call) -> None:
 def read(effects: Effects, call: Call) -> None:
     where = call.args[0]  # a bare number, where the bytes stay out of the trace
     number = descriptor_of(where).number if "<" in where else number_of(where)
-    entry = effects.processes.thread(call.pid).table.entries.get(number)
+    entry = effects.processes.thread(call.pid).table.get(number)
     if entry is not None and call.result is not None:
         entry[0].position += call.result
 
@@ -123,20 +105,12 @@ def lseek(effects: Effects, call: Call) -> None:
 
 def write(effects: Effects, call: Call) -> None:
     opened = effects.opened(call, call.args[0])
-    if opened is not None:
-        data = vectors_of(call.args[1]) if call.name == "writev" else bytes_of(call.args[1])
-        effects.write(call, opened, data[: call.result], None)
-
-
-def pwrite(effects: Effects, call: Call) -> None:
-    opened = effects.opened(call, call.args[0])
     if opened is None:
         return
     if call.name == "pwritev2" and call.args[4] != "0":
         raise NotUnderstood(call, f"the flags {call.args[4]}")
-    data = bytes_of(call.args[1]) if call.name == "pwrite64" else vectors_of(call.args[1])
-    offset = number_of(call.args[3])
-    effects.write(call, opened, data[: call.result], None if offset < 0 else offset)
+    offset = number_of(call.args[3]) if call.name.startswith("pwrite") else -1
+    effects.write(opened, data_of(call)[: call.result], None if offset < 0 else offset)
 
 
 def copy(effects: Effects, call: Call) -> None:
@@ -154,7 +128,7 @@ def copy(effects: Effects, call: Call) -> None:
         start = origin.position
         origin.position += call.result
     data = bytes(effects.disk.nodes[origin.inode].data[start : start + call.result])
-    effects.write(call, target, data, _offset(write_at))
+    effects.write(target, data, _offset(write_at))
 
 
 def _offset(arg: str) -> int | None:
@@ -174,7 +148,7 @@ def ftruncate(effects: Effects, call: Call) -> None:
 
 
 def truncate(effects: Effects, call: Call) -> None:
-    path = effects.path(call, call.args[0])
+    (path,) = effects.paths(call)
     if path is not None:
         node = effects.machine.look_up(effects.machine.resolve(path))
         assert node is not None, "the call worked"

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from lychgate_conformance.blackbox.script import Answered, Script, ScriptHistory
+from lychgate_conformance.blackbox.script import STORE, Answered, Script, ScriptHistory
 from lychgate_conformance.blackbox.words import Word, words_of
 from lychgate_conformance.claims import Claims
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS, LEASE_MS, Claimed, Item, result_of
@@ -41,6 +41,9 @@ class QueueView(View):
 
     items: tuple[Item, ...] = ()
 
+    def __str__(self) -> str:
+        return short(list(self.items))
+
 
 def seen(items: Sequence[Item]) -> QueueView:
     return QueueView((), frozenset(), tuple(items))
@@ -57,19 +60,12 @@ class QueueScript(Script):
         words = words_of("open items put:recovered claim items close", KINDS)
         return QueueScript(words, limits=self.limits, now_ms=self.now_ms)
 
-    def request(
-        self, word: Word, place: int, path: Path, answered: Sequence[Answered] = ()
-    ) -> tuple[Call | None, Json]:
-        handle = 1
-        if word.kind == "open":
-            return None, self.opened(handle, path)
-        call = Call(handle, *_call(word, place, answered))
-        return call, call.request()
-
-    def opened(self, handle: int, path: Path) -> Json:
-        """The request that opens the queue."""
+    def opening(self, handle: int, world: Path) -> Json:
         clock = {} if self.now_ms is None else {"now_ms": self.now_ms}
-        return open_request(handle, path, **self.limits, **clock)
+        return open_request(handle, world / STORE, **self.limits, **clock)
+
+    def call(self, word: Word, place: int, answered: Sequence[Answered]) -> Call:
+        return Call(1, *_call(word, place, answered))
 
     def history(
         self, answered: Sequence[Answered], claims: Claims, initial: frozenset[Any] | None = None
@@ -156,7 +152,8 @@ class QueueScriptHistory(ScriptHistory):
                 yield did
 
     def allows(self, view: View, acked: int, host_crash: bool) -> bool:
-        return bool(agreeing(self.states(acked), view, self.when))
+        assert isinstance(view, QueueView)
+        return any(oracle.matched(it, view.items, self.when) for it in self.states(acked))
 
     def difference(self, view: View, acked: int, host_crash: bool) -> str:
         assert isinstance(view, QueueView)
@@ -179,13 +176,4 @@ class QueueScriptHistory(ScriptHistory):
         return "; ".join(parts) or "items in another order, or one twice"
 
     def second(self, answered: Sequence[Answered], acked: int, seen_at: int) -> QueueScriptHistory:
-        return QueueScriptHistory(
-            answered, self.claims, self.frequency, self.stands, self.states(acked)
-        )
-
-
-def agreeing(states: frozenset[State], view: View, when: Span) -> frozenset[State]:
-    """The states that show this, with the numbers that it tells."""
-    assert isinstance(view, QueueView)
-    found = (oracle.matched(it, view.items, when) for it in states)
-    return frozenset(it for it in found if it is not None)
+        return replace(self, answered=answered, initial=self.states(acked), _known={})

@@ -13,7 +13,7 @@ Rules of this file
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from lychgate_conformance.blackbox.strace import Call, Event
 
@@ -25,17 +25,9 @@ class Opened:
     """An open file description on an inode of the world."""
 
     inode: int
-    writes: bool
     appends: bool
     synchronous: bool
     position: int = 0
-
-
-@dataclass(slots=True)
-class Table:
-    """The descriptors of one process, each with its close-on-exec flag."""
-
-    entries: dict[int, tuple[Opened, bool]] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -49,7 +41,8 @@ class Place:
 class Thread:
     """A thread and what it shares."""
 
-    table: Table
+    table: dict[int, tuple[Opened, bool]]
+    """The descriptors of its process, each with its close-on-exec flag."""
     place: Place
 
 
@@ -71,7 +64,7 @@ class Processes:
         if found is None:
             maker = self._makers.get(pid)
             if maker is None or maker.pid == pid:
-                found = Thread(Table(), Place(self._directory))
+                found = Thread({}, Place(self._directory))
             else:
                 found = _child(self.thread(maker.pid), " ".join(maker.args))
             self._threads[pid] = found
@@ -85,8 +78,8 @@ class Processes:
     def executed(self, pid: int) -> None:
         """The program of a process was replaced."""
         thread = self.thread(pid)
-        kept = {fd: it for fd, it in thread.table.entries.items() if not it[1]}
-        self._threads[pid] = Thread(Table(kept), Place(thread.place.directory))
+        kept = {fd: it for fd, it in thread.table.items() if not it[1]}
+        self._threads[pid] = Thread(kept, Place(thread.place.directory))
 
     def gone(self, pid: int) -> None:
         self._threads.pop(pid, None)
@@ -95,6 +88,6 @@ class Processes:
 def _child(parent: Thread, flags: str) -> Thread:
     shares_files, shares_place = "CLONE_FILES" in flags, "CLONE_FS" in flags
     return Thread(
-        parent.table if shares_files else Table(dict(parent.table.entries)),
+        parent.table if shares_files else dict(parent.table),
         parent.place if shares_place else Place(parent.place.directory),
     )

@@ -16,14 +16,18 @@ from lychgate_conformance.blackbox.explorer import Failure
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.crash.enumerate import crash_states_after
 from lychgate_conformance.crash.micro_ops import (
+    Change,
+    DataOp,
     EntryAdd,
     EntryDrop,
+    EntryOp,
     MicroOp,
     Rename,
     Scope,
     SizeSet,
     Sync,
     UnitWrite,
+    entry_of,
 )
 from lychgate_conformance.crash.models import MODELS
 from lychgate_conformance.crash.state import CrashState, Symlink
@@ -184,25 +188,22 @@ def _pending(recording: Recording, end: int) -> list[MicroOp]:
     for op in recording.disk.log[:end]:
         if isinstance(op, Sync):
             pending = [] if op.scope is Scope.ALL else [it for it in pending if not _forces(op, it)]
-        elif isinstance(op, (UnitWrite, SizeSet, EntryAdd, EntryDrop, Rename)):
+        elif isinstance(op, Change):
             pending.append(op)
     return pending
 
 
 def _forces(sync: Sync, op: MicroOp) -> bool:
-    if isinstance(op, (UnitWrite, SizeSet)):
+    if isinstance(op, DataOp):
         return sync.scope is not Scope.DIR and op.inode == sync.inode
-    if isinstance(op, (EntryAdd, EntryDrop)):
-        return sync.scope is Scope.DIR and op.parent == sync.inode
-    return isinstance(op, Rename) and sync.scope is Scope.DIR and op.to_parent == sync.inode
+    return isinstance(op, EntryOp) and sync.scope is Scope.DIR and entry_of(op)[0] == sync.inode
 
 
 def _missing(op: MicroOp, recording: Recording, crash_state: CrashState) -> str:
     """What of a micro-op a crash state does not show; empty when it shows all of it, or may."""
     paths = _paths(recording)
-    if isinstance(op, (EntryAdd, EntryDrop, Rename)):
-        parent = op.to_parent if isinstance(op, Rename) else op.parent
-        name = op.to_name if isinstance(op, Rename) else op.name
+    if isinstance(op, EntryOp):
+        parent, name = entry_of(op)
         path = f"{paths.get(parent, '')}{name}"
         there = crash_state.get(path) is not None
         if isinstance(op, EntryDrop):
@@ -216,7 +217,7 @@ def _missing(op: MicroOp, recording: Recording, crash_state: CrashState) -> str:
             )
             return "" if kept else f"the rename to {path}"
         return "" if there else f"the name {path}"
-    if not isinstance(op, (UnitWrite, SizeSet)):
+    if not isinstance(op, DataOp):
         return ""
     contents = [crash_state.get(it) for it in _names_of(op.inode, recording)]
     files = [it for it in contents if isinstance(it, bytes)]

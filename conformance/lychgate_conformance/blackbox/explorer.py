@@ -17,10 +17,9 @@ import random
 import shutil
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
-from functools import partial
 from pathlib import Path
 
-from lychgate_conformance.blackbox.checker import STORE, Checker, Outcome, write_crash_state
+from lychgate_conformance.blackbox.checker import Checker, Left, Outcome
 from lychgate_conformance.blackbox.crash_states import (
     Bounds,
     Met,
@@ -30,7 +29,8 @@ from lychgate_conformance.blackbox.crash_states import (
     kills,
     spread,
 )
-from lychgate_conformance.blackbox.recording import Recording, Unexplained, record
+from lychgate_conformance.blackbox.delivery_checker import checker_for
+from lychgate_conformance.blackbox.recording import Recording, record
 from lychgate_conformance.blackbox.script import (
     Answered,
     Script,
@@ -38,16 +38,14 @@ from lychgate_conformance.blackbox.script import (
     checked,
     place_acks,
 )
-from lychgate_conformance.blackbox.strace import Event, TraceError
+from lychgate_conformance.blackbox.strace import Event
 from lychgate_conformance.blackbox.strace_adapter import Traced
 from lychgate_conformance.blackbox.words import CHANGES, offered
-from lychgate_conformance.blackbox.world import NotUnderstood
+from lychgate_conformance.crash.micro_ops import Recorder
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.oracle.after_crash import View
-from lychgate_conformance.oracle.tasks import TooMany
-from lychgate_conformance.verdict import Inconclusive, NotMeasured
+from lychgate_conformance.protocol.host import KillableHost
 
 _CALL_LIMIT_S = 60.0
 _LOOK_AHEAD = 8
@@ -61,6 +59,8 @@ class Recorded:
     recording: Recording
     history: ScriptHistory
     events: list[Event] = field(default_factory=list)
+    starts: list[tuple[Met, int]] = field(default_factory=list)
+    """One good crash state of each kind that was judged, with its acknowledged words."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +77,14 @@ class Failure:
     depth: int = 1
     start: CrashState | None = None
 
+    @classmethod
+    def unrecorded(
+        cls, script: Script, history: ScriptHistory, left: Left, acked: int, outcome: Outcome
+    ) -> Failure:
+        """Of a store that a real kill or a failed call has left."""
+        met = Met(crash_state_of({}) if isinstance(left, Path) else left, 0)
+        return cls(script, Recording(Recorder()), history, met, acked, outcome, False)
+
 
 @dataclass(slots=True)
 class Tally:
@@ -90,7 +98,6 @@ class Tally:
     recoveries: int = 0
     successions: int = 0
     partial: Partial = field(default_factory=Partial)
-    seconds: float = 0.0
 
     def __str__(self) -> str:
         text = (
@@ -114,19 +121,16 @@ class Explorer:
         self.base = base
         self.bounds = bounds
         self.tally = Tally()
-        self._checkers: dict[tuple[float, int], Checker] = {}
+        self._checkers: dict[tuple[str, int], Checker] = {}
         self._made = 0
         self.left = wait or (lambda: _CALL_LIMIT_S)
 
-    def checker(self, frequency: float, boot: int) -> Checker:
-        """The long-lived adapter for these options, in this boot."""
-        key = frequency, boot
+    def checker(self, script: Script, boot: int) -> Checker:
+        """The long-lived adapter for the options of a script, in this boot."""
+        key = repr(script.opening(0, self.base)), boot
         if key not in self._checkers:
-            self._checkers[key] = self.new_checker(frequency, boot)
+            self._checkers[key] = checker_for(self.target, script, boot)
         return self._checkers[key]
-
-    def new_checker(self, frequency: float, boot: int) -> Checker:
-        return Checker(self.target, frequency, boot)
 
     def end(self) -> None:
         for checker in self._checkers.values():
@@ -140,32 +144,42 @@ class Explorer:
         words = offered(script.words, self.target.methods)
         return self._record(replace(script, words=words), self.world())
 
-    def world(self) -> Path:
-        """An empty directory."""
+    def world(self, start: CrashState | None = None) -> Path:
+        """A new directory: empty, or with these files."""
         self._made += 1
         world = self.base / f"world-{self._made}"
-        world.mkdir()
+        (start or crash_state_of({})).write_to(world)
         return world
+
+    def play(
+        self, script: Script, host_of: Callable[[int], KillableHost], world: Path, first: int = 0
+    ) -> list[Answered]:
+        """Each worker does its words, which are numbered from `first`. Failed when one raises."""
+        answered: list[Answered] = []
+        for place, word in enumerate(script.words, first):
+            host = host_of(word.worker)
+            if word.kind == "exit":
+                host.exit(self.left())
+                answered.append(Answered(word, None, {"ok": None}))
+                continue
+            call, request = script.request(word, place, world, answered)
+            answered.append(checked(word, call, host.ask(request, self.left())))
+        return answered
 
     def _record(self, script: Script, world: Path) -> Recorded:
         adapters: dict[int, Traced] = {}
-        answered: list[Answered] = []
+
+        def host_of(worker: int) -> KillableHost:
+            if worker not in adapters:
+                adapters[worker] = Traced(self.target, world.with_suffix(f".trace-{worker}"))
+            return adapters[worker].host
+
         try:
-            for place, word in enumerate(script.words):
-                if word.worker not in adapters:
-                    output = world.with_suffix(f".trace-{word.worker}")
-                    adapters[word.worker] = Traced(self.target, output)
-                host = adapters[word.worker].host
-                if word.kind == "exit":
-                    host.exit(self.left())
-                    answered.append(Answered(word, None, {"ok": None}))
-                    continue
-                call, request = script.request(word, place, world / STORE, answered)
-                answered.append(checked(word, call, host.ask(request, self.left())))
+            answered = self.play(script, host_of, world)
             events = [it for one in adapters.values() for it in one.finish(self.left())]
         finally:
             for one in adapters.values():
-                one.end()
+                one.host.end()
         stdouts = {worker: one.stdout for worker, one in adapters.items()}
         recording = self.apply(events, world, crash_state_of({}), list(stdouts.values()))
         lines = [(it.adapter, it.at) for it in recording.spoken]
@@ -180,8 +194,6 @@ class Explorer:
         try:
             rebuilt = self.target.claims.rebuilt
             return record(events, world, start, stdouts, os.getcwd(), rebuilt=rebuilt)
-        except (NotUnderstood, TraceError, Unexplained) as error:
-            raise NotMeasured(f"the recording cannot be followed: {error}") from error
         finally:
             shutil.rmtree(world, ignore_errors=True)
 
@@ -190,31 +202,25 @@ class Explorer:
     def host_crashes(self, script: Script, recoveries: int = 0) -> Failure | None:
         """The first failure of any host crash; None when there is none."""
         recorded = self.run(script)
-        starts: list[tuple[Met, int]] = []
-        failure = self.judge(script, recorded, host_crash=True, boot=1, starts=starts)
+        failure = self.judge(script, recorded, boot=1)
         if failure is None and recoveries:
-            failure = self._again(script, recorded, spread(starts, recoveries, _paths))
+            failure = self._again(script, recorded, spread(recorded.starts, recoveries, _paths))
         return failure
 
     def process_kills(self, script: Script) -> Failure | None:
         """The first failure of any kill, by the crash states of one recording."""
-        return self.judge(script, self.run(script), host_crash=False, boot=0)
+        return self.judge(script, self.run(script), boot=0)
 
     def judge(
-        self,
-        script: Script,
-        recorded: Recorded,
-        *,
-        host_crash: bool,
-        boot: int,
-        starts: list[tuple[Met, int]] | None = None,
-        depth: int = 1,
-        start: CrashState | None = None,
-        since: int = 0,
+        self, script: Script, recorded: Recorded, boot: int, since: int = 0
     ) -> Failure | None:
-        """The first failure after at least `since` acknowledged words."""
+        """The first failure after at least `since` acknowledged words.
+
+        `boot` counts the host crashes: 0 for a process kill, 2 for a crash within a recovery.
+        """
+        host_crash, depth = boot > 0, max(boot, 1)
         recording, history = recorded.recording, recorded.history
-        checker = self.checker(script.frequency, boot)
+        checker = self.checker(script, boot)
         parts = {k: found for k, found in groups(recording, history).items() if k >= since}
         budget = self.bounds.states_max if depth == 1 else self.bounds.again_max
         for number, (acked, points) in enumerate(parts.items()):
@@ -227,25 +233,17 @@ class Explorer:
                 met = kills(recording, points, self.bounds, self.tally.partial)
             chosen = self._distinct(met, share)
             budget -= len(chosen)
-            allows = partial(history.allows, acked=acked, host_crash=host_crash)
-            try:
-                failure = self._judge_group(checker, chosen, allows, starts, acked)
-            except TooMany as error:
-                raise Inconclusive(str(error)) from error
+            failure = self._judge_group(checker, chosen, recorded, acked, host_crash)
             if failure is not None:
                 bad, outcome = failure
-                return Failure(
-                    script, recording, history, bad, acked, outcome, host_crash, depth, start
-                )
+                return Failure(script, recording, history, bad, acked, outcome, host_crash, depth)
         return None
 
     def _distinct(self, met: Iterator[Met], share: int) -> list[Met]:
         """So many distinct crash states: all, or half of them the first ones and half a sample."""
-        found: dict[tuple[object, ...], Met] = {}
+        found: dict[CrashState, Met] = {}
         for one in met:
-            found.setdefault(
-                (one.crash_state.paths, one.crash_state.contents, one.crash_state.groups), one
-            )
+            found.setdefault(one.crash_state, one)
             if len(found) >= _LOOK_AHEAD * share:
                 break
         crash_states = list(found.values())
@@ -258,12 +256,7 @@ class Explorer:
         return [*first, *(crash_states[place] for place in chosen)]
 
     def _judge_group(
-        self,
-        checker: Checker,
-        chosen: list[Met],
-        allows: Callable[[View], bool],
-        starts: list[tuple[Met, int]] | None,
-        acked: int,
+        self, checker: Checker, chosen: list[Met], recorded: Recorded, acked: int, host_crash: bool
     ) -> tuple[Met, Outcome] | None:
         firsts: dict[tuple[object, ...], tuple[Met, Outcome]] = {}
         before = checker.done
@@ -272,7 +265,7 @@ class Explorer:
         for _, outcome in checker.outcomes(met.crash_state for met in chosen):
             met = next(by_state)
             self.tally.met += 1
-            if outcome.error or not allows(outcome.view):
+            if outcome.error or not recorded.history.allows(outcome.view, acked, host_crash):
                 if worst is None or _size(met.crash_state) < _size(worst[0].crash_state):
                     worst = met, outcome
             firsts.setdefault(
@@ -285,8 +278,7 @@ class Explorer:
             self.tally.further += 1
             if problem := checker.further(met.crash_state, outcome.view):
                 return met, Outcome(outcome.view, problem)
-        if starts is not None:
-            starts += [(met, acked) for met, _ in firsts.values()]
+        recorded.starts += [(met, acked) for met, _ in firsts.values()]
         return None
 
     # --- depth 2 ------------------------------------------------------------------------------
@@ -298,24 +290,16 @@ class Explorer:
         recovery = script.recovery()
         words = offered(recovery.words, self.target.methods)
         seen_at = next(place for place, it in enumerate(words) if it.kind in CHANGES)
-        checker = self.checker(script.frequency, 1)
-        worlds = [self.world() for _ in starts]
-        for world, (met, _) in zip(worlds, starts, strict=True):
-            world.rmdir()
-            write_crash_state(met.crash_state, world)
+        checker = self.checker(script, 1)
+        worlds = [self.world(met.crash_state) for met, _ in starts]
         output = self.base / f"recoveries-{self._made}.trace"
         adapter = Traced(self.target, output, checker.prefix())
-        all_answered: list[list[Answered]] = []
+        doable = replace(recovery, words=words)
         try:
-            for world in worlds:
-                answered: list[Answered] = []
-                for place, word in enumerate(words):
-                    call, request = script.request(word, 900 + place, world / STORE, answered)
-                    answered.append(checked(word, call, adapter.host.ask(request, self.left())))
-                all_answered.append(answered)
+            all_answered = [self.play(doable, lambda _: adapter.host, it, 900) for it in worlds]
             events = adapter.finish(self.left())
         finally:
-            adapter.end()
+            adapter.host.end()
         said = -1
         for world, answered, (met, acked) in zip(worlds, all_answered, starts, strict=True):
             recording = self.apply(events, world, met.crash_state, [adapter.stdout])
@@ -325,16 +309,9 @@ class Explorer:
             placed = place_acks(lines[before:said], answered, [1])
             history = first.history.second(placed, acked, seen_at)
             self.tally.recoveries += 1
-            failure = self.judge(
-                recovery,
-                Recorded(recording, history),
-                host_crash=True,
-                boot=2,
-                depth=2,
-                start=met.crash_state,
-            )
+            failure = self.judge(recovery, Recorded(recording, history), boot=2)
             if failure is not None:
-                return failure
+                return replace(failure, start=met.crash_state)
         return None
 
 

@@ -9,9 +9,8 @@ from __future__ import annotations
 
 import base64
 
-from lychgate_conformance.blackbox.checker import Checker, Outcome
+from lychgate_conformance.blackbox.checker import Checker
 from lychgate_conformance.crash.state import DIRECTORY, Content, CrashState, Symlink
-from lychgate_conformance.oracle.after_crash import View
 from lychgate_conformance.protocol.wire import Json
 
 BYTES_MAX = 1_000_000
@@ -50,15 +49,8 @@ def seen(crash_state: CrashState, checker: Checker) -> str:
     later."""
     outcome = checker.outcome(crash_state)
     later = "" if outcome.error else checker.further(crash_state, outcome.view)
-    text = "it cannot be opened" if outcome.error else _listed(outcome)
+    text = "it cannot be opened" if outcome.error else str(outcome.view)
     return f"{text}; it cannot be used after that" if later else text
-
-
-def _listed(outcome: Outcome) -> str:
-    if not isinstance(outcome.view, View):
-        return repr(outcome.view)
-    dead = [it.task_id for it in outcome.view.dead]
-    return f"dead={dead} waiting={sorted(it[0] for it in outcome.view.pending)}"
 
 
 def _as_json(content: Content) -> dict[str, Json]:

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from lychgate_conformance.blackbox.calls import RECORDED
-from lychgate_conformance.blackbox.checker import STORE, Left, write_crash_state
+from lychgate_conformance.blackbox.checker import Left
 from lychgate_conformance.blackbox.errnos import FAILING, FAILING_ON_CONNECTIONS
 from lychgate_conformance.blackbox.explorer import Explorer, Recorded
 from lychgate_conformance.blackbox.fault_session import Life
@@ -37,10 +37,9 @@ from lychgate_conformance.blackbox.recording import (
 )
 from lychgate_conformance.blackbox.scope import CONNECTION, About, below, unseen
 from lychgate_conformance.blackbox.script import Answered, Script, checked, place_acks
-from lychgate_conformance.blackbox.strace import Call, Event, TraceError
+from lychgate_conformance.blackbox.strace import Call, Event, RecordingError
 from lychgate_conformance.blackbox.strace_attach import Attached, family
 from lychgate_conformance.blackbox.words import Word, offered, parse_words
-from lychgate_conformance.blackbox.world import NotUnderstood
 from lychgate_conformance.crash.micro_ops import Recorder
 from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.protocol.host import KillableHost, Pool
@@ -51,7 +50,6 @@ OTHER = parse_words("2/open 2/dead:other 2/list 2/close")
 
 _CALLS = tuple(dict.fromkeys((*RECORDED, *FAILING)))
 _ATTEMPTS = 3
-_UNCLEAR = (NotUnderstood, TraceError, Unexplained)
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,10 +140,7 @@ class Faulter:
         found = sites(events, self._about(events, life, injector), life.host.output, verbs)
         recording = Recording(Recorder())
         if not self._remote:
-            try:
-                recording = self._record(events, life, answered).recording
-            except _UNCLEAR as error:
-                raise NotMeasured(f"the recording cannot be followed: {error}") from error
+            recording = self._record(events, life, answered).recording
         self._close(life)
         shutil.rmtree(life.world, ignore_errors=True)
         if not found:
@@ -210,14 +205,14 @@ class Faulter:
         if self._host is None or self._injector is None:
             self._injector = Injector(FAILING_ON_CONNECTIONS if self._remote else FAILING)
             self._host = self.explorer.target.new_process(self._injector.words)
-            before = Life(self.explorer, self._host, self._world(), script)
+            before = Life(self.explorer, self._host, self.setup.crash_state, script)
             for word in script.words:
                 before.do(word)
             if before.end is not None:
                 raise before.end
             if self._can_close:
                 before.do(Word(1, "close"))
-        life = Life(self.explorer, self._host, self._world(), script)
+        life = Life(self.explorer, self._host, self.setup.crash_state, script)
         if self.setup.before is not None:
             leave(self.explorer, self._new_host(), life.world, self.setup.before)
         return life, self._injector
@@ -248,13 +243,6 @@ class Faulter:
 
     def _new_host(self) -> KillableHost:
         return self.explorer.target.new_process() if self._pool is None else self._pool.take()
-
-    def _world(self) -> Path:
-        world = self.explorer.world()
-        if not self._remote:
-            world.rmdir()
-            write_crash_state(self.setup.crash_state, world)
-        return world
 
     def _suffer(self, life: Life, fault: Fault, injector: Injector) -> None:
         """The script with its fault; when this returns no limit is left."""
@@ -299,7 +287,7 @@ class Faulter:
             return None
         try:
             return self._record(events, life, life.answered)
-        except _UNCLEAR:
+        except RecordingError:
             self.unclear += 1
             return None
 
@@ -329,18 +317,10 @@ class Faulter:
 
 def leave(explorer: Explorer, host: KillableHost, world: Path, script: Script) -> list[Answered]:
     """Have a process do a script in a world and end, by itself where the script says so."""
-    answered: list[Answered] = []
     try:
-        for place, word in enumerate(script.words):
-            if word.kind == "exit":
-                host.exit(explorer.left())
-                answered.append(Answered(word, None, {"ok": None}))
-                break
-            call, request = script.request(word, place, world / STORE, answered)
-            answered.append(checked(word, call, host.ask(request, explorer.left())))
+        return explorer.play(script, lambda _: host, world)
     finally:
         host.end()
-    return answered
 
 
 def _set_limit(pid: int, which: int, soft: int | None = None) -> None:

@@ -7,13 +7,12 @@ if it is not open, and some more words are tried.
 from __future__ import annotations
 
 from dataclasses import replace
-from pathlib import Path
 
-from lychgate_conformance.blackbox.checker import STORE
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.faults import Fault
 from lychgate_conformance.blackbox.script import Answered, Script
 from lychgate_conformance.blackbox.words import Word, offered
+from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.protocol.adapter_faults import Finding
 from lychgate_conformance.protocol.host import KillableHost
 from lychgate_conformance.verdict import BackendDied, Inconclusive
@@ -22,9 +21,11 @@ from lychgate_conformance.verdict import BackendDied, Inconclusive
 class Life:
     """One store of one adapter: what was asked of it, and what it said."""
 
-    def __init__(self, explorer: Explorer, host: KillableHost, world: Path, script: Script) -> None:
+    def __init__(
+        self, explorer: Explorer, host: KillableHost, start: CrashState, script: Script
+    ) -> None:
         self.host = host
-        self.world = world
+        self.world = explorer.world(start)
         self.script = script
         self.answered: list[Answered] = []
         self.opened = False
@@ -46,8 +47,7 @@ class Life:
 
     def ask(self, host: KillableHost, word: Word) -> None:
         """Ask any adapter for a word on this store."""
-        place, store = len(self.answered), self.world / STORE
-        call, request = self.script.request(word, place, store, self.answered)
+        call, request = self.script.request(word, len(self.answered), self.world, self.answered)
         limit_s = self._explorer.left()
         try:
             reply = host.ask(request, limit_s)

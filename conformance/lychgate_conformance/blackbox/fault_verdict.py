@@ -17,14 +17,11 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from lychgate_conformance.blackbox.crash_states import Met
+from lychgate_conformance.blackbox.checker import Outcome
 from lychgate_conformance.blackbox.explain import crash_state_lines, explain, problem
 from lychgate_conformance.blackbox.explorer import Explorer, Failure
 from lychgate_conformance.blackbox.fault_runner import Faulted, Setup
-from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.blackbox.script import Answered, ScriptHistory
-from lychgate_conformance.crash.micro_ops import Recorder
-from lychgate_conformance.crash.state import crash_state_of
 from lychgate_conformance.oracle.tasks import TooMany
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Inconclusive
@@ -84,7 +81,7 @@ def judge(explorer: Explorer, setup: Setup, found: Faulted) -> Broken | None:
         raise Inconclusive(f"{found.fault}: {error}") from error
     if found.recorded is not None:
         since = min(found.struck, len(found.recorded.history.answered))
-        crashed = explorer.judge(found.script, found.recorded, host_crash=True, boot=1, since=since)
+        crashed = explorer.judge(found.script, found.recorded, boot=1, since=since)
         if crashed is not None:
             return Broken(found, "and then the host crashes", crashed)
     return None
@@ -130,7 +127,7 @@ def _liar(history: ScriptHistory) -> Answered | None:
 
 def _left(explorer: Explorer, found: Faulted, history: ScriptHistory) -> Failure | None:
     """What is wrong with what is left, without a crash of the host."""
-    checker = explorer.checker(found.script.frequency, 0)
+    checker = explorer.checker(found.script, 0)
     outcome = checker.outcome(found.left)
     acked = len(found.answered)
     text = outcome.error
@@ -139,6 +136,4 @@ def _left(explorer: Explorer, found: Faulted, history: ScriptHistory) -> Failure
             text = checker.further(found.left, outcome.view)
         if not text:
             return None
-    met = Met(crash_state_of({}) if isinstance(found.left, Path) else found.left, 0)
-    answered = replace(outcome, error=text)
-    return Failure(found.script, Recording(Recorder()), history, met, acked, answered, False)
+    return Failure.unrecorded(found.script, history, found.left, acked, Outcome(outcome.view, text))

@@ -26,7 +26,7 @@ from lychgate_conformance.blackbox.errnos import OPENS, STAYING, errnos_of
 from lychgate_conformance.blackbox.injector import Strike
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.blackbox.scope import CONNECTION, About
-from lychgate_conformance.blackbox.strace import Call, Event, bytes_of, descriptor_of, vectors_of
+from lychgate_conformance.blackbox.strace import Call, Event, data_of, descriptor_of
 from lychgate_conformance.crash.micro_ops import SizeSet
 
 DESCRIPTORS = 3
@@ -116,8 +116,7 @@ def answers(call: Call, stdout: str) -> bool:
     """Whether a call ends a line of the adapter's output."""
     if call.name not in ("write", "writev") or descriptor_of(call.args[0]).path != stdout:
         return False
-    data = vectors_of(call.args[1]) if call.name == "writev" else bytes_of(call.args[1])
-    return data.endswith(b"\n")
+    return data_of(call).endswith(b"\n")
 
 
 _FAILS = {"0": "gives nothing", "all": "is lost"}
@@ -249,8 +248,7 @@ def settled(events: list[Event], stdout: str) -> list[Event]:
     go before it could say so."""
     for event in events:
         if isinstance(event, Call) and event.result is None and answers(event, stdout):
-            data = vectors_of(event.args[1]) if event.name == "writev" else bytes_of(event.args[1])
-            event.result = len(data)
+            event.result = len(data_of(event))
     return events
 
 
@@ -272,5 +270,4 @@ def _is_short(call: Call) -> bool:
     """Whether a call that worked wrote a part of what it was given."""
     if call.name not in WRITES or not call.result:
         return False
-    given = bytes_of(call.args[1]) if call.args[1].startswith('"') else vectors_of(call.args[1])
-    return call.result < len(given)
+    return call.result < len(data_of(call))

@@ -13,29 +13,18 @@ Rules of this file
 from __future__ import annotations
 
 import shutil
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 from lychgate_conformance.blackbox.calls import MUTATING
-from lychgate_conformance.blackbox.checker import (
-    STORE,
-    Checker,
-    Left,
-    Outcome,
-    memory_directory,
-    request_to_open,
-)
-from lychgate_conformance.blackbox.crash_states import Met
+from lychgate_conformance.blackbox.checker import Checker, Left, Outcome, memory_directory
 from lychgate_conformance.blackbox.explorer import Failure
 from lychgate_conformance.blackbox.pause import ANSWER, Stop, Tracer
-from lychgate_conformance.blackbox.recording import Recording, snapshot
+from lychgate_conformance.blackbox.recording import snapshot
 from lychgate_conformance.blackbox.script import Answered, Script, ScriptHistory, checked
 from lychgate_conformance.blackbox.words import Word, call_of
-from lychgate_conformance.crash.micro_ops import Recorder
-from lychgate_conformance.crash.state import crash_state_of
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.protocol.host import KillableHost, Pool
 from lychgate_conformance.verdict import BackendDied
@@ -58,10 +47,7 @@ class Killed:
     def failure(self, problem: str) -> Failure:
         """This kill as a failure, to be explained."""
         outcome = Outcome(self.outcome.view, f"killed before {self.at}: {problem}")
-        crash_state = crash_state_of({}) if isinstance(self.left, Path) else self.left
-        met = Met(crash_state, 0)
-        nothing = Recording(Recorder())
-        return Failure(self.script, nothing, self.history, met, self.acked, outcome, False)
+        return Failure.unrecorded(self.script, self.history, self.left, self.acked, outcome)
 
 
 class Killer:
@@ -77,8 +63,6 @@ class Killer:
         self._made = 0
         self.happened = 0
         self.missed: list[int] = []
-        self.seconds = 0.0
-        """How long the kills took, from the start of an adapter to its end."""
 
     def end(self) -> None:
         """Leave nothing behind."""
@@ -93,7 +77,6 @@ class Killer:
 
     def kill(self, script: Script, number: int, checker: Checker) -> Killed | None:
         """One run that ends before the call of this number; None when it did not get there."""
-        begun = time.monotonic()
         with self._world() as world:
             with self._adapter() as host:
                 answered, stop = self._run(host, script, world, (number,))
@@ -101,7 +84,6 @@ class Killer:
                     self.missed.append(number)
                     return None
                 self._tracer.kill(host, self._left())
-            self.seconds += time.monotonic() - begun
             self.happened += 1
             acked = sum(it.reply is not None for it in answered)
             history = script.history(answered, self.target.claims)
@@ -141,7 +123,7 @@ class Killer:
 
     def _warm(self, host: KillableHost) -> None:
         """Have the adapter load its client before it is traced, by a store that is no other's."""
-        opened = request_to_open(_WARM, self.base / "warm", 0.0)
+        opened = Script(()).opening(_WARM, self.base / "warm")
         host.ask(opened, self._left())
         host.ask(call_of(Word(1, "close"), 0, _WARM).request(), self._left())
 
@@ -154,7 +136,7 @@ class Killer:
         stop: Stop | None = None
         self._tracer.arm(stops)
         for place, word in enumerate(script.words):
-            call, request = script.request(word, place, world / STORE, answered)
+            call, request = script.request(word, place, world, answered)
             host.send(request)
             while (found := self._tracer.wait(host, self._left())) is not None:
                 stop = found

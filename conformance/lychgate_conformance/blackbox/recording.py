@@ -16,7 +16,7 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from lychgate_conformance.blackbox.calls import MUTATING, apply
@@ -25,13 +25,13 @@ from lychgate_conformance.blackbox.strace import (
     Call,
     Event,
     Gone,
+    RecordingError,
     TraceError,
-    bytes_of,
+    data_of,
     descriptor_of,
     parse,
     path_of,
     size_of,
-    vectors_of,
 )
 from lychgate_conformance.blackbox.world import Effects
 from lychgate_conformance.claims import REBUILT
@@ -44,10 +44,11 @@ from lychgate_conformance.crash.state import (
     Symlink,
     cached_state,
     crash_state_of,
+    groups_of,
 )
 
 
-class Unexplained(Exception):
+class Unexplained(RecordingError):
     """The files are not those that the recording predicts."""
 
 
@@ -77,7 +78,6 @@ class Recording:
     disk: Recorder
     steps: list[Step] = field(default_factory=list)
     spoken: list[Spoken] = field(default_factory=list)
-    calls: int = 0
     rebuilt: tuple[str, ...] = REBUILT
     """Ends of the names of files that the store rebuilds."""
 
@@ -106,8 +106,8 @@ def record(
 
     `stdouts` are the adapters' standard outputs as strace names them (`pipe:[123]`), `directory`
     is where they were started. Without `is_there`, the world is gone by now: nothing is compared
-    with it. `rebuilt`: ends of the names of files that the store rebuilds. NotUnderstood,
-    TraceError or Unexplained when it cannot be done.
+    with it. `rebuilt`: ends of the names of files that the store rebuilds. RecordingError when it
+    cannot be done.
     """
     processes = Processes(events, directory)
     effects = Effects(Machine(start), str(world), processes)
@@ -129,7 +129,6 @@ def record(
         shown = failed or (event.name in MUTATING and event.worked)
         text = _text(event, effects) if shown else ""
         apply(effects, event)
-        found.calls += 1
         end = len(effects.disk.log)
         if end > begin or failed:
             found.steps.append(Step(event, begin, end, text))
@@ -146,8 +145,7 @@ def _speaks(event: Event, stdouts: Sequence[str]) -> bool:
 
 
 def _said(found: Recording, adapter: int, rests: list[bytes], call: Call) -> None:
-    data = vectors_of(call.args[1]) if call.name == "writev" else bytes_of(call.args[1])
-    *lines, rests[adapter] = (rests[adapter] + data[: call.result]).split(b"\n")
+    *lines, rests[adapter] = (rests[adapter] + data_of(call)[: call.result]).split(b"\n")
     for line in lines:
         found.spoken.append(Spoken(adapter, line, len(found.disk.log)))
         found.disk.ack((adapter, len(found.spoken) - 1))
@@ -195,7 +193,7 @@ def snapshot(world: Path) -> CrashState:
     Unexplained when there is anything else: whatever opens a pipe waits for its other end.
     """
     contents: dict[str, Content] = {}
-    inodes: dict[tuple[int, int], list[str]] = {}
+    inodes: dict[str, tuple[int, int]] = {}
     todo = [""]
     while todo:
         prefix = todo.pop()
@@ -210,13 +208,9 @@ def snapshot(world: Path) -> CrashState:
                 else:
                     status = entry.stat(follow_symlinks=False)
                     contents[path] = _bytes_of(entry.path)
-                    inodes.setdefault((status.st_dev, status.st_ino), []).append(path)
+                    inodes[path] = status.st_dev, status.st_ino
     crash_state = crash_state_of(contents)
-    places = {path: place for place, path in enumerate(crash_state.paths)}
-    groups = sorted(
-        tuple(sorted(places[path] for path in paths)) for paths in inodes.values() if len(paths) > 1
-    )
-    return CrashState(crash_state.paths, crash_state.contents, tuple(groups))
+    return replace(crash_state, groups=groups_of(inodes.get(it, it) for it in crash_state.paths))
 
 
 def _bytes_of(path: str) -> bytes:
@@ -232,11 +226,7 @@ def without_memory(crash_state: CrashState, rebuilt: tuple[str, ...] = REBUILT) 
     """The crash state without files that are rebuilt: absent is one of their legal states."""
     if not any(path.endswith(rebuilt) for path in crash_state.paths):
         return crash_state
-    kept = {
-        p: c
-        for p, c in zip(crash_state.paths, crash_state.contents, strict=True)
-        if not p.endswith(rebuilt)
-    }
+    kept = {path: it for path, it in crash_state.by_path().items() if not path.endswith(rebuilt)}
     return crash_state_of(kept)
 
 

@@ -17,12 +17,13 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from lychgate_conformance.blackbox.checker import memory_directory, request_to_open
+from lychgate_conformance.blackbox.checker import memory_directory
 from lychgate_conformance.blackbox.pause import Tracer, waits
 from lychgate_conformance.blackbox.recording import snapshot
 from lychgate_conformance.blackbox.schedule import Played, Schedule
+from lychgate_conformance.blackbox.script import Script, answer_of
 from lychgate_conformance.blackbox.words import SILENT, Word, call_of, offered, parse_words
-from lychgate_conformance.harness.store import Call, CallError, value_of
+from lychgate_conformance.harness.store import Call, CallError
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.task_history import operation_of, result_of
@@ -157,8 +158,8 @@ class _Play:
         for word in self._later:
             self._do(word)
         for worker in list(self._open):
-            self._leave(worker)
-        self._look()
+            self._leave(worker, "list pending")
+        self._leave(READER, "open list pending dead:later list")  # it was not there before
         self._judge()
 
     # --- words --------------------------------------------------------------------------------
@@ -171,7 +172,7 @@ class _Play:
         call: Call | None = None
         if word.kind == "open":
             frequency = self._played.schedule.frequency
-            request = request_to_open(self._handle, self._world, frequency)
+            request = Script((), frequency).opening(self._handle, self._world)
         else:
             call = call_of(word, self._words, self._handle)
             request = call.request()
@@ -195,9 +196,7 @@ class _Play:
         word, call = asked.word, asked.call
         begun, ended = reply["t"]
         try:
-            if call is None and "error" in reply:
-                raise CallError("open", reply["error"])
-            value = None if call is None else value_of(call, reply)
+            value = answer_of(call, reply)
         except CallError as error:
             self._say(f"{word}   raised {error}")
             late = self._ended is not None and ended > self._ended + GRACE_S * 1e9
@@ -288,9 +287,9 @@ class _Play:
 
     # --- the end --------------------------------------------------------------------------------
 
-    def _leave(self, worker: int) -> None:
+    def _leave(self, worker: int, words: str) -> None:
         """What a worker sees at last; then it closes, or ends where there is no `close`."""
-        for word in offered(parse_words("list pending"), self._runner.target.methods):
+        for word in offered(parse_words(words), self._runner.target.methods):
             self._do(replace(word, worker=worker))
         if "close" in self._runner.target.methods:
             self._do(Word(worker, "close"))
@@ -300,21 +299,8 @@ class _Play:
             now = time.monotonic_ns()
             self._dids.append(Did(worker, oracle.End(), now, now))
 
-    def _look(self) -> None:
-        """A process that was not there looks, adds and looks again."""
-        words = parse_words("open list pending dead:later list")
-        for word in offered(words, self._runner.target.methods):
-            self._do(replace(word, worker=READER))
-        if "close" in self._runner.target.methods:
-            self._do(Word(READER, "close"))
-        else:
-            self._runner.drop(READER)
-
     def _judge(self) -> None:
-        try:
-            found = oracle.outcomes(self._dids, Rules.of(self._runner.target.claims))
-        except oracle.TooMany as error:
-            raise Inconclusive(str(error)) from error
+        found = oracle.outcomes(self._dids, Rules.of(self._runner.target.claims))
         if isinstance(found, oracle.Violation):
             raise Failed(f"no order of the calls explains what was seen: {found}")
 

@@ -21,13 +21,23 @@ from typing import Any
 
 from lychgate_conformance.blackbox.words import Word, call_of, parse_words
 from lychgate_conformance.claims import Claims
-from lychgate_conformance.harness.store import PREFIX, Call, CallError, open_request, value_of
+from lychgate_conformance.harness.store import (
+    PREFIX,
+    Call,
+    CallError,
+    ok_of,
+    open_request,
+    value_of,
+)
 from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.after_crash import View, after_host_crash, fits, views
 from lychgate_conformance.oracle.task_history import operation_of, result_of
 from lychgate_conformance.oracle.tasks import Did, Fate, Operation, Rules, State
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Failed
+
+STORE = "store"
+"""The store's directory below the world."""
 
 LIVES = 100
 """A worker that opens the store again is another one to the oracle, so much further on."""
@@ -47,25 +57,26 @@ class Script:
     def __str__(self) -> str:
         return " ".join(map(str, self.words))
 
-    @property
-    def workers(self) -> int:
-        return max(word.worker for word in self.words)
-
     def recovery(self) -> Script:
         """What is done on a crash state whose recovery is recorded: first all that there is is
         looked at, then something is added."""
         return Script.of("open list pending dead:recovered task:recovered close", self.frequency)
 
     def request(
-        self, word: Word, place: int, path: Path, answered: Sequence[Answered] = ()
+        self, word: Word, place: int, world: Path, answered: Sequence[Answered] = ()
     ) -> tuple[Call | None, Json]:
         """The call and the request of a word, after those that were told."""
-        handle = 1
         if word.kind == "open":
-            options = {"prefix": PREFIX, "fsync_frequency": self.frequency}
-            return None, open_request(handle, path, **options)
-        call = call_of(word, place, handle)
+            return None, self.opening(1, world)
+        call = self.call(word, place, answered)
         return call, call.request()
+
+    def opening(self, handle: int, world: Path) -> Json:
+        """The request that opens the store of a world."""
+        return open_request(handle, world / STORE, prefix=PREFIX, fsync_frequency=self.frequency)
+
+    def call(self, word: Word, place: int, answered: Sequence[Answered]) -> Call:
+        return call_of(word, place, 1)
 
     def history(
         self, answered: Sequence[Answered], claims: Claims, initial: frozenset[Any] | None = None
@@ -111,14 +122,15 @@ class Answered:
         return operation_of(self.call)
 
 
+def answer_of(call: Call | None, reply: Json) -> object:
+    """The value of a call, or of an open. CallError when it raised."""
+    return ok_of("open", reply) if call is None else value_of(call, reply)
+
+
 def checked(word: Word, call: Call | None, reply: Json) -> Answered:
     """The told word. Failed when the call raised: no script gives a reason to."""
     try:
-        if call is None:
-            if "error" in reply:
-                raise CallError("open", reply["error"])
-        else:
-            value_of(call, reply)
+        answer_of(call, reply)
     except CallError as error:
         raise Failed(f"{word}: {error}") from error
     return Answered(word, call, reply)

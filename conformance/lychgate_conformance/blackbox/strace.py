@@ -18,11 +18,20 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from lychgate_conformance.verdict import NotMeasured
+
 STRING_BYTES_MAX = 64 * 1024 * 1024
 """Longer strings would be cut; a cut string is an error for a caller that needs its bytes."""
 
 
-class TraceError(Exception):
+class RecordingError(NotMeasured):
+    """A recording does not say what happened to the files."""
+
+    def __str__(self) -> str:
+        return f"the recording cannot be followed: {self.args[0]}"
+
+
+class TraceError(RecordingError):
     """A line of strace's output that means nothing to us."""
 
 
@@ -110,6 +119,7 @@ _LINE = re.compile(r"(?:\[pid +)?(\d+)\]? +(\d+)\.(\d{9}) (.*)", re.DOTALL)
 _BEGIN = re.compile(r"(\w+)\((.*)", re.DOTALL)
 _RESUMED = re.compile(r"<\.\.\. (\w+) resumed> ?(.*)", re.DOTALL)
 _SECONDS = re.compile(r" <(\d+)\.(\d{9})>$")
+_NUMBER = re.compile(r"0x[0-9a-f]+|-?\d+")
 _ERROR = re.compile(r"-1 (E\w+)")
 _SIGNAL = re.compile(r"--- (\w+) ")
 _UNFINISHED = ("<unfinished ...>", "<detached ...>")
@@ -163,23 +173,12 @@ def _call(pid: int, name: str, text: str, entered: int, line: int, left: int | N
         duration = int(seconds[1]) * 10**9 + int(seconds[2])
         left = entered + duration if left is None else left
     args, end = split_args(text)
-    answer = text[end:].strip()
-    if not answer.startswith("="):  # never left
-        return Call(pid, name, args, None, "", entered, left or entered, line)
-    answer = answer[1:].strip()
-    error = _ERROR.match(answer)
-    return Call(
-        pid,
-        name,
-        args,
-        _number_or_none(answer),
-        error[1] if error else "",
-        entered,
-        entered if left is None else left,
-        line,
-        answer,
-        "(INJECTED)" in answer,
-    )
+    rest = text[end:].strip()
+    answer = rest[1:].strip() if rest.startswith("=") else ""  # else it was never left
+    number, failed = _NUMBER.match(answer), _ERROR.match(answer)
+    result, error = int(number[0], 0) if number else None, failed[1] if failed else ""
+    injected = "(INJECTED)" in answer
+    return Call(pid, name, args, result, error, entered, left or entered, line, answer, injected)
 
 
 _CLOSING = {"[": "]", "{": "}", "(": ")"}
@@ -215,11 +214,6 @@ def split_args(text: str) -> tuple[tuple[str, ...], int]:
     if last := text[start:position].strip():
         args.append(last)
     return tuple(args), position + 1
-
-
-def _number_or_none(answer: str) -> int | None:
-    match = re.match(r"(0x[0-9a-f]+|-?\d+)", answer)
-    return int(match[1], 0) if match else None
 
 
 # --- arguments --------------------------------------------------------------------------------
@@ -272,6 +266,11 @@ def descriptor_of(arg: str) -> Descriptor:
 def vectors_of(arg: str) -> bytes:
     """The bytes of an array of vectors, joined."""
     return b"".join(bytes_of(text) for text in _BASES.findall(arg))
+
+
+def data_of(call: Call) -> bytes:
+    """The bytes that a write of any kind was given."""
+    return vectors_of(call.args[1]) if "writev" in call.name else bytes_of(call.args[1])
 
 
 def flags_of(arg: str) -> frozenset[str]:

@@ -49,7 +49,3 @@ class Traced:
         """Let it end by itself; the events of its whole life."""
         self.host.exit(limit_s)
         return read_trace(self.output)
-
-    def end(self) -> None:
-        """Nothing of it is left."""
-        self.host.end()

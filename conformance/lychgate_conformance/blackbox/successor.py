@@ -11,7 +11,6 @@ from collections import Counter
 from dataclasses import replace
 
 from lychgate_conformance.blackbox.calls import RECORDED
-from lychgate_conformance.blackbox.checker import STORE
 from lychgate_conformance.blackbox.explorer import Explorer, Failure, Recorded
 from lychgate_conformance.blackbox.injector import Injector, Strike
 from lychgate_conformance.blackbox.recording import read_trace
@@ -43,7 +42,7 @@ def crashes_after_kills(
         script = Script((*before.words, *after.words), before.frequency)
         explorer.bounds = replace(explorer.bounds, states_max=explorer.bounds.again_max)
         since = len(before.words)
-        failure = explorer.judge(script, recorded, host_crash=True, boot=1, since=since)
+        failure = explorer.judge(script, recorded, boot=1, since=since)
         if failure is not None:
             return failure
     if missed and len(missed) == len(places):
@@ -83,7 +82,7 @@ def _succeed(explorer: Explorer, before: Script, after: Script, place: Strike) -
         attached = Attached(first.pid, output, RECORDED)
         injector.arm(explorer.base, [place])
         for number, word in enumerate(before.words):
-            call, request = before.request(word, number, world / STORE, answered)
+            call, request = before.request(word, number, world, answered)
             try:
                 reply = first.ask(request, explorer.left())
             except BackendDied:
@@ -97,15 +96,14 @@ def _succeed(explorer: Explorer, before: Script, after: Script, place: Strike) -
             return None
         answered.append(Answered(Word(1, "exit"), None, {"ok": None}))
         second = Traced(explorer.target, world.with_suffix(".second"))
-        for number, word in enumerate(after.words, 100):
-            call, request = after.request(word, number, world / STORE, answered)
-            answered.append(checked(word, call, second.host.ask(request, explorer.left())))
+        host = second.host
+        answered += explorer.play(after, lambda _: host, world, 100)
         events: list[Event] = [*ended, *second.finish(explorer.left())]
     finally:
         first.end()
         injector.end()
         if second is not None:
-            second.end()
+            second.host.end()
     recording = explorer.apply(events, world, crash_state_of({}), [stdout, second.stdout])
     lines = [(it.adapter, it.at) for it in recording.spoken]
     placed = place_acks(lines, answered, [1, after.words[0].worker])

@@ -76,3 +76,8 @@ def numbers(machine: str = "", *, failing: bool = False) -> dict[int, tuple[str,
             if number is not None
         }
     return {}
+
+
+def files_of(name: str) -> Files:
+    """Which arguments of a call name its files."""
+    return _TABLE[name.replace("mknod", "mkdir")][0]

@@ -10,18 +10,18 @@ from __future__ import annotations
 import os
 
 from lychgate_conformance.blackbox.descriptors import Opened, Processes
-from lychgate_conformance.blackbox.strace import Call, descriptor_of, path_of
+from lychgate_conformance.blackbox.strace import Call, RecordingError, descriptor_of, path_of
+from lychgate_conformance.blackbox.syscalls import files_of
 from lychgate_conformance.claims import REBUILT
 from lychgate_conformance.crash.machine import Machine
 from lychgate_conformance.crash.micro_ops import Scope
 
 
-class NotUnderstood(Exception):
+class NotUnderstood(RecordingError):
     """A call that may change the store's files, and that this recorder cannot follow."""
 
     def __init__(self, call: Call, why: str) -> None:
         super().__init__(f"{call.name} (line {call.line} of the trace): {why}")
-        self.call = call
 
 
 class Effects:
@@ -35,8 +35,6 @@ class Effects:
         self.processes = processes
         self.rebuilt: tuple[str, ...] = REBUILT
         """Ends of the names of files that the store rebuilds, and may map."""
-        self.mapped: set[int] = set()
-        """Inodes whose bytes change without a call."""
         self.failed: dict[int, int] = {}
         """Directories whose fsync has failed, and the length of the log then."""
 
@@ -48,13 +46,16 @@ class Effects:
             return "/"
         return path[len(self.world) :] if path.startswith(f"{self.world}/") else None
 
-    def path(self, call: Call, arg: str, at: str | None = None) -> str | None:
-        """A path argument below the world, `.` and `..` and symlinks on the way followed."""
-        name = path_of(arg)
+    def paths(self, call: Call) -> list[str | None]:
+        """The paths of a call below the world, `.` and `..` and symlinks on the way followed."""
+        return [self._path(call, it, at) for at, it in files_of(call.name) if it is not None]
+
+    def _path(self, call: Call, arg: int, at: int | None) -> str | None:
+        name = path_of(call.args[arg])
         if not os.path.isabs(name):
             base = self.processes.thread(call.pid).place.directory
             if at is not None:
-                where = descriptor_of(at)
+                where = descriptor_of(call.args[at])
                 base = where.path if where.number >= 0 else base
             name = f"{base}/{name}" if name else base
         found = self.inside(os.path.normpath(name))
@@ -66,7 +67,7 @@ class Effects:
     def opened(self, call: Call, arg: str) -> Opened | None:
         """Our description behind a descriptor; None when it leads outside."""
         where = descriptor_of(arg)
-        entry = self.processes.thread(call.pid).table.entries.get(where.number)
+        entry = self.processes.thread(call.pid).table.get(where.number)
         if entry is not None:
             return entry[0]
         if self.inside(where.path) is not None and not where.deleted:
@@ -75,11 +76,17 @@ class Effects:
 
     def open_as(self, call: Call, opened: Opened, cloexec: bool) -> None:
         assert call.result is not None
-        self.processes.thread(call.pid).table.entries[call.result] = opened, cloexec
+        self.processes.thread(call.pid).table[call.result] = opened, cloexec
+
+    def close_on_exec(self, call: Call, closes: bool) -> None:
+        """Sets that flag of the call's descriptor."""
+        if (opened := self.opened(call, call.args[0])) is not None:
+            table = self.processes.thread(call.pid).table
+            table[descriptor_of(call.args[0]).number] = opened, closes
 
     # --- bytes --------------------------------------------------------------------------------
 
-    def write(self, call: Call, opened: Opened, data: bytes, offset: int | None) -> None:
+    def write(self, opened: Opened, data: bytes, offset: int | None) -> None:
         """Bytes at an offset, or at the position or the end."""
         node = self.disk.nodes[opened.inode]
         at = opened.position if offset is None else offset

@@ -48,8 +48,7 @@ def bounded_set(disk: Recorder, state: OrderedState, model: Model, limits: Limit
         tried += 1
         family = _build(disk, state, model, included)
         if family is not None:
-            contents = tuple(slot.contents for slot in family.slots)
-            families.setdefault((family.paths, family.places, contents), family)
+            families.setdefault(family.key, family)
     extremes = [_build(disk, state, model, every) for every in (items, [])]
     torn: list[Family] = []
     if model.torn_prefixes:

@@ -26,16 +26,15 @@ from lychgate_conformance.crash.file_states import (
     free_variants,
 )
 from lychgate_conformance.crash.micro_ops import (
-    EntryAdd,
-    EntryDrop,
+    EntryOp,
     Kind,
     Recorder,
-    Rename,
     Scope,
     SizeSet,
     Sync,
     SyncFailed,
     UnitWrite,
+    entry_of,
 )
 from lychgate_conformance.crash.models import Model, Order
 from lychgate_conformance.crash.ordered import read_log
@@ -91,7 +90,7 @@ class Enumerator:
         if order is Order.ALL:
             return kill_set(disk, end, read_log(disk, end, self.model), self.model)
         if order is Order.FREE:
-            found = self._free(disk, read_free(disk, end, self.model))
+            found = self.unordered(disk, end)
         else:
             state = read_log(disk, end, self.model)
             found = ordered_set(disk, state, self.model, self.limits)
@@ -99,7 +98,9 @@ class Enumerator:
 
     # --- the free order -----------------------------------------------------------------------
 
-    def _free(self, disk: Recorder, state: FreeState) -> CrashStates | None:
+    def unordered(self, disk: Recorder, upto: int) -> CrashStates | None:
+        """All crash states of a crash after `upto` micro-ops; None when they are too many."""
+        state = read_free(disk, upto, self.model)
         limit = self.limits.states_max
         bindings: dict[int, list[dict[str, int]]] = {}
         choices = 1
@@ -172,7 +173,7 @@ def read_free(disk: Recorder, upto: int, model: Model) -> FreeState:
     state = FreeState()
     for number, node in disk.nodes.items():
         if node.kind is Kind.FILE:
-            state.files[number] = FileState.of(node)
+            state.files[number] = FileState(node.base_raw, node.base_size)
         elif node.kind is Kind.DIR:
             state.dirs[number] = DirState(dict(node.base_entries))
     log = disk.log[:upto]
@@ -183,10 +184,8 @@ def read_free(disk: Recorder, upto: int, model: Model) -> FreeState:
             file.last_write = disk.writes.get(op.call, file.last_write)
         elif isinstance(op, SizeSet):
             state.files[op.inode].pending.append(op)
-        elif isinstance(op, (EntryAdd, EntryDrop)):
-            state.dirs[op.parent].pending.append(op)
-        elif isinstance(op, Rename):
-            for parent in {op.parent, op.to_parent}:
+        elif isinstance(op, EntryOp):
+            for parent in {op.parent, entry_of(op)[0]}:
                 state.dirs[parent].pending.append(op)
         elif isinstance(op, Sync):
             if model.forces(op, log):

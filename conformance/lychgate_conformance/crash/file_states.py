@@ -19,8 +19,8 @@ from itertools import product
 from lychgate_conformance.crash.micro_ops import (
     EntryAdd,
     EntryDrop,
+    EntryOp,
     Growth,
-    Node,
     Rename,
     SizeSet,
     UnitWrite,
@@ -28,8 +28,6 @@ from lychgate_conformance.crash.micro_ops import (
 )
 from lychgate_conformance.crash.models import NUL, Model
 from lychgate_conformance.crash.state import Content
-
-EntryOp = EntryAdd | EntryDrop | Rename
 
 
 @dataclass(slots=True)
@@ -41,11 +39,6 @@ class FileState:
     units: dict[int, bytes] = field(default_factory=dict)
     pending: list[UnitWrite | SizeSet] = field(default_factory=list)
     last_write: WriteCall | None = None
-
-    @classmethod
-    def of(cls, node: Node) -> FileState:
-        """As it was when the disk was mounted."""
-        return cls(node.base_raw, node.base_size)
 
     def force(self) -> None:
         """All that is pending becomes durable."""
@@ -259,9 +252,6 @@ def _torn_overwrites(
 
 # --- names ------------------------------------------------------------------------------------
 
-Binding = tuple[tuple[str, int | None], ...]
-"""Names and the inodes that they are bound to."""
-
 
 @dataclass(slots=True)
 class DirState:
@@ -321,7 +311,7 @@ def entry_steps(op: EntryOp, parent: int, model: Model) -> list[EntryOp]:
 
 def free_bindings(state: DirState, parent: int, model: Model) -> tuple[list[dict[str, int]], int]:
     """Every outcome of a subset of the pending ops, and the number of subsets."""
-    outcomes: dict[Binding, dict[str, int]] = {_binding(state.entries): dict(state.entries)}
+    outcomes = {frozenset(state.entries.items()): dict(state.entries)}
     subsets = 1
     for op in state.pending:
         for step in entry_steps(op, parent, model):
@@ -329,9 +319,5 @@ def free_bindings(state: DirState, parent: int, model: Model) -> tuple[list[dict
             for entries in list(outcomes.values()):
                 after = dict(entries)
                 apply_entry(step, parent, after)
-                outcomes.setdefault(_binding(after), after)
+                outcomes.setdefault(frozenset(after.items()), after)
     return list(outcomes.values()), subsets
-
-
-def _binding(entries: dict[str, int]) -> Binding:
-    return tuple(sorted(entries.items()))

@@ -13,35 +13,29 @@ from __future__ import annotations
 
 import errno
 import os
+from collections.abc import Iterator
 from typing import Protocol
 
 from lychgate.core.fs import OpenMode
-
+from lychgate_conformance.crash.file_states import names_of
 from lychgate_conformance.crash.micro_ops import (
     BLOCK_BYTES,
     ROOT,
-    EntryAdd,
-    EntryDrop,
+    EntryOp,
     Kind,
+    MicroOp,
     Node,
     Recorder,
-    Rename,
     Scope,
     Sync,
     SyncFailed,
     UnitWrite,
+    entry_of,
 )
 from lychgate_conformance.crash.state import CrashState, crash_state_of
 
 _NAME_BYTES_MAX = 255
 _LINKS_MAX = 40
-
-_WRITES = {
-    OpenMode.READ: False,
-    OpenMode.APPEND: True,
-    OpenMode.CREATE_NEW: True,
-    OpenMode.LOCK: True,
-}
 
 
 class Crashed(BaseException):
@@ -61,7 +55,7 @@ class Description:
     def __init__(self, node: Node, mode: OpenMode, path: str = "") -> None:
         self.node = node
         self.path = path
-        self.writes = _WRITES[mode]
+        self.writes = mode is not OpenMode.READ
         self.appends = mode in (OpenMode.APPEND, OpenMode.CREATE_NEW)
         self.position = 0
         self.references = 1
@@ -279,27 +273,20 @@ class Machine:
 
 def dirty_units(disk: Recorder, inode: int) -> list[int]:
     """The units of a file that were written since it was last synced or failed to be."""
-    found: set[int] = set()
-    for op in reversed(disk.log):
-        if isinstance(op, UnitWrite) and op.inode == inode:
-            found.add(op.unit)
-        elif isinstance(op, Sync) and (op.scope is Scope.ALL or op.inode == inode):
-            break
-        elif isinstance(op, SyncFailed) and op.inode == inode:
-            break
-    return sorted(found)
+    ops = _since_sync(disk, inode)
+    return sorted({op.unit for op in ops if isinstance(op, UnitWrite) and op.inode == inode})
 
 
 def dirty_names(disk: Recorder, directory: int) -> list[str]:
     """The names of a directory that changed since it was last synced or failed to be."""
-    found: set[str] = set()
+    ops = [op for op in _since_sync(disk, directory) if isinstance(op, EntryOp)]
+    here = [op for op in ops if directory in (op.parent, entry_of(op)[0])]
+    return sorted({name for op in here for name in names_of(op)})
+
+
+def _since_sync(disk: Recorder, inode: int) -> Iterator[MicroOp]:
     for op in reversed(disk.log):
-        if isinstance(op, (EntryAdd, EntryDrop)) and op.parent == directory:
-            found.add(op.name)
-        elif isinstance(op, Rename) and directory in (op.parent, op.to_parent):
-            found |= {op.name, op.to_name}
-        elif isinstance(op, Sync) and (op.scope is Scope.ALL or op.inode == directory):
-            break
-        elif isinstance(op, SyncFailed) and op.inode == directory:
-            break
-    return sorted(found)
+        of_all = isinstance(op, Sync) and op.scope is Scope.ALL
+        if of_all or (isinstance(op, (Sync, SyncFailed)) and op.inode == inode):
+            return
+        yield op

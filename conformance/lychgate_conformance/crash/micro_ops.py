@@ -19,7 +19,7 @@ Rules of this file
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 BLOCK_BYTES = 4096
 """The block of the modelled file systems: where growth inside and into new blocks part."""
@@ -52,11 +52,15 @@ class Scope(enum.Enum):
 
 
 @dataclass(slots=True)
-class UnitWrite:
-    """W(i,u,v), or Z(i,u) when `zeroing`: version `version` of a unit, its content in `data`."""
-
+class _Logged:
     index: int
     call: int
+
+
+@dataclass(slots=True)
+class UnitWrite(_Logged):
+    """W(i,u,v), or Z(i,u) when `zeroing`: version `version` of a unit, its content in `data`."""
+
     inode: int
     unit: int
     version: int
@@ -66,11 +70,9 @@ class UnitWrite:
 
 
 @dataclass(slots=True)
-class SizeSet:
+class SizeSet(_Logged):
     """S(i,n): from `before` to `size`."""
 
-    index: int
-    call: int
     inode: int
     before: int
     size: int
@@ -78,33 +80,26 @@ class SizeSet:
 
 
 @dataclass(slots=True)
-class EntryAdd:
+class _OnEntry(_Logged):
+    parent: int
+    name: str
+    inode: int
+
+
+@dataclass(slots=True)
+class EntryAdd(_OnEntry):
     """D+(d,name,i)."""
 
-    index: int
-    call: int
-    parent: int
-    name: str
-    inode: int
-
 
 @dataclass(slots=True)
-class EntryDrop:
+class EntryDrop(_OnEntry):
     """D-(d,name,i)."""
 
-    index: int
-    call: int
-    parent: int
-    name: str
-    inode: int
-
 
 @dataclass(slots=True)
-class Rename:
+class Rename(_Logged):
     """R(d1,n1,d2,n2,i,j): `inode` moves, `replaced` (or None) loses the name."""
 
-    index: int
-    call: int
     parent: int
     name: str
     to_parent: int
@@ -114,29 +109,25 @@ class Rename:
 
 
 @dataclass(slots=True)
-class Sync:
+class Sync(_Logged):
     """A sync that returned success.
 
     `hollow`: of a directory, after one that failed, with nothing changed since. On btrfs it makes
     nothing durable."""
 
-    index: int
-    call: int
     scope: Scope
     inode: int
     hollow: bool = False
 
 
 @dataclass(slots=True)
-class SyncFailed:
+class SyncFailed(_Logged):
     """A sync that failed and lost `lost_units` (file) or `lost_names` (directory).
 
     `reverted`: the cache went back to the durable state as well (btrfs); otherwise the cache shows
     the new bytes and counts them as clean, so that no later sync writes them (ext4, xfs).
     """
 
-    index: int
-    call: int
     inode: int
     lost_units: frozenset[int]
     lost_names: frozenset[str]
@@ -144,16 +135,34 @@ class SyncFailed:
 
 
 @dataclass(slots=True)
-class Ack:
+class Ack(_Logged):
     """ACK(x): an output that somebody could have acted on."""
 
-    index: int
-    call: int
     what: object
 
 
-Meta = SizeSet | EntryAdd | EntryDrop | Rename
-MicroOp = UnitWrite | SizeSet | EntryAdd | EntryDrop | Rename | Sync | SyncFailed | Ack
+DataOp = UnitWrite | SizeSet
+EntryOp = EntryAdd | EntryDrop | Rename
+Meta = SizeSet | EntryOp
+Change = DataOp | EntryOp
+MicroOp = Change | Sync | SyncFailed | Ack
+
+
+def entry_of(op: EntryOp) -> tuple[int, str]:
+    """The directory and the name that an op changes; of a rename, the new ones."""
+    return (op.to_parent, op.to_name) if isinstance(op, Rename) else (op.parent, op.name)
+
+
+def entries_of(op: Change) -> set[tuple[int, str]]:
+    """Every directory entry that an op adds or removes."""
+    return set() if isinstance(op, DataOp) else {(op.parent, op.name), entry_of(op)}
+
+
+def touched(op: MicroOp) -> set[int]:
+    """The inodes that an op changes (not the directories)."""
+    if isinstance(op, Rename) and op.replaced is not None:
+        return {op.inode, op.replaced}
+    return {op.inode} if isinstance(op, Change) else set()
 
 
 @dataclass(slots=True)
@@ -168,29 +177,28 @@ class WriteCall:
     before: int  # the file's size
 
 
+@dataclass(slots=True, eq=False)
 class Node:
     """An inode as every process sees it, and as it was when the disk was mounted (`base_*`)."""
 
-    __slots__ = (
-        "number", "kind", "data", "entries", "target", "links", "mode", "uid", "gid",
-        "label", "versions", "base_raw", "base_size", "base_entries",
-    )  # fmt: skip
+    number: int
+    kind: Kind
+    label: str  # the name it was born with: the same in every interleaving
+    data: bytearray = field(default_factory=bytearray)
+    entries: dict[str, int] = field(default_factory=dict)
+    target: str = ""
+    links: int = 0
+    mode: int = 0o600
+    uid: int = 0
+    gid: int = 0
+    versions: dict[int, int] = field(default_factory=dict)
+    base_raw: bytes = b""  # durable bytes at mount; those beyond `base_size` are hidden
+    base_size: int = 0
+    base_entries: dict[str, int] = field(default_factory=dict)
 
-    def __init__(self, number: int, kind: Kind, label: str) -> None:
-        self.number = number
-        self.kind = kind
-        self.label = label  # the name it was born with: the same in every interleaving
-        self.data = bytearray()
-        self.entries: dict[str, int] = {}
-        self.target = ""
-        self.links = 0
-        self.mode = 0o600
-        self.uid = 0
-        self.gid = 0
-        self.versions: dict[int, int] = {}
-        self.base_raw = b""  # durable bytes at mount; those beyond `base_size` are hidden
-        self.base_size = 0
-        self.base_entries: dict[str, int] = {}
+    @property
+    def first_name(self) -> str:
+        return self.label.rpartition("#")[0]
 
 
 ROOT = 1

@@ -13,13 +13,14 @@ metadata op in it, the metadata ops that this one needs. Bytes are free, except 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from lychgate_conformance.crash.micro_ops import (
     BLOCK_BYTES,
     EntryAdd,
     EntryDrop,
+    EntryOp,
     Growth,
     Meta,
     MicroOp,
@@ -30,6 +31,9 @@ from lychgate_conformance.crash.micro_ops import (
     Sync,
     SyncFailed,
     UnitWrite,
+    entries_of,
+    entry_of,
+    touched,
 )
 from lychgate_conformance.crash.models import Data, Model, Order
 
@@ -76,7 +80,7 @@ def read_log(disk: Recorder, upto: int, model: Model) -> OrderedState:
         elif isinstance(op, SyncFailed):
             if op.reverted or model.order is not Order.ALL:  # else the cache still has it
                 _lose(state, op)
-        elif isinstance(op, (SizeSet, EntryAdd, EntryDrop, Rename)):
+        elif isinstance(op, Meta):
             state.needs.append(frozenset(_needs(state, op, model)))
             if _floats(state, op, model):
                 state.floating.add(len(state.meta))
@@ -94,21 +98,6 @@ def _floats(state: OrderedState, op: Meta, model: Model) -> bool:
     if op.growth is Growth.IN and op.before <= state.durable_blocks.get(op.inode, 0) * BLOCK_BYTES:
         return model.growth_in_floats
     return True
-
-
-def touched(op: Meta) -> set[int]:
-    """The inodes that an op changes (not the directories)."""
-    if isinstance(op, Rename) and op.replaced is not None:
-        return {op.inode, op.replaced}
-    return {op.inode}
-
-
-def _places(op: Meta) -> set[tuple[int, str]]:
-    if isinstance(op, SizeSet):
-        return set()
-    if isinstance(op, Rename):
-        return {(op.parent, op.name), (op.to_parent, op.to_name)}
-    return {(op.parent, op.name)}
 
 
 def _needs(state: OrderedState, op: Meta, model: Model) -> Iterator[int]:
@@ -134,12 +123,12 @@ def _related(earlier: Meta, op: Meta, model: Model) -> bool:
     change does not pull in its parent."""
     if isinstance(op, SizeSet):
         return isinstance(earlier, SizeSet) and earlier.inode == op.inode
-    parents = {parent for parent, _ in _places(op)}
+    parents = {parent for parent, _ in entries_of(op)}
     if touched(earlier) & (touched(op) | parents):
         return True
     if model.order is Order.OBJECT:
-        return bool(_places(earlier) & _places(op))
-    return bool({parent for parent, _ in _places(earlier)} & parents)
+        return bool(entries_of(earlier) & entries_of(op))
+    return bool({parent for parent, _ in entries_of(earlier)} & parents)
 
 
 # --- what a sync forces -----------------------------------------------------------------------
@@ -154,7 +143,7 @@ def _force(state: OrderedState, sync: Sync, model: Model) -> None:
     if model.order is Order.JOURNAL:
         last = max(roots - state.floating, default=0)
         roots |= set(range(last)) - state.floating
-    state.forced |= closure(roots - state.lost, state.needs)
+    state.forced |= closure(roots - state.lost, state.needs.__getitem__)
     for (inode, number), versions in state.writes.items():
         if everything or inode == sync.inode:
             state.floor[inode, number] = len(versions)
@@ -169,7 +158,7 @@ def _asks_for(state: OrderedState, sync: Sync, op: Meta, model: Model) -> bool:
         if isinstance(op, SizeSet):
             return False
         own_name = op.inode == inode and model.order is not Order.FREE
-        return inode in {parent for parent, _ in _places(op)} or own_name
+        return inode in {parent for parent, _ in entries_of(op)} or own_name
     if isinstance(op, SizeSet):
         return op.inode == inode
     if sync.scope is Scope.DATA:
@@ -185,30 +174,20 @@ def _asks_for(state: OrderedState, sync: Sync, op: Meta, model: Model) -> bool:
 
 
 def _ancestors(state: OrderedState, inode: int) -> set[int]:
-    """Directories on the way to an inode, as far as the log has made them."""
-    found: set[int] = set()
-    todo = {inode}
-    while todo:
-        child = todo.pop()
-        for op in state.meta:
-            if isinstance(op, SizeSet) or op.inode != child:
-                continue
-            parent = op.to_parent if isinstance(op, Rename) else op.parent
-            if parent not in found:
-                found.add(parent)
-                todo.add(parent)
-    return found
+    """An inode and the directories on the way to it, as far as the log has made them."""
+    ops = [op for op in state.meta if isinstance(op, EntryOp)]
+    return closure([inode], lambda child: (entry_of(op)[0] for op in ops if op.inode == child))
 
 
-def closure(roots: set[int], needs: list[frozenset[int]]) -> set[int]:
-    """The roots and all that they need."""
+def closure(roots: Iterable[int], following: Callable[[int], Iterable[int]]) -> set[int]:
+    """The roots and all that can be reached from them."""
     found: set[int] = set()
     todo = list(roots)
     while todo:
-        position = todo.pop()
-        if position not in found:
-            found.add(position)
-            todo.extend(needs[position])
+        one = todo.pop()
+        if one not in found:
+            found.add(one)
+            todo.extend(following(one))
     return found
 
 
@@ -222,7 +201,7 @@ def _lose(state: OrderedState, failed: SyncFailed) -> None:
         if position in state.forced:
             continue
         gone = failed.reverted and isinstance(op, SizeSet) and op.inode == failed.inode
-        names = {name for parent, name in _places(op) if parent == failed.inode}
+        names = {name for parent, name in entries_of(op) if parent == failed.inode}
         if gone or names & failed.lost_names:
             state.lost.add(position)
     state.needs = [needs - state.lost for needs in state.needs]

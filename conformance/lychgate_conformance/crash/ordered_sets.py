@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import product
+from math import prod
 
-from lychgate_conformance.crash.file_states import EntryOp, Variants, apply_entry, filling
+from lychgate_conformance.crash.file_states import Variants, apply_entry, filling
 from lychgate_conformance.crash.micro_ops import (
     BLOCK_BYTES,
     Growth,
     Kind,
     Recorder,
-    Rename,
     SizeSet,
+    entry_of,
 )
 from lychgate_conformance.crash.models import GARBAGE, Model, Order
 from lychgate_conformance.crash.ordered import OrderedState, UnitKey, version_bounds
@@ -48,7 +49,7 @@ def ordered_set(
                 fixed = fixed_slot(disk.nodes[inode])
                 if fixed is None:
                     bounds = _bounds_of(inode, low, high)
-                    if _too_many(bounds, limits):
+                    if prod(top - least + 1 for least, top in bounds.values()) > limits.states_max:
                         return None
                     variants = _variants(disk, state, inode, sizes[inode], bounds, model)
                     if inode in reused:
@@ -57,9 +58,7 @@ def ordered_set(
                     fixed = Slot(tuple(variants.whole), variants.whole)
                 slots[inode] = fixed
             family = family_of(tree, slots)
-            key = (family.paths, family.places, tuple(slot.contents for slot in family.slots))
-            if key not in families:
-                families[key] = family
+            if families.setdefault(family.key, family) is family:
                 total += family.size
         choices += count
         if total > limits.states_max or choices > 4 * limits.states_max:
@@ -104,15 +103,9 @@ def settle(
         if isinstance(op, SizeSet):
             sizes[op.inode] = op.size
         else:
-            for parent in _parents(op):
+            for parent in {op.parent, entry_of(op)[0]}:
                 apply_entry(op, parent, entries[parent])
     return entries, sizes
-
-
-def _parents(op: EntryOp) -> tuple[int, ...]:
-    if isinstance(op, Rename) and op.parent != op.to_parent:
-        return (op.parent, op.to_parent)
-    return (op.parent,)
 
 
 Bounds = dict[int, tuple[int, int]]
@@ -121,13 +114,6 @@ Bounds = dict[int, tuple[int, int]]
 
 def _bounds_of(inode: int, low: dict[UnitKey, int], high: dict[UnitKey, int]) -> Bounds:
     return {key[1]: (low.get(key, 0), top) for key, top in high.items() if key[0] == inode}
-
-
-def _too_many(bounds: Bounds, limits: Limits) -> bool:
-    total = 1
-    for lowest, highest in bounds.values():
-        total *= highest - lowest + 1
-    return total > limits.states_max
 
 
 def _variants(

@@ -14,11 +14,12 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from lychgate_conformance.crash.file_states import apply_entry
 from lychgate_conformance.crash.micro_ops import (
     ROOT,
     Ack,
-    EntryAdd,
-    EntryDrop,
+    Change,
+    EntryOp,
     Kind,
     MicroOp,
     Node,
@@ -28,8 +29,10 @@ from lychgate_conformance.crash.micro_ops import (
     SizeSet,
     Sync,
     UnitWrite,
+    entry_of,
+    touched,
 )
-
+from lychgate_conformance.crash.ordered import closure
 
 # --- from the beginning -------------------------------------------------------------------------
 
@@ -40,19 +43,9 @@ def mounted(recorded: Recorder) -> Recorder:
     disk.nodes = {}
     disk.writes = recorded.writes
     for number, node in recorded.nodes.items():
-        fresh = _empty(node)
-        fresh.base_entries = node.base_entries
-        fresh.data[:] = node.base_raw[: node.base_size]
-        fresh.entries = dict(node.base_entries)
-        disk.nodes[number] = fresh
+        data, entries = bytearray(node.base_raw[: node.base_size]), dict(node.base_entries)
+        disk.nodes[number] = replace(node, data=data, entries=entries, versions={})
     return disk
-
-
-def _empty(node: Node) -> Node:
-    fresh = Node(node.number, node.kind, node.label)
-    fresh.target = node.target
-    fresh.base_raw, fresh.base_size = node.base_raw, node.base_size
-    return fresh
 
 
 def carry(disk: Recorder, log: Iterable[MicroOp]) -> None:
@@ -67,13 +60,9 @@ def carry(disk: Recorder, log: Iterable[MicroOp]) -> None:
             data = disk.nodes[op.inode].data
             data[op.size :] = b""
             data.extend(bytes(op.size - len(data)))
-        elif isinstance(op, EntryAdd):
-            disk.nodes[op.parent].entries[op.name] = op.inode
-        elif isinstance(op, EntryDrop):
-            disk.nodes[op.parent].entries.pop(op.name, None)
-        elif isinstance(op, Rename):
-            disk.nodes[op.parent].entries.pop(op.name, None)
-            disk.nodes[op.to_parent].entries[op.to_name] = op.inode
+        elif isinstance(op, EntryOp):
+            for parent in {op.parent, entry_of(op)[0]}:
+                apply_entry(op, parent, disk.nodes[parent].entries)
 
 
 def calls(log: Sequence[MicroOp]) -> Iterator[tuple[int, int]]:
@@ -107,31 +96,18 @@ class Parts:
             for inode in node.base_entries.values():
                 self._with[inode].add(number)
         for op in disk.log:
-            if isinstance(op, (EntryAdd, EntryDrop)):
-                self._with[op.inode].add(op.parent)
-            elif isinstance(op, Rename):
-                self._with[op.inode] |= {op.parent, op.to_parent}
-                if op.replaced is not None:
-                    self._with[op.inode].add(op.replaced)
-                    self._with[op.replaced].add(op.to_parent)
+            if isinstance(op, EntryOp):
+                self._with[op.inode] |= {op.parent, entry_of(op)[0], *touched(op)}
+            if isinstance(op, Rename) and op.replaced is not None:
+                self._with[op.replaced].add(op.to_parent)
 
     def changed(self) -> Part:
         """Everything but the files that the run left alone."""
-        found: set[int] = set()
-        for op in self._disk.log:
-            if isinstance(op, (EntryAdd, EntryDrop, Rename, SizeSet, UnitWrite)):
-                found.add(op.inode)
-        return self.only(found)
+        return self.only(op.inode for op in self._disk.log if isinstance(op, Change))
 
     def only(self, inodes: Iterable[int]) -> Part:
         """What concerns these inodes."""
-        kept = {ROOT}
-        todo = list(inodes)
-        while todo:
-            inode = todo.pop()
-            if inode not in kept:
-                kept.add(inode)
-                todo += self._with[inode]
+        kept = closure([ROOT, *inodes], self._with.__getitem__)
         disk = Recorder(self._disk.unit)
         disk.writes = self._disk.writes
         disk.nodes = {number: self._node(number, kept) for number in sorted(kept)}
@@ -143,7 +119,7 @@ class Parts:
         node = self._disk.nodes[number]
         if node.kind is not Kind.DIR:
             return node
-        fresh = _empty(node)
+        fresh = replace(node)
         fresh.entries = {name: it for name, it in node.entries.items() if it in kept}
         fresh.base_entries = {name: it for name, it in node.base_entries.items() if it in kept}
         return fresh

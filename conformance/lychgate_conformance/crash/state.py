@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from lychgate_conformance.crash.micro_ops import BLOCK_BYTES, ROOT, Kind, Recorder
+from lychgate_conformance.crash.micro_ops import BLOCK_BYTES, ROOT, Kind, Node, Recorder
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +57,9 @@ class CrashState:
         except ValueError:
             return None
 
+    def by_path(self) -> dict[str, Content]:
+        return dict(zip(self.paths, self.contents, strict=True))
+
     def files(self) -> dict[str, bytes]:
         """The regular files, by path."""
         return {p: c for p, c in zip(self.paths, self.contents, strict=True) if type(c) is bytes}
@@ -82,12 +85,11 @@ class CrashState:
         """A disk that has exactly this crash state, and nothing in its cache."""
         disk = Recorder(unit)
         inodes: dict[str, int] = {"": ROOT}
-        shared = {self.paths[member]: group[0] for group in self.groups for member in group}
-        for position, (path, content) in enumerate(zip(self.paths, self.contents, strict=True)):
+        links = self._links()
+        for path, content in self.by_path().items():
             parent, _, name = path.rpartition("/")
-            first = shared.get(path, position)
-            if first != position:
-                node = disk.nodes[inodes[self.paths[first]]]
+            if path in links:
+                node = disk.nodes[inodes[links[path]]]
             elif type(content) is bytes:
                 node = disk.new_node(Kind.FILE, name)
                 disk.fill(node, content, self.hidden.get(path, b""))
@@ -101,22 +103,32 @@ class CrashState:
         return disk
 
     def write_to(self, directory: Path) -> None:
-        """Put the crash state into a real, empty directory (what a file hides past its end cannot
-        be)."""
-        assert not any(directory.iterdir()), "only into an empty directory"
-        shared = {self.paths[member]: group[0] for group in self.groups for member in group}
-        for position, (path, content) in enumerate(zip(self.paths, self.contents, strict=True)):
-            target = directory / path
-            first = shared.get(path, position)
-            if first != position:
-                os.link(directory / self.paths[first], target)
-            elif isinstance(content, bytes):
-                target.write_bytes(content)
-                target.chmod(0o600)
+        """Puts the crash state into a new or empty directory, without what files hide."""
+        try:
+            os.mkdir(directory, 0o700)
+        except FileExistsError:
+            assert not os.listdir(directory), "only into an empty directory"
+        links = self._links()
+        for path, content in self.by_path().items():
+            target = f"{directory}/{path}"
+            if path in links:
+                os.link(f"{directory}/{links[path]}", target)
             elif isinstance(content, Symlink):
-                target.symlink_to(content.target)
+                os.symlink(content.target, target)
+            elif isinstance(content, Directory):
+                os.mkdir(target, 0o700)
             else:
-                target.mkdir(mode=0o700)
+                fd = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+                try:
+                    view = memoryview(content)
+                    while view:
+                        view = view[os.write(fd, view) :]
+                finally:
+                    os.close(fd)
+
+    def _links(self) -> dict[str, str]:
+        """For each further name of a file, its first one."""
+        return {self.paths[it]: self.paths[group[0]] for group in self.groups for it in group[1:]}
 
 
 def crash_state_of(
@@ -131,8 +143,8 @@ def crash_state_of(
     return CrashState(paths, tuple(full[path] for path in paths), (), dict(hidden or {}))
 
 
-def cached_state(disk: Recorder) -> CrashState:
-    """What every process sees at this moment: the crash state of a disk that lost nothing."""
+def inodes_of(disk: Recorder) -> dict[str, int]:
+    """Every path that exists at this moment, and its inode."""
     found: dict[str, int] = {}
     todo: list[tuple[str, int]] = [("", ROOT)]
     while todo:
@@ -141,21 +153,26 @@ def cached_state(disk: Recorder) -> CrashState:
             found[prefix + name] = inode
             if disk.nodes[inode].kind is Kind.DIR:
                 todo.append((f"{prefix}{name}/", inode))
+    return found
+
+
+def cached_state(disk: Recorder) -> CrashState:
+    """What every process sees at this moment: the crash state of a disk that lost nothing."""
+    found = inodes_of(disk)
     paths = tuple(sorted(found))
-    contents = tuple(_content(disk, found[path]) for path in paths)
+    contents = tuple(content_of(disk.nodes[found[path]]) for path in paths)
     return CrashState(paths, contents, groups_of(found[path] for path in paths))
 
 
-def groups_of(inodes: Iterable[int]) -> tuple[tuple[int, ...], ...]:
+def groups_of(inodes: Iterable[object]) -> tuple[tuple[int, ...], ...]:
     """Positions that name one inode several times."""
-    places: dict[int, list[int]] = {}
+    places: dict[object, list[int]] = {}
     for position, inode in enumerate(inodes):
         places.setdefault(inode, []).append(position)
     return tuple(tuple(found) for found in places.values() if len(found) > 1)
 
 
-def _content(disk: Recorder, inode: int) -> Content:
-    node = disk.nodes[inode]
+def content_of(node: Node) -> Content:
     if node.kind is Kind.FILE:
         return bytes(node.data)
     return Symlink(node.target) if node.kind is Kind.LINK else DIRECTORY

@@ -13,15 +13,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import product
+from math import prod
 from typing import NamedTuple
 
 from lychgate_conformance.crash.micro_ops import ROOT, Kind, Node
-from lychgate_conformance.crash.state import DIRECTORY, Content, CrashState, Symlink, groups_of
+from lychgate_conformance.crash.state import Content, CrashState, content_of, groups_of
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Where enumeration stops being complete, each with its place in `CrashStateSet.partial`."""
+    """Where enumeration stops being complete, each with its place in `CrashStates.partial`."""
 
     states_max: int = 50_000
     torn_max: int = 4096
@@ -48,10 +49,12 @@ class Family(NamedTuple):
 
     @property
     def size(self) -> int:
-        total = 1
-        for slot in self.slots:
-            total *= len(slot.contents)
-        return total
+        return prod(len(slot.contents) for slot in self.slots)
+
+    @property
+    def key(self) -> tuple[object, ...]:
+        """Equal for families of the same crash states."""
+        return self.paths, self.places, tuple(slot.contents for slot in self.slots)
 
     def work(self, part_of: Callable[[str], int]) -> int:
         """How many contents there are to look at when each part of a crash state is looked at
@@ -126,10 +129,7 @@ def trees(bindings: Mapping[int, list[dict[str, int]]], nodes: Mapping[int, Node
 
 def fixed_slot(node: Node) -> Slot | None:
     """The slot of a directory or symlink, None for a file."""
-    if node.kind is Kind.FILE:
-        return None
-    content: Content = DIRECTORY if node.kind is Kind.DIR else Symlink(node.target)
-    return Slot((content,), {})
+    return None if node.kind is Kind.FILE else Slot((content_of(node),), {})
 
 
 def family_of(tree: Tree, slots: Mapping[int, Slot]) -> Family:

@@ -83,6 +83,10 @@ class View:
     dead: tuple[Record, ...]
     pending: frozenset[tuple[str, str, float | None]]
 
+    def __str__(self) -> str:
+        dead, tasks = [it.task_id for it in self.dead], sorted(it[0] for it in self.pending)
+        return f"dead={dead} waiting={tasks}"
+
 
 def views(states: Iterable[State], rules: Rules, worker: int = -1) -> frozenset[View]:
     """Everything that a new, lone worker may see after any of the states."""

@@ -15,7 +15,7 @@ from lychgate_conformance.harness.store import Call, CallError, Dead, Pending, S
 from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.tasks import Did, Fate, Operation, Record
 from lychgate_conformance.protocol.wire import ErrorText, Json, encode
-from lychgate_conformance.verdict import Failed, Inconclusive
+from lychgate_conformance.verdict import Failed
 
 
 def body_of(value: object) -> str:
@@ -127,9 +127,6 @@ class History:
         """Failed when a call raised, or when no order of the calls explains what was seen."""
         if self._errors:
             raise Failed(f"{len(self._errors)} calls raised without a reason: {self._errors[0]}")
-        try:
-            found = oracle.outcomes(self._dids, self._rules)
-        except oracle.TooMany as error:
-            raise Inconclusive(str(error)) from error
+        found = oracle.outcomes(self._dids, self._rules)
         if isinstance(found, oracle.Violation):
             raise Failed(str(found))

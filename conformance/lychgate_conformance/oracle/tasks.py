@@ -29,6 +29,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from lychgate_conformance.claims import Claims
+from lychgate_conformance.verdict import Inconclusive
 
 # --- what is stored ---------------------------------------------------------------------------
 
@@ -343,7 +344,7 @@ def outcomes(
 CONFIGS_MAX = 20_000
 
 
-class TooMany(Exception):
+class TooMany(Inconclusive):
     """More than CONFIGS_MAX states stayed possible: too much of the history is unknown."""
 
 

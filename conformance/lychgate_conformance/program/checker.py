@@ -23,11 +23,10 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
-from lychgate_conformance.blackbox.checker import memory_directory, write_crash_state
+from lychgate_conformance.blackbox.checker import memory_directory
 from lychgate_conformance.blackbox.crash_states import Partial, spread
 from lychgate_conformance.blackbox.recording import Recording, Unexplained, snapshot, without_memory
 from lychgate_conformance.crash.models import PORTABLE, Model
-from lychgate_conformance.crash.state import Content, CrashState
 from lychgate_conformance.program.record import run_recovery
 from lychgate_conformance.program.states import Recovery, State, states
 from lychgate_conformance.verdict import NotMeasured
@@ -113,7 +112,7 @@ class Checker:
             )
 
     def _record(self, start: State, place: Path) -> Recording:
-        write_crash_state(start.files, place)
+        start.files.write_to(place)
         try:
             return run_recovery(
                 self._words, place, start.files,
@@ -125,7 +124,7 @@ class Checker:
 
     def _problem(self, state: State, name: str) -> str:
         place = self._base / name
-        write_crash_state(state.files, place)
+        state.files.write_to(place)
         try:
             problem = self._ask(state, place) if self._stays else self._run(state, place)
             if not problem and state.during is None:
@@ -142,7 +141,7 @@ class Checker:
             return
         if left == state.files:
             return
-        before, after = _contents(state.files), _contents(left)
+        before, after = without_memory(state.files).by_path(), without_memory(left).by_path()
         changed = [path for path in {**before, **after} if before.get(path) != after.get(path)]
         if changed:
             self._repaired.append((number, tuple(changed), state))
@@ -188,11 +187,6 @@ class Checker:
 def _from_everywhere(word: str, files: Path) -> str:
     path = Path(word).absolute()
     return str(path) if path.is_file() and not path.resolve().is_relative_to(files) else word
-
-
-def _contents(files: CrashState) -> dict[str, Content]:
-    files = without_memory(files)
-    return dict(zip(files.paths, files.contents, strict=True))
 
 
 def _environment(state: State) -> dict[str, str]:

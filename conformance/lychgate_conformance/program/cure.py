@@ -8,20 +8,12 @@ Rules of this file
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 
-from lychgate_conformance.crash.state import crash_state_of
-from lychgate_conformance.crash.micro_ops import (
-    EntryAdd,
-    Recorder,
-    Rename,
-    Scope,
-    SizeSet,
-    Sync,
-    UnitWrite,
-)
+from lychgate_conformance.crash.micro_ops import DataOp, EntryAdd, Recorder, Rename, Scope, Sync
 from lychgate_conformance.crash.rewrite import Missing, with_syncs
+from lychgate_conformance.crash.state import crash_state_of
 from lychgate_conformance.program.judge import Judged, judge
 from lychgate_conformance.program.versions import Version
 
@@ -44,12 +36,8 @@ def cure_of(judged: Judged, disk: Recorder) -> Cure | None:
         if missing:
             again = judge(with_syncs(disk, missing), judged.versions.path)
             if not again.findings:
-                return Cure(tuple(_once(missing)), again.states)
+                return Cure(tuple(dict.fromkeys(missing)), again.states)
     return _replaced(judged)
-
-
-def _once(missing: Iterable[Missing]) -> list[Missing]:
-    return list(dict.fromkeys(missing))
 
 
 def _file_sync(version: Version, disk: Recorder) -> list[Missing]:
@@ -58,7 +46,7 @@ def _file_sync(version: Version, disk: Recorder) -> list[Missing]:
         return []
     at = version.begin if version.how == "renamed" else version.end
     for op in reversed(disk.log[:at]):
-        if isinstance(op, (UnitWrite, SizeSet)) and op.inode == version.inode:
+        if isinstance(op, DataOp) and op.inode == version.inode:
             return [Missing(at, Scope.FILE, version.inode)]
         if isinstance(op, Sync) and (op.scope is Scope.ALL or op.inode == version.inode):
             break

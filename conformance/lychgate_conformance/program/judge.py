@@ -17,8 +17,6 @@ from dataclasses import dataclass, field, replace
 
 from lychgate_conformance.claims import SHARED_MEMORY
 from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.state import Content, CrashState, cached_state, crash_state_of
-from lychgate_conformance.crash.state_sets import CrashStates, Limits
 from lychgate_conformance.crash.micro_ops import (
     ROOT,
     Ack,
@@ -28,11 +26,18 @@ from lychgate_conformance.crash.micro_ops import (
     MicroOp,
     Recorder,
     Rename,
-    SizeSet,
-    UnitWrite,
+    touched,
 )
 from lychgate_conformance.crash.models import MODELS, PORTABLE
 from lychgate_conformance.crash.rewrite import Part, calls, carry, mounted
+from lychgate_conformance.crash.state import (
+    Content,
+    CrashState,
+    cached_state,
+    crash_state_of,
+    inodes_of,
+)
+from lychgate_conformance.crash.state_sets import CrashStates, Limits
 from lychgate_conformance.program.versions import Versions, versions_of
 
 FILE_SYSTEMS = {
@@ -180,7 +185,7 @@ def example(whole: Recorder, part: Part, path: str, finding: Finding) -> CrashSt
     disk = mounted(whole)
     carry(disk, whole.log[: part.origin[finding.moments[0]]])
     others = cached_state(disk)
-    contents = dict(zip(others.paths, others.contents, strict=True))
+    contents = others.by_path()
     shown = _example(part.disk, path, finding)
     contents |= zip(shown.paths, shown.contents, strict=True)
     if path not in shown.paths:
@@ -203,12 +208,8 @@ def _example(disk: Recorder, path: str, finding: Finding) -> CrashState:
 
 def possible_on(disk: Recorder, state: CrashState, at: int) -> list[str]:
     """The file systems on which a power cut at this moment may leave exactly this state."""
-    found = []
-    for name, model in FILE_SYSTEMS.items():
-        states = Enumerator(model, _MODEL_LIMITS).at(disk, at)
-        if any(it == state for it in states.states()):
-            found.append(name)
-    return found
+    sets = {name: Enumerator(it, _MODEL_LIMITS).at(disk, at) for name, it in FILE_SYSTEMS.items()}
+    return [name for name, found in sets.items() if state in found.states()]
 
 
 # --- which files ----------------------------------------------------------------------------------
@@ -261,30 +262,12 @@ def changed_files(disk: Recorder) -> dict[str, set[int]]:
     found: defaultdict[str, set[int]] = defaultdict(set)
     for begin, end in calls(disk.log):
         ops = disk.log[begin:end]
-        inodes = set(_inodes(ops))
+        inodes = {inode for op in ops for inode in touched(op)}
         before = [it for inode in inodes for it in places.files(inode)]
         places.carry(ops)
         for path, inode in [*before, *(it for inode in inodes for it in places.files(inode))]:
             found[path].add(inode)
-    stays = {path for disk in (mounted(disk), disk) for path in _all_files(disk)}
+    ends = [*inodes_of(mounted(disk)).items(), *inodes_of(disk).items()]
+    stays = {path for path, inode in ends if disk.nodes[inode].kind is not Kind.DIR}
     stays = {path for path in stays if not path.endswith(SHARED_MEMORY)}
     return {path: inodes for path, inodes in sorted(found.items()) if path in stays}
-
-
-def _all_files(disk: Recorder) -> Iterator[str]:
-    todo = [("", ROOT)]
-    while todo:
-        prefix, number = todo.pop()
-        for name, inode in disk.nodes[number].entries.items():
-            if disk.nodes[inode].kind is Kind.DIR:
-                todo.append((f"{prefix}{name}/", inode))
-            else:
-                yield f"{prefix}{name}"
-
-
-def _inodes(ops: list[MicroOp]) -> Iterator[int]:
-    for op in ops:
-        if isinstance(op, (UnitWrite, SizeSet, EntryAdd, EntryDrop, Rename)):
-            yield op.inode
-        if isinstance(op, Rename) and op.replaced is not None:
-            yield op.replaced

@@ -13,7 +13,6 @@ import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
-from lychgate_conformance.blackbox.checker import write_crash_state
 from lychgate_conformance.blackbox.recording import snapshot
 from lychgate_conformance.program.record import Run, read_run
 from lychgate_conformance.program.states import State
@@ -24,7 +23,7 @@ def keep(done: Run, found: Sequence[State], trace: Path, place: Path) -> None:
     """Put a run and the crash states of its findings into a new directory."""
     (place / "run").mkdir(mode=0o700, parents=True)
     shutil.copy(trace, place / "run" / "trace")
-    write_crash_state(done.start, place / "run" / "before")
+    done.start.write_to(place / "run" / "before")
     said = {
         "words": done.words,
         "files": done.files,
@@ -35,7 +34,7 @@ def keep(done: Run, found: Sequence[State], trace: Path, place: Path) -> None:
     }
     (place / "run" / "run.json").write_text(json.dumps(said), encoding="utf-8")
     for number, state in enumerate(found, 1):
-        write_crash_state(state.files, place / str(number))
+        state.files.write_to(place / str(number))
 
 
 def load(path: Path) -> tuple[Run, Path, State | None]:

@@ -29,10 +29,9 @@ from lychgate_conformance.blackbox.recording import (
     record,
     snapshot,
 )
-from lychgate_conformance.blackbox.strace import Call, Event, TraceError, descriptor_of
+from lychgate_conformance.blackbox.strace import Call, Event, descriptor_of
 from lychgate_conformance.blackbox.strace_adapter import need_strace
 from lychgate_conformance.blackbox.strace_attach import Attached
-from lychgate_conformance.blackbox.world import NotUnderstood
 from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.verdict import NotMeasured
 
@@ -86,7 +85,7 @@ def read_run(
 ) -> Run:  # fmt: skip
     """The run that a trace tells of. With `is_there`, its files are compared with the real ones."""
     events = read_trace(trace)
-    recording = _understood(events, Path(files), start, [stdout], directory, is_there)
+    recording = record(events, Path(files), start, [stdout], directory, is_there=is_there)
     if exit_code == 0:
         recording.disk.ack("exit code 0")
     elsewhere = _elsewhere(events, files)
@@ -109,7 +108,7 @@ def run_recovery(
         stdin.seek(0)
         trace = Path(away, "trace")
         _traced(words, len, trace, cwd=directory, env=env, stdin=stdin, stderr=subprocess.STDOUT)
-        return _understood(read_trace(trace), files, start, [], str(directory))
+        return record(read_trace(trace), files, start, [], str(directory))
 
 
 def _traced(
@@ -147,7 +146,7 @@ def run_function(action: Callable[[], object], files: Path) -> Run:
         finally:
             tracer.let_go()
         events = read_trace(output)
-    recording = _understood(events, files, start, [], os.getcwd())
+    recording = record(events, files, start, [], os.getcwd())
     recording.disk.ack("returned")
     return Run(recording, start, (), str(files), os.getcwd())
 
@@ -178,20 +177,6 @@ def _before(files: Path) -> CrashState:
         return snapshot(files)
     except (Unexplained, OSError) as error:
         raise NotMeasured(f"{files} cannot be read as a whole: {error}") from error
-
-
-def _understood(
-    events: list[Event],
-    files: Path,
-    start: CrashState,
-    stdouts: list[str],
-    directory: str,
-    is_there: bool = True,
-) -> Recording:
-    try:
-        return record(events, files, start, stdouts, directory, is_there=is_there)
-    except (NotUnderstood, TraceError, Unexplained) as error:
-        raise NotMeasured(f"the recording cannot be followed: {error}") from error
 
 
 def _elsewhere(events: list[Event], files: str) -> tuple[str, ...]:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from lychgate_conformance.blackbox.recording import Recording
-from lychgate_conformance.crash.micro_ops import Recorder, Scope, UnitWrite
+from lychgate_conformance.crash.micro_ops import Scope, UnitWrite
 from lychgate_conformance.crash.rewrite import Missing, Part, Parts
 from lychgate_conformance.program.cure import Cure, cure_of
 from lychgate_conformance.program.judge import (
@@ -184,14 +184,10 @@ def _sync_text(missing: Missing, part: Part, recording: Recording) -> str:
     log = part.disk.log
     before = line_of(missing.at, part, recording) if missing.at < len(log) else None
     after = line_of(missing.at - 1, part, recording) if missing.at else None
-    what = f"fsync({_name(part.disk, missing.inode)})"
+    name = part.disk.nodes[missing.inode].first_name
+    what = f"fsync({name})"
     if missing.scope is Scope.DIR:
-        name = _name(part.disk, missing.inode)
         what = f"fsync of the directory {name}".rstrip()
     elif before is not None and before.call.startswith("rename"):
         return f"{what} before call {before.number}"
     return f"{what} after call {after.number}" if after is not None else what
-
-
-def _name(disk: Recorder, inode: int) -> str:
-    return disk.nodes[inode].label.rpartition("#")[0]

@@ -14,15 +14,15 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from lychgate_conformance.blackbox.checker import memory_directory, write_crash_state
+from lychgate_conformance.blackbox.checker import memory_directory
 from lychgate_conformance.blackbox.crash_states import Bounds, Partial, host_crashes
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.state import CrashState, cached_state
-from lychgate_conformance.crash.state_sets import Limits
 from lychgate_conformance.crash.micro_ops import Ack
 from lychgate_conformance.crash.models import PORTABLE, Model
 from lychgate_conformance.crash.rewrite import calls
+from lychgate_conformance.crash.state import CrashState, cached_state
+from lychgate_conformance.crash.state_sets import Limits
 from lychgate_conformance.program.record import run_function
 
 STATES_MAX = 3000
@@ -135,7 +135,7 @@ def crash_states(
             if after_return and not state.reports:
                 continue
             place = base / str(number)
-            write_crash_state(state.files, place)
+            state.files.write_to(place)
             yield place
             shutil.rmtree(place, ignore_errors=True)
     finally:

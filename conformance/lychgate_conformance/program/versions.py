@@ -20,10 +20,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from lychgate_conformance.crash.state import DIRECTORY, Content, Symlink
 from lychgate_conformance.crash.micro_ops import (
     ROOT,
     Ack,
+    DataOp,
     EntryAdd,
     Growth,
     Kind,
@@ -33,6 +33,7 @@ from lychgate_conformance.crash.micro_ops import (
     UnitWrite,
 )
 from lychgate_conformance.crash.rewrite import calls, carry, mounted
+from lychgate_conformance.crash.state import Content, content_of
 
 
 @dataclass(slots=True)
@@ -144,12 +145,7 @@ def _inode_at(disk: Recorder, path: str) -> int | None:
 
 
 def _content_of(disk: Recorder, inode: int | None) -> Content | None:
-    if inode is None:
-        return None
-    node = disk.nodes[inode]
-    if node.kind is Kind.FILE:
-        return bytes(node.data)
-    return Symlink(node.target) if node.kind is Kind.LINK else DIRECTORY
+    return None if inode is None else content_of(disk.nodes[inode])
 
 
 def _named(recorded: Recorder, ops: list[MicroOp], inode: int | None) -> str:
@@ -166,7 +162,7 @@ def _named(recorded: Recorder, ops: list[MicroOp], inode: int | None) -> str:
 
 def _written(recorded: Recorder, ops: list[MicroOp], inode: int) -> str:
     """How a call changed the bytes of an inode; empty when it did not."""
-    mine = [op for op in ops if isinstance(op, (UnitWrite, SizeSet)) and op.inode == inode]
+    mine = [op for op in ops if isinstance(op, DataOp) and op.inode == inode]
     if not mine:
         return ""
     for op in mine:

@@ -23,7 +23,7 @@ from pathlib import Path
 
 from lychgate_conformance import load_target
 from lychgate_conformance.adapters import HOME
-from lychgate_conformance.blackbox.checker import Checker, request_to_open
+from lychgate_conformance.blackbox.checker import Checker
 from lychgate_conformance.blackbox.crash_states import Bounds, groups, kills
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.kill_runner import Killer
@@ -81,7 +81,7 @@ def _targets(directory: Path) -> Iterator[tuple[str, Target]]:
 def _kill(name: str, target: Target, pool: Pool, rounds: int, stack: ExitStack) -> Result:
     killer = Killer(target, pool, lambda: _LIMIT_S)
     stack.callback(killer.end)
-    checker = Checker(target, SCRIPT.frequency)
+    checker = Checker(target, SCRIPT)
     stack.callback(checker.end)
     places = cycle(range(1, len(killer.points(SCRIPT)) + 1))
     first = timed(lambda: killer.kill(SCRIPT, next(places), checker))
@@ -109,7 +109,7 @@ def _words(ask: Callable[..., object], directory: Path) -> None:
     world = directory / "bare"
     world.mkdir()
     try:
-        ask(request_to_open(1, world, SCRIPT.frequency), _LIMIT_S)
+        ask(SCRIPT.opening(1, world), _LIMIT_S)
         for place, word in enumerate(SCRIPT.words[1:], 1):
             ask(call_of(word, place, 1).request(), _LIMIT_S)
     finally:
@@ -143,7 +143,7 @@ class _Ended:
 
 def _look(name: str, target: Target, explorer: Explorer, rounds: int, stack: ExitStack) -> Result:
     images = cycle(_images(explorer))
-    checkers = [Checker(target, SCRIPT.frequency) for _ in range(2)]
+    checkers = [Checker(target, SCRIPT) for _ in range(2)]
     for checker in checkers:
         stack.callback(checker.end)
         checker.outcome(crash_state_of({}))  # it has started

@@ -11,10 +11,11 @@ from pathlib import Path
 from typing import Any
 
 from lychgate_conformance import Target, UsageError
-from lychgate_conformance.blackbox.checker import Checker
+from lychgate_conformance.blackbox.delivery_checker import checker_for
 from lychgate_conformance.blackbox.explain import crash_state_lines
 from lychgate_conformance.blackbox.failed_state import crash_state_from, seen
 from lychgate_conformance.blackbox.reboot import can_reboot
+from lychgate_conformance.cases.support.crash import script_of
 from lychgate_tools.ui import ExitCode, UserError, print_json
 
 
@@ -27,7 +28,8 @@ def run(
     crash_state = crash_state_from(kept)
     if directory is not None:
         _write(crash_state.write_to, Path(directory))
-    checker = Checker(load(said), kept["frequency"], kept["boot"])
+    target = load(said)
+    checker = checker_for(target, script_of(target, "", kept["frequency"]), kept["boot"])
     try:
         now = seen(crash_state, checker)
     finally:

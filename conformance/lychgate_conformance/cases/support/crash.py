@@ -8,7 +8,6 @@ from dataclasses import replace
 
 from lychgate_conformance.blackbox.crash_states import Bounds
 from lychgate_conformance.blackbox.cure import cure_of, cure_text
-from lychgate_conformance.blackbox.delivery_checker import QueueExplorer
 from lychgate_conformance.blackbox.delivery_script import KINDS, QueueScript
 from lychgate_conformance.blackbox.explain import NOT_ACKNOWLEDGED, explain, signature
 from lychgate_conformance.blackbox.explorer import Explorer, Failure
@@ -22,6 +21,7 @@ from lychgate_conformance.blackbox.successor import crashes_after_kills
 from lychgate_conformance.blackbox.words import fitted, offered, parse_words, words_of
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS
+from lychgate_conformance.harness.target import Target
 from lychgate_conformance.verdict import Failed, Inconclusive, NotMeasured
 
 BOUNDS = Bounds()
@@ -33,10 +33,10 @@ _SHRINKS_MAX = 4
 _SHRUNK = Bounds(states_max=1200, family_max=300)
 
 
-def explore(context: Context, script: Script, go: Callable[[Explorer], Failure | None]) -> None:
+def explore(context: Context, go: Callable[[Explorer], Failure | None]) -> None:
     """Run an exploration in the case's directory; Failed with all that is known of a failure."""
     need_strace()
-    explorer = explorer_for(context, script, replace(BOUNDS, seed=context.rng.randrange(1 << 30)))
+    explorer = explorer_for(context, replace(BOUNDS, seed=context.rng.randrange(1 << 30)))
     try:
         failure = go(explorer)
         context.notes.append(str(explorer.tally))
@@ -52,15 +52,15 @@ LIMITS = {"items_max": 8, "payload_bytes_max": 50, "segment_bytes": 400, "segmen
 """Limits under which a few retries make a queue compact."""
 
 
-def script_of(context: Context, text: str, frequency: float = 0.0, small: bool = False) -> Script:
+def script_of(target: Target, text: str, frequency: float = 0.0, small: bool = False) -> Script:
     """The script of a text, in the words of the backend's profile.
 
     `small`: under limits that a few items fill, for a queue that takes such.
     """
-    if context.claims.profile != "delivery":
+    if target.claims.profile != "delivery":
         return Script.of(text, frequency)
-    limits = LIMITS if small and context.claims.limits else {}
-    now_ms = BEGIN_MS if context.target.clock else None
+    limits = LIMITS if small and target.claims.limits else {}
+    now_ms = BEGIN_MS if target.clock else None
     return QueueScript(words_of(text, KINDS), limits=limits, now_ms=now_ms)
 
 
@@ -69,10 +69,7 @@ def fitted_script(context: Context, script: Script) -> Script:
     return replace(script, words=fitted(script.words, context.target.methods))
 
 
-def explorer_for(context: Context, script: Script, bounds: Bounds) -> Explorer:
-    """What explores scripts of this kind."""
-    if isinstance(script, QueueScript):
-        return QueueExplorer(context.target, context.root, bounds, context.clock.left, script)
+def explorer_for(context: Context, bounds: Bounds) -> Explorer:
     return Explorer(context.target, context.root, bounds, context.clock.left)
 
 
@@ -82,25 +79,21 @@ def host_crashes(
     """Every crash state of a host crash, at any moment of a script."""
     if not can_reboot():
         context.notes.append("the boot id stays: mounts are not allowed here")
-    script = fitted_script(context, script_of(context, text, frequency, small))
-    explore(context, script, lambda explorer: explorer.host_crashes(script, recoveries))
+    script = fitted_script(context, script_of(context.target, text, frequency, small))
+    explore(context, lambda explorer: explorer.host_crashes(script, recoveries))
 
 
 def successions(context: Context, before: str, after: str, frequency: float = 0.0) -> None:
     """A worker is killed at each call of its last word, another goes on, and the host crashes."""
     first = fitted_script(context, Script.of(before, frequency))
     second = Script(offered(parse_words(after), context.target.methods), frequency)
-    explore(
-        context,
-        first,
-        lambda explorer: crashes_after_kills(explorer, first, second, SUCCESSIONS_MAX),
-    )
+    explore(context, lambda explorer: crashes_after_kills(explorer, first, second, SUCCESSIONS_MAX))
 
 
 def process_kills(context: Context, text: str, frequency: float = 0.0, small: bool = False) -> None:
     """The crash state at entry and exit of every call, with every prefix of the write in flight."""
-    script = fitted_script(context, script_of(context, text, frequency, small))
-    explore(context, script, lambda explorer: explorer.process_kills(script))
+    script = fitted_script(context, script_of(context.target, text, frequency, small))
+    explore(context, lambda explorer: explorer.process_kills(script))
 
 
 def smallest(explorer: Explorer, failure: Failure) -> Failure:
@@ -131,8 +124,8 @@ def smallest(explorer: Explorer, failure: Failure) -> Failure:
 def real_kills(context: Context, text: str, frequency: float = 0.0, small: bool = False) -> None:
     """SIGKILL at the entry of every call that changes the store, or is on a connection to it; one
     run for each."""
-    script = fitted_script(context, script_of(context, text, frequency, small))
-    explorer = explorer_for(context, script, BOUNDS)
+    script = fitted_script(context, script_of(context.target, text, frequency, small))
+    explorer = explorer_for(context, BOUNDS)
     killer = Killer(context.target, context.pool, context.clock.left)
     try:
         calls = killer.points(script)
@@ -143,7 +136,7 @@ def real_kills(context: Context, text: str, frequency: float = 0.0, small: bool 
         if len(places) > KILLS_MAX:
             chosen = random.Random(context.rng.random()).sample(places, KILLS_MAX)
         for place in chosen:
-            killed = killer.kill(script, place, explorer.checker(script.frequency, 0))
+            killed = killer.kill(script, place, explorer.checker(script, 0))
             if killed is not None:
                 _judge(context, explorer, killed)
         text = f"{killer.happened} kills of {len(places)} places"
@@ -159,7 +152,7 @@ def real_kills(context: Context, text: str, frequency: float = 0.0, small: bool 
 
 
 def _judge(context: Context, explorer: Explorer, killed: Killed) -> None:
-    checker = explorer.checker(killed.history.frequency, 0)
+    checker = explorer.checker(killed.script, 0)
     problem = killed.outcome.error
     if not problem and not killed.history.allows(killed.outcome.view, killed.acked, False):
         problem = NOT_ACKNOWLEDGED
@@ -178,7 +171,7 @@ def _found(context: Context, explorer: Explorer, failure: Failure) -> Failed:
     context.known_faults.add(fault)
     boot = failure.depth if failure.host_crash else 0
     frequency = failure.script.frequency
-    checker = explorer.checker(frequency, boot)
+    checker = explorer.checker(failure.script, boot)
     if context.claims.uses_path:  # else there are no files to be kept
         context.crash_state = evidence(failure.met.crash_state, checker, frequency, boot)
     text = explain(failure)

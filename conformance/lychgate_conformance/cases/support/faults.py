@@ -39,11 +39,11 @@ def faults(
     a promise. `before` is done by an earlier process, without a fault; `other`: another one goes
     on after the fault."""
     need_strace()
-    script = script_of(context, text, frequency, small)
-    explorer = explorer_for(context, script, BOUNDS)
+    script = script_of(context.target, text, frequency, small)
+    explorer = explorer_for(context, BOUNDS)
     faulter = None
     try:
-        earlier = offered(script_of(context, before).words, context.target.methods)
+        earlier = offered(script_of(context.target, before).words, context.target.methods)
         setup = _left_by(context, explorer, replace(script, words=earlier)) if earlier else Setup()
         pool = context.pool if context.target.command is None else None
         faulter = Faulter(explorer, pool, setup, records=host_crash, other=other)
