@@ -5,8 +5,8 @@
                           └─ …
 
 A run needs a hundred processes and starting an interpreter is most of what one costs. This server
-has imported the standard library and the suite, and nothing of any backend: what a backend does at
-import happens anew in every process, as it does when a program starts.
+has imported the standard library, the suite and the engine, which is made to be forked. It imports
+no other backend: what that does at import happens anew in every process, as when a program starts.
 
 The fork server is the parent of the processes, so it kills and reaps them, by ids
 that are still its own. When the suite goes away, however, so do all of them.
@@ -14,6 +14,7 @@ that are still its own. When the suite goes away, however, so do all of them.
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import signal
@@ -26,8 +27,8 @@ from importlib import import_module
 from lychgate_conformance.protocol import child
 
 _REQUEST_BYTES_MAX = 65536
-_PRELOADED = ("asyncio", "random", "sqlite3", "tempfile", "uuid")
-"""Modules of the standard library that forked processes find loaded."""
+_PRELOADED = ("asyncio", "random", "sqlite3", "tempfile", "uuid", "lychgate")
+"""Modules that forked processes find loaded."""
 
 
 class ForkServer:
@@ -156,4 +157,5 @@ if __name__ == "__main__":
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     for name in _PRELOADED:
         import_module(name)
+    gc.freeze()  # else each child copies these pages when it collects garbage
     sys.exit(serve(socket.socket(fileno=int(sys.argv[1]))))

@@ -10,7 +10,7 @@ Rules
 from __future__ import annotations
 
 import os
-import selectors
+import select
 import signal
 import subprocess
 import tempfile
@@ -23,7 +23,7 @@ from lychgate_conformance.verdict import Inconclusive
 LINE_BYTES_MAX = 256 * 1024 * 1024
 """A longer line is not waited for."""
 
-_CHUNK_BYTES = 1 << 20
+_CHUNK_BYTES = 1 << 16  # what a pipe holds; a larger buffer costs a mapping for each read
 
 
 class Process(Protocol):
@@ -106,34 +106,22 @@ class Pipes:
 
         At the deadline the process is killed: Inconclusive.
         """
-        try:
-            return self._next_line(deadline)
-        except TimeoutError:
-            self.process.kill()
-            raise Inconclusive("no answer from the backend within the time") from None
-
-    def _next_line(self, deadline: float) -> bytes | None:
-        with selectors.DefaultSelector() as selector:
-            selector.register(self._out, selectors.EVENT_READ)
-            writing = False
-            while (line := self._cut_line()) is None:
-                if bool(self._to_write) != writing:
-                    writing = not writing
-                    if writing:
-                        selector.register(self._in, selectors.EVENT_WRITE)
-                    else:
-                        selector.unregister(self._in)
-                left = deadline - time.monotonic()
-                if left <= 0:
-                    raise TimeoutError
-                slice_s = left if self.on_wait is None else min(left, 0.25)
-                for key, _ in selector.select(slice_s):
-                    if key.fd != self._out:
-                        self._write_some()
-                    elif not self._read_some():
-                        return None
-                if self.on_wait is not None:
-                    self.on_wait()
+        while (line := self._cut_line()) is None:
+            left = deadline - time.monotonic()
+            if left <= 0:
+                self.process.kill()
+                raise Inconclusive("no answer from the backend within the time")
+            poll = select.poll()
+            poll.register(self._out, select.POLLIN)
+            if self._to_write:
+                poll.register(self._in, select.POLLOUT)
+            for fd, _ in poll.poll(1000 * min(left, 0.25)):
+                if fd != self._out:
+                    self._write_some()
+                elif not self._read_some():
+                    return None
+            if self.on_wait is not None:
+                self.on_wait()
         return line
 
     def unfinished_line(self) -> bytes:

@@ -111,7 +111,7 @@ class Schema:
 
 
 def _member(at: str, name: str) -> str:
-    shown = name if re.fullmatch(r"\w+", name) else ascii(name[:40])
+    shown = name if name.isidentifier() or re.fullmatch(r"\w+", name) else ascii(name[:40])
     return f"{at}.{shown}" if at else shown
 
 
