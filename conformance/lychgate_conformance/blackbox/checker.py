@@ -17,18 +17,18 @@ Rules of this file
 from __future__ import annotations
 
 import atexit
+import contextlib
 import os
 import secrets
 import shutil
 import tempfile
-import time
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import ClassVar
 
-from lychgate_conformance.blackbox.reboot import can_reboot, reboot_words
+from lychgate_conformance.blackbox.reboot import reboot_words
 from lychgate_conformance.blackbox.script import Script, canonical
 from lychgate_conformance.blackbox.words import call_of, offered, parse_words
 from lychgate_conformance.crash.state import CrashState
@@ -38,7 +38,7 @@ from lychgate_conformance.oracle.after_crash import View
 from lychgate_conformance.oracle.task_history import result_of
 from lychgate_conformance.oracle.tasks import Rules
 from lychgate_conformance.protocol.adapter_faults import Finding
-from lychgate_conformance.protocol.host import KillableHost
+from lychgate_conformance.protocol.host import KillableHost, Pool
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import BackendDied, Failed
 
@@ -90,21 +90,14 @@ class Checker:
         self._known: dict[CrashState, Outcome] = {}
         self.done = 0
         """Crash states that an adapter has really looked at."""
-        self.seconds = 0.0
+        self.pool: Pool | None = None
+        """Starts its processes more quickly."""
 
     @property
     def host(self) -> KillableHost:
         if self._host is None:
-            self._host = self._target.new_process(self.prefix())
+            self._host = (self.pool or self._target).new_process(reboot_words(self._boot))
         return self._host
-
-    def prefix(self) -> tuple[str, ...]:
-        """The words in front of the adapter's command: another boot, where that can be had."""
-        if not self._boot or not can_reboot():
-            return ()
-        file = self.base / "boot_id"
-        file.write_text(f"{self._boot:08x}-0000-4000-8000-000000000000\n", encoding="ascii")
-        return reboot_words(file)
 
     def _end_host(self) -> None:
         if self._host is not None:
@@ -122,19 +115,13 @@ class Checker:
         """The outcome of each crash state, in order. Known ones cost nothing."""
         waiting: deque[_Asked] = deque()
         for crash_state in crash_states:
-            begun = time.monotonic()
             known = self._known.get(crash_state)
             directory = self._ask(crash_state) if known is None else None
             waiting.append(_Asked(crash_state, directory, known))
-            found = self._next(waiting) if len(waiting) >= _AHEAD else None
-            self.seconds += time.monotonic() - begun
-            if found is not None:
-                yield found
+            if len(waiting) >= _AHEAD:
+                yield self._next(waiting)
         while waiting:
-            begun = time.monotonic()
-            found = self._next(waiting)
-            self.seconds += time.monotonic() - begun
-            yield found
+            yield self._next(waiting)
 
     def outcome(self, left: Left) -> Outcome:
         """The outcome of one crash state, or of the store of a world itself."""
@@ -179,7 +166,7 @@ class Checker:
                     shutil.rmtree(left.directory, ignore_errors=True)
                     left.directory = self._ask(left.crash_state)
         self.done += 1
-        shutil.rmtree(asked.directory, ignore_errors=True)
+        _remove(str(asked.directory))
         self._known[asked.crash_state] = found
         return asked.crash_state, found
 
@@ -282,6 +269,17 @@ def _is_within(view: View, seen: View, rules: Rules) -> bool:
     dead = seen.dead[: len(view.dead)] if rules.list_order == "file" else seen.dead
     inside = set(view.dead) <= set(dead)
     return inside and (rules.pending_scope == "due_unclaimed" or view.pending <= seen.pending)
+
+
+def _remove(directory: str) -> None:
+    """Remove a tree of our own, with fewer system calls than `shutil.rmtree`."""
+    with contextlib.suppress(OSError):  # `Checker.end` removes what is left
+        for entry in list(os.scandir(directory)):
+            if entry.is_dir(follow_symlinks=False):
+                _remove(entry.path)
+            else:
+                os.unlink(entry.path)
+        os.rmdir(directory)
 
 
 def _shown(reply: Json) -> str:

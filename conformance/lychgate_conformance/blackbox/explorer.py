@@ -30,6 +30,7 @@ from lychgate_conformance.blackbox.crash_states import (
     spread,
 )
 from lychgate_conformance.blackbox.delivery_checker import checker_for
+from lychgate_conformance.blackbox.reboot import reboot_words
 from lychgate_conformance.blackbox.recording import Recording, record
 from lychgate_conformance.blackbox.script import (
     Answered,
@@ -45,7 +46,7 @@ from lychgate_conformance.crash.micro_ops import Recorder
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.protocol.host import KillableHost
+from lychgate_conformance.protocol.host import KillableHost, Pool
 
 _CALL_LIMIT_S = 60.0
 _LOOK_AHEAD = 8
@@ -115,8 +116,10 @@ class Explorer:
     """Explores scripts on one target."""
 
     def __init__(
-        self, target: Target, base: Path, bounds: Bounds, wait: Callable[[], float] | None = None
-    ) -> None:
+        self, target: Target, base: Path, bounds: Bounds, wait: Callable[[], float] | None = None,
+        pool: Pool | None = None,
+    ) -> None:  # fmt: skip
+        self.pool = pool
         self.target = target
         self.base = base
         self.bounds = bounds
@@ -130,6 +133,7 @@ class Explorer:
         key = repr(script.opening(0, self.base)), boot
         if key not in self._checkers:
             self._checkers[key] = checker_for(self.target, script, boot)
+            self._checkers[key].pool = self.pool
         return self._checkers[key]
 
     def end(self) -> None:
@@ -290,10 +294,9 @@ class Explorer:
         recovery = script.recovery()
         words = offered(recovery.words, self.target.methods)
         seen_at = next(place for place, it in enumerate(words) if it.kind in CHANGES)
-        checker = self.checker(script, 1)
         worlds = [self.world(met.crash_state) for met, _ in starts]
         output = self.base / f"recoveries-{self._made}.trace"
-        adapter = Traced(self.target, output, checker.prefix())
+        adapter = Traced(self.target, output, reboot_words(1))
         doable = replace(recovery, words=words)
         try:
             all_answered = [self.play(doable, lambda _: adapter.host, it, 900) for it in worlds]

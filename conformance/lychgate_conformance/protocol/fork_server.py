@@ -22,6 +22,7 @@ import socket
 import subprocess
 import sys
 import time
+from collections.abc import Sequence
 from importlib import import_module
 
 from lychgate_conformance.protocol import child
@@ -34,16 +35,12 @@ _PRELOADED = ("asyncio", "random", "sqlite3", "tempfile", "uuid", "lychgate")
 class ForkServer:
     """The suite's side."""
 
-    def __init__(self) -> None:
+    def __init__(self, prefix: Sequence[str] = ()) -> None:
+        """`prefix`: words in front of its command."""
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
             self._process = subprocess.Popen(
-                [
-                    sys.executable,
-                    "-m",
-                    "lychgate_conformance.protocol.fork_server",
-                    str(theirs.fileno()),
-                ],
+                [*prefix, sys.executable, "-m", __name__, str(theirs.fileno())],
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 env={**os.environ, "PYTHONPATH": python_path()},

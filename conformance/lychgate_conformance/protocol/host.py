@@ -18,6 +18,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Protocol
 
@@ -187,28 +188,30 @@ class Pool:
         self._backend = backend
         self._ahead = 1 if isinstance(backend, Command) else 2
         self._ready: list[KillableHost] = []
-        self._fork_server: ForkServer | None = None
+        self._fork_servers: dict[tuple[str, ...], ForkServer] = {}
 
     def take(self) -> KillableHost:
         """A process that nobody has used yet."""
         while len(self._ready) <= self._ahead:
-            self._ready.append(self._new())
+            self._ready.append(self.new_process())
         return self._ready.pop(0)
 
-    def _new(self) -> KillableHost:
-        if isinstance(self._backend, Command):
-            return StdioHost(self._backend)
+    def new_process(self, prefix: tuple[str, ...] = ()) -> KillableHost:
+        """One that is started now. Processes with the same `prefix` may share its effect."""
+        backend = self._backend
+        if isinstance(backend, Command):
+            return StdioHost(replace(backend, words=(*prefix, *backend.words)))
         if sys.platform != "linux":
-            return ProcessHost(self._backend)
-        self._fork_server = self._fork_server or ForkServer()
-        return ProcessHost(self._backend, partial(self._fork_server.start, self._backend))
+            return ProcessHost(backend, partial(_start, subprocess.Popen, prefix, backend))
+        if prefix not in self._fork_servers:
+            self._fork_servers[prefix] = ForkServer(prefix)
+        return ProcessHost(backend, partial(self._fork_servers[prefix].start, backend))
 
     def end(self) -> None:
         while self._ready:
             self._ready.pop().end()
-        if self._fork_server is not None:
-            self._fork_server.end()
-            self._fork_server = None
+        while self._fork_servers:
+            self._fork_servers.popitem()[1].end()
 
 
 class _Group(subprocess.Popen[bytes]):

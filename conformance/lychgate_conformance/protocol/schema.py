@@ -13,13 +13,13 @@ from __future__ import annotations
 import functools
 import json
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeAlias
 
 Json = Any
-Found: TypeAlias = "Iterator[Problem]"
+Found: TypeAlias = "Problem | None"
 
 SCHEMAS = Path(__file__).parents[1] / "schemas"
 
@@ -55,59 +55,68 @@ class Schema:
     def problem(self, instance: Json, definition: str | None = None) -> Problem | None:
         """The first problem of an instance, by one definition or by the document as a whole."""
         schema = self.document if definition is None else self._defs[definition]
-        return next(self._problems(instance, schema, ""), None)
+        return self._first(instance, schema, "")
 
     def has(self, definition: str) -> bool:
         return definition in self._defs
 
-    def _problems(self, instance: Json, schema: Json, at: str) -> Found:
+    def _first(self, instance: Json, schema: Json, at: str) -> Found:
         for keyword, argument in schema.items():
             if keyword not in NOTES:
-                yield from KEYWORDS[keyword](self, instance, argument, schema, at)
+                if found := KEYWORDS[keyword](self, instance, argument, schema, at):
+                    return found
+        return None
 
     # --- keywords: each gets the instance, its own argument, the schema around it, the place -----
 
     def _ref(self, instance: Json, ref: str, schema: Json, at: str) -> Found:
         start, _, name = ref.rpartition("/")
         assert start == "#/$defs", ref
-        yield from self._problems(instance, self._defs[name], at)
+        return self._first(instance, self._defs[name], at)
 
     def _one_of(self, instance: Json, choices: Json, schema: Json, at: str) -> Found:
         found: list[Problem] = []
         matches = 0
         for choice in choices:
-            problem = next(self._problems(instance, choice, at), None)
+            problem = self._first(instance, choice, at)
             matches += problem is None
             found += [] if problem is None else [problem]
         if matches == 0:
-            yield max(found, key=lambda it: it.depth)
-        elif matches > 1:
-            yield _at(at, "fits more than one of the allowed forms")
+            return max(found, key=lambda it: it.depth)
+        if matches > 1:
+            return _at(at, "fits more than one of the allowed forms")
+        return None
 
     def _properties(self, instance: Json, named: Json, schema: Json, at: str) -> Found:
         if not isinstance(instance, dict):
-            return
+            return None
         # constants first: they say which form a message means to have
         for name in sorted(named, key=lambda it: "const" not in named[it]):
             if name in instance:
-                yield from self._problems(instance[name], named[name], _member(at, name))
+                if found := self._first(instance[name], named[name], _member(at, name)):
+                    return found
+        return None
 
     def _additional(self, instance: Json, rest: Json, schema: Json, at: str) -> Found:
         if not isinstance(instance, dict):
-            return
+            return None
         for name in instance:
             if name in schema.get("properties", {}):
                 continue
             if rest is False:
                 known = ", ".join(schema.get("properties", {})) or "none"
-                yield _at(_member(at, name), f"is not a field here; there are: {known}")
-            elif rest is not True:
-                yield from self._problems(instance[name], rest, _member(at, name))
+                return _at(_member(at, name), f"is not a field here; there are: {known}")
+            if rest is not True:
+                if found := self._first(instance[name], rest, _member(at, name)):
+                    return found
+        return None
 
     def _items(self, instance: Json, items: Json, schema: Json, at: str) -> Found:
         if isinstance(instance, list):
             for n, item in enumerate(instance):
-                yield from self._problems(item, items, f"{at}[{n}]")
+                if found := self._first(item, items, f"{at}[{n}]"):
+                    return found
+        return None
 
 
 def _member(at: str, name: str) -> str:
@@ -119,25 +128,19 @@ def _at(at: str, what: str) -> Problem:
     return Problem(at, what, at.count(".") + at.count("[") + bool(at))
 
 
-def _kind(value: Json) -> str:
-    if value is None:
-        return "null"
-    if isinstance(value, bool):
-        return "boolean"
-    if isinstance(value, int):
-        return "integer"
-    if isinstance(value, float):
-        return "number"  # 1.0 is no integer here: stricter than the standard
-    if isinstance(value, str):
-        return "string"
-    return "array" if isinstance(value, list) else "object"
+_KINDS = {
+    type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string",
+    list: "array",
+}  # fmt: skip
+"""1.0 is no integer here: stricter than the standard."""
 
 
 def _type(self: Schema, instance: Json, wanted: Json, schema: Json, at: str) -> Found:
     allowed = [wanted] if isinstance(wanted, str) else wanted
-    kind = _kind(instance)
+    kind = _KINDS.get(type(instance), "object")
     if kind not in allowed and not (kind == "integer" and "number" in allowed):
-        yield _at(at, f"is {_shown(instance)}, expected {' or '.join(allowed)}")
+        return _at(at, f"is {_shown(instance)}, expected {' or '.join(allowed)}")
+    return None
 
 
 def _shown(value: Json) -> str:
@@ -149,17 +152,20 @@ def _required(self: Schema, instance: Json, names: Json, schema: Json, at: str) 
     if isinstance(instance, dict):
         for name in names:
             if name not in instance:
-                yield _at(_member(at, name), "is missing")
+                return _at(_member(at, name), "is missing")
+    return None
 
 
 def _const(self: Schema, instance: Json, wanted: Json, schema: Json, at: str) -> Found:
     if not _same(instance, wanted):
-        yield Problem(at, f"is {_shown(instance)}, expected {_shown(wanted)}", 0)
+        return Problem(at, f"is {_shown(instance)}, expected {_shown(wanted)}", 0)
+    return None
 
 
 def _enum(self: Schema, instance: Json, words: Json, schema: Json, at: str) -> Found:
     if not any(_same(instance, word) for word in words):
-        yield _at(at, f"is {_shown(instance)}, expected one of {', '.join(map(str, words))}")
+        return _at(at, f"is {_shown(instance)}, expected one of {', '.join(map(str, words))}")
+    return None
 
 
 def _same(a: Json, b: Json) -> bool:
@@ -173,17 +179,19 @@ def _bound(
 
     def check(self: Schema, instance: Json, bound: Json, schema: Json, at: str) -> Found:
         if not isinstance(instance, applies) or isinstance(instance, bool):
-            return
+            return None
         size = measure(instance)
         if (size < bound) if low else (size > bound):
-            yield _at(at, f"{what} is {size}, expected at {'least' if low else 'most'} {bound}")
+            return _at(at, f"{what} is {size}, expected at {'least' if low else 'most'} {bound}")
+        return None
 
     return check
 
 
 def _pattern(self: Schema, instance: Json, pattern: str, schema: Json, at: str) -> Found:
     if isinstance(instance, str) and not re.search(pattern, instance):
-        yield _at(at, f"is {_shown(instance)}, which does not match {pattern}")
+        return _at(at, f"is {_shown(instance)}, which does not match {pattern}")
+    return None
 
 
 _NUMBER = (int, float)

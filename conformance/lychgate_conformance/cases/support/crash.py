@@ -70,7 +70,7 @@ def fitted_script(context: Context, script: Script) -> Script:
 
 
 def explorer_for(context: Context, bounds: Bounds) -> Explorer:
-    return Explorer(context.target, context.root, bounds, context.clock.left)
+    return Explorer(context.target, context.root, bounds, context.clock.left, context.pool)
 
 
 def host_crashes(
