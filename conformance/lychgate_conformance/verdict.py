@@ -54,6 +54,10 @@ _NUMBER = re.compile(r"0x[0-9a-f]+|\b[0-9a-f]*[0-9][0-9a-f]{7,}\b|\d+(\.\d+)?", 
 _LONG_NUMBER = re.compile(r"\b[0-9a-f]*[0-9][0-9a-f]{7,}\b|\d{6,}(\.\d+)?", re.IGNORECASE)
 
 
+ANOTHER_FAULT = "\nanother fault: "
+"""Stands between the faults of one message. Its signature has one line for each of them."""
+
+
 def signature_of(message: str, exact: bool) -> str:
     """The fault behind a message: its first line, without what differs from run to run.
 

@@ -14,6 +14,7 @@
     syscalls, ptrace, pause, schedule, schedule_runner   stop one worker while others go on
     errnos, faults, fault_session, fault_runner, fault_verdict   make calls fail
     failed_state, explain   show a failure again, and tell it in words
+    distinct       goes on behind the first bad crash state, and tells faults apart
     cure           finds the missing syncs with which no power cut does harm
 
 `delivery_script` and `delivery_checker` are for the delivery queue. What a recording cannot explain

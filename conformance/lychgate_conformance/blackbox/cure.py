@@ -6,7 +6,9 @@ Rules of this file
   * What a failing crash state has lost names the next sync. Each set of them is put into the
     recording, its crash states are built anew, and the same store opens them.
   * In the end each sync is left out once: one that is not needed goes.
-  * No sync helps a file that is changed in place. Then nothing is said.
+  * No sync helps a file that is emptied and written anew. A temporary file with a rename leaves the
+    old or the new content, so these calls are tried as one durable step. A temporary file that a
+    crash leaves behind is not part of the proof.
 """
 
 from __future__ import annotations
@@ -14,13 +16,25 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
 
 from lychgate_conformance.blackbox.crash_states import Partial
+from lychgate_conformance.blackbox.distinct import by_loss
 from lychgate_conformance.blackbox.explain import lost_ops
 from lychgate_conformance.blackbox.explorer import Explorer, Failure, Recorded
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.blackbox.script import ScriptHistory
-from lychgate_conformance.crash.micro_ops import Ack, DataOp, EntryOp, MicroOp, Scope, entry_of
+from lychgate_conformance.crash.micro_ops import (
+    Ack,
+    DataOp,
+    EntryAdd,
+    EntryOp,
+    MicroOp,
+    Rename,
+    Scope,
+    SizeSet,
+    entry_of,
+)
 from lychgate_conformance.crash.rewrite import Missing, with_syncs
 from lychgate_conformance.verdict import Inconclusive, NotMeasured
 
@@ -39,15 +53,57 @@ class StoreCure:
     is_sample: bool
 
 
+def advice(explorer: Explorer, failure: Failure) -> str:
+    """A further line for the message of a failure: a proven cure, a hint, or nothing."""
+    if not failure.bad or failure.depth > 1:
+        return ""
+    if failure.host_crash and (cure := cure_of(explorer, failure)):
+        return f"\ncure: {cure_text(cure, failure.recording)}"
+    atomic, names = _with_temporary_files(failure)
+    if names and (cure := cure_of(explorer, atomic)):
+        how = "written to a temporary file, then fsync, rename and fsync of the directory"
+        return f"\ncure: {cure_text(cure, atomic.recording, [f'{it} {how}' for it in names])}"
+    log = failure.recording.disk.log
+    for before, it in pairwise(failure.history.answered[: failure.acked]):
+        adds = it.word.kind in ("task", "dead", "put") and it.reply is not None
+        if adds and not any(isinstance(op, DataOp) for op in log[before.at : it.at]):
+            return f"\nhint: {it.word} wrote nothing. Flush your buffer before the call returns"
+    return ""
+
+
+def _with_temporary_files(failure: Failure) -> tuple[Failure, list[str]]:
+    """The same run, had it replaced the files that it overwrites; and their names."""
+    disk = failure.recording.disk
+    renamed = {op.inode for op in disk.log if isinstance(op, Rename)}
+    spans, missing, names = [], [], []
+    for step in failure.recording.steps:
+        op = disk.log[step.end - 1]
+        empties = isinstance(op, SizeSet) and op.size == 0
+        creates = isinstance(op, EntryAdd) and "O_TRUNC" in step.text and op.inode not in renamed
+        if isinstance(op, (SizeSet, EntryAdd)) and (empties or creates):
+            end = _end_of_writes(disk.log, step.end, op.inode)
+            syncs = [Missing(end, Scope.FILE, op.inode)]
+            syncs += [Missing(end, Scope.DIR, op.parent)] if isinstance(op, EntryAdd) else []
+            spans.append(range(step.begin + len(missing) + 1, end + len(missing) + len(syncs)))
+            missing += syncs
+            names.append(step.text.partition("(")[2].partition(",")[0])
+    recording, history = _with(failure, missing)
+    for span in spans:  # crashes happen between steps, so none happens within a span
+        recording.steps = [
+            replace(it, end=span.stop) if it.end in span else it
+            for it in recording.steps
+            if it.begin not in span
+        ]
+    return replace(failure, recording=recording, history=history, bad=()), names
+
+
 def cure_of(explorer: Explorer, failure: Failure) -> StoreCure | None:
-    """The cure of a failure after a power cut; None where no set of syncs was found."""
-    if not failure.host_crash or failure.depth > 1 or failure.start is not None:
-        return None
+    """The syncs that its recording lacks; None where no set of them was found."""
     missing: list[Missing] = []
-    found: Failure | None = failure
     end = time.monotonic() + _LIMIT_S
     explorer.bounds = replace(explorer.bounds, **_BOUNDS)
     try:
+        found = failure if failure.bad else _judged(explorer, failure, ())
         while found is not None:
             new = _next(found, missing, failure.recording)
             if new is None or len(missing) == _SYNCS_MAX or time.monotonic() > end:
@@ -69,7 +125,7 @@ def cure_of(explorer: Explorer, failure: Failure) -> StoreCure | None:
 def _judged(explorer: Explorer, failure: Failure, missing: Sequence[Missing]) -> Failure | None:
     """The first failure of the same run with more syncs."""
     recorded = Recorded(*_with(failure, missing))
-    return explorer.judge(failure.script, recorded, boot=1)
+    return explorer.judge(failure.script, recorded, boot=failure.host_crash)
 
 
 def _with(failure: Failure, missing: Sequence[Missing]) -> tuple[Recording, ScriptHistory]:
@@ -85,12 +141,12 @@ def _with(failure: Failure, missing: Sequence[Missing]) -> tuple[Recording, Scri
     ]
     disk = with_syncs(recording.disk, missing)
     answered = [replace(it, at=behind(it.at)) for it in history.answered]
-    return Recording(disk, steps), replace(history, answered=answered)
+    return Recording(disk, steps, rebuilt=recording.rebuilt), replace(history, answered=answered)
 
 
 def _next(found: Failure, missing: Sequence[Missing], source: Recording) -> Missing | None:
     """A sync for the first loss that has none yet, in places of the source's log."""
-    for op in lost_ops(found, hidden=True):
+    for op in lost_ops(by_loss(found)[0], hidden=True):
         at = next(it.index for it in source.disk.log if it.call == op.call and _same(it, op))
         new = _sync_for(source.disk.log, at)
         if new not in missing:
@@ -108,20 +164,22 @@ def _sync_for(log: Sequence[MicroOp], place: int) -> Missing:
     op = log[place]
     end = place + 1
     if isinstance(op, DataOp):
-        while end < len(log) and isinstance(it := log[end], DataOp):
-            if it.inode != op.inode:
-                break
-            end += 1
-        return Missing(end, Scope.FILE, op.inode)
+        return Missing(_end_of_writes(log, end, op.inode), Scope.FILE, op.inode)
     while end < len(log) and log[end].call == op.call and not isinstance(log[end], Ack):
         end += 1
     assert isinstance(op, EntryOp), op
     return Missing(end, Scope.DIR, entry_of(op)[0])
 
 
-def cure_text(cure: StoreCure, recording: Recording) -> str:
+def _end_of_writes(log: Sequence[MicroOp], end: int, inode: int) -> int:
+    while end < len(log) and isinstance(op := log[end], DataOp) and op.inode == inode:
+        end += 1
+    return end
+
+
+def cure_text(cure: StoreCure, recording: Recording, other_changes: Sequence[str] = ()) -> str:
     """One sentence with the proof."""
-    texts: dict[str, None] = {}
+    texts = dict.fromkeys(other_changes)
     for it in sorted(cure.missing, key=lambda it: it.at):
         name = recording.disk.nodes[it.inode].first_name or "/"
         what = f"fsync of the directory {name}" if it.scope is Scope.DIR else f"fsync({name})"

@@ -70,16 +70,21 @@ def explain(failure: Failure) -> str:
 def signature(failure: Failure) -> str:
     """The fault behind a failure, whatever the ids and the history: what happens to the tasks, and
     which lost call or interrupted word it comes from."""
-    said = failure.outcome.error.rpartition(": ")[2]
-    if not said or said == NOT_ACKNOWLEDGED:
-        view, host_crash = failure.outcome.view, failure.host_crash
-        text = failure.history.difference(view, failure.acked, host_crash)
-        said = "tasks are lost" if " lost" in text else "tasks are there that should not be"
+    said = effect(failure)
     if failure.host_crash:
         through = next((it.partition(":")[0] for it in lost(failure)), "nothing that was lost")
         return signature_of(f"power cut: {said}; through {through}", exact=False)
     words = [it.word.kind for it in failure.history.answered[failure.acked :]]
     return signature_of(f"process kill in {(words or ['the end'])[0]}: {said}", exact=False)
+
+
+def effect(failure: Failure) -> str:
+    """What happens to the tasks, without their ids."""
+    said = failure.outcome.error.rpartition(": ")[2]
+    if said and said != NOT_ACKNOWLEDGED:
+        return said
+    text = failure.history.difference(failure.outcome.view, failure.acked, failure.host_crash)
+    return "tasks are lost" if " lost" in text else "tasks are there that should not be"
 
 
 NOT_ACKNOWLEDGED = "what is there is not what was acknowledged"

@@ -15,7 +15,7 @@ from __future__ import annotations
 import os
 import random
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -77,6 +77,8 @@ class Failure:
     host_crash: bool
     depth: int = 1
     start: CrashState | None = None
+    bad: Sequence[tuple[Met, Outcome]] = ()
+    """All bad crash states with as many acknowledged words, the smallest first."""
 
     @classmethod
     def unrecorded(
@@ -237,10 +239,9 @@ class Explorer:
                 met = kills(recording, points, self.bounds, self.tally.partial)
             chosen = self._distinct(met, share)
             budget -= len(chosen)
-            failure = self._judge_group(checker, chosen, recorded, acked, host_crash)
-            if failure is not None:
-                bad, outcome = failure
-                return Failure(script, recording, history, bad, acked, outcome, host_crash, depth)
+            if bad := self._judge_group(checker, chosen, recorded, acked, host_crash):
+                first = Failure(script, recording, history, bad[0][0], acked, bad[0][1], host_crash)
+                return replace(first, depth=depth, bad=bad)
         return None
 
     def _distinct(self, met: Iterator[Met], share: int) -> list[Met]:
@@ -261,29 +262,28 @@ class Explorer:
 
     def _judge_group(
         self, checker: Checker, chosen: list[Met], recorded: Recorded, acked: int, host_crash: bool
-    ) -> tuple[Met, Outcome] | None:
+    ) -> list[tuple[Met, Outcome]]:
         firsts: dict[tuple[object, ...], tuple[Met, Outcome]] = {}
         before = checker.done
         by_state = iter(chosen)
-        worst: tuple[Met, Outcome] | None = None
+        bad = []
         for _, outcome in checker.outcomes(met.crash_state for met in chosen):
             met = next(by_state)
             self.tally.met += 1
             if outcome.error or not recorded.history.allows(outcome.view, acked, host_crash):
-                if worst is None or _size(met.crash_state) < _size(worst[0].crash_state):
-                    worst = met, outcome
+                bad.append((met, outcome))
             firsts.setdefault(
                 (outcome, met.crash_state.paths, _tails(met.crash_state)), (met, outcome)
             )
         self.tally.distinct += checker.done - before
-        if worst is not None:
-            return worst
+        if bad:
+            return sorted(bad, key=lambda it: _size(it[0].crash_state))
         for met, outcome in list(firsts.values())[: self.bounds.further_max]:
             self.tally.further += 1
             if problem := checker.further(met.crash_state, outcome.view):
-                return met, Outcome(outcome.view, problem)
+                return [(met, Outcome(outcome.view, problem))]
         recorded.starts += [(met, acked) for met, _ in firsts.values()]
-        return None
+        return []
 
     # --- depth 2 ------------------------------------------------------------------------------
 

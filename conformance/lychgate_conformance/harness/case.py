@@ -51,7 +51,7 @@ QUICK = frozenset(
     (
         *("L0-ADD-001", "L0-ADD-005", "L0-REM-001", "L0-DEAD-001", "L0-SEQ-001"),
         *("L1-OPEN-001", "L1-KILL-001", "L1-KILL-002", "L1-RACE-001"),
-        *("L2-CUT-004", "L3-HANDOFF-001", "L4-MOVE-001", "L5-ADD-001"),
+        *("L2-CUT-004", "L3-HANDOFF-001", "L4-MOVE-001", "L5-ADD-001", "L5-WAL-004"),
         *("L0-QPUT-001", "L0-QCLAIM-001", "L0-QEND-001", "L1-QOPEN-001", "L1-QKILL-001"),
         *("L2-QCUT-001", "L3-QCRASH-001", "L4-QWORK-001"),
     )

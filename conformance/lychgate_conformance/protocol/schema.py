@@ -90,12 +90,13 @@ class Schema:
     def _properties(self, instance: Json, named: Json, schema: Json, at: str) -> Found:
         if not isinstance(instance, dict):
             return None
-        # constants first: they say which form a message means to have
-        for name in sorted(named, key=lambda it: "const" not in named[it]):
-            if name in instance:
-                if found := self._first(instance[name], named[name], _member(at, name)):
-                    return found
-        return None
+        first = None
+        for name, inner in named.items():
+            if name in instance and (it := self._first(instance[name], inner, _member(at, name))):
+                if "const" in inner:  # it says which form a message means to have
+                    return it
+                first = first or it
+        return first
 
     def _additional(self, instance: Json, rest: Json, schema: Json, at: str) -> Found:
         if not isinstance(instance, dict):

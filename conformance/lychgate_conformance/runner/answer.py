@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from lychgate_conformance.runner.result import Result
-from lychgate_conformance.verdict import Verdict
+from lychgate_conformance.verdict import ANOTHER_FAULT, Verdict
 
 GUARANTEES = {
     "calls": r"L0-",
@@ -43,8 +43,17 @@ class DistinctFault:
 
     guarantee: str
     effect: str
-    example: Result
+    signature: str
+    example: str
+    """Its first line."""
     case_ids: tuple[str, ...]
+    """The case of the example comes first."""
+
+    def __str__(self) -> str:
+        ids = ", ".join(self.case_ids[:4])
+        more = f" and {len(self.case_ids) - 4} more" if len(self.case_ids) > 4 else ""
+        example = self.example.removeprefix("process kill: ").removeprefix("host crash: ")
+        return f"{self.guarantee}: {example} ({ids}{more})"
 
 
 def guarantee_of(case_id: str) -> str:
@@ -59,16 +68,18 @@ def effect_of(message: str) -> str:
 
 def faults_of(results: Sequence[Result]) -> list[DistinctFault]:
     """The distinct faults behind the failures that count."""
-    groups: dict[tuple[str, str], list[Result]] = {}
+    groups: dict[tuple[str, str], dict[str, str]] = {}
     for result in results:
         if result.counts_as is Verdict.FAIL:
-            key = guarantee_of(result.case.id), result.signature
-            groups.setdefault(key, []).append(result)
+            texts = result.message.split(ANOTHER_FAULT)
+            for signature, text in zip(result.signature.split("\n"), texts, strict=False):
+                key = guarantee_of(result.case.id), signature
+                groups.setdefault(key, {})[result.case.id] = text
     found = []
-    for (guarantee, _), group in groups.items():
-        example = min(group, key=lambda it: len(it.message))
-        ids = tuple(it.case.id for it in group)
-        found.append(DistinctFault(guarantee, effect_of(example.message), example, ids))
+    for (guarantee, signature), group in groups.items():
+        ids = tuple(sorted(group, key=lambda it: ("\ncure: " not in group[it], len(group[it]))))
+        first = group[ids[0]].partition("\n")[0]
+        found.append(DistinctFault(guarantee, effect_of(first), signature, first, ids))
     return found
 
 
@@ -83,10 +94,7 @@ def answers(found: Sequence[Result]) -> dict[str, str]:
 
 
 def _word(results: Sequence[Result]) -> str:
-    counted = {it.counts_as for it in results}
-    if Verdict.FAIL in counted:
-        failed = [it for it in results if it.counts_as is Verdict.FAIL]
-        effects = {effect_of(it.message) for it in failed}
+    if effects := {it.effect for it in faults_of(results)}:
         return min(effects, key=[*_EFFECTS, _OTHERWISE].index)
     if any(it.known for it in results):
         return "known failures only"

@@ -14,7 +14,7 @@ from lychgate_conformance import frame
 from lychgate_conformance.claims import as_mapping, as_word
 from lychgate_conformance.frame import text as _text
 from lychgate_conformance.harness.case import LEVELS
-from lychgate_conformance.runner.answer import headline
+from lychgate_conformance.runner.answer import faults_of, headline
 from lychgate_conformance.runner.report import as_json, replay
 from lychgate_conformance.runner.result import Report, Result
 from lychgate_conformance.verdict import Verdict
@@ -72,6 +72,7 @@ def as_html(report: Report) -> str:
         f"<h1>{_text(title)}</h1>",
         f'<p class="{_tone(report)}"><strong>{_text(report.sentence)}.</strong></p>',
         f"<p>{_text(headline(report.results))}</p>",
+        *(f"<p>Fault: {_text(str(it))}</p>" for it in faults_of(report.results)),
         *_notes(report),
         *_levels(report),
         *_cases(report),

@@ -14,7 +14,7 @@ from lychgate_conformance.harness.target import Target, load_command, load_targe
 from lychgate_conformance.protocol.resolve import Factory
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.runner import report
-from lychgate_conformance.runner.answer import headline
+from lychgate_conformance.runner.answer import faults_of, headline
 from lychgate_conformance.runner.case_runner import Runner
 from lychgate_conformance.runner.known_failures import read_expected
 from lychgate_conformance.runner.options import Options, select
@@ -108,6 +108,8 @@ class Items:
         if results:
             terminalreporter.section("lychgate")
             terminalreporter.write_line(headline(results))
+            for fault in faults_of(results):
+                terminalreporter.write_line(f"fault, {fault}")
         for it in results:
             if it.partial and it.verdict is Verdict.PASS:
                 terminalreporter.write_line(f"PARTIAL {it.case.id}: {it.partial}")

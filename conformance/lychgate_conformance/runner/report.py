@@ -11,6 +11,7 @@ from __future__ import annotations
 import platform
 import shlex
 import sys
+from dataclasses import replace
 from importlib import metadata
 from typing import Any
 
@@ -58,7 +59,7 @@ def as_json(report: Report) -> dict[str, Any]:
             {
                 "guarantee": it.guarantee,
                 "effect": it.effect,
-                "signature": it.example.signature,
+                "signature": it.signature,
                 "cases": list(it.case_ids),
             }
             for it in faults_of(report.results)
@@ -97,11 +98,18 @@ def _version() -> str:
 
 
 def as_text(report: Report, debug: bool = False) -> str:
-    """The report for a person: the answer, the distinct faults, trouble in full, the rest in a
+    """The report for a person: the answer, the distinct faults, one example of each, the rest in a
     table, the verdict last."""
-    lines = [headline(report.results), "", *_faults(report), *_untried(report)]
+    faults = faults_of(report.results)
+    lines = [headline(report.results), ""]
+    if sum(len(it.case_ids) for it in faults) > 1:
+        lines += [*(f"fault {number}, {it}" for number, it in enumerate(faults, 1)), ""]
+    lines += _untried(report)
+    examples = {it.case_ids[0] for it in faults}
     for result in report.results:
-        if result.verdict in _TROUBLE and not result.untried:
+        if result.counts_as is Verdict.FAIL and result.case.id not in examples:
+            lines += _trouble(replace(result, message=result.message.partition("\n")[0]), debug)
+        elif result.verdict in _TROUBLE and not result.untried:
             lines += _trouble(result, debug)
     for case_id, how in report.stale.items():
         reason = report.expected[case_id].reason
@@ -118,20 +126,6 @@ def as_text(report: Report, debug: bool = False) -> str:
         lines.append("The backend declares no claims, so the plain contract applied.")
     lines.append(f"{report.sentence}; seed {report.seed}, {report.seconds:.1f} s")
     return "\n".join(lines).lstrip("\n")
-
-
-def _faults(report: Report) -> list[str]:
-    """The distinct faults, each with its shortest example."""
-    found = faults_of(report.results)
-    lines = []
-    for number, it in enumerate(found, 1):
-        first = it.example.message.partition("\n")[0]
-        ids = ", ".join(it.case_ids[:4]) + (" …" if len(it.case_ids) > 4 else "")
-        lines += [
-            f"fault {number}, {it.guarantee}: {first}",
-            f"  in {len(it.case_ids)} cases: {ids}",
-        ]
-    return [*lines, ""] if len(found) > 1 or any(len(it.case_ids) > 1 for it in found) else []
 
 
 def _partial(report: Report) -> list[str]:

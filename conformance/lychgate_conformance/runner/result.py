@@ -24,7 +24,7 @@ class Known:
     """Empty in lists of older releases: any fault of the case."""
 
     def covers(self, signature: str) -> bool:
-        return self.signature in ("", signature)
+        return not self.signature or set(signature.split("\n")) <= set(self.signature.split("\n"))
 
 
 _ENDINGS = {
@@ -55,7 +55,7 @@ class Result:
     """The crash state that failed, if it was one (`blackbox.failed_state`)."""
 
     signature: str = ""
-    """The fault of a failure, the same in each run."""
+    """The faults of a failure, one in each line; the same in each run."""
     partial: str = ""
     """What a bound has left out; empty when everything was looked at."""
     unmeasured_ok: bool = False

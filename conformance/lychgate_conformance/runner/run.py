@@ -66,12 +66,12 @@ STREAK = 4
 class Forecast:
     """How much of the time of a run is over.
 
-    Cases of one level take about as long as each other, and cases of level 3 a hundred times as
+    Cases of one level take about as long as each other, and cases of level 3 fifty times as
     long as those of level 0. So the time of a level is learnt from its cases that are done. Until
     there are some, `USUAL_S` is scaled by how this backend did so far.
     """
 
-    USUAL_S = (0.1, 0.5, 5.0, 15.0, 15.0, 5.0)
+    USUAL_S = (0.1, 0.3, 2.0, 5.0, 2.5, 1.5)
     _WEIGHT = 2
     """As many cases as the usual time counts for."""
     _START_S = 3.0

@@ -7,9 +7,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from lychgate_conformance.blackbox.crash_states import Bounds
-from lychgate_conformance.blackbox.cure import cure_of, cure_text
+from lychgate_conformance.blackbox.cure import advice
 from lychgate_conformance.blackbox.delivery_script import KINDS, QueueScript
-from lychgate_conformance.blackbox.explain import NOT_ACKNOWLEDGED, explain, signature
+from lychgate_conformance.blackbox.distinct import by_loss, distinct_faults
+from lychgate_conformance.blackbox.explain import NOT_ACKNOWLEDGED, effect, explain, signature
 from lychgate_conformance.blackbox.explorer import Explorer, Failure
 from lychgate_conformance.blackbox.failed_state import evidence
 from lychgate_conformance.blackbox.kill_runner import Killed, Killer
@@ -22,7 +23,7 @@ from lychgate_conformance.blackbox.words import fitted, offered, parse_words, wo
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.verdict import Failed, Inconclusive, NotMeasured
+from lychgate_conformance.verdict import ANOTHER_FAULT, Failed, Inconclusive, NotMeasured
 
 BOUNDS = Bounds()
 KILLS_MAX = 60
@@ -115,7 +116,8 @@ def smallest(explorer: Explorer, failure: Failure) -> Failure:
                 found = explorer.process_kills(shorter)
         except (Failed, Inconclusive, NotMeasured):
             continue
-        if found is not None and found.acked < best.acked:
+        found = found and by_loss(found)[0]
+        if found is not None and found.acked < best.acked and effect(found) == effect(failure):
             best = found
             current = [it.word for it in found.history.answered[: found.acked + 1]]
     return best
@@ -163,18 +165,17 @@ def _judge(context: Context, explorer: Explorer, killed: Killed) -> None:
 
 def _found(context: Context, explorer: Explorer, failure: Failure) -> Failed:
     """A failure as the end of a case, its crash state kept for the report."""
-    fault = signature(failure)
-    cure = None
-    if fault not in context.known_faults:
-        failure = smallest(explorer, failure)
-        cure = cure_of(explorer, failure)
-    context.known_faults.add(fault)
+    failure, *others = distinct_faults(explorer, failure)
+    faults = "\n".join(map(signature, (failure, *others)))
+    cure = ""
+    if faults not in context.known_faults:
+        whole, failure = failure, smallest(explorer, failure)
+        cure = advice(explorer, whole if others else failure)
+    context.known_faults.add(faults)
     boot = failure.depth if failure.host_crash else 0
     frequency = failure.script.frequency
     checker = explorer.checker(failure.script, boot)
     if context.claims.uses_path:  # else there are no files to be kept
         context.crash_state = evidence(failure.met.crash_state, checker, frequency, boot)
-    text = explain(failure)
-    if cure is not None:
-        text += f"\ncure: {cure_text(cure, failure.recording)}"
-    return Failed(text, fault)
+    more = "".join(ANOTHER_FAULT + explain(it) for it in others)
+    return Failed(explain(failure) + more + cure, faults)
