@@ -14,7 +14,8 @@ import pytest
 from lychgate_conformance.adapters import HOME
 from lychgate_conformance.blackbox import strace
 from lychgate_conformance.blackbox.crash_states import Bounds
-from lychgate_conformance.blackbox.cure import cure_of, cure_text
+from lychgate_conformance.blackbox.cure import advice
+from lychgate_conformance.blackbox.distinct import distinct_faults
 from lychgate_conformance.blackbox.explain import crash_state_lines, explain
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.kill_runner import Killer
@@ -87,18 +88,37 @@ def test_sqlite_with_its_default_setting_loses_a_commit(explorers: Explorers) ->
     [
         ("dead-not-fsynced", "open dead:a", "fsync(deferred-dead) after write(/store/deferred"),
         ("rename-not-durable", "open dead:a drop:a", "fsync of the directory store after rename("),
-        ("rewrite-in-place", "open dead:a dead:b drop:a", ""),
+        ("rewrite-in-place", "open dead:a dead:b drop:a", "dead written to a temporary file"),
+        ("torn-line-fatal", "open dead:a", ""),
     ],
 )
 def test_a_cure_is_proven(name: str, text: str, said: str, explorers: Explorers) -> None:
-    """The missing sync is named; none is where a file is changed in place: no sync cures that."""
+    """The missing call is named. None is named if the fault lies in the recovery."""
     explorer = explorers(load_target(f"lychgate_conformance.mutants:{name}"))
     failure = explorer.host_crashes(Script.of(text))
     assert failure is not None
-    cure = cure_of(explorer, failure)
-    assert (cure is not None) == bool(said)
-    if cure is not None:
-        assert cure.states > 20 and said in cure_text(cure, failure.recording)
+    found = advice(explorer, failure)
+    assert said in found and found.startswith("\ncure: ") == bool(said)
+    assert not said or int(found.rpartition(", all ")[2].split()[0]) > 20
+
+
+def test_a_call_that_wrote_nothing_gets_a_hint(explorers: Explorers) -> None:
+    explorer = explorers(load_target("lychgate_conformance.mutants:answered-before-written"))
+    failure = explorer.process_kills(Script.of("open dead:a dead:b"))
+    assert failure is not None and "hint: dead:a wrote nothing" in advice(explorer, failure)
+
+
+@pytest.mark.parametrize("name, losses", [("One", ["bytes"]), ("Two", ["bytes", "the rename"])])
+def test_one_fault_does_not_hide_the_next(
+    name: str, losses: list[str], explorers: Explorers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each missing fsync counts once, however many crash states show it."""
+    monkeypatch.syspath_prepend(str(Path(__file__).parent))
+    explorer = explorers(load_target(f"faulty_store:{name}"))
+    failure = explorer.host_crashes(Script.of("open dead:a dead:b drop:a"))
+    assert failure is not None
+    for fault, loss in zip(distinct_faults(explorer, failure), losses, strict=True):
+        assert f"lost with the crash:\n  {loss}" in explain(fault)
 
 
 def test_a_failure_is_found_over_stdio_as_well(explorers: Explorers) -> None:

@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 from html.parser import HTMLParser
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
@@ -289,6 +290,20 @@ def test_another_fault_in_a_known_case_is_new() -> None:
         known = {"L0-DEAD-005": Known("issue 12", signature)}
         found = run(target, Options(case_ids=("L0-DEAD-005",), expected=known))
         assert (found.results[0].known, int(found.exit_code)) == (code == 0, code)
+
+
+def test_each_fault_of_a_case_counts(report: Report) -> None:
+    """A fault is shown in full once. A list that knows the first one does not cover the second."""
+    failed = next(it for it in report.results if it.signature)
+    other = next(it.case for it in report.results if it.case.level == 0 and it is not failed)
+    both = replace(failed, message="'a' lost\nanother fault: it died", signature="lost\ndied")
+    again = replace(failed, case=other, message="'b' lost\nits history", signature="lost")
+    found = [(it.effect, len(it.case_ids)) for it in faults_of([both, again])]
+    assert found == [("loses tasks", 2), ("dies", 1)]
+    two = replace(report, results=(both, again), unexercised=("lifecycle",))
+    assert "its history" not in as_text(two) and "offers lifecycle" in as_text(two)
+    assert "fault 2, calls: it died" in as_text(two) and "Fault: calls: it died" in as_html(two)
+    assert Known("", both.signature).covers("died") and not Known("", "lost").covers(both.signature)
 
 
 def test_a_signature_tells_faults_apart_and_not_runs() -> None:

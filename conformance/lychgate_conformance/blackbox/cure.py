@@ -75,7 +75,8 @@ def _with_temporary_files(failure: Failure) -> tuple[Failure, list[str]]:
     """The same run, had it replaced the files that it overwrites; and their names."""
     disk = failure.recording.disk
     renamed = {op.inode for op in disk.log if isinstance(op, Rename)}
-    spans, missing, names = [], [], []
+    spans, names = [], []
+    missing: list[Missing] = []
     for step in failure.recording.steps:
         op = disk.log[step.end - 1]
         empties = isinstance(op, SizeSet) and op.size == 0

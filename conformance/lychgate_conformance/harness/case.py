@@ -41,7 +41,7 @@ LEVELS = {
 SHOULD = frozenset(
     (
         *("L0-FILE-003", "L0-FILE-004", "L0-FILE-010", "L0-FILE-012", "L0-FILE-016"),
-        *("L0-FILE-017", "L1-MEM-001", "L1-MEM-002"),
+        *("L0-FILE-008", "L0-FILE-017", "L1-MEM-001", "L1-MEM-002"),
     )
 )
 """Recommendations, such as the mode of a file: a failure is shown and does not fail the run."""

@@ -292,16 +292,27 @@ class Violation:
 
     did: Did
     before: frozenset[State]
+    rules: Rules
 
     def __str__(self) -> str:
         state = min(self.before, key=lambda it: (len(it.dead) + len(it.tasks), repr(it)))
         dead = [it.task_id for it in state.dead]
         tasks = sorted(it.task_id for it in state.tasks)
         also = f" (or {len(self.before) - 1} other states)" if len(self.before) > 1 else ""
+        if self.did.operation in (ListPending(), ListDead()) and all(map(self._lacks, self.before)):
+            also += ": a task is lost"
         return (
             f"worker {self.did.worker}: {_shown(self.did)} cannot follow from "
             f"dead={_cut(dead)} waiting={_cut(tasks)}{also}"
         )
+
+    def _lacks(self, state: State) -> bool:
+        """Whether a list is shorter than it must be in this state."""
+        assert isinstance(self.did.result, tuple)
+        if isinstance(self.did.operation, ListDead):
+            return len(self.did.result) < len(state.dead)
+        live = pending_view(state, self.did.worker, self.rules)
+        return self.rules.pending_scope != "due_unclaimed" and len(self.did.result) < len(live)
 
 
 def _shown(did: Did) -> str:
@@ -334,7 +345,7 @@ def outcomes(
             continue
         after = _settle(configs, running, i, dids, rules)
         if not after:
-            return Violation(dids[i], frozenset(state for state, _ in configs))
+            return Violation(dids[i], frozenset(state for state, _ in configs), rules)
         running.discard(i)
         configs = after
     assert not running, "every call that began also ended"

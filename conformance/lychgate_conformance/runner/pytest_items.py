@@ -19,7 +19,7 @@ from lychgate_conformance.runner.case_runner import Runner
 from lychgate_conformance.runner.known_failures import read_expected
 from lychgate_conformance.runner.options import Options, select
 from lychgate_conformance.runner.result import Result, stale
-from lychgate_conformance.verdict import AdapterFault, UsageError, Verdict
+from lychgate_conformance.verdict import ANOTHER_FAULT, AdapterFault, UsageError, Verdict
 
 _NODE = "lychgate"
 
@@ -125,6 +125,7 @@ class Items:
         return Result(
             case, Verdict(said["verdict"]), said["found"], "", "", 0.0, (), said.get("expected"),
             partial=said.get("partial", ""), unmeasured_ok=self._unmeasured_ok,
+            signature=said.get("signature", ""),
         )  # fmt: skip
 
     @pytest.hookimpl(trylast=True)
@@ -144,7 +145,10 @@ class CaseCollector(pytest.Collector):
 
 def _said(result: Result) -> dict[str, str]:
     """What the summary needs of a result, as properties of its test."""
-    said = {"verdict": result.verdict.value, "found": result.message.partition("\n")[0]}
+    firsts = (it.partition("\n")[0] for it in result.message.split(ANOTHER_FAULT))
+    said = {"verdict": result.verdict.value, "found": ANOTHER_FAULT.join(firsts)}
+    if result.signature:
+        said["signature"] = result.signature
     if result.partial:
         said["partial"] = result.partial
     if result.expected is not None:

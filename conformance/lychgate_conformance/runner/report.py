@@ -122,6 +122,7 @@ def as_text(report: Report, debug: bool = False) -> str:
     for it in report.understated:
         value = as_word(it.value)
         lines.append(f"It claims less than it does: {it.claim}={value} ({', '.join(it.case_ids)})")
+    lines += [f"It offers {it}, which no case tries." for it in report.unexercised]
     if not report.declared:
         lines.append("The backend declares no claims, so the plain contract applied.")
     lines.append(f"{report.sentence}; seed {report.seed}, {report.seconds:.1f} s")
@@ -168,8 +169,12 @@ def _not_claimed(report: Report) -> list[str]:
     for result in report.results:
         if result.verdict is Verdict.NOT_CLAIMED:
             by_reason.setdefault(result.message, []).append(result.case.id)
-    lines = [f"{reason}: {len(ids)} cases, {ids[0]} …" for reason, ids in by_reason.items()]
+    lines = [f"{reason}: {_some(ids)}" for reason, ids in by_reason.items()]
     return [*lines, ""] if lines else []
+
+
+def _some(case_ids: list[str]) -> str:
+    return case_ids[0] if len(case_ids) == 1 else f"{len(case_ids)} cases, {case_ids[0]} …"
 
 
 def _table(report: Report) -> list[str]:

@@ -111,6 +111,8 @@ class Report:
     results: tuple[Result, ...]
     complete: bool
     seconds: float
+    unexercised: tuple[str, ...] = ()
+    """Capabilities that are offered, and that no case tries."""
 
     @property
     def exit_code(self) -> ExitCode:
