@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from delivery.delivery_mutants import ALL
+from delivery.delivery_mutants import ALL, detect
 
 from lychgate.errors import LychgateError
 from lychgate_tools.simulator.mutant import EngineMutant, injected
@@ -13,9 +13,8 @@ from lychgate_tools.simulator.mutant import EngineMutant, injected
 @pytest.mark.parametrize("mutant", ALL, ids=lambda mutant: mutant.name)
 def test_mutant_is_killed(mutant: EngineMutant) -> None:
     """L2, L4, L7, L9, L10, L11: the check that passes on the engine fails on the mutant."""
-    assert mutant.detect is not None
     with injected(mutant), pytest.raises((AssertionError, LychgateError, IndexError)):
-        mutant.detect()
+        detect(mutant)
 
 
 def test_mutants_are_named_once() -> None:

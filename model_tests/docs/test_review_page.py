@@ -8,7 +8,7 @@ from pathlib import Path
 from lychgate_conformance.harness.case import all_cases
 from lychgate_conformance.mutants import all_mutants
 from lychgate_tools.page.lessons import BY_NAME
-from lychgate_tools.simulator.mutant_search import MUTANTS
+from lychgate_tools.simulator.mutant import MUTANTS
 
 PAGE = (Path(__file__).parents[2] / "docs" / "review.md").read_text(encoding="utf-8")
 

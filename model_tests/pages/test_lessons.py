@@ -16,7 +16,7 @@ from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.page.document import BROKEN, checked, first_broken
 from lychgate_tools.page.lessons import LESSONS
 from lychgate_tools.page.text import lines, plain
-from lychgate_tools.simulator.mutant_search import MUTANTS
+from lychgate_tools.simulator.mutant import MUTANTS
 
 ROOT = Path(__file__).parents[2]
 HOLDS = [it.name for it in LESSONS if it.holds]

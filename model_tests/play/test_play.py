@@ -8,19 +8,15 @@ from collections.abc import Iterator
 
 import pytest
 
-from lychgate_conformance.crash.models import PORTABLE
 from lychgate_tools.cli import main
 from lychgate_tools.play.game import END, Game
 from lychgate_tools.play.levels import LEVELS
-from lychgate_tools.simulator.mutant_search import target_named
-from lychgate_tools.simulator.plan import Setting
-from lychgate_tools.simulator.workload import parse_workload
 
 ADD = "new;0;add:a"
 
 
 def game_of(workload: str, mutant: str = "engine") -> Game:
-    return Game(target_named(mutant, Setting()), parse_workload(workload), PORTABLE)
+    return Game(mutant, workload)
 
 
 def run_on(game: Game) -> None:

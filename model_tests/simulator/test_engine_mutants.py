@@ -10,19 +10,14 @@ import tomllib
 from pathlib import Path
 
 import pytest
+
 from lychgate.disk import dead_tasks, lines
-from lychgate_tools.simulator.mutant import Edit, EngineMutant, codes_of, injected
-from lychgate_tools.simulator.mutant_search import (
-    MUTANTS,
-    control,
-    find_mutant,
-    free,
-    led,
-    shrunk,
-    target_named,
-)
+from lychgate_conformance.mutants.patch import Edit
+from lychgate_tools.simulator.mutant import MUTANTS, EngineMutant, codes_of, find_mutant, injected
+from lychgate_tools.simulator.mutant_search import control, free, led, shrunk
 from lychgate_tools.simulator.plan import parse_plan
 from lychgate_tools.simulator.replay import command, replay
+from lychgate_tools.ui import UserError
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -128,7 +123,7 @@ def test_a_mutant_that_fell_behind_is_an_error(edit: Edit, text: str) -> None:
     """When the engine changes, a mutant that no longer fits says so."""
     with pytest.raises(LookupError, match=text):
         codes_of(EngineMutant("stale", "(D1)", (edit,), "dead", "new;0;list"))
-    with pytest.raises(ValueError, match="unknown mutant"):
+    with pytest.raises(UserError, match="no mutant named"):
         find_mutant("nobody")
 
 
@@ -139,7 +134,7 @@ def test_a_kill_is_shrunk_and_replayed() -> None:
     plan = parse_plan(str(kill.finding.plan))
     assert str(plan.workload) == "new;0;add:a"
     said: list[str] = []
-    target = target_named(plan.target, plan.setting)
+    target = plan.engine()
     assert replay(plan, target, said.append) == kill.finding.text
     assert command(plan).startswith("lychgate replay ") and said
 

@@ -14,25 +14,24 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+
 from lychgate import Disk
 from lychgate.core import steps
 from lychgate.core.fs import Fs
 from lychgate.core.op import Op
 from lychgate_conformance.crash.enumerate import crash_states_after
+from lychgate_conformance.crash.models import MODELS, NUL, PORTABLE, find_model
 from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.crash.state_sets import Limits
-from lychgate_conformance.crash.machine import Machine
-from lychgate_conformance.crash.models import MODELS, NUL, PORTABLE, find_model
 from lychgate_tools.simulator.campaign import PARTS, CampaignPart, Search, run_part
-from lychgate_tools.simulator.explorer import ExplorerBounds, EngineExplorer, EngineFinding
+from lychgate_tools.simulator.explorer import EngineExplorer, EngineFinding, ExplorerBounds
 from lychgate_tools.simulator.fault_sweep import faults_of
-from lychgate_tools.simulator.oracle import StoreOracle
-from lychgate_tools.simulator.plan import parse_plan
-from lychgate_tools.simulator.recovery import RecoveryOutcome, Recovery
+from lychgate_tools.simulator.plan import RunPlan, parse_plan
+from lychgate_tools.simulator.recovery import Recovery, RecoveryOutcome
 from lychgate_tools.simulator.replay import command, replay
 from lychgate_tools.simulator.run import SimulatedRun
 from lychgate_tools.simulator.shrink import shrink
-from lychgate_tools.simulator.start_images import BOOT, DATA, STARTS, find_start
+from lychgate_tools.simulator.start_images import DATA, STARTS, find_start
 from lychgate_tools.simulator.target import PATH, PREFIX, SimulatedEngine, dead_record, task_record
 from lychgate_tools.simulator.throughput import measure
 from lychgate_tools.simulator.workload import generate, parse_workload
@@ -84,11 +83,11 @@ def test_the_first_workloads_of_every_part(part: CampaignPart) -> None:
         part.bounds.kills or part.bounds.depth > 1 or part.faults != () or part.shapes != ((1,),)
     ) or part.knob == "+1"
     focus = KILLED_AT if part.bounds.kills else frozenset()
+    bounds = replace(part.bounds, preemptions=0, focus=focus)
     result = run_part(
-        replace(part, bounds=replace(part.bounds, preemptions=0, focus=focus)),
+        replace(part, bounds=bounds, length_max=sum(part.shapes[0])),
         Search(),
         1e9,
-        length_max=sum(part.shapes[0]),
         workloads_max=1 if many else FEW,
     )
     assert not result.totals.findings, [str(found.plan) for found in result.totals.findings]
@@ -127,7 +126,7 @@ def test_every_fault_of_an_add_and_a_task() -> None:
     workload = parse_workload("clean;0;add:a,task:t,list")
     explorer = EngineExplorer(SimulatedEngine())
     faults = list(faults_of(SimulatedEngine(), workload))
-    explorer.explore(workload, [None, *faults])
+    explorer.explore(workload, faults)
     assert len(faults) > 200
     assert not explorer.totals.findings, [str(f.plan) for f in explorer.totals.findings]
 
@@ -205,7 +204,7 @@ def test_a_finding_is_shrunk_and_replayed_by_one_command() -> None:
     text = replay(parse_plan(str(small.plan)), target, said.append)
     assert text.startswith("acknowledged-add-lost")
     assert any("AppendRecord" in entry for entry in said)
-    assert any("the host crashes and leaves image" in entry for entry in said)
+    assert any("the host crashes and leaves state" in entry for entry in said)
     with pytest.raises(LookupError):  # the true engine never leaves that crash state
         replay(small.plan, SimulatedEngine(), said.append)
 
@@ -273,10 +272,8 @@ def test_a_plan_has_a_text_form() -> None:
 
 def test_images_give_the_same_on_real_files(tmp_path: Path) -> None:
     """A crash state written to a real directory is recovered there as on the simulated disk."""
-    target, start = SimulatedEngine(), find_start("torn-old")
-    oracle = StoreOracle(start.dead, start.tasks, 0.0)
-    workload = parse_workload("torn-old;0;add:a,remove:p,task:t")
-    run = SimulatedRun(target, workload, Machine(start.image, boot=BOOT), oracle)
+    target = SimulatedEngine()
+    run = SimulatedRun(target, RunPlan(parse_workload("torn-old;0;add:a,remove:p,task:t")))
     recovery = Recovery(target, "boot-2")
     images: dict[CrashState, None] = {}
     with target.constants():
@@ -322,13 +319,7 @@ def test_the_queue_hands_over_without_a_gap() -> None:
 
 def test_a_fork_copies_memory() -> None:
     """D23, W13: the child has what its parent knew, and nothing that the parent learns later."""
-    start = find_start("two")
-    run = SimulatedRun(
-        SimulatedEngine(),
-        parse_workload("two;0;fork,task:t,pending"),
-        Machine(start.image, boot=BOOT),
-        StoreOracle(start.dead, start.tasks, 0.0),
-    )
+    run = SimulatedRun(SimulatedEngine(), RunPlan(parse_workload("two;0;fork,task:t,pending")))
     while run.enabled():
         run.take(0)
     parent, child = run.workers

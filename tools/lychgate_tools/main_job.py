@@ -163,16 +163,17 @@ def _writable(directory: Path) -> Path:
 def show_crash(reports: Path) -> None:
     """Search the crash states of our store without one fsync until an acknowledged task is lost."""
     from lychgate_tools.page import from_simulator, output  # these take half a second
-    from lychgate_tools.simulator.mutant_search import control, find_mutant, led
+    from lychgate_tools.simulator.mutant import find_mutant
+    from lychgate_tools.simulator.mutant_search import control, led
 
     mutant = find_mutant("no-fsync-data")
     found = led(mutant)
     if found.finding is None or control(mutant):
         raise UserError("the simulator no longer tells a missing fsync from a sound store")
-    title = "An acknowledged record is lost"
-    made, sources, _ = from_simulator.film(found.finding.plan, title)
+    made = from_simulator.RunPage(found.finding.plan, found.finding.plan.engine()).made
+    made.meta["title"] = "An acknowledged record is lost"
     page = reports / "crash.html"
-    output.write(made.document(sources.as_json()), page)
+    output.write(made.document(), page)
     for text in (
         "A crash, found just now: a store adds a record, forgets the fsync, and reports success. "
         f"Then the power fails. Of {found.images:,} crash states that were tried, the last one has "

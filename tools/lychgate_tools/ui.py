@@ -19,9 +19,11 @@ import sys
 import textwrap
 import threading
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import IntEnum
-from typing import TextIO, TypeAlias
+from typing import TextIO, TypeAlias, TypeVar
+
+T = TypeVar("T")
 
 Subparsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
 """The subcommands of a parser; argparse has no public name for it."""
@@ -58,6 +60,13 @@ def unknown(kind: str, name: str, known: Iterable[str]) -> UserError:
     names = sorted(known)
     hint = nearest(name, names) or f"; there are: {', '.join(names) or 'none'}"
     return UserError(f"no {kind} named {name!r}{hint}", ExitCode.USAGE)
+
+
+def named(kind: str, name: str, known: Mapping[str, T]) -> T:
+    """The thing that the user has named. Raises the error of `unknown`."""
+    if name not in known:
+        raise unknown(kind, name, known)
+    return known[name]
 
 
 def add_command(

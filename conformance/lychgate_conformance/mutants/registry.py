@@ -11,14 +11,12 @@ A `.txt` file here names the source and its class, and then one mutant in each p
 
 The second line has the cases that must fail on the mutant.
 
-Rules of a patch
-  * `-` is text that stands in the source exactly once, whatever its white space. `+` stands there
-    instead, indented like the line in which the old text begins.
-  * `+` without `-` comes first. It is a method in place of the store's, which `super()` has.
-  * A patch that does not fit its source any more is an error.
+`patch.py` has the rules of a patch. Here, a `+` without `-` may come first. It is a method in place
+of the store's, which `super()` has.
 """
 
 from __future__ import annotations
+from lychgate_conformance.mutants.patch import patched, Edit, read_patches
 
 import functools
 import itertools
@@ -39,9 +37,6 @@ from lychgate_conformance.protocol.session import Command
 HOME = Path(__file__).parents[1]
 PROGRAMS = {"c": "cc", "mjs": "node", "rb": "ruby"}
 """What runs or compiles an adapter in another language, by the end of its file's name."""
-
-Edit = tuple[str, str]
-"""Text of the source, and what is to stand there; a method where there is no old text."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,9 +70,8 @@ class Mutant:
     def source(self) -> str:
         """The patched text."""
         text = (HOME / self.path).read_text(encoding="utf-8")
-        for old, new in reversed(self.edits):
-            text = _edited(text, old, new) if old else text + self._subclass(new)
-        return text
+        text = patched(text, (it for it in self.edits if it.old))
+        return text + "".join(self._subclass(it.new) for it in self.edits if not it.old)
 
     def _subclass(self, methods: str) -> str:
         name = self.kind.rpartition(".")[2]
@@ -112,15 +106,6 @@ LANGUAGES = {
 """The adapters in other languages as they are, without a fault."""
 
 
-def _edited(text: str, old: str, new: str) -> str:
-    found = list(re.finditer(r"\s+".join(map(re.escape, old.split())), text))
-    assert len(found) == 1, f"{old!r} is in the source {len(found)} times, not once"
-    begin, end = found[0].span()
-    line = text[text.rfind("\n", 0, begin) + 1 :]
-    margin = line[: len(line) - len(line.lstrip(" "))]
-    return text[:begin] + new.replace("\n", f"\n{margin}") + text[end:]
-
-
 @functools.cache
 def _loaded(mutant: Mutant) -> Factory:
     """The class of the patched source, in a module of its own."""
@@ -150,21 +135,7 @@ def find_mutant(name: str) -> Mutant | None:
 
 
 def _read(text: str) -> Iterator[Mutant]:
-    path = kind = ""
-    for paragraph in text.strip().split("\n\n"):
-        if paragraph.startswith("@ "):
-            _, path, kind, *_ = [*paragraph.split(), ""]
-            continue
-        head, kills, *patch = paragraph.split("\n  ")
-        name, _, fault = head.partition(": ")
-        yield Mutant(name, fault, tuple(kills.split()), path, kind, tuple(_edits(patch)))
-
-
-def _edits(lines: Iterable[str]) -> Iterator[Edit]:
-    old = ""
-    for mark, group in itertools.groupby(lines, key=lambda it: it[0]):
-        piece = "\n".join(line[2:] for line in group)
-        if mark == "+":
-            yield old, piece
-        old = piece if mark == "-" else ""
-    assert not old, f"nothing stands in place of {old!r}"
+    for part in re.split(r"(?m)^@ ", text)[1:]:
+        path, _, kind = part.partition("\n")[0].partition(" ")
+        for name, fault, (kills,), edits in read_patches(part):
+            yield Mutant(name, fault, tuple(kills.split()), path, kind, edits)

@@ -7,15 +7,17 @@ lengths) and are judged alike become one outcome with a count.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import replace
 from itertools import islice
 
 from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.state import DIRECTORY, CrashState, Symlink, cached_state
-from lychgate_conformance.crash.state_sets import Family, CrashStates
 from lychgate_conformance.crash.micro_ops import ROOT, Kind, Recorder
+from lychgate_conformance.crash.state import DIRECTORY, CrashState, Symlink, cached_state
+from lychgate_conformance.crash.state_sets import CrashStates, Family
 from lychgate_tools.page.document import (
+    BROKEN,
+    HOLDS,
     SHOWN_MAX,
     Builder,
     Crash,
@@ -23,6 +25,7 @@ from lychgate_tools.page.document import (
     Outcome,
     Piece,
     Pieces,
+    Step,
     piece,
 )
 from lychgate_tools.page.file_contents import names_of, shape
@@ -31,19 +34,12 @@ _IMAGES_MAX = 4_000
 _OUTCOMES_MAX = 60
 KEPT = "everything is kept"
 
+Files = tuple[tuple[str, Pieces], ...]
 Reader = Callable[[str, bytes], list[Piece]]
 """The pieces of a file, by its name and content."""
 
 Judge = Callable[[CrashState], tuple[bool | None, str]]
 """Whether every guarantee holds in a crash state, and what is wrong with it."""
-
-
-@dataclass
-class Held:
-    """What processes and the kernel hold of inodes, in memory only."""
-
-    memory: Mapping[int, list[Piece]]
-    locks: Mapping[int, str]
 
 
 class DiskObserver:
@@ -58,19 +54,20 @@ class DiskObserver:
         self._reader = reader
         self._names: dict[int, str] = {}
 
-    def lanes(self, disk: Recorder, held: Held) -> tuple[dict[str, Lanes], CrashStates]:
-        """All objects now, and the images of a crash now."""
+    def lanes(
+        self, disk: Recorder, held: Mapping[int, list[Piece]] = {}, locks: Mapping[int, str] = {}
+    ) -> tuple[dict[str, Lanes], CrashStates]:
+        """All objects now, and the crash states. `held`: what processes hold of each inode."""
         images = self._enumerator.at(disk)
         paths = dict(_paths(disk))
-        for inode, path in paths.items():
-            self._names[inode] = path
+        self._names |= paths
         trees, contents = self._left(disk, images)
         found: dict[str, Lanes] = {}
         for inode, node in disk.nodes.items():
-            kept = inode in paths or inode in contents or inode in trees or inode in held.memory
+            kept = inode in paths or inode in contents or inode in trees or inode in held
             if not kept or node.kind is Kind.LINK:
                 continue
-            memory = tuple(held.memory.get(inode, ()))
+            memory = tuple(held.get(inode, ()))
             if node.kind is Kind.DIR:
                 entries = names_of([(n, self._id(i)) for n, i in node.entries.items()])
                 found[self._object(inode, "directory")] = Lanes(
@@ -79,12 +76,21 @@ class DiskObserver:
                 continue
             name = self._names.get(inode, node.label.rpartition("#")[0])
             cache = self._reader(name, bytes(node.data))
-            cache += [piece("lock", held.locks[inode])] if inode in held.locks else []
+            cache += [piece("lock", locks[inode])] if inode in locks else []
             may = self._distinct(name, contents.get(inode, []))
             found[self._object(inode, "file")] = Lanes(
                 memory, cache, tuple(may[:SHOWN_MAX]), max(0, len(may) - SHOWN_MAX)
             )
         return found, images
+
+    def add(self, step: Step, disk: Recorder, judge: Judge, always: bool = True) -> CrashStates:
+        """Add a step with its verdict. Unless `always`, a single good outcome is not shown."""
+        lanes, states = self.lanes(disk)
+        crash, holds = self.crash(disk, states, judge)
+        step.verdicts = [BROKEN if holds is False else HOLDS]
+        step.crash = crash if always or len(crash.outcomes) > 1 or not holds else None
+        self._made.add(step, lanes)
+        return states
 
     def _id(self, inode: int) -> str:
         return f"{self._boot}i{inode}"
@@ -148,39 +154,18 @@ class DiskObserver:
         self, disk: Recorder, images: CrashStates, judge: Judge, taken: CrashState | None = None
     ) -> tuple[Crash, bool | None]:
         """Every outcome, and whether all of them are good (None: nothing judges)."""
-        now = self.files(cached_state(disk))
-        found: dict[object, Outcome] = {}
-        count, all_hold = 0, True
-        for image in islice(images.states(), _IMAGES_MAX):
-            count += 1
-            files = self.files(image)
-            holds, text = judge(image)
-            all_hold = all_hold and holds is not False
-            key = tuple((name, shape(it)) for name, it in files), text
-            old = found.get(key)
-            if old is None or image == taken:
-                number = 1 if old is None else old.images + 1
-                label = label_of(now, files)
-                found[key] = Outcome(label, files, holds, text, number, image == taken)
-            else:
-                found[key] = replace(old, images=old.images + 1)
-        more = next(islice(images.states(), _IMAGES_MAX, None), None) is not None
+        left = ((self.files(it), *judge(it), it == taken) for it in images.states())
+        found = outcomes(self.files(cached_state(disk)), islice(left, _IMAGES_MAX))
         partial = [images.partial] if images.partial else []
-        partial += [f"the first {_IMAGES_MAX:,} images"] if more else []
-        ordered = sorted(
-            found.values(),
-            key=lambda it: (
-                not it.taken, it.holds is not False, it.label != KEPT, it.label.count(";")
-            ),  # fmt: skip
-        )
-        if len(ordered) > _OUTCOMES_MAX:
-            partial.append(f"{len(ordered) - _OUTCOMES_MAX} more outcomes")
-        shown = tuple(ordered[:_OUTCOMES_MAX])
-        judged = any(it.holds is not None for it in ordered)
-        happens = taken is not None
-        return Crash(shown, count, happens, "; ".join(partial)), all_hold if judged else None
+        if next(left, None):
+            partial.append(f"the first {_IMAGES_MAX:,} crash states")
+        if len(found) > _OUTCOMES_MAX:
+            partial.append(f"{len(found) - _OUTCOMES_MAX} more outcomes")
+        count = sum(it.images for it in found)
+        crash = Crash(found[:_OUTCOMES_MAX], count, taken is not None, "; ".join(partial))
+        return crash, min((it.holds for it in found if it.holds is not None), default=None)
 
-    def files(self, image: CrashState) -> tuple[tuple[str, Pieces], ...]:
+    def files(self, image: CrashState) -> Files:
         """Names and contents; directories only where they are empty."""
         found: list[tuple[str, Pieces]] = []
         for path, content in zip(image.paths, image.contents, strict=True):
@@ -226,9 +211,24 @@ def _directories(family: Family) -> Iterator[tuple[int, list[tuple[str, int]]]]:
         yield (inode_of[path] if path else ROOT), listed
 
 
-def label_of(
-    now: tuple[tuple[str, Pieces], ...], left: tuple[tuple[str, Pieces], ...]
-) -> str:
+def outcomes(
+    now: Files, left: Iterable[tuple[Files, bool | None, str, bool]]
+) -> tuple[Outcome, ...]:
+    """Group crash states: their files, whether they are good, why, whether the trace takes them.
+    The one that is taken comes first, then the bad ones."""
+    found: dict[object, Outcome] = {}
+    for files, holds, text, taken in left:
+        key = tuple((name, shape(it)) for name, it in files), text
+        count = found[key].images + 1 if key in found else 1
+        if count == 1 or taken:
+            found[key] = Outcome(_label(now, files), files, holds, text, count, taken)
+        else:
+            found[key] = replace(found[key], images=count)
+    plain_first = sorted(found.values(), key=lambda it: (it.label != KEPT, it.label.count(";")))
+    return tuple(sorted(plain_first, key=lambda it: (not it.taken, it.holds is not False)))
+
+
+def _label(now: Files, left: Files) -> str:
     """An outcome in a few words: where it differs from what every process has seen."""
     before, after = dict(now), dict(left)
     parts = [f"{name} gone" for name in before if name not in after]

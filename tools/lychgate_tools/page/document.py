@@ -21,12 +21,14 @@ from __future__ import annotations
 
 import functools
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeAlias
 
 from lychgate_conformance.protocol.schema import Schema
+from lychgate_tools.check.spec_dir import Spec, locate
+from lychgate_tools.page.sources import Sources
 from lychgate_tools.ui import ExitCode, UserError
 
 FORMAT = "lychgate-steps"
@@ -73,10 +75,7 @@ class Outcome:
     taken: bool = False
 
     def as_json(self) -> dict[str, Any]:
-        files = [{"name": name, "pieces": pieces} for name, pieces in self.files]
-        found: dict[str, Any] = {"label": self.label, "files": files, "holds": self.holds}
-        found |= {"verdict": self.verdict, "images": self.images, "taken": self.taken}
-        return found
+        return {**vars(self), "files": [{"name": name, "pieces": it} for name, it in self.files]}
 
 
 @dataclass(frozen=True)
@@ -89,9 +88,7 @@ class Crash:
     partial: str = ""
 
     def as_json(self) -> dict[str, Any]:
-        found: dict[str, Any] = {"outcomes": [it.as_json() for it in self.outcomes]}
-        found |= {"images": self.images, "happens": self.happens, "partial": self.partial}
-        return found
+        return {**vars(self), "outcomes": [it.as_json() for it in self.outcomes]}
 
 
 @dataclass
@@ -117,7 +114,8 @@ class Step:
 class Builder:
     """Makes a document step by step."""
 
-    def __init__(self, **meta: Any) -> None:
+    def __init__(self, spec: Spec | None = None, **meta: Any) -> None:
+        self.sources = Sources((spec or locate()).modules())
         self.meta = meta
         self.invariants: list[dict[str, str]] = []
         self.workers: dict[str, str] = {}
@@ -134,7 +132,8 @@ class Builder:
         self.objects.setdefault(name, {"id": name, "kind": kind, "label": label})
         return name
 
-    def invariant(self, name: str, about: str, source: str = "") -> None:
+    def invariant(self, name: str, about: str, definition: str = "", *homes: str) -> None:
+        source = self.sources.definition(definition, homes) if definition else ""
         self.invariants.append({"name": name, "about": about, "source": source})
 
     def add(self, step: Step, lanes: Mapping[str, Lanes]) -> None:
@@ -170,7 +169,7 @@ class Builder:
                 moves.append([name, *move])
         return changes, moves
 
-    def document(self, sources: Iterable[Mapping[str, Any]] = ()) -> Document:
+    def document(self) -> Document:
         """The whole, checked by its schema."""
         found: Document = {
             "format": FORMAT,
@@ -179,7 +178,7 @@ class Builder:
             "workers": [{"id": name, "label": label} for name, label in self.workers.items()],
             "objects": list(self.objects.values()),
             "invariants": self.invariants,
-            "sources": [dict(it) for it in sources],
+            "sources": [it for _, it in sorted(self.sources.excerpts.items())],
             "steps": self.steps,
         }
         if self.lesson is not None:

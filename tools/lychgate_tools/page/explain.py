@@ -11,10 +11,10 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from lychgate_conformance.crash.machine import Machine
 from lychgate_conformance.crash.state import CrashState
 from lychgate_tools.check import manifest as manifests
 from lychgate_tools.check.command import limits_for
@@ -25,17 +25,15 @@ from lychgate_tools.page import from_litmus, from_simulator, from_tlc, lessons, 
 from lychgate_tools.page.document import Builder, Document
 from lychgate_tools.page.lessons import BY_NAME, LESSONS, Lesson
 from lychgate_tools.page.small.programs import SMALL
-from lychgate_tools.page.sources import Sources
-from lychgate_tools.simulator.mutant_search import ENGINE, find_mutant, led, target_named
-from lychgate_tools.simulator.oracle import StoreOracle
-from lychgate_tools.simulator.plan import RunPhase, RunPlan, Setting
+from lychgate_tools.simulator.mutant import find_mutant
+from lychgate_tools.simulator.mutant_search import led
+from lychgate_tools.simulator.plan import RunPhase, RunPlan
 from lychgate_tools.simulator.run import SimulatedRun
-from lychgate_tools.simulator.start_images import find_start
+from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import parse_workload
 from lychgate_tools.tlc import toolchain
-from lychgate_tools.tlc.output import Verdict
 from lychgate_tools.tlc.runner import Runner
-from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, table, unknown
+from lychgate_tools.ui import ExitCode, Progress, UserError, named, print_json, table
 
 EXAMPLE = """lychgate explain --list
   lychgate explain ghost-inode --output ghost.html
@@ -47,8 +45,7 @@ exit codes:
 
 _TLC_LIMIT_S = 120.0
 
-RealFiles = Callable[[Path, real_files.Say], CrashState | None]
-"""Does it on real files in a directory; the image of a host crash where there was one."""
+RealFiles = Callable[[Path, real_files.Say], None]
 
 
 @dataclass(frozen=True)
@@ -56,7 +53,16 @@ class Made:
     """A lesson with its trace, and how to do it on real files."""
 
     document: Document
-    on_real_files: RealFiles
+    again: RealFiles
+    left: CrashState | None
+
+    def on_real_files(self, directory: Path, say: real_files.Say) -> CrashState | None:
+        """Repeat the steps in a directory; the state that a host crash left, if there was one."""
+        self.again(directory / real_files.LIVE, say)
+        if self.left is not None:
+            (directory / real_files.AFTER).mkdir()
+            self.left.write_to(directory / real_files.AFTER)
+        return self.left
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -73,11 +79,10 @@ def run(args: argparse.Namespace) -> int:
         if args.name is None and not args.list:
             raise UserError("name a scenario (see lychgate explain --list)", ExitCode.USAGE)
         return _list(args.json)
-    if args.name not in BY_NAME:
-        raise unknown("scenario", args.name, BY_NAME)
+    lesson = named("scenario", args.name, BY_NAME)
     where = real_files.prepared(Path(args.run)) if args.run else None
     with _working(args.name):
-        made = make(BY_NAME[args.name])
+        made = make(lesson)
     if where is not None:
         if args.output:
             output.write(made.document, Path(args.output))
@@ -137,50 +142,42 @@ def _run(made: Made, where: Path, as_json: bool) -> int:
 
 def make(lesson: Lesson) -> Made:
     """Find the trace of a lesson now. UserError when it is not to be found any more."""
-    source = lesson.source
+    source, left = lesson.source, None
     if isinstance(source, lessons.Model):
-        return _from_tlc(lesson, source)
-    if isinstance(source, lessons.Program):
+        made, again = _from_tlc(source)
+        made.meta["holds"] = lesson.holds
+    elif isinstance(source, lessons.Program):
         program = next(it for it in LITMUS if it.name == source.name)
-        made, sources, left = from_litmus.builder(
-            program, source.model, source.promise, source.about, lesson.title
-        )
+        made, left = from_litmus.builder(program, source.model, source.promise, source.about)
+        again = partial(real_files.litmus_again, program)
+    else:
+        plan = _plan(source)
+        page = from_simulator.RunPage(plan, plan.engine())
+        made, left, again = page.made, page.left, partial(real_files.run_again, page.first_run)
+    command = f"lychgate explain {lesson.name}"
+    made.meta |= {"name": lesson.name, "title": lesson.title, "command": command}
+    made.meta["verdict"] = lesson.says or made.meta["verdict"]
+    made.lesson = {
+        "name": lesson.name,
+        "question": lesson.question,
+        "rule": lesson.rule,
+        "guards": [_guard(kind, name) for kind, name in lesson.guards],
+        "run": f"{command} --run DIR",
+        "program": SMALL[lesson.name].as_json(),
+    }
+    return Made(made.document(), again, left)
 
-        def on_real_files(path: Path, say: real_files.Say) -> CrashState | None:
-            real_files.litmus_again(program, left, path, say)
-            return left
 
-        return Made(_finished(lesson, made, sources), on_real_files)
-    return _from_simulator(lesson, source)
-
-
-def _from_simulator(lesson: Lesson, source: lessons.Mutant | lessons.Engine) -> Made:
+def _plan(source: lessons.Mutant | lessons.Engine) -> RunPlan:
+    """The run that shows a mutant, or that of the engine until all processes end."""
     if isinstance(source, lessons.Mutant):
         finding = led(find_mutant(source.name)).finding
         if finding is None:
             raise UserError(f"no run shows the mutant {source.name} any more", ExitCode.SHORT)
-        plan = finding.plan
-    else:
-        plan = _until(source)
-    made, sources, film = from_simulator.film(plan, lesson.title, lesson.says)
-    start = find_start(plan.workload.start).image
-
-    def on_real_files(path: Path, say: real_files.Say) -> CrashState | None:
-        real_files.run_again(film.runs[0], start, film.left, path, say)
-        return film.left
-
-    return Made(_finished(lesson, made, sources), on_real_files)
-
-
-def _until(source: lessons.Engine) -> RunPlan:
-    """The run of the engine up to a moment, with the end of all processes there."""
-    workload = parse_workload(source.workload)
-    plan = RunPlan(ENGINE, "portable", workload, None, (), Setting())
-    target, start = target_named(ENGINE, plan.setting), find_start(workload.start)
-    oracle = StoreOracle(start.dead, start.tasks, workload.frequency)
-    steps = 0
+        return finding.plan
+    plan, target, steps = RunPlan(parse_workload(source.workload)), SimulatedEngine(), 0
     with target.constants():
-        again = SimulatedRun(target, workload, Machine(start.image), oracle)
+        again = SimulatedRun(target, plan)
         while source.until not in [action for _, action, _ in again.trace]:
             again.take(0)
             steps += 1
@@ -188,22 +185,8 @@ def _until(source: lessons.Engine) -> RunPlan:
     return plan.then(RunPhase((0,) * steps, None, "kill"))
 
 
-def _from_tlc(lesson: Lesson, source: lessons.Model) -> Made:
-    spec = locate()
-    (model,) = manifests.load(spec.manifest).chosen([source.name], "quick")
-    verdict, config = _checked(source)
-    made = from_tlc.builder(spec, model, verdict, lesson.title, lesson.says, config)
-    made.meta["holds"] = lesson.holds
-
-    def on_real_files(path: Path, say: real_files.Say) -> CrashState | None:
-        real_files.states_again(verdict.trace, path, say)
-        return None
-
-    return Made(_finished(lesson, made, made.sources), on_real_files)
-
-
-def _checked(source: lessons.Model) -> tuple[Verdict, str]:
-    """What TLC says of the model with the lesson's own definitions on top, and the model file."""
+def _from_tlc(source: lessons.Model) -> tuple[Builder, RealFiles]:
+    """TLC's counter-example of the model, with the lesson's own definitions on top."""
     spec = locate()
     (model,) = manifests.load(spec.manifest).chosen([source.name], "quick")
     task = task_of(spec, spec.modules(), model, limits_for("quick", 1, None, _TLC_LIMIT_S))
@@ -220,22 +203,8 @@ def _checked(source: lessons.Model) -> tuple[Verdict, str]:
     if not verdict.trace or verdict.outcome != "violates":
         raise UserError(f"TLC says {verdict.said} of {source.name} and gives no trace: "
                         f"{verdict.detail}", ExitCode.SHORT)  # fmt: skip
-    return verdict, task.config
-
-
-def _finished(lesson: Lesson, made: Builder, sources: Sources) -> Document:
-    made.meta["name"] = lesson.name
-    made.meta["command"] = f"lychgate explain {lesson.name}"
-    guards = [_guard(kind, name) for kind, name in lesson.guards]
-    made.lesson = {
-        "name": lesson.name,
-        "question": lesson.question,
-        "rule": lesson.rule,
-        "guards": guards,
-        "run": f"lychgate explain {lesson.name} --run DIR",
-    }
-    made.lesson["program"] = SMALL[lesson.name].as_json()
-    return made.document(sources.as_json())
+    made = from_tlc.builder(spec, model, verdict, task.config)
+    return made, partial(real_files.states_again, verdict.trace)
 
 
 _COMMANDS = {

@@ -9,12 +9,10 @@ from __future__ import annotations
 import shlex
 from pathlib import Path
 
-from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.page.calls import call_of, kind_of
 from lychgate_tools.page.document import Builder, Document, Lanes, Step
 from lychgate_tools.page.file_contents import names_of, of_cells
-from lychgate_tools.page.sources import Sources
-from lychgate_tools.trace.format import Event, Seen, Trace, read
+from lychgate_tools.trace.format import Event, Seen, read
 
 _DIRECTORY = "directory"
 
@@ -31,15 +29,14 @@ def document(path: Path) -> Document:
         about=trace.source,
         command=f"lychgate page {shlex.quote(path.name)}",
     )
-    sources = Sources(locate().modules())
     made.object(_DIRECTORY, "directory", "directory")
     made.add(Step("Begin", "begin", says="what can be seen at first"), _lanes(made, trace.seen))
     for event in trace.events:
-        made.add(_step(made, sources, trace, event), _lanes(made, event.seen))
-    return made.document(sources.as_json())
+        made.add(_step(made, event), _lanes(made, event.seen))
+    return made.document()
 
 
-def _step(made: Builder, sources: Sources, trace: Trace, event: Event) -> Step:
+def _step(made: Builder, event: Event) -> Step:
     who = ".".join(part for part in (event.worker, event.fiber) if part)
     if who:
         made.worker(who)
@@ -49,7 +46,7 @@ def _step(made: Builder, sources: Sources, trace: Trace, event: Event) -> Step:
     if event.result is not None:
         says += f" = {event.result}"
     says += f" ({event.error})" if event.error else ""
-    links = sources.links(event.action)
+    links = made.sources.links(event.action)
     return Step(event.action, kind, who, call_of(event.action), says.strip(), links=links)
 
 

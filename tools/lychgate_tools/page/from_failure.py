@@ -18,8 +18,7 @@ from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.rewrite import carry, mounted
 from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.crash.state_sets import Limits
-from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.page.disk import DiskObserver, Held
+from lychgate_tools.page.disk import DiskObserver
 from lychgate_tools.page.document import (
     BROKEN,
     HOLDS,
@@ -31,7 +30,6 @@ from lychgate_tools.page.document import (
     Step,
 )
 from lychgate_tools.page.file_contents import of_file
-from lychgate_tools.page.sources import Sources
 
 _LIMITS = Limits(states_max=2_000, sample=200)
 _KINDS = {
@@ -51,13 +49,11 @@ def document(failure: Failure, backend: str, case_id: str) -> Document:
         model="portable" if failure.host_crash else "",
         command=f"lychgate conform {backend} --case {case_id}",
     )  # fmt: skip
-    sources = Sources(locate().modules())
-    made.invariant(what, f"what a new process finds after a {what}",
-                   sources.definition("FsHostCrashes"))  # fmt: skip
+    made.invariant(what, f"what a new process finds after a {what}", "FsHostCrashes")
     worker = made.worker("b", "the backend")
     observer = DiskObserver(made, Enumerator(PORTABLE, _LIMITS), of_file)
     disk = mounted(failure.recording.disk)
-    lanes, _ = observer.lanes(disk, Held({}, {}))
+    lanes, _ = observer.lanes(disk)
     made.add(Step("Begin", "begin", says="what stood there at first", verdicts=[HOLDS]), lanes)
     for step in _told(failure):
         if isinstance(step, Recorded):
@@ -67,10 +63,10 @@ def document(failure: Failure, backend: str, case_id: str) -> Document:
         else:
             shown = Step("Return", "return", worker, says=f"{step} is acknowledged")
         shown.verdicts = [UNKNOWN]
-        lanes, _ = observer.lanes(disk, Held({}, {}))
+        lanes, _ = observer.lanes(disk)
         made.add(shown, lanes)
     _end(failure, made, observer, disk)
-    return made.document(sources.as_json())
+    return made.document()
 
 
 def _told(failure: Failure) -> Iterator[Recorded | str]:
@@ -91,7 +87,7 @@ def kind_of(name: str) -> str:
 
 
 def _end(failure: Failure, made: Builder, observer: DiskObserver, disk: Recorder) -> None:
-    lanes, images = observer.lanes(disk, Held({}, {}))
+    lanes, images = observer.lanes(disk)
     image, text = failure.met.crash_state, problem(failure)
     if not failure.host_crash:
         outcome = Outcome("what the kernel has", observer.files(image), False, text, 1, True)

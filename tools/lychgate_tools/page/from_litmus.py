@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.crash.models import find_model
-from lychgate_tools.check.spec_dir import locate
+from lychgate_conformance.crash.state import CrashState
 from lychgate_tools.litmus.program import Litmus, Step as Call, apply
-from lychgate_tools.page.disk import DiskObserver, Held
-from lychgate_tools.page.document import BROKEN, HOLDS, Builder, Step
+from lychgate_tools.page.disk import DiskObserver
+from lychgate_tools.page.document import BROKEN, Builder, Step
 from lychgate_tools.page.file_contents import of_letters
 from lychgate_tools.page.sources import Sources
 
@@ -31,17 +30,16 @@ Promise = Callable[[CrashState, bool], str]
 
 
 def builder(
-    litmus: Litmus, model: str, promise: Promise, about: str, title: str
-) -> tuple[Builder, Sources, CrashState | None]:
+    litmus: Litmus, model: str, promise: Promise, about: str
+) -> tuple[Builder, CrashState | None]:
     """All steps of the program, and a crash state at its end that breaks the guarantee.
     `about` says what the guarantee is."""
     made = Builder(
-        title=title, verdict="", holds=None, source="litmus", name=litmus.name, model=model,
+        verdict="", holds=None, source="litmus", name=litmus.name, model=model,
         command=f"lychgate litmus {litmus.name}",
     )  # fmt: skip
-    sources = Sources(locate().modules())
     made.worker("p", "the program")
-    made.invariant("guarantee", about, sources.definition("FsHostCrashes"))
+    made.invariant("guarantee", about, "FsHostCrashes")
     enumerator = Enumerator(find_model(model))
     observer = DiskObserver(made, enumerator, lambda _, content: of_letters(content))
     disk = litmus.start().mount()
@@ -55,16 +53,11 @@ def builder(
             text = promise(image, ended)
             return not text, text or "the guarantee holds"
 
-        lanes, images = observer.lanes(disk, Held({}, {}))
-        step = _step(call, sources)
-        step.crash, holds = observer.crash(disk, images, judged)
-        step.verdicts = [HOLDS if holds else BROKEN]
-        if len(step.crash.outcomes) < 2 and holds:
-            step.crash = None
+        step = _step(call, made.sources)
         if not ended:
             ahead = steps[number + 1]
             step.next = [("p", "" if ahead is None else ahead.verb), ("", "a host crash")]
-        made.add(step, lanes)
+        images = observer.add(step, disk, judged, always=False)
     broken = [n for n, step in enumerate(made.steps) if BROKEN in step.get("verdicts", ())]
     made.meta["holds"] = not broken
     made.meta["verdict"] = (
@@ -72,7 +65,7 @@ def builder(
         if broken else f"Under {model} no crash breaks the guarantee: {about}."
     )  # fmt: skip
     broke = (it for it in images.states() if promise(it, True)) if broken else iter(())
-    return made, sources, next(broke, None)
+    return made, next(broke, None)
 
 
 def _step(call: Call | None, sources: Sources) -> Step:

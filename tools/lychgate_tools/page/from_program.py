@@ -4,23 +4,23 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Mapping, Sequence
+from functools import cache, partial
 
 from lychgate_conformance.blackbox.recording import Recording, without_memory
 from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.state import CrashState
-from lychgate_conformance.crash.state_sets import Limits
 from lychgate_conformance.crash.micro_ops import Ack
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.rewrite import Part, calls, carry, mounted
+from lychgate_conformance.crash.state import CrashState
+from lychgate_conformance.crash.state_sets import Limits
 from lychgate_conformance.program.report import File, line_of
 from lychgate_conformance.program.states import reports_by
-from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.page.disk import DiskObserver, Held, Judge
-from lychgate_tools.page.document import BROKEN, HOLDS, Builder, Document, Step
+from lychgate_tools.page.disk import DiskObserver
+from lychgate_tools.page.document import Builder, Document, Step
 from lychgate_tools.page.file_contents import of_file
 from lychgate_tools.page.from_failure import kind_of
-from lychgate_tools.page.sources import Sources
 
+_JudgeAt = Callable[[int, CrashState], tuple[bool | None, str]]
 _CALLS_MAX = 30
 _LIMITS = Limits(states_max=2_000, torn_max=16, sample=60)
 
@@ -35,21 +35,14 @@ def document(recording: Recording, file: File, words: Sequence[str]) -> Document
         verdict=f"{path} may be {damages}.", holds=False, source="program", name=path,
         model="portable", command=f"lychgate crash -- {shlex.join(words)}",
     )  # fmt: skip
-    sources = Sources(locate().modules())
     about = f"{path} is the old or the new version"
-    made.invariant("file", about, sources.definition("FsHostCrashes"))
-    def judge_at(at: int) -> Judge:
-        since = versions.reported(at)
-
-        def judged(image: CrashState) -> tuple[bool, str]:
-            content = image.get(path)
-            good = versions.allows(content, at, since)
-            return good, "" if good else f"{path} is {versions.damage(content)}"
-
-        return judged
+    made.invariant("file", about, "FsHostCrashes")
+    def judge_at(at: int, state: CrashState) -> tuple[bool, str]:
+        good = versions.allows(state.get(path), at, versions.reported(at))
+        return good, "" if good else f"{path} is {versions.damage(state.get(path))}"
 
     _tell(made, recording, file.part, judge_at, len(file.part.disk.log))
-    return made.document(sources.as_json())
+    return made.document()
 
 
 def checked(
@@ -67,23 +60,18 @@ def checked(
     )  # fmt: skip
     made.invariant("checker", "the checker accepts the files")
 
-    def judge_at(at: int) -> Judge:
-        reports = reports_by(recording, at)
+    reports = cache(partial(reports_by, recording))
 
-        def judged(image: CrashState) -> tuple[bool | None, str]:
-            answer = said.get((reports, without_memory(image)))
-            return None if answer is None else not answer, answer or ""
-
-        return judged
+    def judge_at(at: int, state: CrashState) -> tuple[bool | None, str]:
+        answer = said.get((reports(at), without_memory(state)))
+        return None if answer is None else not answer, answer or ""
 
     whole = Part(recording.disk, tuple(range(len(recording.disk.log) + 1)))
     _tell(made, recording, whole, judge_at, until)
     return made.document()
 
 
-def _tell(
-    made: Builder, recording: Recording, part: Part, judge_at: Callable[[int], Judge], until: int
-) -> None:
+def _tell(made: Builder, recording: Recording, part: Part, judge_at: _JudgeAt, until: int) -> None:
     """The last calls until a moment, and what a power cut after each of them may leave."""
     worker = made.worker("p", "the program")
     observer = DiskObserver(made, Enumerator(PORTABLE, _LIMITS), of_file)
@@ -96,10 +84,7 @@ def _tell(
         if number < last - _CALLS_MAX:
             continue
         step = _step(begin, part, recording, worker) if ops else Step("Begin", "begin")
-        lanes, images = observer.lanes(disk, Held({}, {}))
-        step.crash, holds = observer.crash(disk, images, judge_at(end))
-        step.verdicts = [HOLDS if holds is not False else BROKEN]
-        made.add(step, lanes)
+        observer.add(step, disk, partial(judge_at, end))
 
 
 def _step(begin: int, part: Part, recording: Recording, worker: str) -> Step:

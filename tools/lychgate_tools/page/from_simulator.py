@@ -7,36 +7,30 @@ processes, and every image of a host crash at this moment, each by the simulator
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 from lychgate.core.op import Op
-from lychgate_conformance.crash.enumerate import Enumerator
 from lychgate_conformance.crash.state import CrashState, cached_state
-from lychgate_conformance.crash.state_sets import CrashStates, Limits
-from lychgate_conformance.crash.models import find_model
-from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.page.calls import call_of, kind_of
-from lychgate_tools.page.disk import DiskObserver, Held
+from lychgate_tools.page.disk import DiskObserver
 from lychgate_tools.page.document import (
     BROKEN,
     HOLDS,
     UNKNOWN,
     Builder,
     Crash,
-    Document,
     Outcome,
     Piece,
     Step,
     piece,
 )
 from lychgate_tools.page.file_contents import bytes_said, of_file
-from lychgate_tools.page.sources import Sources, place_of
-from lychgate_tools.simulator.explorer import verdict
-from lychgate_tools.simulator.mutant_search import target_named
+from lychgate_tools.page.sources import place_of
 from lychgate_tools.simulator.oracle import StoreOracle
 from lychgate_tools.simulator.plan import RunPlan
-from lychgate_tools.simulator.recovery import RecoveryOutcome as Recovered, Recovery, part_of
-from lychgate_tools.simulator.replay import command, replay
+from lychgate_tools.simulator.recovery import RecoveryOutcome
+from lychgate_tools.simulator.replay import Playback, command
 from lychgate_tools.simulator.run import SimulatedRun
 from lychgate_tools.simulator.target import SimulatedEngine
 
@@ -46,6 +40,7 @@ STRIP = (
     ("host crash", "what every image of a host crash here shows", "AcknowledgedSurvives"),
 )
 
+_WELL = "every guarantee holds"
 _WORDS = {
     "acknowledged-add-lost": "an acknowledged record is lost",
     "removed-came-back": "a removed record came back",
@@ -53,89 +48,67 @@ _WORDS = {
 }
 
 
-class Film:
-    """Watches a run that is replayed, and tells a builder."""
+class RunPage(Playback):
+    """Replays a plan into the builder `made`. Raises LookupError if the run goes another way."""
 
-    def __init__(
-        self, plan: RunPlan, target: SimulatedEngine, made: Builder, sources: Sources
-    ) -> None:
-        self.made = made
-        self.sources = sources
-        self.target = target
-        self.model = find_model(plan.model)
-        setting = plan.setting
-        limits = Limits(
-            setting.images_max, setting.torn_max, sample=setting.sample, seed=setting.seed
-        )
-        self._enumerator = Enumerator(self.model, limits, part_of)
-        self._observer = DiskObserver(made, self._enumerator, of_file)
-        self._told = 0
-        self._depth = 1
-        self._place: tuple[str, int] | None = None
-        self._broken = ""
-        self._before: StoreOracle | None = None
-        self._moment: tuple[object, str, Crash, bool | None] = (None, "", Crash((), 0), None)
-        self._recoveries: dict[str, Recovery] = {}
-        self.runs: list[SimulatedRun] = []
+    def __init__(self, plan: RunPlan, target: SimulatedEngine) -> None:
+        self.made = made = Builder(
+            title=plan.target, source="lab", name=plan.target, model=plan.model,
+            command=command(plan),
+        )  # fmt: skip
+        for name, about, invariant in STRIP:
+            made.invariant(name, about, invariant)
         self.left: CrashState | None = None
         """What the last host crash left."""
-        for name, about, invariant in STRIP:
-            made.invariant(name, about, sources.definition(invariant))
+        self._moment: tuple[object, str, Crash, bool | None] = (None, "", Crash((), 0), None)
+        with target.constants():
+            super().__init__(plan, target)
+            self.first_run = self.run
+            self._observer = DiskObserver(made, self.enumerator, of_file)
+            for worker in self.run.workers:
+                self._worker(worker.number)
+            begin = Step("Begin", "begin", says="what stands on the disk at first")
+            self._show(begin, self.run.oracle)
+            said = finding_in_words(self.follow(plan.phases)).capitalize() or "Nothing is broken"
+        made.meta |= {"holds": not self.broken, "verdict": f"{said}.", "begin": opening_ends(made)}
 
-    # --- what the replay calls ----------------------------------------------------------------
+    def reboot(self, state: CrashState) -> None:
+        super().reboot(state)
+        boot = f"boot {self.run.depth}, "
+        self._observer = DiskObserver(self.made, self.enumerator, of_file, boot)
 
-    def began(self, run: SimulatedRun, depth: int) -> None:
-        self._told, self._depth = 0, depth
-        self.runs.append(run)
-        if depth > 1:
-            self._observer = DiskObserver(self.made, self._enumerator, of_file, f"boot {depth}, ")
-        for worker in run.workers:
-            self._worker(worker.number)
-        if depth == 1:
-            self._show(run, Step("Begin", "begin", says="what stands on the disk at first"))
-
-    def about_to(self, run: SimulatedRun, choice: int) -> None:
-        able = run.enabled()
-        thread = able[choice] if choice < len(able) else None
-        running = None if thread is None else thread.program
+    def take(self, choice: int) -> None:
+        run, able = self.run, self.run.enabled()
+        running = able[choice].program if choice < len(able) else None
         self._place = None if running is None else place_of(running.program)
-        self._before = run.oracle.clone()
+        before, told = run.oracle.clone(), len(run.trace)
+        super().take(choice)
+        for number, entry in enumerate(run.trace[told:], told + 1):
+            step, is_last = self._step(*entry), number == len(run.trace)
+            if self.broken and is_last:
+                step.says = finding_in_words(self.broken)
+            self._show(step, run.oracle if is_last else before)
 
-    def took(self, run: SimulatedRun, broken: str) -> None:
-        self._broken = self._broken or broken
-        new = run.trace[self._told :]
-        for number, (worker, action, what) in enumerate(new):
-            step = self._step(worker, action, what)
-            if broken and number == len(new) - 1:
-                step.says = finding_in_words(broken)
-            is_last = number == len(new) - 1
-            self._show(run, step, run.oracle if is_last else self._before)
-        self._told = len(run.trace)
-
-    def ended(self, run: SimulatedRun, image: CrashState | None, text: str) -> None:
-        lanes, images = self._observer.lanes(run.machine.disk, Held({}, {}))
-        self.left = image
-        now = image or cached_state(run.machine.disk)
-        boot = f"boot-{self._depth + 1}" if image else run.machine.boot
-        shown = _found(self._recovery(boot).outcome(now))
-        if image is None:
-            files = self._observer.files(now)
-            verdict_text = finding_in_words(text) or "every guarantee holds"
-            outcome = Outcome("what the kernel has", files, not text, verdict_text, 1, True)
-            step = Step("Kill", "kill", "", "SIGKILL to every process",
-                        f"all processes end; {shown}")  # fmt: skip
+    def end(self, state: CrashState | None) -> None:
+        super().end(state)
+        assert self.seen is not None
+        disk, text = self.run.machine.disk, finding_in_words(self.broken)
+        lanes, states = self._observer.lanes(disk)
+        self.left, shown = state, _found(self.seen) + (f"; {text}" if text else "")
+        if state is None:
+            files = self._observer.files(cached_state(disk))
+            outcome = Outcome("what the kernel has", files, not text, text or _WELL, 1, True)
+            says = f"all processes end; {shown}"
+            step = Step("Kill", "kill", "", "SIGKILL to every process", says)
             step.crash = Crash((outcome,), 1, True)
             step.verdicts = [HOLDS, BROKEN if text else HOLDS, UNKNOWN]
         else:
-            oracle = run.oracle.clone()
             step = Step("HostCrash", "crash", "", "", f"the power fails; {shown}")
-            step.crash, holds = self._observer.crash(
-                run.machine.disk, images, self._judge(oracle, self._depth), image
-            )
+            judge = partial(self._judge, self.run.oracle)
+            step.crash, holds = self._observer.crash(disk, states, judge, state)
             step.verdicts = [HOLDS, HOLDS, HOLDS if holds else BROKEN]
-            lanes = self._observer.after(images, image)
-        step.says += f"; {finding_in_words(text)}" if text else ""
-        step.links = self.sources.links(step.action)
+            lanes = self._observer.after(states, state)
+        step.links = self.made.sources.links(step.action)
         self.made.add(step, lanes)
 
     # --- steps --------------------------------------------------------------------------------
@@ -147,7 +120,7 @@ class Film:
         who = self._worker(worker)
         if isinstance(what, Op):
             says = _arguments(what)
-            links = self.sources.links(action, place=self._place)
+            links = self.made.sources.links(action, place=self._place)
             return Step(action, kind_of(action), who, call_of(action), says, links=links)
         if action.endswith((" returns", " fails")):
             call = action.rpartition(" ")[0].rstrip(":")
@@ -161,51 +134,26 @@ class Film:
             return Step("Fork", "start", who, "fork(2)", action)
         return Step("World", "other", "", says=action)
 
-    def _show(self, run: SimulatedRun, step: Step, oracle: StoreOracle | None = None) -> None:
+    def _show(self, step: Step, oracle: StoreOracle) -> None:
         """Add a step. `oracle` is what was known then: a call returns after its last step."""
-        lanes, images = self._observer.lanes(run.machine.disk, self._held(run))
-        step.next = list(self._enabled(run))
-        self._judge_all(run, step, images, (oracle or run.oracle).clone())
-        self.made.add(step, lanes)
-
-    def _judge_all(
-        self, run: SimulatedRun, step: Step, images: CrashStates, oracle: StoreOracle
-    ) -> None:
-        """Judge a moment; one that only looked at things is judged like the one before."""
-        moment = (run, len(run.machine.disk.log), oracle.signature())
-        if self._moment[0] != moment:
-            self._moment = moment, *self._judged_now(run, images, oracle)
+        disk = self.run.machine.disk
+        lanes, states = self._observer.lanes(disk, *self._held(self.run))
+        step.next = list(self._enabled(self.run))
+        moment = (self.run, len(disk.log), oracle.signature())
+        if self._moment[0] != moment:  # else it has only looked, and is judged like the one before
+            oracle = oracle.clone()
+            oracle.crash()
+            crash, holds = self._observer.crash(disk, states, partial(self._judge, oracle))
+            self._moment = moment, self.recover(None, oracle)[1], crash, holds
         _, kill, crash, holds = self._moment
         if len(crash.outcomes) > 1 or holds is False:
             step.crash = crash
-        step.verdicts = [
-            BROKEN if self._broken else HOLDS,
-            BROKEN if kill else HOLDS,
-            HOLDS if holds else BROKEN,
-        ]
+        step.verdicts = [BROKEN if wrong else HOLDS for wrong in (self.broken, kill, not holds)]
+        self.made.add(step, lanes)
 
-    def _judged_now(
-        self, run: SimulatedRun, images: CrashStates, oracle: StoreOracle
-    ) -> tuple[str, Crash, bool | None]:
-        """What is wrong when all processes end, what a host crash leaves, and whether it holds."""
-        oracle.crash()
-        now = cached_state(run.machine.disk)
-        kill = verdict(oracle, self._recovery(run.machine.boot).outcome(now), run.cache_was_lost)
-        judge = self._judge(oracle, self._depth)
-        crash, holds = self._observer.crash(run.machine.disk, images, judge)
-        return kill, crash, holds
-
-    def _judge(self, oracle: StoreOracle, depth: int) -> Any:
-        recovery = self._recovery(f"boot-{depth + 1}")
-
-        def judged(image: CrashState) -> tuple[bool, str]:
-            text = verdict(oracle, recovery.outcome(image), True)
-            return not text, finding_in_words(text) or "every guarantee holds"
-
-        return judged
-
-    def _recovery(self, boot: str) -> Recovery:
-        return self._recoveries.setdefault(boot, Recovery(self.target, boot))
+    def _judge(self, oracle: StoreOracle, state: CrashState) -> tuple[bool, str]:
+        _, text = self.recover(state, oracle)
+        return not text, finding_in_words(text) or _WELL
 
     def _enabled(self, run: SimulatedRun) -> Iterator[tuple[str, str]]:
         for thread in run.enabled():
@@ -216,7 +164,7 @@ class Film:
 
     # --- lanes --------------------------------------------------------------------------------
 
-    def _held(self, run: SimulatedRun) -> Held:
+    def _held(self, run: SimulatedRun) -> tuple[dict[int, list[Piece]], dict[int, str]]:
         memory: dict[int, list[Piece]] = {}
         owners: dict[int, str] = {}
         for worker in run.workers:
@@ -237,10 +185,10 @@ class Film:
                 memory.setdefault(number, []).extend(
                     piece("buffer", it["text"], it.get("raw", "")) for it in of_file(name, data)
                 )
-        return Held(memory, owners)
+        return memory, owners
 
 
-def _found(outcome: Recovered) -> str:
+def _found(outcome: RecoveryOutcome) -> str:
     """What recovery showed, in words."""
     if outcome.error:
         return f"a new process cannot open the store ({outcome.error})"
@@ -279,34 +227,6 @@ def finding_in_words(text: str) -> str:
     return f"{said}: {named}" if named else said
 
 
-def film(
-    plan: RunPlan, title: str = "", says: str = "", target: SimulatedEngine | None = None
-) -> tuple[Builder, Sources, Film]:
-    """A plan as a builder, for callers that add a lesson; and the film, for its runs.
-
-    Raises LookupError or IndexError when the run goes another way than its plan says.
-    """
-    made = Builder(
-        title=title or plan.target,
-        verdict=says,
-        holds=None,
-        source="lab",
-        name=plan.target,
-        model=plan.model,
-        command=command(plan),
-    )
-    sources = Sources(locate().modules())
-    aim = target or target_named(plan.target, plan.setting)
-    shown = Film(plan, aim, made, sources)
-    text = replay(plan, aim, lambda _: None, shown)
-    made.meta["holds"] = not text
-    made.meta["verdict"] = says or (
-        f"{finding_in_words(text).capitalize()}." if text else "Nothing is broken."
-    )
-    made.meta["begin"] = opening_ends(made)
-    return made, sources, shown
-
-
 def opening_ends(made: Builder) -> int:
     """The step with which the last of the workers that open a store first has opened it."""
     opened = [
@@ -315,9 +235,3 @@ def opening_ends(made: Builder) -> int:
     ]  # fmt: skip
     firsts = {made.steps[number].get("worker"): number for number in reversed(opened)}
     return min(firsts.values(), default=0)
-
-
-def document(plan: RunPlan, target: SimulatedEngine) -> Document:
-    """The whole document of a plan on a target."""
-    made, sources, _ = film(plan, target=target)
-    return made.document(sources.as_json())

@@ -12,7 +12,6 @@ from typing import Any
 
 from lychgate_tools.check.manifest import Model
 from lychgate_tools.check.spec_dir import Spec
-from lychgate_tools.check.spec_text import read_module
 from lychgate_tools.check.trace_text import differences
 from lychgate_tools.page import file_contents as shown, tlc_crashes
 from lychgate_tools.page.calls import call_of, is_step, kind_of
@@ -28,7 +27,6 @@ from lychgate_tools.page.document import (
     Step,
     piece,
 )
-from lychgate_tools.page.sources import Sources
 from lychgate_tools.page.tlc_crashes import entries, numbered, ordered
 from lychgate_tools.tlc import cfg
 from lychgate_tools.tlc.output import TraceState, Verdict
@@ -40,42 +38,21 @@ _DIRECTORY = "dir"
 
 def document(spec: Spec, model: Model, verdict: Verdict) -> Document:
     """The document of a model's counter-example."""
-    return builder(spec, model, verdict).document_with_sources()
+    return builder(spec, model, verdict).document()
 
 
-class TlcBuilder(Builder):
-    """A builder that knows what the model says of a state."""
-
-    def __init__(self, spec: Spec, model: Model, config: str, **meta: Any) -> None:
-        super().__init__(**meta)
-        self.modules = spec.modules()
-        self.sources = Sources(self.modules)
-        self.checked = [
-            name for name in cfg.parse(config).checked
-            if any(name in read_module(it).definitions for it in self.modules.values())
-        ]  # fmt: skip
-        journal = model.module in ("Journal", "JournalBroken")
-        self.recovers = journal and "Seen <- LiveSeen" not in config
-
-    def document_with_sources(self) -> Document:
-        return self.document(self.sources.as_json())
-
-
-def builder(
-    spec: Spec, model: Model, verdict: Verdict, title: str = "", says: str = "", config: str = ""
-) -> TlcBuilder:
-    """The builder with all steps in it, for callers that add a lesson. `says` is the verdict where
-    TLC's words are not enough, `config` the model file where it is not the model's own."""
+def builder(spec: Spec, model: Model, verdict: Verdict, config: str = "") -> Builder:
+    """The builder with all steps in it, for callers that add a lesson. `config` is the model file
+    where it is not the model's own."""
+    config = config or spec.config(model.config)
     assert verdict.trace, "a counter-example has states"
-    words = says or f"{verdict.violated} is broken after {len(verdict.trace) - 1} steps."
-    if verdict.loop_to is not None and not says:
+    words = f"{verdict.violated} is broken after {len(verdict.trace) - 1} steps."
+    if verdict.loop_to is not None:
         rest = f"goes on from step {verdict.loop_to - 1} again" if verdict.loop_to else "stays so"
         words = f"{verdict.violated} is broken: the trace {rest} for ever."
-    made = TlcBuilder(
+    made = Builder(
         spec,
-        model,
-        config or spec.config(model.config),
-        title=title or model.name,
+        title=model.name,
         verdict=words,
         holds=False,
         source="tlc",
@@ -83,23 +60,24 @@ def builder(
         about=model.about,
         command=f"lychgate check --trace {model.name}",
     )
-    for name in made.checked:
-        made.invariant(name, name, made.sources.definition(name, made.modules))
+    modules = made.sources.modules
+    for name in cfg.parse(config).checked:
+        if made.sources.definition(name, modules):
+            made.invariant(name, name, name, *modules)
+    recovers = model.module in ("Journal", "JournalBroken") and "Seen <- LiveSeen" not in config
     before: Mapping[str, Any] = {}
-    for number, state in enumerate(verdict.trace):
-        last = number == len(verdict.trace) - 1
-        broken = verdict.violated if last and verdict.violated in made.checked else ""
-        _add(made, before, state, broken)
+    for state in verdict.trace:
+        _add(made, before, state, verdict.violated if state is verdict.trace[-1] else "", recovers)
         before = state.values
     outcomes = made.steps[-1].get("crash", {}).get("outcomes", [])
     lost = next((it["verdict"] for it in outcomes if it["holds"] is False), "")
-    if lost and not says:
+    if lost:
         made.meta["verdict"] = f"{words.rstrip('.')}: {lost}."
     return made
 
 
 def _add(
-    made: TlcBuilder, before: Mapping[str, Any], state: TraceState, broken: str
+    made: Builder, before: Mapping[str, Any], state: TraceState, broken: str, recovers: bool
 ) -> None:
     worker = _worker(made, before, state.values)
     planned = _pc_at(before, worker)
@@ -112,31 +90,19 @@ def _add(
     kind = "begin" if action == "Begin" else kind_of(action)
     if action == "Finished":
         kind = "other"
-    verdicts = [
-        BROKEN if name == broken else UNKNOWN if broken else HOLDS for name in made.checked
-    ]
+    checked = [it["name"] for it in made.invariants]
+    others = UNKNOWN if broken in checked else HOLDS
+    verdicts = [BROKEN if it == broken else others for it in checked]
     fs = state.values.get("fs")
     lanes = _lanes(made, state.values) if isinstance(fs, Fn) else {}
-    crash = None
+    says = _says(before, state.values, worker, kind, bool(lanes))
+    step = Step(action, kind, worker, call_of(action), says, variant, _next(state.values), verdicts)
     if isinstance(fs, Fn):
         happened = before.get("fs") if kind == "crash" and before else None
         taken = fs if happened else None
-        crash = tlc_crashes.crash(happened or fs, state.values, taken, made.recovers)
+        step.crash = tlc_crashes.crash(happened or fs, state.values, taken, recovers)
     links = made.sources.links(variant or action, state.module) if kind != "begin" else {}
-    if variant:
-        links = made.sources.links(action) | links
-    step = Step(
-        action,
-        kind,
-        worker,
-        call_of(action),
-        _says(before, state.values, worker, kind, bool(lanes)),
-        variant,
-        _next(state.values),
-        verdicts,
-        crash,
-        links,
-    )
+    step.links = made.sources.links(action) | links if variant else links
     made.add(step, lanes)
 
 

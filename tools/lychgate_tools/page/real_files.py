@@ -23,10 +23,11 @@ from lychgate.core.fs import Fs, OpenMode, Status
 from lychgate.core.mutex import Bell
 from lychgate.core.op import Op
 from lychgate.core.os_fs import OsFs
-from lychgate_conformance.crash.state import CrashState, cached_state
+from lychgate_conformance.crash.state import cached_state
 from lychgate_tools.litmus.program import Litmus
 from lychgate_tools.litmus.real import Directory
 from lychgate_tools.page.file_contents import bytes_said
+from lychgate_tools.page.tlc_crashes import numbered
 from lychgate_tools.simulator.run import SimulatedRun
 from lychgate_tools.tlc.output import TraceState
 from lychgate_tools.ui import ExitCode, UserError
@@ -100,16 +101,9 @@ class _Worker:
         return child
 
 
-def run_again(
-    run: SimulatedRun, start: CrashState, image: CrashState | None, directory: Path, say: Say
-) -> None:
-    """Take every step of a run on real files below `live`, compare, and leave what is left.
-
-    `image` is what a host crash left; it goes to `after-crash`. Raises UserError where the real
-    files end up otherwise than those of the simulator.
-    """
-    root = directory / LIVE
-    start.write_to(root)
+def run_again(run: SimulatedRun, root: Path, say: Say) -> None:
+    """Take every step of a run on real files; UserError if they end up unlike the simulator's."""
+    run.start.write_to(root)
     workers: dict[int, _Worker] = {}
     for number, action, what in run.trace:
         worker = workers.setdefault(number, _Worker(root))
@@ -127,13 +121,6 @@ def run_again(
     if found != expected and run.fault is None:
         other = sorted({it for it in {*found, *expected} if found.get(it) != expected.get(it)})
         raise UserError(f"real files differ from the simulator's: {', '.join(other)}")
-    _leave(image, directory)
-
-
-def _leave(image: CrashState | None, directory: Path) -> None:
-    if image is not None:
-        (directory / AFTER).mkdir()
-        image.write_to(directory / AFTER)
 
 
 def _took(worker: _Worker, op: Op[Any]) -> str:
@@ -201,9 +188,8 @@ def _bytes(cells: tuple[str, ...]) -> bytes:
     )
 
 
-def states_again(states: tuple[TraceState, ...], directory: Path, say: Say) -> None:
-    """Make every change of `fs` on real files below `live`; compare at the end."""
-    root = directory / LIVE
+def states_again(states: tuple[TraceState, ...], root: Path, say: Say) -> None:
+    """Make every change of `fs` on real files; compare at the end."""
     cells = _Cells(root)
     try:
         before: Mapping[str, Any] = {}
@@ -224,7 +210,7 @@ def _rebuild(cells: _Cells, fs: Any) -> list[str]:
     cells.close()
     for path in cells.root.iterdir():
         path.unlink()
-    inodes = _inodes(fs)
+    inodes = numbered(fs["ino"])
     for name, number in sorted(fs["dir"].items()):
         if number:
             cells.make(number, name)
@@ -249,7 +235,7 @@ def _change(cells: _Cells, before: Any, fs: Any) -> list[str]:
         if number and not new[name] and number not in new.values():
             os.unlink(cells.root / name)
             done.append(f"unlink {name}")
-    then, inodes = _inodes(before), _inodes(fs)
+    then, inodes = numbered(before["ino"]), numbered(fs["ino"])
     for number in sorted(cells.fds):
         if then[number]["mem"] != inodes[number]["mem"] and _kept(fs, number):
             done.append(cells.fill(number, then[number]["mem"], inodes[number]["mem"]))
@@ -277,13 +263,8 @@ def _kept(fs: Any, number: int) -> bool:
     return number in fs["dir"].values() or number in fs["fd"].values()
 
 
-def _inodes(fs: Any) -> dict[int, Any]:
-    inodes = fs["ino"]
-    return dict(enumerate(inodes, 1)) if isinstance(inodes, tuple) else dict(inodes)
-
-
 def _compare(root: Path, fs: Any) -> None:
-    inodes = _inodes(fs)
+    inodes = numbered(fs["ino"])
     expected = {n: _bytes(inodes[i]["mem"]) for n, i in fs["dir"].items() if i}
     found = {it.name: it.read_bytes() for it in root.iterdir()}
     if found != expected:
@@ -293,9 +274,8 @@ def _compare(root: Path, fs: Any) -> None:
 # --- litmus programs --------------------------------------------------------------------------
 
 
-def litmus_again(litmus: Litmus, image: CrashState | None, directory: Path, say: Say) -> None:
-    """The program's calls on real files below `live`, and what a crash may leave."""
-    root = directory / LIVE
+def litmus_again(litmus: Litmus, root: Path, say: Say) -> None:
+    """The program's calls on real files."""
     litmus.start().write_to(root)
     real = Directory(root)
     try:
@@ -304,4 +284,3 @@ def litmus_again(litmus: Litmus, image: CrashState | None, directory: Path, say:
             say(text.strip())
     finally:
         real.close()
-    _leave(image, directory)

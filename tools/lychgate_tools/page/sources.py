@@ -9,8 +9,7 @@ from __future__ import annotations
 
 import functools
 import re
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -23,89 +22,53 @@ _HOMES = ("Lock", "DeadTasks", "Wal", "Journal", "Queue", "Store", "Delivery", "
 _ENGINE = Path(lychgate.__file__).parent
 
 
-@dataclass(frozen=True)
-class Excerpt:
-    """Some lines of a file; `line` is the one that is meant, `first` the first that is shown."""
-
-    kind: str
-    path: str
-    line: int
-    first: int
-    text: str
-
-    @property
-    def id(self) -> str:
-        return f"{self.kind}:{self.path}:{self.line}"
-
-    def as_json(self) -> dict[str, Any]:
-        found: dict[str, Any] = {"id": self.id, "kind": self.kind, "path": self.path}
-        return found | {"line": self.line, "first": self.first, "text": self.text}
-
-
 class Sources:
     """Collects the excerpts of one document."""
 
     def __init__(self, modules: Mapping[str, str]) -> None:
-        self._modules = modules
-        self._found: dict[str, Excerpt] = {}
+        self.modules = modules
+        self.excerpts: dict[str, dict[str, Any]] = {}
 
     def links(
         self, action: str, module: str = "", place: tuple[str, int] | None = None
     ) -> dict[str, str]:
         """The links of a step. `module` has its definition; `place` is a file of the engine."""
         found = {}
-        spec = self._spec(action, [module] if module else _HOMES)
-        if spec is not None:
-            found["spec"] = self._keep(spec)
-        engine = place or _first_use(action)
-        if engine is not None:
-            found["engine"] = self._keep(_engine_excerpt(*engine))
+        if spec := self.definition(action, [module] if module else _HOMES):
+            found["spec"] = spec
+        if place := place or _first_use(action):
+            name, line = place
+            first = max(1, line - _AROUND)
+            shown = _engine_lines(name)[first - 1 : line + _AROUND]
+            found["engine"] = self._keep("engine", f"reference/lychgate/{name}", line, first, shown)
         return found
 
-    def definition(self, name: str, homes: Iterable[str] = _HOMES) -> str:
-        """The id of a definition's excerpt, empty when the spec has none."""
-        spec = self._spec(name, homes)
-        return "" if spec is None else self._keep(spec)
+    def definition(self, name: str, homes: Iterable[str] = ()) -> str:
+        """The id of a definition's excerpt, empty when the spec has none. It begins with the
+        comment above the definition, and ends at the next empty line."""
+        for module in homes or _HOMES:
+            source = self.modules.get(module)
+            if source is None or name not in _definitions(source):
+                continue
+            lines = source.splitlines()
+            first = last = line = _definitions(source)[name]
+            while first > 1 and re.match(r"\s*(\\\*|\(\*)", lines[first - 2]) and line - first < 14:
+                first -= 1
+            while last < len(lines) and lines[last].strip() and last - first < _LINES_MAX:
+                last += 1
+            return self._keep("spec", f"spec/{module}.tla", line, first, lines[first - 1 : last])
+        return ""
 
-    def as_json(self) -> list[dict[str, Any]]:
-        return [self._found[name].as_json() for name in sorted(self._found)]
-
-    def _keep(self, excerpt: Excerpt) -> str:
-        self._found.setdefault(excerpt.id, excerpt)
-        return excerpt.id
-
-    def _spec(self, name: str, homes: Iterable[str]) -> Excerpt | None:
-        for module in homes:
-            source = self._modules.get(module)
-            line = None if source is None else _definitions(source).get(name)
-            if source is not None and line is not None:
-                return _spec_excerpt(module, source, line)
-        return None
+    def _keep(self, kind: str, path: str, line: int, first: int, shown: Sequence[str]) -> str:
+        """`line` is the one that is meant, `first` the first that is shown."""
+        key, text = f"{kind}:{path}:{line}", "\n".join(shown)
+        self.excerpts[key] = dict(id=key, kind=kind, path=path, line=line, first=first, text=text)
+        return key
 
 
 @functools.lru_cache(64)
 def _definitions(source: str) -> dict[str, int]:
     return {name: line for name, (line, _) in read_module(source).definitions.items()}
-
-
-def _spec_excerpt(module: str, source: str, line: int) -> Excerpt:
-    """A definition with the comment above it, up to the next empty line."""
-    lines = source.splitlines()
-    first = line
-    while first > 1 and re.match(r"\s*(\\\*|\(\*)", lines[first - 2]) and line - first < 14:
-        first -= 1
-    last = line
-    while last < len(lines) and lines[last].strip() and last - first < _LINES_MAX:
-        last += 1
-    text = "\n".join(lines[first - 1 : last])
-    return Excerpt("spec", f"spec/{module}.tla", line, first, text)
-
-
-def _engine_excerpt(name: str, line: int) -> Excerpt:
-    lines = _engine_lines(name)
-    first = max(1, line - _AROUND)
-    text = "\n".join(lines[first - 1 : line + _AROUND])
-    return Excerpt("engine", f"reference/lychgate/{name}", line, first, text)
 
 
 @functools.lru_cache(64)

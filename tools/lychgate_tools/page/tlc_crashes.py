@@ -12,8 +12,8 @@ from itertools import islice, product
 from typing import Any
 
 from lychgate_tools.page import file_contents as shown
-from lychgate_tools.page.disk import KEPT, label_of
-from lychgate_tools.page.document import Crash, Outcome, Pieces
+from lychgate_tools.page.disk import outcomes
+from lychgate_tools.page.document import Crash, Pieces
 from lychgate_tools.tlc.values import Fn, render
 
 _OUTCOMES_MAX = 300
@@ -40,26 +40,17 @@ def crash(
 ) -> Crash | None:
     """What a host crash may leave of `fs`; `taken` is what it left in this trace. `recovers`: a
     reader believes a complete journal (Journal.tla)."""
-    found: dict[Any, Outcome] = {}
-    count = 0
     inodes = numbered(fs["ino"])
     now = _files(fs["dir"], {number: inode["mem"] for number, inode in inodes.items()})
-    for directory, contents in islice(_left(fs), _OUTCOMES_MAX + 1):
-        count += 1
-        files = _files(directory, contents)
-        holds, text = _judged(values, directory, contents, recovers)
-        chosen = taken is not None and _is_taken(taken, directory, contents)
-        key = (tuple((name, shown.shape(it)) for name, it in files), text)
-        old = found.get(key)
-        images, chosen = (1, chosen) if old is None else (old.images + 1, chosen or old.taken)
-        found[key] = Outcome(label_of(now, files), files, holds, text, images, chosen)
-    if taken is None and (len(found) < 2 or all(it.holds is None for it in found.values())):
+    left = [
+        (_files(*it), *_judged(values, *it, recovers), taken is not None and _is_taken(taken, *it))
+        for it in islice(_left(fs), _OUTCOMES_MAX + 1)
+    ]
+    found = outcomes(now, left)
+    if taken is None and (len(found) < 2 or all(it.holds is None for it in found)):
         return None
-    partial = f"the first {_OUTCOMES_MAX}" if count > _OUTCOMES_MAX else ""
-    listed = sorted(
-        found.values(), key=lambda it: (not it.taken, it.holds is not False, it.label != KEPT)
-    )
-    return Crash(tuple(listed), count, taken is not None, partial)
+    partial = f"the first {_OUTCOMES_MAX}" if len(left) > _OUTCOMES_MAX else ""
+    return Crash(found, len(left), taken is not None, partial)
 
 
 def _left(fs: Any) -> Iterator[tuple[Any, dict[int, tuple[str, ...]]]]:

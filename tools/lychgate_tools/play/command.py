@@ -11,17 +11,14 @@ import argparse
 import sys
 from collections.abc import Callable, Iterator
 
-from lychgate_conformance.crash.models import MODELS, find_model
+from lychgate_conformance.crash.models import MODELS
 from lychgate_tools.play import levels
 from lychgate_tools.play.game import END, Game
 from lychgate_tools.play.levels import LEVELS
 from lychgate_tools.play.screen import HELP, board, judgement, question, seen_text
-from lychgate_tools.simulator.mutant_search import ENGINE, MUTANTS, find_mutant, target_named
-from lychgate_tools.simulator.plan import Setting
-from lychgate_tools.simulator.replay import command
-from lychgate_tools.simulator.start_images import find_start
-from lychgate_tools.simulator.workload import parse_workload
-from lychgate_tools.ui import ExitCode, UserError, print_json, unknown
+from lychgate_tools.simulator.mutant import find_mutant
+from lychgate_tools.simulator.target import ENGINE
+from lychgate_tools.ui import ExitCode, UserError, print_json
 
 _DEFAULT = "two;0;add:a/remove:p"
 
@@ -60,7 +57,8 @@ def run(args: argparse.Namespace) -> int:
         return _levels(args)
     game = _game(args)
     talk = _Talk(game, hints=args.hints, silent=args.json)
-    words = _asked(talk) if args.moves is None else iter(args.moves.split())
+    typed = _typed(lambda: "which? " if talk.is_choosing else "move? ")
+    words = typed if args.moves is None else iter(args.moves.split())
     if args.json and args.moves is None:
         words = (line.strip() for line in sys.stdin)
     talk.show()
@@ -70,7 +68,7 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         seen = None if game.seen is None else seen_text(game.seen)
         found = {"moves": game.moves, "broken": game.broken or None, "seen": seen}
-        print_json({**found, "replay": command(game.plan())})
+        print_json({**found, "replay": game.command()})
     return ExitCode.SHORT if game.broken else ExitCode.OK
 
 
@@ -83,24 +81,12 @@ def _levels(args: argparse.Namespace) -> int:
 
 
 def _game(args: argparse.Namespace) -> Game:
-    known = [ENGINE, *(one.name for one in MUTANTS)]
-    if args.mutant is not None and args.mutant not in known:
-        raise unknown("mutant", args.mutant, known)
-    text = args.workload
-    if text is None:
-        planted = args.mutant not in (None, ENGINE)
-        text = find_mutant(args.mutant).workload if planted else _DEFAULT
+    target = args.mutant or ENGINE
+    usual = _DEFAULT if target == ENGINE else find_mutant(target).workload
     try:
-        workload, model = parse_workload(text), find_model(args.model)
-        find_start(workload.start)
-        return Game(target_named(args.mutant or ENGINE, Setting()), workload, model, args.kills)
+        return Game(target, args.workload or usual, args.model, args.kills)
     except ValueError as error:
         raise UserError(str(error), ExitCode.USAGE) from error
-
-
-def _asked(talk: _Talk) -> Iterator[str]:
-    """The words that somebody types, or that come down a pipe."""
-    return _typed(lambda: "which? " if talk.is_choosing else "move? ")
 
 
 def _typed(prompt: Callable[[], str]) -> Iterator[str]:
@@ -149,9 +135,9 @@ class _Talk:
         if word in ("?", "h", "help"):
             self._say(*HELP.splitlines())
         elif word == "t":
-            self._say(*(f"  worker {who}  {step}" for who, step, _ in game.told()))
+            self._say(*(f"  worker {who}  {step}" for who, step, _ in game.run.trace))
         elif word == "p":
-            self._say(f"  {command(game.plan())}")
+            self._say(f"  {game.command()}")
         elif word == "u" and self.is_choosing:
             self._left = []
             self.show()
@@ -202,7 +188,7 @@ class _Talk:
     def _judged(self) -> None:
         self._say(*judgement(self.game))
         if self.game.broken:
-            self._say(f"again: {command(self.game.plan())}")
+            self._say(f"again: {self.game.command()}")
 
     def _say(self, *lines: str) -> None:
         if not self.silent:

@@ -10,14 +10,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from lychgate_conformance.crash.models import PORTABLE
 from lychgate_tools.page.calls import call_of, kind_of
 from lychgate_tools.page.from_simulator import finding_in_words
 from lychgate_tools.play.game import Game, Left
 from lychgate_tools.play.screen import seen_text
-from lychgate_tools.simulator.mutant_search import ENGINE, find_mutant, target_named
-from lychgate_tools.simulator.plan import Setting
-from lychgate_tools.simulator.workload import parse_workload
+from lychgate_tools.simulator.mutant import find_mutant
+from lychgate_tools.simulator.target import ENGINE
 from lychgate_tools.ui import ExitCode, colour, wrapped
 
 _BEFORE = 4
@@ -34,7 +32,7 @@ class Level:
 
     def game(self) -> Game:
         workload = "two;0;remove:p" if self.fault == ENGINE else find_mutant(self.fault).workload
-        return Game(target_named(self.fault, Setting()), parse_workload(workload), PORTABLE, 0)
+        return Game(self.fault, workload, kills=0)
 
 
 LEVELS = (
@@ -65,7 +63,7 @@ def first_damage(game: Game) -> tuple[int, Left] | None:
         if not game.choices():
             return None
         game.play(0)
-        is_changed = kind_of(game.told()[-1][1].partition("(")[0]) not in _LOOKS
+        is_changed = kind_of(game.run.trace[-1][1].partition("(")[0]) not in _LOOKS
 
 
 def play(first: int, words: Iterator[str], say: Say) -> int:
@@ -103,7 +101,7 @@ def _round(game: Game, words: Iterator[str], say: Say) -> bool:
 
 def _next(game: Game, say: Say) -> None:
     """What has happened last, and which call comes now."""
-    told = game.told()
+    told = game.run.trace
     last = _words(told[-1][1]) if told else "the program begins"
     ahead = game.choices()
     following = _words(ahead[0].step or ahead[0].call) if ahead else "the program has ended"
@@ -141,7 +139,7 @@ def _told(game: Game, level: Level, damage: tuple[int, Left] | None, say: Say) -
         again = level.game()
         for _ in range(damage[0]):
             again.play(0)
-        last = _words(again.told()[-1][1]) if again.told() else "the start"
+        last = _words(again.run.trace[-1][1]) if again.run.trace else "the start"
         say(*wrapped(f"cut the power after {last}. A new process then sees "
                      f"{seen_text(damage[1].outcome)}", "  ", "    "))  # fmt: skip
     say(*wrapped(level.why))

@@ -29,7 +29,7 @@ from pathlib import Path
 
 from lychgate_conformance.harness.case import all_cases
 from lychgate_conformance.mutants import all_mutants
-from lychgate_tools.simulator.mutant_search import MUTANTS
+from lychgate_tools.simulator.mutant import MUTANTS, read_mutants
 
 COLUMNS = ("spec", "engine", "model test", "conformance case", "mutant")
 
@@ -192,9 +192,6 @@ def _tests(directory: Path) -> Iterator[tuple[str, list[str]]]:
 # --- mutants ----------------------------------------------------------------------------------
 
 
-_PLANTS = ("Planted", "_one")  # what makes a mutant there
-
-
 def _mutants(root: Path, models: dict[str, _Model]) -> Iterator[tuple[str, list[str]]]:
     yield from _by_model(models, False)
     yield from _spec(root / "spec", True)
@@ -205,14 +202,8 @@ def _mutants(root: Path, models: dict[str, _Model]) -> Iterator[tuple[str, list[
     for other in all_mutants():
         cited = [one for case_id in other.kills for one in requires.get(case_id, ())]
         yield f"suite {other.name}", cited
-    planted = root / "model_tests" / "delivery" / "delivery_mutants.py"
-    for node in ast.walk(ast.parse(planted.read_text(encoding="utf-8"))):
-        if not isinstance(node, ast.Call) or getattr(node.func, "id", "") not in _PLANTS:
-            continue
-        arguments = [*node.args, *(word.value for word in node.keywords)]
-        words = [str(one.value) for one in arguments if isinstance(one, ast.Constant)]
-        for like in (models[word] for word in words if word in models):
-            yield f"delivery {words[0]}", like.ids
+    for it in read_mutants(root / "model_tests" / "delivery" / "delivery_mutants.txt"):
+        yield f"delivery {it.name}", models[it.like].ids if it.like else []
 
 
 # --- gaps -------------------------------------------------------------------------------------

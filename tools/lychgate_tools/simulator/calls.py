@@ -7,7 +7,6 @@ from collections.abc import Generator
 from dataclasses import dataclass
 
 from lychgate.errors import LychgateError
-
 from lychgate_tools.simulator.workload import WorkloadStep
 
 
@@ -52,8 +51,3 @@ def calls_of(step: WorkloadStep, serial: int) -> Calls:
         yield FacadeCall("open")
     else:
         yield FacadeCall(step.kind, step.key, serial)
-
-
-def opening() -> Calls:
-    """The calls that a worker begins with."""
-    yield FacadeCall("open")

@@ -13,26 +13,22 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from lychgate_conformance.crash.state_sets import Limits
 from lychgate_conformance.crash.models import PORTABLE, Model, find_model
-from lychgate_tools.simulator.explorer import ExplorerBounds, EngineExplorer, Totals
+from lychgate_conformance.crash.state_sets import Limits
+from lychgate_tools.simulator.explorer import EngineExplorer, ExplorerBounds, Totals
 from lychgate_tools.simulator.fault_sweep import faults_of
-from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.start_images import STARTS
-from lychgate_tools.simulator.target import ROTATE_NEVER, SimulatedEngine
+from lychgate_tools.simulator.target import ENGINE, ROTATE_NEVER, SimulatedEngine
 from lychgate_tools.simulator.workload import (
     ALL_STEPS,
     DEAD_STEPS,
     HAND_STEPS,
     QUEUE_STEPS,
     WAL_STEPS,
-    WorkloadStep,
     Workload,
+    WorkloadStep,
     generate,
 )
-
-TargetMaker = Callable[[int, int], SimulatedEngine]
-"""Makes a target, given its attempts on the lock and the size at which its WAL rotates."""
 
 _STARTS = tuple(STARTS)
 _FEW_STARTS = ("two", "torn-old", "orphan")
@@ -137,6 +133,7 @@ class PartResult:
     """What became of one part."""
 
     part: CampaignPart
+    target: SimulatedEngine
     finished: dict[int, int] = field(default_factory=dict)
     planned: dict[int, int] = field(default_factory=dict)
     totals: Totals = field(default_factory=Totals)
@@ -151,11 +148,9 @@ class PartResult:
             for n, planned in self.planned.items()
             if self.finished.get(n, 0) < planned
         ]
-        longer = [f"nothing of length {n}" for n in self._lengths() if n not in self.planned]
+        lengths = range(1, self.part.length_max + 1)
+        longer = [f"nothing of length {n}" for n in lengths if n not in self.planned]
         return cut + longer + sorted(self.totals.partial)
-
-    def _lengths(self) -> range:
-        return range(1, self.part.length_max + 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,7 +160,7 @@ class Search:
     model: Model = PORTABLE
     seed: int = 1
     """Of the order in which the workloads of one length come."""
-    make_target: TargetMaker = SimulatedEngine
+    target: str = ENGINE
     distinct: set[int] | None = None
     """Where crash states that differ in content are counted, if they are."""
     watch: Callable[[PartResult], None] = lambda _result: None
@@ -173,29 +168,24 @@ class Search:
 
 
 def run_part(
-    part: CampaignPart,
-    search: Search,
-    seconds: float,
-    *,
-    length_max: int | None = None,
-    workloads_max: int | None = None,
+    part: CampaignPart, search: Search, seconds: float, workloads_max: int | None = None
 ) -> PartResult:
     """Explore one part until it is done, out of time, interrupted, or at what it looks for."""
-    target = search.make_target(part.lock_attempts, part.rotate_bytes)
+    target = SimulatedEngine(search.target, part.lock_attempts, part.rotate_bytes)
     bounds = replace(part.bounds, seconds=seconds)
     model = find_model(search.model.name + part.knob)
     explorer = EngineExplorer(target, model, bounds, search.distinct)
-    result = PartResult(part, totals=explorer.totals)
+    result = PartResult(part, target, totals=explorer.totals)
     began = time.monotonic()
     try:
-        for length in range(1, (length_max or part.length_max) + 1):
+        for length in range(1, part.length_max + 1):
             if explorer.is_over:
                 break
             workloads = list(part.workloads(length))
             result.planned[length] = len(workloads)
             random.Random(search.seed).shuffle(workloads)
             for number, workload in enumerate(workloads[:workloads_max]):
-                explorer.explore(workload, _faults(part, target, workload))
+                explorer.explore(workload, faults_of(target, workload, part.faults, bounds.focus))
                 if explorer.is_over:
                     break
                 result.finished[length] = number + 1
@@ -206,15 +196,6 @@ def run_part(
         explorer.totals.partial["interrupted"] += 1
     result.seconds = time.monotonic() - began
     return result
-
-
-def _faults(
-    part: CampaignPart, target: SimulatedEngine, workload: Workload
-) -> list[SimulatedFault | None]:
-    found: list[SimulatedFault | None] = [None]
-    if part.faults != ():
-        found += faults_of(target, workload, part.faults, part.bounds.focus)
-    return found
 
 
 def run_parts(

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import argparse
 import time
-from functools import partial
+from dataclasses import replace
 
 from lychgate_conformance.crash.models import KNOBS, MODELS, find_model
 from lychgate_tools.simulator.campaign import (
@@ -16,16 +16,14 @@ from lychgate_tools.simulator.campaign import (
     CampaignPart,
     PartResult,
     Search,
-    TargetMaker,
     find_part,
     run_parts,
 )
-from lychgate_tools.simulator.explorer import EngineFinding, ExplorerBounds
-from lychgate_tools.simulator.mutant import MutantTarget
-from lychgate_tools.simulator.mutant_search import find_mutant
+from lychgate_tools.simulator.explorer import ExplorerBounds
+from lychgate_tools.simulator.replay import command, replay
+from lychgate_tools.simulator.shrink import shrink
 from lychgate_tools.simulator.start_images import find_start
-from lychgate_tools.simulator.summary import fields, line, smaller, tell
-from lychgate_tools.simulator.target import ATTEMPTS, ROTATE_NEVER, SimulatedEngine
+from lychgate_tools.simulator.target import ATTEMPTS, ENGINE, ROTATE_NEVER
 from lychgate_tools.simulator.throughput import measure
 from lychgate_tools.simulator.workload import Workload, parse_workload, steps_of
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json
@@ -38,6 +36,8 @@ EXAMPLE = """lychgate explore --budget 600
 
 exit codes:
   0 nothing found   1 a guarantee is violated   4 usage   130 interrupted (the summary is whole)"""
+_SHRINK_S = 60.0
+_COUNTS = ("workloads", "runs", "steps", "states", "choices", "images", "distinct", "recoveries")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -95,7 +95,6 @@ def run(args: argparse.Namespace) -> int:
     try:
         parts = _parts(args)
         model = find_model(args.model)
-        make_target = _targets(args.mutant)
     except ValueError as error:
         raise UserError(str(error), ExitCode.USAGE) from error
     if args.budget <= 0:
@@ -110,20 +109,22 @@ def run(args: argparse.Namespace) -> int:
             progress.update(done, result.part.name, share)
 
         distinct = set[int]() if args.distinct else None
-        search = Search(model, args.seed, make_target, distinct, watch)
+        search = Search(model, args.seed, args.mutant or ENGINE, distinct, watch)
         try:
             for result in run_parts(parts, search, args.budget):
                 results.append(result)
                 if result.totals.findings and not result.interrupted:
                     progress.message(f"{result.part.name}: looking for the smallest run")
-                    smaller(result, _target(make_target, result.part))
+                    bounds = replace(result.part.bounds, seconds=_SHRINK_S)
+                    found = result.totals.findings
+                    found[:] = [shrink(finding, result.target, bounds) for finding in found]
                 if not args.json:
                     progress.clear()
-                    print(line(result), flush=True)
+                    print(_line(result), flush=True)
         except KeyboardInterrupt:  # between two parts, or while a run is being made smaller
-            return _report(args, make_target, results, len(parts), True)
+            return _report(args, results, len(parts), True)
     interrupted = any(result.interrupted for result in results)
-    return _report(args, make_target, results, len(parts), interrupted)
+    return _report(args, results, len(parts), interrupted)
 
 
 def _parts(args: argparse.Namespace) -> list[CampaignPart]:
@@ -150,14 +151,6 @@ def _part(workload: Workload, args: argparse.Namespace) -> CampaignPart:
     )
 
 
-def _targets(mutant: str | None) -> TargetMaker:
-    return SimulatedEngine if mutant is None else partial(MutantTarget, find_mutant(mutant))
-
-
-def _target(make: TargetMaker, part: CampaignPart) -> SimulatedEngine:
-    return make(part.lock_attempts, part.rotate_bytes)
-
-
 def _rate() -> int:
     rates = measure()
     print(
@@ -170,15 +163,9 @@ def _rate() -> int:
 
 
 def _report(
-    args: argparse.Namespace,
-    make_target: TargetMaker,
-    results: list[PartResult],
-    planned: int,
-    interrupted: bool,
+    args: argparse.Namespace, results: list[PartResult], planned: int, interrupted: bool
 ) -> int:
-    found: list[tuple[EngineFinding, CampaignPart]] = [
-        (finding, result.part) for result in results for finding in result.totals.findings
-    ]
+    found = [finding for result in results for finding in result.totals.findings]
     totals = {
         name: sum(getattr(result.totals, name) for result in results)
         for name in ("workloads", "runs", "states", "images", "distinct", "recoveries")
@@ -190,14 +177,18 @@ def _report(
                 "seed": args.seed,
                 "budget": args.budget,
                 "interrupted": interrupted,
-                "parts": [fields(result) for result in results],
+                "parts": [_fields(result) for result in results],
                 "parts_left": planned - len(results),
                 "totals": totals,
             }
         )
     else:
-        for finding, part in found:
-            tell(finding, _target(make_target, part), print)
+        for finding in found:
+            print(f"VIOLATED {finding.text}\n  workload {finding.plan.workload}")
+            if finding.plan.fault is not None:
+                print(f"  fault {finding.plan.fault}")
+            replay(finding.plan, finding.plan.engine(), print)
+            print(f"replay: {command(finding.plan)}")
         words = f"{totals['images']:,} crash states, {len(results)} of {planned} parts"
         if args.distinct:
             words += f", {totals['distinct']:,} of them different"
@@ -208,3 +199,31 @@ def _report(
     if interrupted:
         return ExitCode.INTERRUPTED
     return ExitCode.SHORT if found else ExitCode.OK
+
+
+def _line(result: PartResult) -> str:
+    """One part in one line, and a line for everything that was left out."""
+    totals = result.totals
+    words = (
+        f"{result.part.name:22} {totals.workloads:6} workloads {totals.runs:8} runs "
+        f"{totals.images:10} crash states {totals.recoveries:8} recoveries "
+        f"{len(totals.findings):3} findings {result.seconds:7.1f} s"
+    )
+    if totals.distinct:
+        words += f"\n    {totals.distinct} crash states differ in content from all before"
+    return words + "".join(f"\n    PARTIAL: {text}" for text in result.partial)
+
+
+def _fields(result: PartResult) -> dict[str, object]:
+    """One part as a JSON value."""
+    totals = result.totals
+    return {
+        "part": result.part.name,
+        **{name: getattr(totals, name) for name in _COUNTS},
+        "seconds": round(result.seconds, 3),
+        "partial": result.partial,
+        "findings": [
+            {"text": found.text, "plan": str(found.plan), "replay": command(found.plan)}
+            for found in totals.findings
+        ],
+    }

@@ -25,24 +25,22 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from lychgate_conformance.crash.enumerate import Enumerator
+from lychgate_conformance.crash.models import PORTABLE, Model
 from lychgate_conformance.crash.state import CrashState, cached_state
 from lychgate_conformance.crash.state_sets import Family, Limits
-from lychgate_conformance.crash.models import PORTABLE, Model
 from lychgate_tools.simulator.calls import Violated
 from lychgate_tools.simulator.dead_history import image_contradiction
 from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.oracle import StoreOracle
-from lychgate_tools.simulator.plan import RunPhase, RunPlan, Setting, begin_phase
-from lychgate_tools.simulator.process import SimulatedThread as Actor
-from lychgate_tools.simulator.recovery import RecoveryOutcome, Recovery, part_of
-from lychgate_tools.simulator.run import SimulatedRun
-from lychgate_tools.simulator.start_images import find_start
+from lychgate_tools.simulator.plan import RunPhase, RunPlan, Setting
+from lychgate_tools.simulator.recovery import Recovery, RecoveryOutcome, part_of
+from lychgate_tools.simulator.run import Reboot, SimulatedRun
 from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import ThreadSteps, Workload
 
-
 ANY = "any"
 
+_Seen = dict[tuple[object, ...], tuple[int, int]]  # states, with the preemptions and kills left
 _SETS_MAX = 50_000
 """Image sets that are remembered; beyond it memory is given back and work may be done again."""
 
@@ -83,8 +81,6 @@ class Totals:
     distinct: int = 0
     """Images that differ in content from all that were counted before; 0 if nobody counts."""
     recoveries: int = 0
-    judged: int = 0
-    """(outcome, oracle) pairs."""
     partial: Counter[str] = field(default_factory=Counter)
     findings: list[EngineFinding] = field(default_factory=list)
 
@@ -132,29 +128,17 @@ class EngineExplorer:
         self._sets: dict[tuple[object, ...], dict[RecoveryOutcome, CrashState]] = {}
         self._distinct = distinct
         self._is_found = False
-        self._taken: list[int] = []
-        self._spent = 0
         self._deadline = time.monotonic() + bounds.seconds
 
     # --- workloads --------------------------------------------------------------------------------
 
-    def explore(
-        self, workload: Workload, faults: Iterable[SimulatedFault | None] = (None,)
-    ) -> None:
-        """One workload. The first finding of each kind is kept.
-
-        `None` comes first among the faults: up to its strike, a run with one is the run without.
-        """
+    def explore(self, workload: Workload, faults: Iterable[SimulatedFault] = ()) -> None:
+        """One workload: without a fault, then with each. The first finding of each kind is kept."""
         self.totals.workloads += 1
-        start = find_start(workload.start)
-        with self.target.constants():
-            for fault in faults:
-                if self._is_found:
-                    break
-                oracle = StoreOracle(start.dead, start.tasks, workload.frequency)
-                plan = self._plan(workload, fault)
-                with suppress(Enough):
-                    self._phase(plan, start.image, oracle, 1)
+        plans = [self._plan(workload, fault) for fault in (None, *faults)]
+        with self.target.constants(), suppress(Enough):
+            for plan in plans:
+                self._phase(plan, None)
         self.totals.recoveries = sum(
             r.done for r in (*self.after_crash.values(), *self.after_kill.values())
         )
@@ -172,7 +156,7 @@ class EngineExplorer:
             limits.sample,
             limits.seed,
         )
-        return RunPlan(self.target.name, self.model.name, workload, fault, (), setting)
+        return RunPlan(workload, self.target.name, self.model.name, fault, (), setting)
 
     @property
     def is_over(self) -> bool:
@@ -183,10 +167,9 @@ class EngineExplorer:
     def out_of_time(self) -> bool:
         return time.monotonic() > self._deadline
 
-    def _phase(self, plan: RunPlan, image: CrashState, oracle: StoreOracle, depth: int) -> None:
+    def _phase(self, plan: RunPlan, reboot: Reboot | None) -> None:
         """All schedules of one phase: the plan's workload, or what follows a crash."""
-        base = (depth, image, tuple(sorted(image.hidden.items())))
-        seen: dict[tuple[object, ...], tuple[int, int]] = {}
+        seen: _Seen = {}
         todo: deque[bytes] = deque((b"",))  # first in, first out: few preemptions first
         while todo:
             if self.out_of_time:
@@ -194,25 +177,25 @@ class EngineExplorer:
                 return
             prefix = todo.popleft()
             self.totals.runs += 1
-            run = begin_phase(plan, self.target, image, oracle.clone(), depth)
+            run, choices = SimulatedRun(self.target, plan, reboot), list[int]()
             try:
-                for choices in self._follow(run, prefix, seen):
-                    if not run.workers[0].fs.awaits_fault:  # else the run without it was here
-                        self._judge(plan, run, choices, base, depth)
-                    todo.extend(map(bytes, self._alternatives(run, choices)))
-                run.check_end()
-            except Violated as found:
-                phase = RunPhase(tuple(self._taken), None, "")
-                self._report(plan, phase, str(found))
-            finally:
-                self._drop(run)
+                try:
+                    for spent in self._follow(run, prefix, choices, seen):
+                        if not run.workers[0].fs.awaits_fault:  # else the run without it was here
+                            self._judge(plan, run, tuple(choices))
+                        todo.extend(bytes([*choices, it]) for it in self._alternatives(run, spent))
+                    run.check_end()
+                except Violated as found:
+                    self._report(plan, RunPhase(tuple(choices)), str(found))
+                finally:
+                    run.abandon()
+            except Violated as found:  # a program has cleaned up while it was abandoned
+                self._report(plan, RunPhase(tuple(choices)), str(found))
 
     def _follow(
-        self, run: SimulatedRun, prefix: bytes, seen: dict[tuple[object, ...], tuple[int, int]]
-    ) -> Iterator[list[int]]:
-        """Take the prefix, then go on with 0; yields in every state that is new."""
-        choices: list[int] = []
-        self._taken = choices
+        self, run: SimulatedRun, prefix: bytes, choices: list[int], seen: _Seen
+    ) -> Iterator[int]:
+        """Take the prefix, then go on with 0. Yields the preemptions so far in every new state."""
         spent = 0
         while True:
             able = run.enabled()
@@ -224,8 +207,7 @@ class EngineExplorer:
                     return
                 seen[key] = budget
                 self.totals.states += 1
-                self._spent = spent
-                yield list(choices)
+                yield spent
             if not able:
                 return
             choice = prefix[len(choices)] if len(choices) < len(prefix) else 0
@@ -235,72 +217,46 @@ class EngineExplorer:
             self.totals.steps += 1
             run.take(choice)
 
-    def _alternatives(self, run: SimulatedRun, choices: list[int]) -> Iterator[list[int]]:
+    def _alternatives(self, run: SimulatedRun, spent: int) -> Iterator[int]:
         able = run.enabled()
         if not able:
             return
-        free = able[0] is not run.current
-        if self.bounds.focus and not free and _next_step(able[0]) not in self.bounds.focus:
+        free, op = able[0] is not run.current, able[0].op
+        if self.bounds.focus and not free and (op is None or op.action not in self.bounds.focus):
             return
-        if free or self._spent < self.bounds.preemptions:
-            for other in range(1, len(able)):
-                yield [*choices, other]
+        if free or spent < self.bounds.preemptions:
+            yield from range(1, len(able))
         elif len(able) > 1:
             self.totals.partial[f"{self.bounds.preemptions} preemptions"] += 1
-        for kill in range(len(run.kinds_of_kill(able[0]))):
-            yield [*choices, len(able) + kill]
-
-    def _drop(self, run: SimulatedRun) -> None:
-        try:
-            run.abandon()
-        except Violated as found:
-            plan = self._plan(run.workload, run.fault)
-            self._report(plan, RunPhase(tuple(self._taken), None, ""), str(found))
+        yield from range(len(able), len(able) + len(run.kinds_of_kill(able[0])))
 
     # --- crashes ----------------------------------------------------------------------------------
 
-    def _judge(
-        self,
-        plan: RunPlan,
-        run: SimulatedRun,
-        choices: list[int],
-        base: tuple[object, ...],
-        depth: int,
-    ) -> None:
-        oracle = run.oracle.clone()
+    def _judge(self, plan: RunPlan, run: SimulatedRun, choices: tuple[int, ...]) -> None:
+        oracle, depth = run.oracle.clone(), run.depth
         oracle.crash()
-        image = cached_state(run.machine.disk)
-        dead = self.after_kill[depth].outcome(image)
+        dead = self.after_kill[depth].outcome(cached_state(run.machine.disk))
         if text := verdict(oracle, dead, run.cache_was_lost):
-            self._report(plan, RunPhase(tuple(choices), None, "kill"), text)
-        outcomes = self._outcomes(run, base, depth)
+            self._report(plan, RunPhase(choices, None, "kill"), text)
+        outcomes = self._outcomes(run)
         for outcome, example in outcomes.items():
-            self.totals.judged += 1
             if text := verdict(oracle, outcome, True):
-                phase = RunPhase(tuple(choices), example.digest()[:16], "")
-                self._report(plan, phase, text)
+                self._report(plan, RunPhase(choices, example.digest()[:16]), text)
         if depth < self.bounds.depth:
             examples = sorted(outcomes.values(), key=lambda image: not image.hidden)
             chosen = examples[: self.bounds.second_images]
             if len(chosen) < len(outcomes):
                 self.totals.partial[f"depth 2 from {len(chosen)} outcomes per state"] += 1
             for example in chosen:
-                phase = RunPhase(tuple(choices), example.digest()[:16], "")
-                self._second(plan.then(phase), example, oracle, depth + 1)
+                key = depth + 1, example, frozenset(example.hidden.items()), oracle.signature()
+                if key not in self._sets:
+                    self._sets[key] = {}
+                    phase = RunPhase(choices, example.digest()[:16])
+                    self._phase(plan.then(phase), (example, oracle))
 
-    def _second(self, plan: RunPlan, image: CrashState, oracle: StoreOracle, depth: int) -> None:
-        key = (depth, image, tuple(sorted(image.hidden.items())), oracle.signature())
-        if key not in self._sets:
-            self._sets[key] = {}
-            taken, spent = self._taken, self._spent
-            self._phase(plan, image, oracle, depth)
-            self._taken, self._spent = taken, spent
-
-    def _outcomes(
-        self, run: SimulatedRun, base: tuple[object, ...], depth: int
-    ) -> dict[RecoveryOutcome, CrashState]:
+    def _outcomes(self, run: SimulatedRun) -> dict[RecoveryOutcome, CrashState]:
         """The distinct outcomes of all crash states of this moment, each with an example."""
-        key = (base, run.disk_key())
+        key = (run.depth, run.start, frozenset(run.start.hidden.items())), run.disk_key()
         known = self._sets.get(key)
         if known is not None:
             return known
@@ -312,7 +268,7 @@ class EngineExplorer:
         for family in images.families:
             self.totals.images += family.size
             self._count_distinct(family)
-            for outcome, image in self.after_crash[depth].outcomes(family):
+            for outcome, image in self.after_crash[run.depth].outcomes(family):
                 if outcome not in found:
                     found[outcome] = image()
         if len(self._sets) > _SETS_MAX:
@@ -334,10 +290,6 @@ class EngineExplorer:
         if self.bounds.stop_at in (ANY, finding.kind):
             self._is_found = True
             raise Enough
-
-
-def _next_step(thread: Actor) -> str:
-    return "" if thread.op is None else thread.op.action
 
 
 def verdict(oracle: StoreOracle, outcome: RecoveryOutcome, host_crashed: bool) -> str:

@@ -10,18 +10,16 @@ from __future__ import annotations
 import errno
 from collections.abc import Iterator
 
-from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.faults import (
     CALL_ERRORS,
     SHORT_CALLS,
     SYNC_CALLS,
-    SimulatedFault,
     Lasting,
     Loss,
+    SimulatedFault,
 )
-from lychgate_tools.simulator.oracle import StoreOracle
+from lychgate_tools.simulator.plan import RunPlan
 from lychgate_tools.simulator.run import SimulatedRun
-from lychgate_tools.simulator.start_images import BOOT, find_start
 from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import Workload
 
@@ -34,17 +32,10 @@ _HEADER = 9
 
 def calls_made(target: SimulatedEngine, workload: Workload) -> list[tuple[str, int, str]]:
     """The calls of the first worker in a run without faults: name, bytes moved, step."""
-    start = find_start(workload.start)
     made: list[tuple[str, int]] = []
     with target.constants():
-        run = SimulatedRun(
-            target,
-            workload,
-            Machine(start.image, boot=BOOT),
-            StoreOracle(start.dead, start.tasks, workload.frequency),
-        )
-        fs = run.workers[0].fs
-        fs.listen(lambda name, size: made.append((name, size)))
+        run = SimulatedRun(target, RunPlan(workload))
+        run.workers[0].fs.listen(lambda name, size: made.append((name, size)))
         while run.enabled():
             run.take(0)
         run.abandon()
@@ -59,6 +50,8 @@ def faults_of(
     focus: frozenset[str] = frozenset(),
 ) -> Iterator[SimulatedFault]:
     """All faults of a workload, or those with one of these errors, in one of these steps, only."""
+    if errors == ():
+        return
     for number, (name, size, step) in enumerate(calls_made(target, workload), 1):
         if focus and step not in focus:
             continue

@@ -18,7 +18,6 @@ from collections.abc import Callable
 
 from lychgate.core.fs import OpenMode, Status
 from lychgate.core.mutex import Bell
-
 from lychgate_conformance.crash.enumerate import read_free
 from lychgate_conformance.crash.file_states import assemble
 from lychgate_conformance.crash.machine import (
@@ -31,7 +30,7 @@ from lychgate_conformance.crash.machine import (
 )
 from lychgate_conformance.crash.micro_ops import Kind, Node, Scope
 from lychgate_conformance.crash.models import PORTABLE
-from lychgate_tools.simulator.faults import NEVER, SYNC_CALLS, SimulatedFault, Lasting, Loss
+from lychgate_tools.simulator.faults import NEVER, SYNC_CALLS, Lasting, Loss, SimulatedFault
 
 _MONOTONIC_BEGAN = 1_699_999_712.3125
 _FDS_MAX = 1024
@@ -50,7 +49,8 @@ class SimFs:
         self._fault: SimulatedFault | None = None
         self._strikes_at = NEVER
         self._looks_at = NEVER  # calls before this one need no second look
-        self._struck = ""
+        self.struck = ""
+        """The call that the fault has struck, empty as long as it has not."""
         self.calls = 0
         self.seen: set[int] = set()
         """Inodes whose bytes or size this process has looked at."""
@@ -64,24 +64,17 @@ class SimFs:
         self._fault = fault
         self._strikes_at = NEVER if fault is None else fault.at
         self._looks_at = min(self._looks_at, self._strikes_at)
-        self._struck = ""
-
-    @property
-    def struck(self) -> str:
-        """The call that the fault has struck, empty as long as it has not."""
-        return self._struck
+        self.struck = ""
 
     @property
     def awaits_fault(self) -> bool:
         """Whether a fault was injected and has not struck yet."""
-        return self._fault is not None and not self._struck
+        return self._fault is not None and not self.struck
 
     def kill(self) -> None:
         """SIGKILL: descriptors are closed, locks are freed, and nothing else happens."""
         self.end()
-        for description in self._fds.values():
-            self._machine.release(description)
-        self._fds.clear()
+        self.close_all()
 
     def fork(self, closes: bool = True) -> SimFs:
         """A child with copies of all descriptors; `closes`: its at-fork hook drops them at once."""
@@ -144,13 +137,13 @@ class SimFs:
     def _strike(self, name: str) -> SimulatedFault | None:
         fault = self._fault
         assert fault is not None
-        again = bool(self._struck)
-        if again and fault.lasting is not Lasting.ALL and name != self._struck:
+        again = bool(self.struck)
+        if again and fault.lasting is not Lasting.ALL and name != self.struck:
             return None
         if fault.lasting is Lasting.ONCE and (again or not (fault.keep and fault.code)):
             self._strikes_at = NEVER
         if not again:
-            self._struck = name
+            self.struck = name
         if name in SYNC_CALLS or name == "close":
             return fault
         if fault.keep and not again:
@@ -198,29 +191,24 @@ class SimFs:
         return data if fault is None else data[: fault.keep]
 
     def append(self, fd: int, data: bytes) -> int:
-        fault = self._enter("append", len(data))
-        description = self._description(fd)
-        if not description.writes:
-            raise failure(errno.EBADF)
-        if fault is not None:
-            data = data[: fault.keep]
-        node = description.node
-        offset = len(node.data) if description.appends else description.position
-        self._disk.write(node.number, offset, data)
-        description.position = offset + len(data)
-        return len(data)
+        return self._write("append", fd, data, None)
 
     def overwrite(self, fd: int, offset: int, data: bytes) -> int:
-        fault = self._enter("overwrite", len(data))
+        return self._write("overwrite", fd, data, offset)
+
+    def _write(self, name: str, fd: int, data: bytes, offset: int | None) -> int:
+        fault = self._enter(name, len(data))
         description = self._description(fd)
         if not description.writes:
             raise failure(errno.EBADF)
         if fault is not None:
             data = data[: fault.keep]
-        node = description.node
+        at = description.position if offset is None else offset
         if description.appends:  # as Linux has it: O_APPEND overrules the offset
-            offset = len(node.data)
-        self._disk.write(node.number, offset, data)
+            at = len(description.node.data)
+        self._disk.write(description.node.number, at, data)
+        if offset is None:
+            description.position = at + len(data)
         return len(data)
 
     def truncate(self, fd: int, size: int) -> None:

@@ -1,9 +1,9 @@
-"""`lychgate mutants engine`: plant faults in the engine, and see the simulator find every one.
+"""`lychgate mutants engine`: inject faults into the engine, and see the simulator find every one.
 
 A mutant is led by default: its entry names the part, the workload and the steps that are known to
 show it. With `--search` it gets no hint and all parts are gone through. The finding is shrunk, and
 `lychgate replay --mutant NAME` shows it step by step. A mutant that survives is exit code 1, and so
-is an engine that fails in one of the same runs. `lychgate mutants suite`, in `mutants_suite`, does
+is an engine that fails in one of the same runs. `lychgate mutants suite` does
 the same to the conformance suite.
 """
 
@@ -11,23 +11,16 @@ from __future__ import annotations
 
 import argparse
 import re
-from collections.abc import Iterator
 from functools import partial
+from typing import Any
 
 from lychgate_tools.parallel import each
 from lychgate_tools.project.results import mutants
-from lychgate_tools.simulator.mutant_search import (
-    MUTANTS,
-    Kill,
-    control,
-    find_mutant,
-    free,
-    led,
-    shrunk,
-)
+from lychgate_tools.simulator.mutant import MUTANTS, find_mutant
+from lychgate_tools.simulator.mutant_search import control, free, led, shrunk
 from lychgate_tools.simulator.plan import RunPlan
 from lychgate_tools.simulator.replay import command
-from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, table, unknown
+from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, table
 
 EXAMPLE = """lychgate mutants engine
   lychgate mutants engine no-tail-repair ghost-inode --json
@@ -78,68 +71,62 @@ def run(args: argparse.Namespace) -> int:
         raise UserError("--jobs is a number of processes, at least 1", ExitCode.USAGE)
     if args.what == "suite":
         return mutants.run(args)
-    known = [mutant.name for mutant in MUTANTS]
-    for name in args.names:
-        if name not in known:
-            raise unknown("mutant", name, known)
-    names = args.names or known
-    done: dict[str, tuple[Kill, list[str]]] = {}
+    names = [find_mutant(name).name for name in args.names] or [it.name for it in MUTANTS]
+    work = partial(_try, search=args.search, seed=args.seed, quick=args.quick)
+    done: dict[str, dict[str, Any]] = {}
     interrupted = False
     with Progress("mutants", len(names)) as progress:
         try:
-            for kill, alarms in _killed(args, names):
-                done[kill.mutant.name] = kill, alarms
-                progress.update(len(done), kill.mutant.name)
+            for row in each(names, work, args.jobs, args.budget):
+                done[row["mutant"]] = row
+                progress.update(len(done), row["mutant"])
         except KeyboardInterrupt:
             interrupted = True
-    kills = [done[name] for name in names if name in done]
-    left = len(names) - len(kills)
-    survivors = [kill for kill, _ in kills if kill.finding is None]
-    alarms = [f"{kill.mutant.name}: {text}" for kill, texts in kills for text in texts]
+    rows = [done[name] for name in names if name in done]
+    left, survivors = len(names) - len(rows), sum(not it["killed"] for it in rows)
     if args.json:
-        rows = [_fields(kill, texts) for kill, texts in kills]
-        print_json({"mutants": rows, "survivors": len(survivors), "not_tried": left})
+        print_json({"mutants": rows, "survivors": survivors, "not_tried": left})
     else:
-        print(table(_HEADERS, [_row(kill) for kill, _ in kills]))
-        _tell(kills, survivors, alarms, left)
+        _print(rows, left)
     if interrupted:
         return ExitCode.INTERRUPTED
+    alarms = any(it["false_alarms"] for it in rows)
     return ExitCode.SHORT if survivors or alarms or left else ExitCode.OK
 
 
-def _killed(args: argparse.Namespace, names: list[str]) -> Iterator[tuple[Kill, list[str]]]:
-    work = partial(_try, search=args.search, seed=args.seed, quick=args.quick)
-    return each(names, work, args.jobs, args.budget)
-
-
-def _try(name: str, search: float, seed: int, quick: bool) -> tuple[Kill, list[str]]:
+def _try(name: str, search: float, seed: int, quick: bool) -> dict[str, Any]:
     """One mutant, and what the engine without it shows in the same run."""
     mutant = find_mutant(name)
     kill = free(mutant, search, seed) if search else led(mutant)
-    alarms = [] if search else [finding.text for finding in control(mutant)]
-    return kill if quick else shrunk(kill), alarms
+    alarm = None if search else control(mutant)
+    kill = kill if quick else shrunk(kill)
+    return {
+        "mutant": name,
+        "about": mutant.about,
+        "breaks": _REQUIREMENT.findall(mutant.about),
+        "like": mutant.like or None,
+        "killed": kill.finding is not None,
+        "tool": kill.tool or None,
+        "finding": kill.finding and kill.finding.text,
+        "part": kill.part,
+        "led": kill.led,
+        "images": kill.images,
+        "runs": kill.runs,
+        "seconds": round(kill.seconds, 3),
+        "schedule": kill.finding and _schedule(kill.finding.plan),
+        "replay": kill.finding and command(kill.finding.plan),
+        "false_alarms": [alarm.text] if alarm else [],
+    }
 
 
 _HEADERS = ("mutant", "breaks", "killed by", "part", "crash states", "seconds", "shortest schedule")
 
 
-def _row(kill: Kill) -> tuple[object, ...]:
-    how = "SURVIVES" if kill.finding is None else f"{kill.tool}: {kill.finding.kind}"
-    shown = "-" if kill.finding is None else _schedule(kill.finding.plan)
-    part = kill.part if kill.led else f"{kill.part} (search)"
-    return (
-        kill.mutant.name,
-        " ".join(_breaks(kill)),
-        how,
-        part,
-        kill.images,
-        f"{kill.seconds:.2f}",
-        shown,
-    )
-
-
-def _breaks(kill: Kill) -> list[str]:
-    return _REQUIREMENT.findall(kill.mutant.about)
+def _row(it: dict[str, Any]) -> tuple[object, ...]:
+    how = f"{it['tool']}: {it['finding'].partition(':')[0]}" if it["killed"] else "SURVIVES"
+    part = it["part"] if it["led"] else f"{it['part']} (search)"
+    breaks = " ".join(it["breaks"])
+    return it["mutant"], breaks, how, part, it["images"], f"{it['seconds']:.2f}", it["schedule"]
 
 
 def _schedule(plan: RunPlan) -> str:
@@ -148,39 +135,16 @@ def _schedule(plan: RunPlan) -> str:
     return f"{plan.workload} ({steps} steps{fault})"
 
 
-def _fields(kill: Kill, alarms: list[str]) -> dict[str, object]:
-    plan = None if kill.finding is None else kill.finding.plan
-    return {
-        "mutant": kill.mutant.name,
-        "about": kill.mutant.about,
-        "breaks": _breaks(kill),
-        "like": kill.mutant.like or None,
-        "killed": kill.finding is not None,
-        "tool": kill.tool or None,
-        "finding": None if kill.finding is None else kill.finding.text,
-        "part": kill.part,
-        "led": kill.led,
-        "images": kill.images,
-        "runs": kill.runs,
-        "seconds": round(kill.seconds, 3),
-        "schedule": None if plan is None else _schedule(plan),
-        "replay": None if plan is None else command(plan),
-        "false_alarms": alarms,
-    }
-
-
-def _tell(
-    kills: list[tuple[Kill, list[str]]], survivors: list[Kill], alarms: list[str], left: int
-) -> None:
-    for text in alarms:
-        print(colour(f"FALSE ALARM: the engine itself, led like {text}", "bad"))
-    for kill in survivors:
-        print(colour(f"SURVIVES: {kill.mutant.name}: {kill.mutant.about}", "bad"))
-    dead = len(kills) - len(survivors)
-    images = sum(kill.images for kill, _ in kills)
-    print(f"{dead} of {len(kills)} mutants killed, after {images:,} crash states in all")
+def _print(rows: list[dict[str, Any]], left: int) -> None:
+    print(table(_HEADERS, map(_row, rows)))
+    for it in rows:
+        for text in it["false_alarms"]:
+            print(colour(f"FALSE ALARM: the engine itself, led like {it['mutant']}: {text}", "bad"))
+        if not it["killed"]:
+            print(colour(f"SURVIVES: {it['mutant']}: {it['about']}", "bad"))
+    killed, states = sum(it["killed"] for it in rows), sum(it["images"] for it in rows)
+    print(f"{killed} of {len(rows)} mutants killed, after {states:,} crash states in all")
     if left:
         print(f"{left} were not tried")
-    if kills:
-        name = kills[0][0].mutant.name
-        print(f"step by step, for any of them: lychgate replay --mutant {name}")
+    if rows:
+        print(f"step by step, for any of them: lychgate replay --mutant {rows[0]['mutant']}")

@@ -18,7 +18,8 @@ Rules of this file
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
+from operator import attrgetter
 
 from lychgate_conformance.oracle.tasks import Did
 
@@ -51,19 +52,10 @@ class Change:
 
     def copy(self) -> Change:
         """The same, three times as fast as `dataclasses.replace`: a run makes millions of them."""
-        return Change(
-            self.start,
-            self.end,
-            self.status,
-            self.serial,
-            self.worker,
-            self.clock,
-            self.removes,
-            self.durable,
-            self.handoff,
-            self.beside,
-            self.count,
-        )
+        return Change(*_FIELDS(self))
+
+
+_FIELDS = attrgetter(*(field.name for field in fields(Change)))
 
 
 class StoreOracle:

@@ -11,17 +11,12 @@ digest, with the end of all processes (`kill`), or by the violation itself (neit
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, replace
-from dataclasses import fields as dataclass_fields
+from dataclasses import dataclass, fields as dataclass_fields, replace
+from itertools import groupby
 
-from lychgate_conformance.crash.machine import Machine
-from lychgate_conformance.crash.models import Order, find_model
-from lychgate_conformance.crash.state import CrashState
-from lychgate_tools.simulator.faults import SimulatedFault, Lasting, Loss
-from lychgate_tools.simulator.oracle import StoreOracle
-from lychgate_tools.simulator.run import SimulatedRun
-from lychgate_tools.simulator.target import SimulatedEngine
-from lychgate_tools.simulator.workload import Workload, parse_workload, steps_of
+from lychgate_tools.simulator.faults import Lasting, Loss, SimulatedFault
+from lychgate_tools.simulator.target import ATTEMPTS, ENGINE, ROTATE_NEVER, SimulatedEngine
+from lychgate_tools.simulator.workload import Workload, parse_workload
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,8 +24,8 @@ class RunPhase:
     """The choices up to a crash, and the crash state that it left."""
 
     choices: tuple[int, ...]
-    image: str | None
-    how: str
+    image: str | None = None
+    how: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,9 +37,9 @@ class Setting:
     """Steps of a new process after a kill."""
     second: str = "list,pending,add:z,list"
     """Steps of the first process after a host crash that a second one follows."""
-    attempts: int = 3
+    attempts: int = ATTEMPTS
     """On the lock of the dead-task store, before it times out."""
-    rotate: int = 1 << 40
+    rotate: int = ROTATE_NEVER
     """The size in bytes from which on a WAL file is rotated."""
     images_max: int = 50_000
     torn_max: int = 4096
@@ -56,33 +51,30 @@ class Setting:
 class RunPlan:
     """One run."""
 
-    target: str
-    model: str
     workload: Workload
-    fault: SimulatedFault | None
-    phases: tuple[RunPhase, ...]
+    target: str = ENGINE
+    model: str = "portable"
+    fault: SimulatedFault | None = None
+    phases: tuple[RunPhase, ...] = ()
     setting: Setting = Setting()
+
+    def engine(self) -> SimulatedEngine:
+        """The target with the limits of the setting; UserError when there is no such mutant."""
+        return SimulatedEngine(self.target, self.setting.attempts, self.setting.rotate)
 
     def then(self, phase: RunPhase) -> RunPlan:
         return replace(self, phases=(*self.phases, phase))
 
     def __str__(self) -> str:
-        fault = self.fault
+        fault = None
+        if it := self.fault:
+            fault = [it.at, it.code, it.keep, it.lasting.value, it.loss.value, it.lost]
+            fault += [True] if it.cancels else []
         fields = {
             "target": self.target,
             "model": self.model,
             "workload": str(self.workload),
-            "fault": None
-            if fault is None
-            else [
-                fault.at,
-                fault.code,
-                fault.keep,
-                fault.lasting.value,
-                fault.loss.value,
-                fault.lost,
-                *([True] if fault.cancels else []),
-            ],  # fmt: skip
+            "fault": fault,
             "setting": {
                 field.name: getattr(self.setting, field.name)
                 for field in dataclass_fields(Setting)
@@ -93,38 +85,19 @@ class RunPlan:
         return json.dumps(fields, separators=(",", ":"))
 
 
-def begin_phase(
-    plan: RunPlan, target: SimulatedEngine, image: CrashState, oracle: StoreOracle, depth: int
-) -> SimulatedRun:
-    """The run of one phase: the plan's workload, or after a crash what its setting says."""
-    model, setting, first = find_model(plan.model), plan.setting, depth == 1
-    return SimulatedRun(
-        target,
-        plan.workload if first else parse_workload(f"new;0;{setting.second}"),
-        Machine(image, boot=f"boot-{depth}", unit=model.unit),
-        oracle,
-        fault=plan.fault if first else None,
-        kills=setting.kills if first else 0,
-        revival=steps_of(setting.revive),
-        ordered=model.order is not Order.FREE,
-        phase=depth,
-    )
-
-
 def parse_plan(text: str) -> RunPlan:
     """The plan behind its text; ValueError when it is none."""
     try:
         fields = json.loads(text)
         fault = fields["fault"]
+        if fault is not None:
+            at, code, keep, lasting, loss, *rest = fault
+            fault = SimulatedFault(at, code, keep, Lasting(lasting), Loss(loss), *rest)
         return RunPlan(
+            parse_workload(fields["workload"]),
             str(fields["target"]),
             str(fields["model"]),
-            parse_workload(fields["workload"]),
-            None
-            if fault is None
-            else SimulatedFault(
-                fault[0], fault[1], fault[2], Lasting(fault[3]), Loss(fault[4]), *fault[5:7]
-            ),
+            fault,
             tuple(RunPhase(_unpacked(c), image, how) for c, image, how in fields["phases"]),
             Setting(**fields.get("setting", {})),
         )
@@ -135,17 +108,8 @@ def parse_plan(text: str) -> RunPlan:
 def _packed(choices: tuple[int, ...]) -> list[object]:
     """Runs of zeros as text, "12x" for twelve of them."""
     found: list[object] = []
-    zeros = 0
-    for choice in choices:
-        if choice == 0:
-            zeros += 1
-            continue
-        if zeros:
-            found.append(f"{zeros}x")
-        found.append(choice)
-        zeros = 0
-    if zeros:
-        found.append(f"{zeros}x")
+    for choice, run in groupby(choices):
+        found += run if choice else [f"{len(list(run))}x"]
     return found
 
 

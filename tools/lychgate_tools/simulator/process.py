@@ -8,20 +8,20 @@ from typing import Any
 from lychgate.core.driver import Execution
 from lychgate.core.mutex import Bell
 from lychgate.core.op import Op
+from lychgate.disk.backend import DiskPrograms
 from lychgate.queue.scheduler import Core
-
-from lychgate_tools.simulator.calls import FacadeCall, Calls, calls_of
+from lychgate_tools.simulator.calls import Calls, FacadeCall, calls_of
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.oracle import Change, StoreOracle
 from lychgate_tools.simulator.queue_calls import new_queue, queue_calls
-from lychgate_tools.simulator.target import DEAD_CLASS, BackendPrograms
+from lychgate_tools.simulator.target import DEAD_CLASS
 from lychgate_tools.simulator.workload import QUEUE_KINDS, WorkloadStep
 
 
 class SimulatedProcess:
     """One process and its backend."""
 
-    def __init__(self, number: int, fs: SimFs, backend: BackendPrograms) -> None:
+    def __init__(self, number: int, fs: SimFs, backend: DiskPrograms) -> None:
         self.number = number
         self.fs = fs
         self.backend = backend
@@ -49,11 +49,9 @@ class SimulatedProcess:
 class SimulatedThread:
     """One thread or asyncio task of a worker."""
 
-    def __init__(
-        self, worker: SimulatedProcess, steps: list[tuple[WorkloadStep | None, int]]
-    ) -> None:
+    def __init__(self, worker: SimulatedProcess, steps: list[tuple[int, WorkloadStep]]) -> None:
         self.worker = worker
-        self.steps = steps  # None: open the backend
+        self.steps = steps  # each with its serial
         self.calls: Calls | None = None
         self.call: FacadeCall | None = None
         self.change: Change | None = None

@@ -14,22 +14,20 @@ Rules of this file
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, partial
 from itertools import product
 
 from lychgate.core.driver import run
 from lychgate.errors import LychgateError
-
+from lychgate_conformance.crash.machine import Machine
 from lychgate_conformance.crash.state import Content, CrashState, cached_state
 from lychgate_conformance.crash.state_sets import Family
-from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.calls import Violated
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.oracle import Record
 from lychgate_tools.simulator.target import PREFIX, SimulatedEngine, dead_record, task_record
-
 
 _CHECKED = 20
 _CHECK_EVERY = 100
@@ -63,80 +61,56 @@ def part_of(path: str) -> int:
     return DEAD if path.rpartition("/")[2].startswith(f"{PREFIX}dead_tasks") else WAL
 
 
-class Memory:
-    """Outcomes by paths and by the contents of the files that were looked at."""
-
-    def __init__(self) -> None:
-        self._looks: dict[tuple[str, ...], list[tuple[int, ...]]] = {}
-        self._known: dict[tuple[object, ...], RecoveryOutcome] = {}
-
-    def get(self, paths: tuple[str, ...], contents: tuple[Content, ...]) -> RecoveryOutcome | None:
-        """The outcome of a crash state that agrees with a known one in all that was looked at."""
-        known = self._known
-        for look in self._looks.get(paths, ()):
-            found = known.get((paths, look, tuple([contents[place] for place in look])))
-            if found is not None:
-                return found
-        return None
-
-    def put(self, key: Key, look: tuple[int, ...], outcome: RecoveryOutcome) -> None:
-        """Remember an outcome and the places that it depends on."""
-        if len(self._known) > _KNOWN_MAX:
-            self._known.clear()
-            self._looks.clear()
-        paths, contents = key
-        looks = self._looks.setdefault(paths, [])
-        if look not in looks:
-            looks.append(look)
-        self._known[paths, look, tuple([contents[place] for place in look])] = outcome
+def _parts(
+    paths: Sequence[str], contents: Sequence[Content]
+) -> Iterator[tuple[list[int], tuple[str, ...]]]:
+    """The places and paths of each part. Directories belong to both."""
+    shared = [not isinstance(it, bytes) for it in contents]
+    for part in (DEAD, WAL):
+        mine = [place for place, path in enumerate(paths) if shared[place] or part_of(path) == part]
+        yield mine, tuple(paths[place] for place in mine)
 
 
 class Recovery:
     """Recovers crash states for one target, one boot id."""
 
-    def __init__(
-        self,
-        target: SimulatedEngine,
-        boot: str,
-        *,
-        remembers: bool = True,
-        prefers_hidden: bool = False,
-    ) -> None:
+    def __init__(self, target: SimulatedEngine, boot: str, prefers_hidden: bool = False) -> None:
         self.target = target
         self.boot = boot
-        self.remembers = remembers
         self.prefers_hidden = prefers_hidden
         self.done = 0
         """Recoveries that were really run."""
-        self._memory = Memory()
+        self._looks: dict[tuple[str, ...], set[tuple[int, ...]]] = {}  # the places that were read
+        self._known: dict[tuple[object, ...], RecoveryOutcome] = {}
         self._again: dict[Key, tuple[RecoveryOutcome, frozenset[str]]] = {}
         self._wholes = 0
 
     def outcome(self, image: CrashState) -> RecoveryOutcome:
         """What recovery shows on this crash state."""
-        places = range(len(image.paths))
-        found = []
-        for part in (DEAD, WAL):
-            mine = [
-                place
-                for place in places
-                if not isinstance(image.contents[place], bytes)
-                or part_of(image.paths[place]) == part
-            ]
-            paths = tuple(image.paths[place] for place in mine)
-            contents = tuple(image.contents[place] for place in mine)
-            found.append(self._memory.get(paths, contents) or self._run_part((paths, contents)))
-        return joined(*found)
+        dead, wal = (
+            self._of_part(paths, tuple(image.contents[place] for place in mine))
+            for mine, paths in _parts(image.paths, image.contents)
+        )
+        return joined(dead, wal)
 
-    def _run_part(self, key: Key) -> RecoveryOutcome:
-        outcome, look = self._run(CrashState(*key))
-        if self.remembers:
-            self._memory.put(key, look, outcome)
-        return outcome
+    def _of_part(self, paths: tuple[str, ...], contents: tuple[Content, ...]) -> RecoveryOutcome:
+        """The outcome of a known crash state that agrees in all that was read, or a new one."""
+        for look in self._looks.get(paths, ()):
+            if found := self._known.get((paths, look, tuple([contents[place] for place in look]))):
+                return found
+        found, look = self._run(CrashState(paths, contents))
+        if len(self._known) > _KNOWN_MAX:
+            self._known.clear()
+            self._looks.clear()
+        self._looks.setdefault(paths, set()).add(look)
+        self._known[paths, look, tuple([contents[place] for place in look])] = found
+        return found
 
-    def run(self, image: CrashState) -> RecoveryOutcome:
-        """Recover a whole crash state, without looking into memory."""
-        return self._run(image)[0]
+    def once(self, image: CrashState) -> RecoveryOutcome:
+        """Recover a whole crash state a single time, without looking into memory."""
+        machine = Machine(image, boot=self.boot)
+        machine.pids = _PIDS
+        return self._open_and_read(machine)[0]
 
     def _run(self, image: CrashState) -> tuple[RecoveryOutcome, tuple[int, ...]]:
         """The outcome, and the places of the crash state that it depends on."""
@@ -146,7 +120,7 @@ class Recovery:
         nodes = list(machine.disk.nodes)[1:]  # mounting makes them in the order of the paths
         first, seen = self._open_and_read(machine)
         look = {place for place, number in enumerate(nodes) if number in seen}
-        if first.error or not self.remembers:
+        if first.error:
             return first, tuple(sorted(look))
         after = cached_state(machine.disk)
         known = self._again.get((after.paths, after.contents))
@@ -171,22 +145,16 @@ class Recovery:
         """
         if not family.plain:
             for contents in family.combinations():
-                yield (
-                    self.outcome(family.crash_state(contents)),
-                    partial(family.crash_state, contents),
-                )
+                example = partial(family.crash_state, contents)
+                yield self.outcome(example()), example
             return
         places = range(len(family.paths))
         found: list[dict[RecoveryOutcome, dict[int, Content]]] = []
-        for part in (DEAD, WAL):
-            mine = [p for p in places if _is_shared(family, p) or part_of(family.paths[p]) == part]
-            paths = tuple(family.paths[p] for p in mine)
+        for mine, paths in _parts(family.paths, [slot.contents[0] for slot in family.slots]):
             part_found: dict[RecoveryOutcome, dict[int, Content]] = {}
             hides: dict[RecoveryOutcome, bool] = {}
             for contents in product(*(family.slots[p].contents for p in mine)):
-                outcome = self._memory.get(paths, contents)
-                if outcome is None:
-                    outcome = self._run_part((paths, contents))
+                outcome = self._of_part(paths, contents)
                 if outcome not in part_found or (
                     not hides.get(outcome) and self._hides(family, mine, contents)
                 ):
@@ -212,7 +180,7 @@ class Recovery:
         image = family.crash_state(contents)
         self._wholes += 1
         if self._wholes <= _CHECKED or self._wholes % _CHECK_EVERY == 0:
-            check = self.run(image)
+            check = self._run(image)[0]
             if not (check.error or outcome.error or check == outcome):
                 raise Violated(f"parts-depend: recovered as a whole {check}, in parts {outcome}")
         return image
@@ -256,8 +224,3 @@ def _inode(machine: Machine, path: str) -> int:
 def joined(dead: RecoveryOutcome, wal: RecoveryOutcome) -> RecoveryOutcome:
     """The outcome of the whole from those of its parts."""
     return RecoveryOutcome(dead.dead, wal.tasks, dead.error or wal.error)
-
-
-def _is_shared(family: Family, place: int) -> bool:
-    """Whether a place belongs to both parts: directories do."""
-    return not isinstance(family.slots[place].contents[0], bytes)

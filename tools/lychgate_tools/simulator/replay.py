@@ -1,22 +1,23 @@
-"""A plan run again, step by step, and the command that does it."""
+"""One run, move by move: for `lychgate replay`, for pages, and for `lychgate play`."""
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable
-from typing import Protocol
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import cache, partial
 
+from lychgate.core.op import Op
 from lychgate_conformance.crash.enumerate import Enumerator
+from lychgate_conformance.crash.models import find_model
 from lychgate_conformance.crash.state import CrashState, cached_state
 from lychgate_conformance.crash.state_sets import Limits
-from lychgate_conformance.crash.models import Model, find_model
 from lychgate_tools.simulator.calls import Violated
 from lychgate_tools.simulator.explorer import verdict
 from lychgate_tools.simulator.oracle import StoreOracle
-from lychgate_tools.simulator.plan import RunPhase, RunPlan, begin_phase
-from lychgate_tools.simulator.recovery import Recovery, part_of
+from lychgate_tools.simulator.plan import RunPhase, RunPlan
+from lychgate_tools.simulator.recovery import Recovery, RecoveryOutcome, part_of
 from lychgate_tools.simulator.run import SimulatedRun
-from lychgate_tools.simulator.start_images import find_start
 from lychgate_tools.simulator.target import SimulatedEngine
 
 
@@ -25,104 +26,100 @@ def command(plan: RunPlan) -> str:
     return f"lychgate replay {shlex.quote(str(plan))}"
 
 
-class Watcher(Protocol):
-    """Looks at a run while it is replayed; may not change it."""
+class Playback:
+    """A run from the start of a plan on, through any crashes. Needs the target's `constants`."""
 
-    def began(self, run: SimulatedRun, depth: int) -> None:
-        """A phase begins."""
+    def __init__(
+        self, plan: RunPlan, target: SimulatedEngine, say: Callable[[str], None] = lambda _: None
+    ) -> None:
+        self.plan = replace(plan, phases=())
+        """With the phases that have ended."""
+        self.run = SimulatedRun(target, self.plan)
+        self.taken: list[int] = []
+        self.broken = ""
+        """The guarantee that is violated; empty while none is."""
+        self.seen: RecoveryOutcome | None = None
+        """What the process saw that opened the store after the last crash or end."""
+        it = plan.setting
+        limits = Limits(it.images_max, it.torn_max, sample=it.sample, seed=it.seed)
+        self.enumerator = Enumerator(find_model(plan.model), limits, part_of)
+        self._recovery = cache(partial(Recovery, target))
+        self._say = say
 
-    def about_to(self, run: SimulatedRun, choice: int) -> None:
-        """A choice is about to be taken."""
+    def follow(self, phases: Sequence[RunPhase]) -> str:
+        """Make the moves of a plan; the violation. Raises LookupError if one cannot be made."""
+        for number, phase in enumerate(phases, 1):
+            for choice in phase.choices:
+                self.take(choice)
+                if self.broken:
+                    return self.broken
+            if phase.image is None and not phase.how:
+                self.check_end()
+                break
+            state = None if phase.image is None else self.find(phase.image)
+            self.end(state)
+            if self.broken or state is None or number == len(phases):
+                break
+            self.reboot(state)
+        return self.broken
 
-    def took(self, run: SimulatedRun, broken: str) -> None:
-        """It was taken; `broken` is what the run itself has noticed."""
+    def take(self, choice: int) -> None:
+        """Take one step."""
+        told = len(self.run.trace)
+        self.taken.append(choice)
+        try:
+            self.run.take(choice)
+        except Violated as found:
+            self.broken = str(found)
+        for number, (worker, action, what) in enumerate(self.run.trace[told:], told):
+            indent = "" if what is None or isinstance(what, Op) else "  "
+            shown = "" if what is None else what
+            self._say(f"{number:4}  worker {worker}  {indent}{action}  {shown}")
 
-    def ended(self, run: SimulatedRun, image: CrashState | None, text: str) -> None:
-        """All processes end, and the host if `image` is given; `text` is what is wrong then."""
+    def check_end(self) -> None:
+        """If everybody is done: nothing may be left behind."""
+        try:
+            self.run.check_end()
+        except Violated as found:
+            self.broken = self.broken or str(found)
+
+    def find(self, digest: str) -> CrashState:
+        """One of the states that a host crash may leave now."""
+        for state in self.enumerator.at(self.run.machine.disk).states():
+            if state.digest().startswith(digest):
+                return state
+        raise LookupError(f"no state {digest} is left by this crash under {self.plan.model}")
+
+    def recover(self, state: CrashState | None, oracle: StoreOracle) -> tuple[RecoveryOutcome, str]:
+        """What a new process finds in a crash state, and what is wrong with it. Without a crash
+        state, all processes have ended and the host has not. The oracle knows of the crash."""
+        run, rebooted = self.run, state is not None
+        recovery = self._recovery(f"boot-{run.depth + rebooted}")
+        outcome = recovery.outcome(state or cached_state(run.machine.disk))
+        return outcome, verdict(oracle, outcome, rebooted or run.cache_was_lost)
+
+    def end(self, state: CrashState | None) -> None:
+        """All processes end, and so does the host if a crash state is given."""
+        if state is None:
+            phase = RunPhase(tuple(self.taken), None, "kill")
+            self._say("      all processes end; another one opens the store")
+        else:
+            phase = RunPhase(tuple(self.taken), state.digest()[:16])
+            self._say(f"      the host crashes and leaves state {phase.image}:")
+            for path, content in zip(state.paths, state.contents, strict=True):
+                self._say(f"        {path}: {content!r}")
+        self.plan, self.taken = self.plan.then(phase), []
+        self.run.oracle.crash()
+        self.seen, self.broken = self.recover(state, self.run.oracle)
+
+    def reboot(self, state: CrashState) -> None:
+        """The host starts again on the state with which it has ended."""
+        self.run = SimulatedRun(self.run.target, self.plan, (state, self.run.oracle))
 
 
 def replay(
-    plan: RunPlan,
-    target: SimulatedEngine,
-    say: Callable[[str], None],
-    watcher: Watcher | None = None,
+    plan: RunPlan, target: SimulatedEngine, say: Callable[[str], None] = lambda _: None
 ) -> str:
-    """Run a plan again, telling every step; the violation, empty when there is none.
-
-    Raises LookupError when the plan's crash state cannot be left by its crash.
-    """
-    start = find_start(plan.workload.start)
-    oracle = StoreOracle(start.dead, start.tasks, plan.workload.frequency)
-    image, model, setting = start.image, find_model(plan.model), plan.setting
-    limits = Limits(setting.images_max, setting.torn_max, sample=setting.sample, seed=setting.seed)
+    """Run a plan again, telling every step; the violation, empty when there is none."""
     with target.constants():
-        for depth, phase in enumerate(plan.phases, 1):
-            run = begin_phase(plan, target, image, oracle, depth)
-            if watcher is not None:
-                watcher.began(run, depth)
-            text, left = _replay_phase(run, phase, model, target, depth, limits, say, watcher)
-            if text or left is None:
-                return text
-            image = left
-    return ""
-
-
-def _replay_phase(
-    run: SimulatedRun,
-    phase: RunPhase,
-    model: Model,
-    target: SimulatedEngine,
-    depth: int,
-    limits: Limits,
-    say: Callable[[str], None],
-    watcher: Watcher | None,
-) -> tuple[str, CrashState | None]:
-    told = 0
-    try:
-        for choice in phase.choices:
-            if watcher is not None:
-                watcher.about_to(run, choice)
-            run.take(choice)
-            told = _tell(run, told, say)
-            if watcher is not None:
-                watcher.took(run, "")
-        if phase.how == "" and phase.image is None:
-            run.check_end()
-    except Violated as found:
-        _tell(run, told, say)
-        if watcher is not None:
-            watcher.took(run, str(found))
-        return str(found), None
-    oracle = run.oracle
-    oracle.crash()
-    if phase.how == "kill":
-        say("      all processes end; another one opens the store")
-        outcome = Recovery(target, run.machine.boot).outcome(cached_state(run.machine.disk))
-        text = verdict(oracle, outcome, run.cache_was_lost)
-        if watcher is not None:
-            watcher.ended(run, None, text)
-        return text, None
-    if phase.image is None:
-        return "", None
-    image = _find_image(run, phase.image, model, limits)
-    say(f"      the host crashes and leaves image {phase.image}:")
-    for path, content in zip(image.paths, image.contents, strict=True):
-        say(f"        {path}: {content!r}")
-    text = verdict(oracle, Recovery(target, f"boot-{depth + 1}").outcome(image), True)
-    if watcher is not None:
-        watcher.ended(run, image, text)
-    return text, image
-
-
-def _find_image(run: SimulatedRun, digest: str, model: Model, limits: Limits) -> CrashState:
-    for image in Enumerator(model, limits, part_of).at(run.machine.disk).states():
-        if image.digest().startswith(digest):
-            return image
-    raise LookupError(f"no image {digest} is left by this crash under {model.name}")
-
-
-def _tell(run: SimulatedRun, told: int, say: Callable[[str], None]) -> int:
-    for number, (worker, action, what) in enumerate(run.trace[told:], told):
-        indent = "" if isinstance(what, type(None)) or hasattr(what, "perform") else "  "
-        say(f"{number:4}  worker {worker}  {indent}{action}  {'' if what is None else what}")
-    return len(run.trace)
+        return Playback(plan, target, say).follow(plan.phases)

@@ -7,20 +7,16 @@ with both, the plan is run on that mutant (`engine` is the engine as it is).
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 from lychgate_tools.page import from_simulator, output
-from lychgate_tools.simulator.mutant_search import (
-    ENGINE,
-    MUTANTS,
-    find_mutant,
-    led,
-    shrunk,
-    target_named,
-)
+from lychgate_tools.simulator.mutant import find_mutant
+from lychgate_tools.simulator.mutant_search import led, shrunk
 from lychgate_tools.simulator.plan import RunPlan, parse_plan
 from lychgate_tools.simulator.replay import replay
-from lychgate_tools.ui import ExitCode, UserError, print_json, unknown
+from lychgate_tools.simulator.target import ENGINE
+from lychgate_tools.ui import ExitCode, UserError, print_json
 
 
 def is_plan(text: str | None) -> bool:
@@ -30,21 +26,18 @@ def is_plan(text: str | None) -> bool:
 
 def run(plan_text: str | None, mutant: str | None, as_json: bool, page: str | None = None) -> int:
     """Replay a plan, a mutant's own run, or a plan on a mutant; `page` is where to show it."""
-    known = [ENGINE, *(one.name for one in MUTANTS)]
-    if mutant is not None and mutant not in known:
-        raise unknown("mutant", mutant, known)
     try:
         plan = _plan(plan_text, mutant)
-        target = target_named(mutant or plan.target, plan.setting)
+        target = replace(plan, target=mutant or plan.target).engine()
     except ValueError as error:
         raise UserError(str(error), ExitCode.USAGE) from error
     said: list[str] = []
     try:
         if page is not None:
-            output.write(from_simulator.document(plan, target), Path(page))
+            output.write(from_simulator.RunPage(plan, target).made.document(), Path(page))
         text = replay(plan, target, said.append if as_json else print)
-    except (LookupError, IndexError) as error:
-        what = error.args[0] if isinstance(error, LookupError) and error.args else "other steps"
+    except LookupError as error:
+        what = error.args[0] if error.args else "other steps"
         raise UserError(
             f"this run goes another way than its plan says: {what}", ExitCode.SHORT
         ) from error

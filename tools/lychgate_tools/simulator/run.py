@@ -14,59 +14,68 @@ Rules of this file
 from __future__ import annotations
 
 from asyncio import CancelledError
+from collections.abc import Sequence
 from copy import deepcopy
 
 from lychgate.core.driver import Execution
-from lychgate.core.op import StepError
 from lychgate.core.steps import Sleep
 from lychgate.errors import LychgateError, StorageError
 from lychgate.records import JSON
-
-from lychgate_conformance.crash.machine import Crashed, Machine
+from lychgate_conformance.crash.machine import Machine
 from lychgate_conformance.crash.micro_ops import history_of
-from lychgate_tools.simulator.calls import Violated, opening
-from lychgate_tools.simulator.faults import SimulatedFault, Lasting, Loss
+from lychgate_conformance.crash.models import Order, find_model
+from lychgate_conformance.crash.state import CrashState
+from lychgate_tools.simulator.calls import Violated
+from lychgate_tools.simulator.faults import Lasting, Loss, SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.judge import judge, owned_twice
 from lychgate_tools.simulator.oracle import MAYBE, NO, StoreOracle
-from lychgate_tools.simulator.process import SimulatedThread, SimulatedProcess, started
-from lychgate_tools.simulator.start_images import LOCK, happen
+from lychgate_tools.simulator.plan import RunPlan
+from lychgate_tools.simulator.process import SimulatedProcess, SimulatedThread, started
+from lychgate_tools.simulator.start_images import LOCK, find_start, happen
+from lychgate_tools.simulator.stepped import perform
 from lychgate_tools.simulator.target import PATH, SimulatedEngine
-from lychgate_tools.simulator.workload import EVENTS, ThreadSteps, Workload, WorkloadStep
+from lychgate_tools.simulator.workload import (
+    EVENTS,
+    ThreadSteps,
+    WorkloadStep,
+    parse_workload,
+    steps_of,
+)
 
 _GIVES_BACK = frozenset(("Unlock", "CloseLock", "CloseWal"))
 _WRITES = frozenset(
     ("AppendRecord", "WriteStaging", "AppendWal", "CopyWal", "SetMark", "ClearMark")
 )
 
+Reboot = tuple[CrashState, StoreOracle]
+"""What a host crash has left, and what was known at that moment."""
+
 _Failure = LychgateError | CancelledError
-_Numbered = list[tuple[WorkloadStep | None, int]]
+_OPEN = [(0, WorkloadStep("open"))]
 
 
 class SimulatedRun:
-    """One run in progress."""
+    """One phase of a plan: its workload, or after a host crash what its setting says."""
 
     def __init__(
-        self,
-        target: SimulatedEngine,
-        workload: Workload,
-        machine: Machine,
-        oracle: StoreOracle,
-        *,
-        fault: SimulatedFault | None = None,
-        kills: int = 0,
-        revival: ThreadSteps = (),
-        ordered: bool = False,
-        phase: int = 1,
+        self, target: SimulatedEngine, plan: RunPlan, reboot: Reboot | None = None
     ) -> None:
+        start, model = find_start(plan.workload.start), find_model(plan.model)
         self.target = target
-        self.workload = workload
-        self.machine = machine
-        self.oracle = oracle
-        self.fault = fault
-        self.kills_left = kills
-        self.revival = revival
-        self.ordered = ordered
+        self.workload = parse_workload(f"new;0;{plan.setting.second}") if reboot else plan.workload
+        self.depth = len(plan.phases) + 1
+        self.start = reboot[0] if reboot else start.image
+        self.machine = Machine(self.start, boot=f"boot-{self.depth}", unit=model.unit)
+        if reboot:
+            self.oracle = reboot[1].clone()
+            self.oracle.rebooted()
+        else:
+            self.oracle = StoreOracle(start.dead, start.tasks, self.workload.frequency)
+        self.fault = None if reboot else plan.fault
+        self.kills_left = 0 if reboot else plan.setting.kills
+        self.revival = steps_of(plan.setting.revive)
+        self.ordered = model.order is not Order.FREE
         self.workers: list[SimulatedProcess] = []
         self.threads: list[SimulatedThread] = []
         self.current: SimulatedThread | None = None
@@ -75,25 +84,18 @@ class SimulatedRun:
         """Calls that raised."""
         self._objects: dict[str, int] = {}
         self._seen_log = 0
-        for number, threads in enumerate(workload.workers):
-            worker = self._spawn(number)
-            for place, steps in enumerate(threads):
-                numbered: _Numbered = [
-                    (step, 1000 * (phase - 1) + workload.serial(number, place, n))
-                    for n, step in enumerate(steps)
-                ]
-                first: _Numbered = [(None, 0)] if place == 0 else []
-                self.threads.append(SimulatedThread(worker, first + numbered))
-        if fault is not None:
-            self.workers[0].fs.inject(fault)
-        if phase > 1:
-            oracle.rebooted()
+        for number, threads in enumerate(self.workload.workers):
+            self._spawn(threads, 1000 * (self.depth - 1) + 100 * number + 11)
+        self.workers[0].fs.inject(self.fault)
 
-    def _spawn(self, number: int) -> SimulatedProcess:
+    def _spawn(self, threads: Sequence[ThreadSteps], serial: int) -> None:
+        """A new process. Its steps are numbered from `serial` on, with ten for each thread."""
         fs = SimFs(self.machine)
-        worker = SimulatedProcess(number, fs, self.target.make(fs, self.workload.frequency))
-        self.workers.append(worker)
-        return worker
+        backend = self.target.make(fs, self.workload.frequency)
+        self.workers.append(worker := SimulatedProcess(len(self.workers), fs, backend))
+        for place, steps in enumerate(threads):
+            numbered = list(enumerate(steps, serial + 10 * place))
+            self.threads.append(SimulatedThread(worker, numbered if place else _OPEN + numbered))
 
     # --- choices --------------------------------------------------------------------------------
 
@@ -131,7 +133,7 @@ class SimulatedRun:
         return [0]
 
     def take(self, choice: int) -> None:
-        """Take one step. Raises Violation."""
+        """Take one step. Raises Violated."""
         able = self.enabled()
         if choice < len(able):
             self._advance(able[choice])
@@ -151,15 +153,7 @@ class SimulatedRun:
         if op is None:
             return  # the call ended without a step
         worker = thread.worker
-        result: object = None
-        error: BaseException | None = None
-        try:
-            result = op.perform(worker.fs)
-        except (OSError, CancelledError) as raised:
-            error = raised
-        if worker.fs.is_cancelled:
-            cause, error = error, CancelledError()
-            error.__cause__ = cause if isinstance(cause, OSError) else None  # as in the drivers
+        result, error = perform(op, worker.fs)
         action = op.action
         outcome = result if error is None else repr(error)
         self.trace.append((worker.number, action, op))
@@ -185,10 +179,6 @@ class SimulatedRun:
             outcome = raised
             if self.fault is None and isinstance(raised, StorageError):
                 raise Violated(f"error-without-cause: {raised} out of {thread.call}") from raised
-        except StepError as raised:
-            raise Violated(f"unexpected-error: {raised!r} leaked out of {thread.call}") from raised
-        except Crashed:
-            raise
         except Exception as raised:
             raise Violated(f"unexpected-error: {raised!r} out of {thread.call}") from raised
         self._finish(thread, None if outcome else program.result, outcome)
@@ -201,9 +191,8 @@ class SimulatedRun:
     def _begin(self, thread: SimulatedThread) -> None:
         """Start the next call of a thread."""
         if thread.calls is None:
-            step, serial = thread.steps.pop(0)
-            worker = thread.worker
-            thread.calls = opening() if step is None else worker.calls_of(step, serial)
+            serial, step = thread.steps.pop(0)
+            thread.calls = thread.worker.calls_of(step, serial)
             try:
                 thread.call = next(thread.calls)
             except StopIteration:
@@ -242,9 +231,7 @@ class SimulatedRun:
         child = SimulatedProcess(len(self.workers), fs, backend)
         child.is_open = True
         self.workers.append(child)
-        number = 100 * child.number + 50
-        steps: _Numbered = [(s, number + n) for n, s in enumerate(CHILD)]
-        self.threads.append(SimulatedThread(child, steps))
+        self.threads.append(SimulatedThread(child, list(enumerate(CHILD, 100 * child.number + 50))))
         self.trace.append((parent.number, f"fork: worker {child.number}", None))
         parent.history = hash((parent.history, "fork"))
         thread.calls = thread.op = None
@@ -307,19 +294,12 @@ class SimulatedRun:
         worker.history = hash((worker.history, "kill", keep))
         for other in self.threads:
             if other.worker is worker:
-                self._abandon(other)
+                if other.change is not None and other.program is not None:
+                    self.oracle.finish(other.change, MAYBE)  # it may have happened or not
+                self._close(other)
         self._wake()
         if self.revival:
-            fresh = self._spawn(len(self.workers))
-            fresh.number = len(self.workers) - 1
-            steps: _Numbered = [(step, 900 + n) for n, step in enumerate(self.revival)]
-            self.threads.append(SimulatedThread(fresh, [(None, 0), *steps]))
-
-    def _abandon(self, thread: SimulatedThread) -> None:
-        """A thread whose process is gone: what was in flight may or may not have happened."""
-        if thread.change is not None and thread.program is not None:
-            self.oracle.finish(thread.change, MAYBE)
-        self._close(thread)
+            self._spawn([self.revival], 900)
 
     def _close(self, thread: SimulatedThread) -> None:
         program, thread.program, thread.op = thread.program, None, None
@@ -344,7 +324,7 @@ class SimulatedRun:
 
     def check_end(self) -> None:
         """After a run that went to its end: an idle worker holds no lock, and a fault that is gone
-        makes no later call fail (F2). Raises Violation."""
+        makes no later call fail (F2). Raises Violated."""
         if self.enabled():
             return
         fault = self.fault
@@ -393,8 +373,6 @@ class SimulatedRun:
                 return number
         return -1
 
-
-_OPEN: _Numbered = [(None, 0)]
 
 CHILD: ThreadSteps = (WorkloadStep("add", "c"), WorkloadStep("task", "k"), WorkloadStep("pending"))
 """What a forked child does."""

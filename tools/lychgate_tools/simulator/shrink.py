@@ -12,9 +12,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from lychgate_conformance.crash.models import find_model
-from lychgate_tools.simulator.explorer import ExplorerBounds, EngineExplorer, EngineFinding
+from lychgate_tools.simulator.explorer import EngineExplorer, EngineFinding, ExplorerBounds
 from lychgate_tools.simulator.fault_sweep import faults_of
-from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.replay import replay
 from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import Workload
@@ -67,9 +66,8 @@ def _explore(
     workload: Workload, finding: EngineFinding, target: SimulatedEngine, bounds: ExplorerBounds
 ) -> EngineFinding | None:
     """A finding of the same kind in this workload, with as few preemptions as possible."""
-    faults: list[SimulatedFault | None] = [None]
-    if finding.plan.fault is not None:
-        faults += faults_of(target, workload, (finding.plan.fault.code,), bounds.focus)
+    errors = (finding.plan.fault.code,) if finding.plan.fault else ()
+    faults = list(faults_of(target, workload, errors, bounds.focus))
     for preemptions in range(bounds.preemptions + 1):
         narrow = replace(bounds, preemptions=preemptions, stop_at=finding.kind)
         explorer = EngineExplorer(target, find_model(finding.plan.model), narrow)
@@ -94,8 +92,8 @@ def _calm(finding: EngineFinding, target: SimulatedEngine) -> EngineFinding:
         calmer = (*choices[:position], 0, *choices[position + 1 :])
         phase = replace(plan.phases[0], choices=calmer)
         try:
-            text = replay(replace(plan, phases=(phase,)), target, lambda _line: None)
-        except (IndexError, LookupError):
+            text = replay(replace(plan, phases=(phase,)), target)
+        except LookupError:
             continue
         if text.partition(":")[0] == finding.kind:
             choices[position] = 0

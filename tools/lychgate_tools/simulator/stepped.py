@@ -10,7 +10,6 @@ from lychgate.core.driver import Execution, Observer
 from lychgate.core.fs import Fs
 from lychgate.core.op import Op, Program
 from lychgate.errors import LychgateError
-
 from lychgate_tools.simulator.fs import SimFs
 
 S = TypeVar("S")
@@ -40,14 +39,18 @@ class SteppedCall(SteppedProgram[Op[Any]]):
 
     def take_step(self, fs: Fs, observe: Observer | None = None) -> bool:
         """Take the step that is next; False if the call is over."""
-        value: object = None
-        error: BaseException | None = None
-        try:
-            value = self.step.perform(fs)
-        except (OSError, CancelledError) as raised:
-            error = raised
-        if isinstance(fs, SimFs) and fs.is_cancelled:
-            error = CancelledError()
+        value, error = perform(self.step, fs)
         if observe is not None:
             observe(self.step, value, error)
         return self.resume(value, error)
+
+
+def perform(op: Op[Any], fs: Fs) -> tuple[object, BaseException | None]:
+    """Take one step: its result, and the error that the program gets instead."""
+    value: object = None
+    error: BaseException | None = None
+    try:
+        value = op.perform(fs)
+    except (OSError, CancelledError) as raised:
+        error = raised
+    return value, CancelledError() if isinstance(fs, SimFs) and fs.is_cancelled else error

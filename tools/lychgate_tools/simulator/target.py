@@ -1,8 +1,7 @@
-"""The system that a run drives: the engine's programs, or anything with the same seven methods.
+"""The system that a run drives: the engine, or a mutant of it.
 
-A target makes a backend, given the facts of the process that runs it. Its methods are programs
-over ops (`lychgate.core.op`), so that a run can stop between any two steps. Mutants of the engine
-are targets too.
+A target creates a backend, given the facts of the process that runs it. Its methods are programs
+over ops (`lychgate.core.op`), so that a run can stop between any two steps.
 
 The constants that a run needs small (attempts on a lock, the size at which a WAL is rotated) are
 set while `constants` is entered and put back afterwards.
@@ -13,79 +12,50 @@ from __future__ import annotations
 import json
 import logging
 import zlib
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
-from typing import Protocol
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 
 from lychgate.core import lock
 from lychgate.core.fs import Facts
-from lychgate.core.op import Program
 from lychgate.disk import wal
 from lychgate.disk.backend import DiskPrograms
 from lychgate.records import JSON, DeadTask
+from lychgate_tools.simulator.mutant import find_mutant, injected
 
 PATH = "/s"
 PREFIX = "p-"
 ROTATE_NEVER = 1 << 40
 ATTEMPTS = 3
-
-
-class BackendPrograms(Protocol):
-    """The facade as programs."""
-
-    def open(self) -> Program[None]: ...
-
-    def add_task(
-        self, task: object, publish_at: float | None = None, task_id: str | None = None
-    ) -> Program[str]: ...
-
-    def remove_task(self, task_id: str) -> Program[None]: ...
-
-    def pending_tasks(self) -> Program[list[tuple[str, object, float | None]]]: ...
-
-    def add_dead_task(
-        self, task_id: str, context: object, exception: object, task_class: str, attempts: int
-    ) -> Program[None]: ...
-
-    def list_dead_tasks(
-        self, limit: int | None = None, offset: int = 0
-    ) -> Program[list[DeadTask]]: ...
-
-    def find_dead_task(self, task_id: str) -> Program[DeadTask | None]: ...
-
-    def remove_dead_tasks(self, task_ids: Iterable[str]) -> Program[int]: ...
-
-    def tick(self, now: float) -> Program[float | None]: ...
-
-    def sync(self) -> Program[None]: ...
-
-    def close(self) -> Program[None]: ...
+ENGINE = "engine"
 
 
 class SimulatedEngine:
-    """The engine as it is. Subclasses change what `make` gives."""
+    """The engine as it is, or the mutant of this name. Raises UserError if there is none."""
 
-    name = "engine"
-    closes_at_fork = True
-    """Whether a child drops its parent's descriptors, as the hook of the real port does (D23)."""
-
-    def __init__(self, lock_attempts: int = ATTEMPTS, rotate_bytes: int = ROTATE_NEVER) -> None:
+    def __init__(
+        self, name: str = ENGINE, lock_attempts: int = ATTEMPTS, rotate_bytes: int = ROTATE_NEVER
+    ) -> None:
+        self.name = name
         self.lock_attempts = lock_attempts
         self.rotate_bytes = rotate_bytes
+        self.mutant = None if name == ENGINE else find_mutant(name)
+        self.closes_at_fork = self.mutant is None or self.mutant.closes_at_fork
+        """Whether a child drops its parent's descriptors, as the real port's hook does (D23)."""
 
-    def make(self, facts: Facts, frequency: float) -> BackendPrograms:
+    def make(self, facts: Facts, frequency: float) -> DiskPrograms:
         """A backend for one process, not opened yet."""
         return DiskPrograms(PATH, PREFIX, frequency, JSON, facts)
 
     @contextmanager
     def constants(self) -> Iterator[None]:
-        """Small limits, and a silent queue, for as long as a run lasts."""
+        """Small limits, a silent queue and the mutant's fault, for as long as a run lasts."""
         log = logging.getLogger("lychgate.queue")
         before = lock.LOCK_ATTEMPTS_MAX, wal.ROTATE_BYTES
         was_silent, log.disabled = log.disabled, True
         lock.LOCK_ATTEMPTS_MAX, wal.ROTATE_BYTES = self.lock_attempts, self.rotate_bytes
         try:
-            yield
+            with injected(self.mutant) if self.mutant else nullcontext():
+                yield
         finally:
             lock.LOCK_ATTEMPTS_MAX, wal.ROTATE_BYTES = before
             log.disabled = was_silent

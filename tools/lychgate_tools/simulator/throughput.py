@@ -12,14 +12,13 @@ import time
 from dataclasses import dataclass
 
 from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.state_sets import CrashStates
-from lychgate_conformance.crash.machine import Machine
 from lychgate_conformance.crash.models import PORTABLE
+from lychgate_conformance.crash.state_sets import CrashStates
 from lychgate_tools.simulator.explorer import verdict
 from lychgate_tools.simulator.oracle import StoreOracle
+from lychgate_tools.simulator.plan import RunPlan
 from lychgate_tools.simulator.recovery import Recovery, part_of
 from lychgate_tools.simulator.run import SimulatedRun
-from lychgate_tools.simulator.start_images import BOOT, find_start
 from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import parse_workload
 
@@ -54,10 +53,9 @@ def measure(workload: str = WORKLOAD) -> Rates:
         _, second = _judge_all(sets, recovery)
         pool = [(image, oracle) for found, oracle in sets for image in found.states()]
         random.Random(1).shuffle(pool)
-        plain = Recovery(target, "boot-2", remembers=False)
         began = time.process_time()
         for image, oracle in pool[:_COLD]:
-            assert not verdict(oracle, plain.run(image), True), "the engine is sound here"
+            assert not verdict(oracle, recovery.once(image), True), "the engine is sound here"
         cold = time.process_time() - began
     began = time.process_time()
     for _ in range(_LOOPS):
@@ -74,10 +72,7 @@ def measure(workload: str = WORKLOAD) -> Rates:
 
 
 def _image_sets(target: SimulatedEngine, workload: str) -> list[tuple[CrashStates, StoreOracle]]:
-    plan = parse_workload(workload)
-    start = find_start(plan.start)
-    oracle = StoreOracle(start.dead, start.tasks, plan.frequency)
-    run = SimulatedRun(target, plan, Machine(start.image, boot=BOOT), oracle)
+    run = SimulatedRun(target, RunPlan(parse_workload(workload)))
     enumerator = Enumerator(PORTABLE, part_of=part_of)
     sets: list[tuple[CrashStates, StoreOracle]] = []
     while run.enabled():

@@ -51,17 +51,12 @@ STEPS_WITHOUT_ID = frozenset(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, order=True)
 class WorkloadStep:
     """One step of a thread."""
 
     kind: str
     key: str = ""
-
-    def __post_init__(self) -> None:
-        wanted = STEPS_WITH_ID if self.key else STEPS_WITHOUT_ID
-        if self.kind not in wanted:
-            raise ValueError(f"unknown step {str(self)!r}")
 
     def __str__(self) -> str:
         return f"{self.kind}:{self.key}" if self.key else self.kind
@@ -85,14 +80,6 @@ class Workload:
         )
         return f"{self.start};{self.frequency:g};{workers}"
 
-    @property
-    def steps(self) -> int:
-        return sum(len(thread) for worker in self.workers for thread in worker)
-
-    def serial(self, worker: int, thread: int, step: int) -> int:
-        """The number of a step: 11 for the first one of the first thread of the first worker."""
-        return 100 * worker + 10 * (thread + 1) + step + 1
-
 
 @cache
 def parse_workload(text: str) -> Workload:
@@ -115,6 +102,8 @@ def steps_of(text: str) -> ThreadSteps:
 
 def _step(word: str) -> WorkloadStep:
     kind, _, key = word.strip().partition(":")
+    if kind not in (STEPS_WITH_ID if key else STEPS_WITHOUT_ID):
+        raise ValueError(f"unknown step {word.strip()!r}")
     return WorkloadStep(kind, key)
 
 
@@ -147,24 +136,14 @@ def generate(
 ) -> Iterator[Workload]:
     """All workloads of `length` steps in all, over these shapes and starts; small shapes first."""
     for shape in shapes:
-        threads = sum(shape)
-        if threads > length:
-            continue
-        for lengths in _splits(length, threads):
+        for lengths in product(range(1, length + 1), repeat=sum(shape)):
+            if sum(lengths) != length:
+                continue
             for parts in product(*(list(sequences(alphabet, n)) for n in lengths)):
                 workers = _distribute(parts, shape)
                 if workers is not None:
                     for start in starts:
                         yield Workload(start, frequency, workers)
-
-
-def _splits(total: int, parts: int) -> Iterator[tuple[int, ...]]:
-    if parts == 1:
-        yield (total,)
-        return
-    for first in range(1, total - parts + 2):
-        for rest in _splits(total - first, parts - 1):
-            yield (first, *rest)
 
 
 def _distribute(
@@ -177,16 +156,12 @@ def _distribute(
         worker, rest = tuple(rest[:count]), rest[count:]
         if count > 1 and any(step.kind == "reopen" for thread in worker for step in thread):
             return None  # the other thread would find its backend closed
-        if list(worker) != sorted(worker, key=_order):
+        if list(worker) != sorted(worker):
             return None
         found.append(worker)
-    if len(set(shape)) == 1 and found != sorted(found, key=lambda w: [_order(f) for f in w]):
+    if len(set(shape)) == 1 and found != sorted(found):
         return None
     return tuple(found) if _owners_are_plain(found) else None
-
-
-def _order(thread: ThreadSteps) -> tuple[str, ...]:
-    return tuple(map(str, thread))
 
 
 def _owners_are_plain(workers: list[Worker]) -> bool:
