@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from functools import partial
 from unittest import mock
 
 import pytest
+from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 
 from lychgate.core.io import append_all
 from lychgate.core.steps import AppendRecord, ReadTail, StatData
@@ -15,13 +15,13 @@ from lychgate.disk import dead_tasks
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner
-from lychgate_tools.trace import coverage, fibers, processes, simulated
-from lychgate_tools.trace.check import TraceChecker
+from lychgate_tools.trace import fibers, processes
+from lychgate_tools.trace.check import TraceChecker, coverage
 from lychgate_tools.trace.command import ALL_FAULTS
+from lychgate_tools.trace.dead_tasks_observer import DeadTasksRecorder
 from lychgate_tools.trace.explain import explain
 from lychgate_tools.trace.format import Trace
-from lychgate_tools.trace.simulated import DeadTasksPlan
-from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
+from lychgate_tools.trace.simulated import DeadTasksRun
 
 
 @pytest.fixture(scope="module")
@@ -30,8 +30,8 @@ def checker() -> Iterator[TraceChecker]:
         yield TraceChecker(locate(), runner)
 
 
-def simulated_trace(plan: DeadTasksPlan) -> Trace:
-    return recorded(partial(simulated.record, plan=plan), f"seed {plan.seed}")
+def simulated_trace(plan: DeadTasksRun) -> Trace:
+    return recorded(plan.record, f"seed {plan.seed}")
 
 
 # --- the engine's own traces --------------------------------------------------------------------
@@ -41,19 +41,19 @@ def simulated_trace(plan: DeadTasksPlan) -> Trace:
 def test_the_simulators_traces_are_behaviours_and_visit_the_spec(checker: TraceChecker) -> None:
     """D9-D32, F2: with failed calls, kills, crashes and remounts, every action of the spec but the
     fork is taken, and nothing that the engine does is outside of the spec."""
-    plans = [DeadTasksPlan(seed, faults=ALL_FAULTS) for seed in range(1000, 1080)]
+    plans = [DeadTasksRun(seed, faults=ALL_FAULTS) for seed in range(1000, 1080)]
     batches = checker.check([simulated_trace(plan) for plan in plans])
     assert [batch.accepted.count(False) for batch in batches] == [0]
-    covered = coverage.of(checker, batches)["DeadTasks"]
-    assert len(covered.actions) >= 36, sorted(covered.missing)
+    covered = coverage(checker, batches)["DeadTasks"]
+    assert len(covered.actions) >= 36, covered.not_visited
     assert covered.successions >= 120
 
 
 def test_traces_of_real_files_are_behaviours(checker: TraceChecker) -> None:
     """D10-D16: fibers of one process under asyncio, and processes that are killed inside calls."""
     traces = [
-        recorded(lambda out: fibers.record(out, 1, 8), "fibers"),
-        recorded(lambda out: processes.record(out, 1, 6), "processes"),
+        recorded(lambda out: fibers.record(out, 1, 8, DeadTasksRecorder), "fibers"),
+        recorded(lambda out: processes.record(out, 1, 6, DeadTasksRecorder), "processes"),
     ]
     batches = checker.check(traces)
     assert [batch.accepted for batch in batches] == [[True, True]]
@@ -65,7 +65,7 @@ def test_traces_of_real_files_are_behaviours(checker: TraceChecker) -> None:
 def test_the_specs_invariants_hold_along_a_trace(checker: TraceChecker) -> None:
     """D17, D32: what is promised is true in every state that a trace goes through."""
     strict = TraceChecker(checker.spec, checker.runner, invariants=True)
-    assert not rejected(strict, [simulated_trace(DeadTasksPlan(1003, faults=ALL_FAULTS))])
+    assert not rejected(strict, [simulated_trace(DeadTasksRun(1003, faults=ALL_FAULTS))])
 
 
 # --- tampered traces ------------------------------------------------------------------------------
@@ -73,7 +73,7 @@ def test_the_specs_invariants_hold_along_a_trace(checker: TraceChecker) -> None:
 
 def test_every_tampered_trace_is_rejected(checker: TraceChecker) -> None:
     """One step dropped, swapped or altered, at every position of a trace; fsyncs among them."""
-    trace = simulated_trace(DeadTasksPlan(5, calls=7))
+    trace = simulated_trace(DeadTasksRun(5, calls=7))
     kinds = [list(tamper(trace)) for tamper in (dropped, swapped, altered)]
     assert all(len(tampered) >= 25 for tampered in kinds)
     tampered = [one for some in kinds for one in some]
@@ -85,7 +85,7 @@ def test_every_tampered_trace_is_rejected(checker: TraceChecker) -> None:
 @pytest.mark.slow
 def test_a_dropped_fsync_is_named_with_the_false_guard(checker: TraceChecker) -> None:
     """D10: the trace of an add without its fsync; the step after it shows what is missing."""
-    trace = simulated_trace(DeadTasksPlan(5, calls=7))
+    trace = simulated_trace(DeadTasksRun(5, calls=7))
     place = next(n for n, event in enumerate(trace.events) if event.action == "FsyncData")
     events = list(trace.events)
     del events[place]
@@ -103,7 +103,7 @@ def test_a_dropped_fsync_is_named_with_the_false_guard(checker: TraceChecker) ->
 @pytest.mark.slow
 def test_an_altered_content_is_named_with_both_sides(checker: TraceChecker) -> None:
     """The step is allowed, and what was seen after it is not what it does."""
-    trace = simulated_trace(DeadTasksPlan(5, calls=7))
+    trace = simulated_trace(DeadTasksRun(5, calls=7))
     place = next(n for n, event in enumerate(trace.events) if event.action == "AppendRecord")
     events = list(trace.events)
     events[place] = replace(events[place], seen={**events[place].seen, "tmp": ()})
@@ -127,7 +127,7 @@ def test_an_engine_without_its_fsync_is_found(checker: TraceChecker) -> None:
         await append_all(AppendRecord, fd, line)
 
     with mock.patch.object(dead_tasks.DeadStore, "_append", append):
-        trace = simulated_trace(DeadTasksPlan(5, calls=7))
+        trace = simulated_trace(DeadTasksRun(5, calls=7))
     (batch,) = checker.check([trace])
     assert batch.accepted == [False]
     assert 'pc[w][f] is "FsyncData"' in explain(checker, batch, trace).reason

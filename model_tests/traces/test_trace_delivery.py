@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import partial
 from typing import Any
 from unittest import mock
 
 import pytest
+from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 
 from lychgate.delivery import operations
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner
-from lychgate_tools.trace import coverage, fibers, processes, simulated_delivery
-from lychgate_tools.trace.check import TraceChecker
+from lychgate_tools.trace import fibers, processes
+from lychgate_tools.trace.check import TraceChecker, coverage
+from lychgate_tools.trace.delivery_observer import DeliveryRecorder
 from lychgate_tools.trace.delivery_spec import joined
 from lychgate_tools.trace.explain import explain
 from lychgate_tools.trace.format import Event, Trace
-from lychgate_tools.trace.simulated_delivery import DeliveryPlan
-from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
+from lychgate_tools.trace.simulated import DeliveryRun
 
 PIECES = ("Call", "Return", "ReadMeta", "ReadSegment")
 """Steps that the check joins, makes up or does not ask for."""
@@ -31,26 +31,26 @@ def checker() -> Iterator[TraceChecker]:
         yield TraceChecker(locate(), runner)
 
 
-def simulated_trace(plan: DeliveryPlan) -> Trace:
-    return recorded(partial(simulated_delivery.record, plan=plan), f"seed {plan.seed}")
+def simulated_trace(plan: DeliveryRun) -> Trace:
+    return recorded(plan.record, f"seed {plan.seed}")
 
 
 @pytest.mark.slow
 def test_the_simulators_traces_are_behaviours(checker: TraceChecker) -> None:
     """L2, L4, L7, L10-L12: opens, changes, compactions, kills, failed calls, garbage at an end."""
-    plans = [DeliveryPlan(seed, fails=4) for seed in range(1, 13)]
+    plans = [DeliveryRun(seed, fails=4) for seed in range(1, 13)]
     (batch,) = checker.check([simulated_trace(plan) for plan in plans])
     assert batch.accepted == [True] * len(plans)
-    covered = coverage.of(checker, [batch])["Delivery"]
-    assert not covered.missing, sorted(covered.missing)
+    covered = coverage(checker, [batch])["Delivery"]
+    assert not covered.not_visited
     assert covered.successions >= 50
 
 
 def test_traces_of_real_files_are_behaviours(checker: TraceChecker) -> None:
     """L2, L3: one asyncio task, and a process that is killed by SIGKILL and opened again."""
     traces = [
-        recorded(lambda out: fibers.record(out, 1, 10, "delivery", 1), "fibers"),
-        recorded(lambda out: processes.record(out, 4, 15, "delivery", 1), "processes"),
+        recorded(lambda out: fibers.record(out, 1, 10, DeliveryRecorder, 1), "fibers"),
+        recorded(lambda out: processes.record(out, 4, 15, DeliveryRecorder, 1), "processes"),
     ]
     (batch,) = checker.check(traces)
     assert batch.accepted == [True, True]
@@ -60,7 +60,7 @@ def test_traces_of_real_files_are_behaviours(checker: TraceChecker) -> None:
 
 def test_tampered_traces_are_rejected(checker: TraceChecker) -> None:
     """One step dropped, swapped or altered, at every position of a trace; fsyncs among them."""
-    trace = simulated_trace(DeliveryPlan(2, calls=9, kills=1))
+    trace = simulated_trace(DeliveryRun(2, calls=9, kills=1))
     kinds = [
         list(dropped(trace, PIECES)),
         list(swapped(trace, PIECES)),
@@ -75,7 +75,7 @@ def test_tampered_traces_are_rejected(checker: TraceChecker) -> None:
 @pytest.mark.slow
 def test_a_dropped_fsync_is_named_with_the_false_guard(checker: TraceChecker) -> None:
     """L2: the trace of a change without its fsync; the step after it shows what is missing."""
-    trace = simulated_trace(DeliveryPlan(2, calls=9, kills=1))
+    trace = simulated_trace(DeliveryRun(2, calls=9, kills=1))
     events = list(trace.events)
     place = next(
         n for n, e in enumerate(events)
@@ -98,7 +98,7 @@ async def _nothing(fd: int) -> None:
 def test_an_engine_that_answers_before_the_fsync_is_found(checker: TraceChecker) -> None:
     """L2: not the trace but the engine is wrong."""
     with mock.patch.object(operations, "FsyncSegment", _nothing):
-        trace = simulated_trace(DeliveryPlan(2, calls=9, kills=0))
+        trace = simulated_trace(DeliveryRun(2, calls=9, kills=0))
     (batch,) = checker.check([trace])
     assert batch.accepted == [False]
     assert '"FsyncSegment"' in explain(checker, batch, batch.traces[0]).reason

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from functools import partial
 from typing import Any
 from unittest import mock
 
 import pytest
+from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 
 from lychgate.core.steps import OwnCheck, OwnTry
 from lychgate.disk import wal
@@ -16,13 +16,13 @@ from lychgate.disk.wal_file import WalFile
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner
-from lychgate_tools.trace import coverage, fibers, processes, simulated_wal
-from lychgate_tools.trace.check import TraceChecker
+from lychgate_tools.trace import fibers, processes
+from lychgate_tools.trace.check import TraceChecker, coverage
 from lychgate_tools.trace.explain import explain
 from lychgate_tools.trace.format import Event, Trace
-from lychgate_tools.trace.simulated_wal import WalPlan
+from lychgate_tools.trace.simulated import WalRun
 from lychgate_tools.trace.wal_coarse_steps import idle_fsyncs, joined
-from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
+from lychgate_tools.trace.wal_observer import WalRecorder
 
 PIECES = ("Call", "Return", "ReadWal")
 """Steps that the check joins or does not ask for."""
@@ -34,26 +34,26 @@ def checker() -> Iterator[TraceChecker]:
         yield TraceChecker(locate(), runner)
 
 
-def simulated_trace(plan: WalPlan) -> Trace:
-    return recorded(partial(simulated_wal.record, plan=plan), f"seed {plan.seed}")
+def simulated_trace(plan: WalRun) -> Trace:
+    return recorded(plan.record, f"seed {plan.seed}")
 
 
 @pytest.mark.slow
 def test_the_simulators_traces_are_behaviours(checker: TraceChecker) -> None:
     """W2-W12: workers that start, write, rotate, close, die and are taken over; calls that fail."""
-    plans = [WalPlan(seed, calls=22, eager=bool(seed % 2), fails=4) for seed in range(14)]
+    plans = [WalRun(seed, calls=22, eager=bool(seed % 2), fails=4) for seed in range(14)]
     batches = checker.check([simulated_trace(plan) for plan in plans])
     assert [batch.accepted.count(False) for batch in batches] == [0, 0]
-    covered = coverage.of(checker, batches)["Wal"]
-    assert len(covered.actions) >= 16, sorted(covered.missing)
+    covered = coverage(checker, batches)["Wal"]
+    assert len(covered.actions) >= 16, covered.not_visited
     assert covered.successions >= 50
 
 
 def test_traces_of_real_files_are_behaviours(checker: TraceChecker) -> None:
     """W2, W11: fibers of one process under asyncio, and processes that are killed."""
     traces = [
-        recorded(lambda out: fibers.record(out, 1, 5, "wal"), "fibers"),
-        recorded(lambda out: processes.record(out, 1, 8, "wal"), "processes"),
+        recorded(lambda out: fibers.record(out, 1, 5, WalRecorder), "fibers"),
+        recorded(lambda out: processes.record(out, 1, 8, WalRecorder), "processes"),
     ]
     (batch,) = checker.check(traces)
     assert batch.accepted == [True, True]
@@ -64,7 +64,7 @@ def test_traces_of_real_files_are_behaviours(checker: TraceChecker) -> None:
 def test_tampered_traces_are_rejected(checker: TraceChecker) -> None:
     """One step dropped, swapped or altered, at every position of a trace; fsyncs among them.
     An fsync of a file in which nothing is new is no step of Wal.tla: nobody misses it."""
-    trace = simulated_trace(WalPlan(7, calls=16, workers=2))
+    trace = simulated_trace(WalRun(7, calls=16, workers=2))
     kinds = [
         list(dropped(trace, PIECES)),
         list(swapped(trace, PIECES)),
@@ -84,7 +84,7 @@ def test_tampered_traces_are_rejected(checker: TraceChecker) -> None:
 @pytest.mark.slow
 def test_a_dropped_fsync_is_named_with_the_false_guard(checker: TraceChecker) -> None:
     """W9: the trace of an add without its fsync; the step after it shows what is missing."""
-    trace = simulated_trace(WalPlan(7, calls=16, workers=2))
+    trace = simulated_trace(WalRun(7, calls=16, workers=2))
     events = list(trace.events)
     place = next(n for n, e in enumerate(events) if e.action == "FsyncWal")
     worker = events.pop(place).worker
@@ -104,7 +104,7 @@ def test_an_engine_without_a_directory_fsync_is_found(checker: TraceChecker) -> 
         return await OwnTry(file.fd) and await OwnCheck(file.fd, file.path)
 
     with mock.patch.object(wal.Wal, "_lock_new", lock_new):
-        trace = simulated_trace(WalPlan(7, calls=16, workers=2))
+        trace = simulated_trace(WalRun(7, calls=16, workers=2))
     (batch,) = checker.check([trace])
     assert batch.accepted == [False]
     assert '"new.FsyncWalDir"' in explain(checker, batch, batch.traces[0]).reason

@@ -2,7 +2,7 @@
 
     fs, process    are the engine's port and its processes, simulated
     stepped        takes a program of the engine one step at a time
-    workload, start_images   say what the processes do, and which files exist at the start
+    workload, starts   say what the processes do, and which files exist at the start
     target, calls, queue_calls   make the calls of the engine, or of a mutant
     run            is one run, fixed by a list of choices
     recovery       opens the engine on a crash state, and remembers the result

@@ -17,7 +17,7 @@ from lychgate_conformance.crash.models import PORTABLE, Model, find_model
 from lychgate_conformance.crash.state_sets import Limits
 from lychgate_tools.simulator.explorer import EngineExplorer, ExplorerBounds, Totals
 from lychgate_tools.simulator.fault_sweep import faults_of
-from lychgate_tools.simulator.start_images import STARTS
+from lychgate_tools.simulator.starts import STARTS
 from lychgate_tools.simulator.target import ENGINE, ROTATE_NEVER, SimulatedEngine
 from lychgate_tools.simulator.workload import (
     ALL_STEPS,

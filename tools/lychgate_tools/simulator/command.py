@@ -22,7 +22,7 @@ from lychgate_tools.simulator.campaign import (
 from lychgate_tools.simulator.explorer import ExplorerBounds
 from lychgate_tools.simulator.replay import command, replay
 from lychgate_tools.simulator.shrink import shrink
-from lychgate_tools.simulator.start_images import find_start
+from lychgate_tools.simulator.starts import find_start
 from lychgate_tools.simulator.target import ATTEMPTS, ENGINE, ROTATE_NEVER
 from lychgate_tools.simulator.throughput import measure
 from lychgate_tools.simulator.workload import Workload, parse_workload, steps_of

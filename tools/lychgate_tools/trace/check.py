@@ -8,28 +8,25 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 
 from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.tlc import sany
-from lychgate_tools.tlc.output import Verdict
-from lychgate_tools.tlc.runner import Runner, Task
+from lychgate_tools.tlc.runner import Run, Runner, Task
 from lychgate_tools.tlc.sany import Parsed
 from lychgate_tools.trace import module
+from lychgate_tools.trace.dead_tasks_spec import DEAD
+from lychgate_tools.trace.delivery_spec import DELIVERY
 from lychgate_tools.trace.format import Trace
-from lychgate_tools.trace.module import Tree
-from lychgate_tools.trace.spec_binding import TraceBinding
-from lychgate_tools.trace.specs import kind_of
-from lychgate_tools.ui import ExitCode, UserError, nearest
+from lychgate_tools.trace.module import TraceTree
+from lychgate_tools.trace.spec_binding import TOLD, TraceBinding
+from lychgate_tools.trace.wal_spec import WAL
+from lychgate_tools.ui import ExitCode, UserError, nearest, unknown
 
-
-@dataclass(frozen=True)
-class TraceLimits:
-    """Memory of Java and seconds of one run of TLC."""
-
-    memory: str = "2g"
-    timeout_s: float = 600.0
+_KINDS = {kind.module: kind for kind in (DEAD, DELIVERY, WAL)}
+_CODES = {"parse": ExitCode.SHORT, "timeout": ExitCode.INCONCLUSIVE}
 
 
 @dataclass
@@ -54,18 +51,16 @@ class TraceChecker:
 
     spec: Spec
     runner: Runner
-    limits: TraceLimits = TraceLimits()
+    memory: str = "2g"  # of Java
+    timeout_s: float = 600.0  # for one run of TLC
     invariants: bool = False
     _parsed: dict[str, Parsed] = field(default_factory=dict)
     _arms: dict[str, dict[str, str]] = field(default_factory=dict)
     _heads: dict[tuple[str, str, str, str], str] = field(default_factory=dict)
-    _modules: dict[str, str] = field(default_factory=dict)
 
-    @property
+    @cached_property
     def modules(self) -> dict[str, str]:
-        if not self._modules:
-            self._modules = self.spec.modules()
-        return self._modules
+        return self.spec.modules()
 
     def parsed(self, kind: TraceBinding) -> Parsed:
         if kind.root not in self.modules:
@@ -86,12 +81,19 @@ class TraceChecker:
         """All traces, one run of TLC for each kind and set of constants."""
         batches: dict[tuple[str, str], Batch] = {}
         for trace in traces:
-            kind = kind_of(trace)
+            if (kind := _KINDS.get(trace.module)) is None:
+                error = unknown("module to check traces of", trace.module, _KINDS)
+                raise UserError(f"{trace.name}: {error.message}", ExitCode.USAGE)
             self._look(trace, kind)
             key = kind.module, json.dumps(dict(trace.constants), sort_keys=True)
             batches.setdefault(key, Batch(kind, [])).traces.append(kind.prepared(trace))
         for batch in batches.values():
-            self._run(batch, on_progress)
+            begun, tree = time.monotonic(), TraceTree(batch.traces, batch.kind)
+            run = self.run(batch, tree, on_progress=on_progress)
+            reached = {int(line) for line in run.output.loose if line.isdigit()}
+            batch.accepted = [tree.ends[number] in reached for number in range(len(batch.traces))]
+            batch.distinct = sum(node > 0 for node in tree.nodes)
+            batch.states, batch.seconds = run.verdict.distinct or 0, time.monotonic() - begun
         return list(batches.values())
 
     def _look(self, trace: Trace, kind: TraceBinding) -> None:
@@ -111,7 +113,7 @@ class TraceChecker:
 
     def _wrong(self, kind: TraceBinding, action: str, worker: str, fiber: str) -> str:
         """What is wrong with who did what in an event; empty if nothing is."""
-        known = {*self.arms(kind), *kind.told}
+        known = {*self.arms(kind), *TOLD}
         if action not in known:
             return f"{kind.module} has no action {action!r}{nearest(action, known)}"
         for name in (worker, fiber):
@@ -128,52 +130,66 @@ class TraceChecker:
         if not fine:
             raise UserError(f"{trace.name}:{line}: {said}", ExitCode.USAGE)
 
-    def _run(self, batch: Batch, on_progress: Callable[[int], None] | None) -> None:
-        begun = time.monotonic()
-        tree = module.lay_out(batch.traces, batch.kind)
-        verdict, printed = self.run_tree(batch.kind, batch.traces, tree, on_progress)
-        reached = {int(line) for line in printed if line.isdigit()}
-        batch.accepted = [False] * len(batch.traces)
-        for node, numbers in tree.ends.items():
-            for number in numbers:
-                batch.accepted[number] = node in reached
-        batch.distinct, batch.states = tree.distinct, verdict.distinct or 0
-        batch.seconds = time.monotonic() - begun
-
-    def run_tree(
+    def run(
         self,
-        kind: TraceBinding,
-        traces: Sequence[Trace],
-        tree: Tree,
+        batch: Batch,
+        tree: TraceTree,
+        watch: str = "",
         on_progress: Callable[[int], None] | None = None,
-    ) -> tuple[Verdict, list[str]]:
-        """Run TLC; its verdict on the run as such, and the lines that the spec printed."""
-        definitions, values = kind.constants(traces)
-        texts = module.sources(tree, kind, module.arms_text(self.arms(kind), kind), definitions)
+    ) -> Run:
+        """Run TLC with the constants of the whole batch. `watch` defines `WatchNext`, which is the
+        next-state relation then. Raises UserError if TLC has not judged the traces."""
+        kind = batch.kind
+        definitions, values = kind.constants(batch.traces)
+        config = ["CONSTANTS", *(f"  {name} {value}" for name, value in values.items())]
+        config += ["INIT RunInit", "NEXT WatchNext" if watch else "NEXT RunNext"]
+        if self.invariants and not watch:
+            config.append(f"INVARIANTS {' '.join(kind.invariants)}")
         task = Task(
-            modules={**self.modules, **texts},
+            modules=self.modules | module.sources(tree, kind, self.arms(kind), definitions, watch),
             root=module.ROOT,
-            config=module.config(values, kind.invariants if self.invariants else ()),
+            config="\n".join(config) + "\n",
             deadlock=False,
             coverage=False,
             small=True,  # one state after another: the optimising compiler costs more than it gives
-            memory=self.limits.memory,
-            timeout_s=self.limits.timeout_s,
+            memory=self.memory,
+            timeout_s=self.timeout_s,
         )
         run = self.runner.run(task, on_progress)
-        if run.verdict.outcome != "ok":
-            raise failure(kind, run.verdict)
-        return run.verdict, run.output.loose
+        verdict = run.verdict
+        if verdict.outcome == "violates":
+            raise UserError(f"a trace of {kind.module} {verdict.said}", ExitCode.SHORT)
+        if verdict.outcome != "ok":
+            said = f"traces of {kind.module} were not checked: {verdict.detail or verdict.said}"
+            raise UserError(said, _CODES.get(verdict.kind, ExitCode.FAULT))
+        return run
 
 
-_CODES = {"parse": ExitCode.SHORT, "timeout": ExitCode.INCONCLUSIVE}
+@dataclass(frozen=True)
+class TraceCoverage:
+    """The actions of the spec that accepted traces took, and those that none took."""
+
+    actions: list[str]
+    not_visited: list[str]
+    successions: int  # different pairs of one fiber's step and its next step
 
 
-def failure(kind: TraceBinding, verdict: Verdict) -> UserError:
-    """TLC has not judged the traces: one line, and the code that says whose fault it is."""
-    if verdict.outcome == "violates":
-        return UserError(f"a trace of {kind.module} {verdict.said}", ExitCode.SHORT)
-    return UserError(
-        f"traces of {kind.module} were not checked: {verdict.detail or verdict.said}",
-        _CODES.get(verdict.kind, ExitCode.FAULT),
-    )
+def coverage(checker: TraceChecker, batches: Sequence[Batch]) -> dict[str, TraceCoverage]:
+    """The coverage of the accepted traces, by module."""
+    found = {}
+    for name, kind in {batch.kind.module: batch.kind for batch in batches}.items():
+        possible = set(checker.arms(kind)) - kind.unseen
+        pairs = {pair for batch in batches if batch.kind is kind for pair in _successions(batch)}
+        taken = {action for _, action in pairs}
+        found[name] = TraceCoverage(sorted(possible & taken), sorted(possible - taken), len(pairs))
+    return found
+
+
+def _successions(batch: Batch) -> Iterator[tuple[str, str]]:
+    """Each step of an accepted trace with the step of the same fiber before it."""
+    for trace, accepted in zip(batch.traces, batch.accepted, strict=True):
+        before: dict[tuple[str, str], str] = {}
+        for event in trace.events if accepted else ():
+            who, action = (event.worker, event.fiber), batch.kind.action_of(event)
+            yield before.get(who, ""), action
+            before[who] = action

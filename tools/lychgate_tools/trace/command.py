@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import io
 from collections.abc import Callable
+from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 from typing import Any, TextIO
@@ -18,21 +19,14 @@ from lychgate_tools.check.options import positive
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner
-from lychgate_tools.trace import (
-    coverage,
-    fibers,
-    processes,
-    simulated,
-    simulated_delivery,
-    simulated_wal,
-)
-from lychgate_tools.trace.check import Batch, TraceChecker, TraceLimits
-from lychgate_tools.trace.coverage import TraceCoverage
+from lychgate_tools.trace import fibers, processes
+from lychgate_tools.trace.check import Batch, TraceChecker, coverage
+from lychgate_tools.trace.dead_tasks_observer import DeadTasksRecorder
+from lychgate_tools.trace.delivery_observer import DeliveryRecorder
 from lychgate_tools.trace.explain import Rejection, explain
-from lychgate_tools.trace.format import Trace, read
-from lychgate_tools.trace.simulated import DeadTasksPlan
-from lychgate_tools.trace.simulated_delivery import DeliveryPlan
-from lychgate_tools.trace.simulated_wal import WalPlan
+from lychgate_tools.trace.format import read
+from lychgate_tools.trace.simulated import DeadTasksRun, DeliveryRun, WalRun
+from lychgate_tools.trace.wal_observer import WalRecorder
 from lychgate_tools.ui import ExitCode, Progress, UserError, add_command, print_json, seconds, table
 
 EXAMPLE = """lychgate trace record simulator --count 20 --out traces
@@ -44,33 +38,32 @@ ALL_FAULTS = ("fail", "kill", "crash", "meddle", "fail", "remount")
 
 SOURCES: dict[str, tuple[Record, str]] = {
     "simulator": (
-        lambda out, seed, calls: simulated.record(out, DeadTasksPlan(seed, calls)),
+        lambda out, seed, calls: DeadTasksRun(seed, calls).record(out),
         "dead tasks, 2 workers of 2 fibers on the simulated file system"),
     "simulator-faults": (
-        lambda out, seed, calls: simulated.record(
-            out, DeadTasksPlan(seed, calls, faults=ALL_FAULTS)),
+        lambda out, seed, calls: DeadTasksRun(seed, calls, faults=ALL_FAULTS).record(out),
         "the same with failed calls, kills and crashes"),
     "simulator-wal": (
-        lambda out, seed, calls: simulated_wal.record(
-            out, WalPlan(seed, calls, eager=bool(seed % 2))),
+        lambda out, seed, calls: WalRun(seed, calls, eager=bool(seed % 2)).record(out),
         "tasks, 3 workers on the simulated file system, killed now and then"),
     "simulator-wal-faults": (
-        lambda out, seed, calls: simulated_wal.record(
-            out, WalPlan(seed, calls, eager=bool(seed % 2), fails=4)),
+        lambda out, seed, calls: WalRun(seed, calls, eager=bool(seed % 2), fails=4).record(out),
         "the same with failed calls and short writes"),
     "simulator-delivery": (
-        lambda out, seed, calls: simulated_delivery.record(out, DeliveryPlan(seed, calls)),
+        lambda out, seed, calls: DeliveryRun(seed, calls).record(out),
         "a delivery queue on the simulated file system, killed now and then"),
     "simulator-delivery-faults": (
-        lambda out, seed, calls: simulated_delivery.record(out, DeliveryPlan(seed, calls, fails=4)),
+        lambda out, seed, calls: DeliveryRun(seed, calls, fails=4).record(out),
         "the same with failed calls and short writes"),
-    "fibers": (fibers.record, "dead tasks, one process of 4 asyncio tasks on real files"),
-    "fibers-wal": (partial(fibers.record, subject="wal"), "tasks, the same"),
-    "fibers-delivery": (partial(fibers.record, subject="delivery", fibers=1),
+    "fibers": (partial(fibers.record, kind=DeadTasksRecorder),
+                  "dead tasks, one process of 4 asyncio tasks on real files"),
+    "fibers-wal": (partial(fibers.record, kind=WalRecorder), "tasks, the same"),
+    "fibers-delivery": (partial(fibers.record, kind=DeliveryRecorder, fibers=1),
                         "a delivery queue, one asyncio task on real files"),
-    "processes": (processes.record, "dead tasks, 3 processes on real files, killed now and then"),
-    "processes-wal": (partial(processes.record, subject="wal"), "tasks, the same"),
-    "processes-delivery": (partial(processes.record, subject="delivery", workers=1),
+    "processes": (partial(processes.record, kind=DeadTasksRecorder),
+                  "dead tasks, 3 processes on real files, killed now and then"),
+    "processes-wal": (partial(processes.record, kind=WalRecorder), "tasks, the same"),
+    "processes-delivery": (partial(processes.record, kind=DeliveryRecorder, workers=1),
                            "a delivery queue of one process on real files, killed now and then"),
 }  # fmt: skip
 
@@ -144,56 +137,30 @@ def _check(args: argparse.Namespace) -> int:
     traces = [read(Path(name)) for name in args.files]
     spec = locate(args.spec)
     steps = sum(len(trace.events) for trace in traces)
-    limits = TraceLimits(args.memory, float(args.timeout))
     with Runner(toolchain.find()) as runner, Progress("check", steps, "steps") as progress:
-        checker = TraceChecker(spec, runner, limits, args.invariants)
+        checker = TraceChecker(spec, runner, args.memory, float(args.timeout), args.invariants)
         batches = checker.check(traces, lambda states: progress.update(min(states, steps)))
-        rejections = _rejections(checker, batches, args.explain)
-        covered = coverage.of(checker, batches)
-    rejected = sum(batch.accepted.count(False) for batch in batches)
+        wrong = [(it, one) for it in batches for one, ok in zip(it.traces, it.accepted) if not ok]
+        rejections = [explain(checker, *it) for it in wrong[: args.explain]]
+        covered = coverage(checker, batches)
+    rejected, rows = len(wrong), [_batch_json(batch) for batch in batches]
     code = ExitCode.SHORT if rejected else ExitCode.OK
     if args.json:
-        print_json(
-            {
-                "batches": [_batch_json(batch) for batch in batches],
-                "coverage": {name: _coverage_json(found) for name, found in covered.items()},
-                "rejected": [_rejection_json(one) for one in rejections],
-            }
-        )
+        visited = {name: asdict(found) for name, found in covered.items()}
+        explained = [_rejection_json(one) for one in rejections]
+        print_json({"batches": rows, "coverage": visited, "rejected": explained})
         return code
-    headers = ("module", "traces", "steps", "distinct", "states", "rejected", "time")
-    print(table(headers, [_row(batch) for batch in batches]))
+    counts = ("module", "traces", "steps", "distinct", "states", "rejected")
+    print(table((*counts, "time"), [[*map(it.get, counts), seconds(it["seconds"])] for it in rows]))
     for name, found in covered.items():
-        missing = f"; not {', '.join(sorted(found.missing))}" if found.missing else ""
-        of = len(found.actions) + len(found.missing)
+        missing = f"; not {', '.join(found.not_visited)}" if found.not_visited else ""
+        of = len(found.actions) + len(found.not_visited)
         print(f"{name}: {len(found.actions)} of {of} actions of the spec visited{missing}")
     for one in rejections:
         print(f"\n{one}")
     if rejected > len(rejections):
         print(f"\n{rejected - len(rejections)} more rejected traces are not explained (--explain)")
     return code
-
-
-def _rejections(checker: TraceChecker, batches: list[Batch], most: int) -> list[Rejection]:
-    wrong: list[tuple[Batch, Trace]] = [
-        (batch, trace)
-        for batch in batches
-        for trace, accepted in zip(batch.traces, batch.accepted, strict=True)
-        if not accepted
-    ]
-    return [explain(checker, batch, trace) for batch, trace in wrong[:most]]
-
-
-def _row(batch: Batch) -> tuple[object, ...]:
-    return (
-        batch.kind.module,
-        len(batch.traces),
-        batch.steps,
-        batch.distinct,
-        batch.states,
-        batch.accepted.count(False),
-        seconds(batch.seconds),
-    )
 
 
 def _batch_json(batch: Batch) -> dict[str, Any]:
@@ -207,14 +174,6 @@ def _batch_json(batch: Batch) -> dict[str, Any]:
         "accepted": batch.accepted.count(True),
         "rejected": batch.accepted.count(False),
         "seconds": round(batch.seconds, 1),
-    }
-
-
-def _coverage_json(found: TraceCoverage) -> dict[str, Any]:
-    return {
-        "actions": sorted(found.actions),
-        "not_visited": sorted(found.missing),
-        "successions": found.successions,
     }
 
 

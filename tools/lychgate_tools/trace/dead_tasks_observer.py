@@ -6,132 +6,72 @@ its id. A front alone is the beginning of a line without its newline.
 
 from __future__ import annotations
 
-import errno
-from collections.abc import Callable
-from functools import lru_cache
-from pathlib import Path
+from collections.abc import Callable, Iterator
+from random import Random
 from typing import Any
 
-from lychgate.core import lock
+from lychgate.core import lock, steps
 from lychgate.core.lock import clean_mark
-from lychgate.core.op import Op
-from lychgate.core.steps import (
-    AppendRecord,
-    CheckLock,
-    CreateStaging,
-    LockTry,
-    OpenData,
-    ReadLive,
-    ReadMark,
-    ReadTail,
-    Sleep,
-    StatData,
-    TruncateTail,
-    WriteStaging,
-)
+from lychgate.core.op import Op, Program
 from lychgate.disk import turns
-from lychgate.disk.names import dead_data_name, dead_lock_name, staging_name
-
+from lychgate.disk.backend import DiskPrograms
 from lychgate_tools.trace.format import Seen
-from lychgate_tools.trace.recorder import Described
-from lychgate_tools.walk.dead_tasks_cells import Cells
-
-Reader = Callable[[str], bytes | None]
-"""The bytes of a file by the spec's name for it, None if there is no such file."""
-
-ToCells = Callable[[bytes], tuple[str, ...]]
+from lychgate_tools.trace.recorder import TRIES, TraceRecorder
+from lychgate_tools.walk.dead_tasks_cells import FILES, dead_cells, store_cells
 
 
-def cells_of_size(records: list[str]) -> ToCells:
-    """The cells of records of exactly two times CELL bytes (walk/dead_tasks_cells.py): parts of
-    them too."""
-    return lru_cache(maxsize=4096)(Cells(records).to_cells)
+class DeadTasksRecorder(TraceRecorder):
+    """Callers add, remove and list a handful of records."""
 
+    module, constants = "DeadTasks", {"MaxTries": TRIES, "CrashModel": False}
+    first, last, restarts = "prepare", "", True
+    cells: Callable[[bytes], tuple[str, ...]] = staticmethod(dead_cells)
 
-def reader_of(directory: str, prefix: str) -> Reader:
-    """Reads the files of a store on the real file system."""
-    names = {
-        "live": dead_data_name(prefix),
-        "tmp": staging_name(dead_data_name(prefix)),
-        "lock": dead_lock_name(prefix),
-    }
+    @staticmethod
+    def calls(chance: Random, name: str) -> Iterator[tuple[str, str]]:
+        while True:
+            op = chance.choice(("add", "add", "remove", "list"))
+            yield op, f"r{chance.randrange(8)}" if op != "list" else ""
 
-    def read(name: str) -> bytes | None:
-        try:
-            return Path(directory, names[name]).read_bytes()
-        except FileNotFoundError:
-            return None
-
-    return read
-
-
-class DeadTasksObserver:
-    """Reads the files through `read` (None: no such file), under the boot id of now."""
-
-    def __init__(self, read: Reader, cells: ToCells, boot: Callable[[], str]) -> None:
-        self._read = read
-        self._cells = cells
-        self._boot = boot
+    @staticmethod
+    def program(store: DiskPrograms, op: str, record: str) -> Program[Any]:
+        if op == "add":
+            return store.add_dead_task(record, {"n": record}, ValueError("no"), "Task", 3)
+        if op == "remove":
+            return store.remove_dead_tasks([record])
+        return store.list_dead_tasks() if op == "list" else store._dead.prepare()
 
     def seen(self) -> Seen:
-        live, staging, mark = self._read("live"), self._read("tmp"), self._read("lock")
-        return {
-            "live": None if live is None else self._cells(live),
-            "tmp": None if staging is None else self._cells(staging),
-            "lock": None if mark is None else (self._mark(mark),),
-        }
+        return store_cells(self.look(), self.cells, self.boot())
 
-    def _mark(self, data: object) -> str:
-        return "clean" if data == clean_mark(self._boot()) else "dirty"
+    def arguments(self, worker: str, op: Op[Any], error: str) -> dict[str, Any] | None:
+        match op:
+            case steps.Sleep() if op.seconds not in (lock.LOCK_SLEEP_S, turns.NAP_S):
+                return None  # it waits neither for the file lock nor for its turn
+            case steps.AppendRecord() | steps.WriteStaging() if not error:
+                return {"data": self.cells(op.data)}
+            case steps.TruncateTail() if not error:
+                return {"size": self._length(op.size)}
+        return {} if op.action in DEAD_ACTIONS else None
 
-    def describe(
-        self, worker: str, op: Op[Any], result: object, error: BaseException | None
-    ) -> Described | None:
-        kind = type(op)
-        if op.action not in DEAD_ACTIONS or (kind is Sleep and not _waits_for_lock(op)):
-            return None
-        if isinstance(error, OSError):
-            if kind is OpenData and error.errno == errno.ENOENT:
-                return Described({}, False)
-            if kind is CreateStaging and error.errno == errno.EEXIST:
-                return Described({}, False)
-            return Described({}, None, errno.errorcode.get(error.errno or 0, "error"))
-        if error is not None:
-            return Described({}, None, type(error).__name__)
-        return self._plain(op, result)
-
-    def _plain(self, op: Op[Any], result: object) -> Described:
-        if isinstance(op, (AppendRecord, WriteStaging)):
-            return Described(
-                {"data": self._cells(op.data)}, None, "" if result == len(op.data) else "short"
-            )
-        if isinstance(op, (LockTry, CheckLock)):
-            return Described({}, bool(result))
-        if isinstance(op, (OpenData, CreateStaging)):
-            return Described({}, True)
-        if isinstance(op, ReadMark):
-            return Described({}, self._mark(result))
-        if isinstance(op, ReadTail):
-            assert isinstance(result, bytes)
-            return Described({}, not result.endswith(b"\n"))
-        if isinstance(op, ReadLive):
-            assert isinstance(result, bytes)
-            return Described({}, self._cells(result))
-        if isinstance(op, StatData):
-            return Described({}, self._length(getattr(result, "size")))
-        if isinstance(op, TruncateTail):
-            return Described({"size": self._length(op.size)})
-        return Described({})
+    def result(self, op: Op[Any], result: Any) -> Any:
+        match op:
+            case steps.LockTry() | steps.CheckLock():
+                return bool(result)
+            case steps.OpenData() | steps.CreateStaging():
+                return True
+            case steps.ReadMark():
+                return "clean" if result == clean_mark(self.boot()) else "dirty"
+            case steps.ReadTail():
+                return not result.endswith(b"\n")
+            case steps.ReadLive():
+                return self.cells(result)
+        return self._length(result.size) if isinstance(op, steps.StatData) else None
 
     def _length(self, size: int) -> int:
         """A size in cells; -1 if that is not where a cell of the live file ends."""
-        live = self._read("live") or b""
-        return len(self._cells(live[:size])) if size <= len(live) else -1
-
-
-def _waits_for_lock(op: Op[Any]) -> bool:
-    """A wait for the file lock, or for a turn among the callers of one process."""
-    return isinstance(op, Sleep) and op.seconds in (lock.LOCK_SLEEP_S, turns.NAP_S)
+        live = self.look().get(FILES["live"], b"")
+        return len(self.cells(live[:size])) if size <= len(live) else -1
 
 
 DEAD_ACTIONS = frozenset(

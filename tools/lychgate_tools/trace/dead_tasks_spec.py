@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from lychgate_tools.tlc.values import Fn, render
 from lychgate_tools.trace.format import Event, Seen, Trace
-from lychgate_tools.trace.spec_binding import TraceBinding, count, most, shared, strings, times
+from lychgate_tools.trace.spec_binding import TraceBinding, most, shared, strings, times
 
 _FAULTS = {"Kill": "kills", "KillInWrite": "kills", "HostCrash": "crashes",
                 "Remount": "remounts", "Fork": "forks", "DeleteLock": "meddles"}  # fmt: skip
@@ -39,7 +39,6 @@ def _action(event: Event) -> str:
 _CASES = {
     'e[6] = "fail"': "Failing(e[1], e[2], e[3])",
     'e[6] = "short"': "Shortened(e[1], e[2], e[3])",
-    'e[1] = "Return"': "Told(e[2], e[3], Answers[e[4]]) /\\ UNCHANGED vars",
 }
 
 
@@ -83,7 +82,7 @@ def _constants(traces: Sequence[Trace]) -> tuple[dict[str, str], dict[str, str]]
     for trace in traces:
         faults |= Counter(_fault(event) for event in trace.events)
     kinds = ("kills", "crashes", "remounts", "fails", "forks", "meddles")
-    total = most(traces, lambda trace: count(trace, lambda event: bool(_fault(event))))
+    total = most(traces, lambda trace: sum(bool(_fault(event)) for event in trace.events))
     budget = [f"faults |-> {total}", *(f"{kind} |-> {faults[kind]}" for kind in kinds)]
     crashes = any(faults[kind] for kind in ("crashes", "remounts", "fails"))
     inodes = 4 + most(traces, _created)
@@ -118,16 +117,11 @@ DEAD = TraceBinding(
     module="DeadTasks",
     root="TraceDeadTasks",
     next="DeadNext",
-    init="TraceInit",
     names=("live", "tmp", "lock"),
     parameters={"w": "e[2]", "f": "e[3]", "v": "e[3]"},
     constant="MaxTries",
-    told=frozenset(("Return",)),
-    free={},
     cases=lambda _: _CASES,
-    prepared=lambda trace: trace,
     view=_view,
-    overrides="",
     unseen=frozenset(("Finished", "Fork", "DropInherited")),
     invariants=(
         "DeadTypeOK",

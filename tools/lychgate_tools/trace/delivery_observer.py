@@ -2,126 +2,123 @@
 
 A record is two cells, as in spec/Delivery.tla; of the lock file it is seen whether it says that the
 last end was clean, in this boot.
+
+The calls suit a trace: few items, few numbers, few generations. The spec counts records per
+segment, all of one length. With these limits and at most two items at a time a segment takes `ROOM`
+records of any kind and never one more. Admission is left out, as in Delivery.tla.
 """
 
 from __future__ import annotations
 
-import errno
-from collections.abc import Callable
+from collections.abc import Iterator
+from random import Random
 from typing import Any
 
+from lychgate.core.fs import Fs
 from lychgate.core.lock import clean_mark
 from lychgate.core.op import Op
 from lychgate.core.steps import ReadMark
-from lychgate.delivery.segments import LOCK
-from lychgate.delivery.steps import (
-    AppendEvent,
-    CopyItems,
-    CreateMeta,
-    CreateSegment,
-    ListQueue,
-    RenameMeta,
-    UnlinkMeta,
-    UnlinkSegment,
-    WriteMeta,
-)
-
+from lychgate.delivery import steps
+from lychgate.delivery.format import State
+from lychgate.delivery.limits import Limits
+from lychgate.delivery.segments import LOCK, parse_segment_name
 from lychgate_tools.trace.format import Seen
-from lychgate_tools.trace.recorder import Described
-from lychgate_tools.trace.wal_observer import Directory
+from lychgate_tools.trace.recorder import TraceRecorder
 from lychgate_tools.walk.delivery_cells import (
     FOOTER_BYTES,
     Cells,
+    added_cells,
     file_cells,
     model_name,
-    place_of,
-    segment_cells,
+    name_of,
+    payload_of,
+    segment_bytes,
 )
+from lychgate_tools.walk.delivery_worker import UnlimitedQueue
 
-_NAMED = (UnlinkSegment, CreateSegment, UnlinkMeta, CreateMeta)
+ROOM = 2
+SEGMENTS = 2
+_LIVE_MAX = 2
+_NUMBERS_MAX = 6
+_GENERATIONS_MAX = 6
+_NAMED = (steps.UnlinkSegment, steps.CreateSegment, steps.UnlinkMeta, steps.CreateMeta)
 
 
-class DeliveryObserver:
-    """Looks at the files of a queue's directory.
+class DeliveryRecorder(TraceRecorder):
+    """A caller enqueues, and delivers with one end or another.
 
     A record is known by its place, which a step does not show: it is told from the files before the
     step, to which it adds.
     """
 
-    def __init__(self, look: Directory, boot: Callable[[], str]) -> None:
-        self._look = look
-        self._boot = boot
-        self._before = dict(look())
-        self._short: Cells = ()
+    module, constants, first = "Delivery", {"Room": ROOM, "SegMax": SEGMENTS}, "open"
+    spared = ("ClearMark",)
+
+    @staticmethod
+    def store(directory: str, fs: Fs) -> UnlimitedQueue:
+        return UnlimitedQueue(directory, Limits(9, 8, segment_bytes(ROOM), SEGMENTS), fs)
+
+    @staticmethod
+    def calls(chance: Random, name: str) -> Iterator[tuple[str, str]]:
+        while True:
+            op = chance.choice(("enqueue", "deliver", "deliver"))
+            yield op, chance.choice("--ppxy") if op == "deliver" else ""
+
+    @staticmethod
+    async def program(store: UnlimitedQueue, op: str, record: str) -> None:
+        """`deliver` claims the oldest item. `record` says: ack, retry, or why it is quarantined."""
+        if op in ("open", "recover", "close"):
+            await getattr(store, op)()
+        elif store._log.generation >= _GENERATIONS_MAX:
+            return
+        elif op == "enqueue":
+            if len(store._ledger.items) < _LIVE_MAX and store._ledger.high < _NUMBERS_MAX:
+                await store.enqueue(payload_of(store._ledger.high + 1))
+        elif claim := (await store.claim(60_000)).claim:
+            await store.read(claim.sequence)
+            aside = any(item.state is State.QUARANTINED for item in store._ledger.items.values())
+            if record == "p":
+                await store.retry(claim.sequence, 0, claim.receipt)
+            elif record == "-" or aside:
+                await store.ack(claim.sequence, claim.receipt)
+            else:
+                await store.quarantine(claim.sequence, record, claim.receipt)
 
     def seen(self) -> Seen:
-        self._before = dict(self._look())
-        found: dict[str, tuple[str, ...] | None] = {"lock": ("dirty",)}
-        for file, data in self._before.items():
-            name = model_name(file)
-            if name is not None:
-                found[name] = file_cells(name, data, self._before)
-            elif file == LOCK and data == clean_mark(self._boot()):
-                found["lock"] = ("clean",)
-        return found
+        self._before = files = self.look()
+        seen = {it: file_cells(it, files[f], files) for f in files if (it := model_name(f))}
+        mark = "clean" if files.get(LOCK) == clean_mark(self.boot()) else "dirty"
+        return {"lock": (mark,), **seen}
 
-    def describe(
-        self, worker: str, op: Op[Any], result: object, error: BaseException | None
-    ) -> Described | None:
-        if op.action not in DELIVERY_ACTIONS:
-            return None
-        if isinstance(error, OSError):
-            if isinstance(op, CreateMeta) and error.errno == errno.EEXIST:
+    def arguments(self, worker: str, op: Op[Any], error: str) -> dict[str, Any] | None:
+        match op:
+            case steps.CreateMeta() if error == "EEXIST":
                 return None  # the spec unlinks it at once
-            said = errno.errorcode.get(error.errno or 0, "error")
-            return Described(self._args(op), None, said)
-        if error is not None:
-            return Described(self._args(op), None, type(error).__name__)
-        if isinstance(op, AppendEvent) and result != len(op.data):
-            found = Described(self._args(op), None, "short")
-            self._short = found.args["data"]
-            return found
-        return Described(self._args(op), self._result(op, result))
-
-    def _args(self, op: Op[Any]) -> dict[str, Any]:
+            case steps.RenameMeta():
+                return {"files": [name_of(op.old), name_of(op.new)]}
+            case steps.WriteMeta():
+                return {"data": file_cells("", op.data, self._before)}
+            case steps.AppendEvent() | steps.CopyItems():
+                if len(op.data) > FOOTER_BYTES:  # else it is the rest of a short write
+                    self._written = self._added(op.data)
+                return {"data": self._written}
         if isinstance(op, _NAMED):
-            return {"file": _name_of(op.path)}
-        if isinstance(op, RenameMeta):
-            return {"files": [_name_of(op.old), _name_of(op.new)]}
-        if isinstance(op, WriteMeta):
-            return {"data": file_cells("", op.data, self._before)}
-        if isinstance(op, (AppendEvent, CopyItems)):
-            return {"data": self._added(op.data)}
-        return {}
+            return {"file": name_of(op.path)}
+        return {} if op.action in DELIVERY_ACTIONS else None
 
     def _added(self, data: bytes) -> Cells:
-        """The cells of records that go behind the end of a segment; which one, the checksum says.
-        What is left of a record after a short write is that record."""
-        if len(data) <= FOOTER_BYTES:
-            return self._short
+        """The cells of records that go behind the end of a segment. The checksum says of which."""
         for file, before in self._before.items():
-            name = model_name(file)
-            if name is not None and name[:1] == "g":
-                end = len(before) if not before.endswith(data) else len(before) - len(data)
-                place = place_of(name)
-                cells = segment_cells(before[:end] + data, *place)
-                known = len(segment_cells(before[:end], *place))
-                if cells[known:] and cells[-1] != "!":
-                    return cells[known:]
+            if parse_segment_name(file) is not None:
+                cells = added_cells(name_of(file), before.removesuffix(data), data)
+                if cells and cells[-1] != "!":
+                    return cells
         return ("!",)
 
-    def _result(self, op: Op[Any], result: object) -> Any:
-        if isinstance(op, ReadMark):
-            return result == clean_mark(self._boot())
-        if isinstance(op, ListQueue):
-            assert isinstance(result, list)
+    def result(self, op: Op[Any], result: Any) -> Any:
+        if isinstance(op, steps.ListQueue):
             return [name for file in result if (name := model_name(file)) is not None]
-        return None
-
-
-def _name_of(path: str) -> str:
-    name = path.rpartition("/")[2]
-    return model_name(name) or name
+        return result == clean_mark(self.boot()) if isinstance(op, ReadMark) else None
 
 
 DELIVERY_ACTIONS = frozenset(

@@ -16,8 +16,6 @@ from lychgate_tools.tlc.values import render
 from lychgate_tools.trace.format import Event, Seen, Trace
 from lychgate_tools.trace.spec_binding import TraceBinding, failures, most, shared, times
 
-_TOLD = ("Call", "Return")
-
 
 def joined(trace: Trace) -> Trace:
     """The trace with the spec's steps."""
@@ -48,15 +46,10 @@ def _steps(events: Sequence[Event]) -> Iterator[Event]:
             short = event
             continue
         yield event
-        if event.action not in _TOLD:
+        if event.is_step:
             last = event.action
     if short is not None:
         yield short
-
-
-def _view(seen: Seen) -> str:
-    """Pairs of name and content, of the files that are there."""
-    return render(frozenset((name, cells) for name, cells in seen.items() if cells is not None))
 
 
 def _compacts(trace: Trace) -> int:
@@ -106,9 +99,6 @@ def _constants(traces: Sequence[Trace]) -> tuple[dict[str, str], dict[str, str]]
 DELIVERY = TraceBinding(
     module="Delivery",
     root="TraceDelivery",
-    next="Next",
-    init="TraceInit",
-    names=(),
     parameters={
         "w": "e[2]",
         "out": 'IF e[6] = "short" THEN "part" ELSE e[6]',
@@ -116,18 +106,9 @@ DELIVERY = TraceBinding(
         "t": "Changed(Answers[e[4]])[2]",
         "h": "Answers[e[4]][1]",
     },
-    free={},
     constant="Room",
-    told=frozenset(_TOLD),
-    cases=lambda _: {
-        'e[1] = "Call"': "UNCHANGED vars",
-        'e[1] = "Return"': "Told(e[2], e[3], Answers[e[4]]) /\\ UNCHANGED vars",
-    },
     prepared=joined,
-    view=_view,
-    overrides="",
     unseen=frozenset(("Done", "HostCrash")),
     invariants=("TypeOK", "Promise", "FreshNumbers", "MemoryIsBacked", "DiskBound"),
-    action_of=lambda event: event.action,
     constants=_constants,
 )

@@ -13,13 +13,12 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from lychgate_tools.tlc.runner import Task
 from lychgate_tools.tlc.sany import ACTION, Definition, Node, Place
 from lychgate_tools.tlc.values import ValueSyntaxError, parse, render
 from lychgate_tools.trace import module
-from lychgate_tools.trace.check import Batch, TraceChecker, failure
+from lychgate_tools.trace.check import Batch, TraceChecker
 from lychgate_tools.trace.format import Event, Trace
-from lychgate_tools.trace.module import Tree
+from lychgate_tools.trace.module import TraceTree
 from lychgate_tools.trace.spec_binding import TraceBinding
 from lychgate_tools.ui import UserError
 
@@ -59,9 +58,9 @@ class _Conjunct:
 def explain(checker: TraceChecker, batch: Batch, trace: Trace) -> Rejection:
     """Why `trace`, one of the rejected traces of `batch`, was rejected."""
     kind = batch.kind
-    tree = module.lay_out([trace], kind)
+    tree = TraceTree([trace], kind)
     assert len(tree.nodes) == len(trace.events) + 2, "one trace is one spine"
-    lines = _run(checker, batch, tree, _PROGRESS)
+    lines = checker.run(batch, tree, "WatchNext == RunNext /\\ PrintT(cursor')\n").output.loose
     reached = [int(line) for line in lines if line.isdigit()]
     last = max(reached, default=1)
     event = trace.events[last - 1]
@@ -69,37 +68,10 @@ def explain(checker: TraceChecker, batch: Batch, trace: Trace) -> Rejection:
     conjuncts = _conjuncts(checker, action) if action is not None else []
     extra = _diagnosis(checker, kind, action, conjuncts, last)
     try:
-        lines = _run(checker, batch, tree, extra)
+        lines = checker.run(batch, tree, extra).output.loose
     except UserError:  # a conjunct that has no value in a state where its action is out of place
         lines = []
     return _verdict(kind, trace, event, action, conjuncts, lines)
-
-
-_PROGRESS = """
-WatchNext == RunNext /\\ PrintT(cursor')
-"""
-
-
-def _run(checker: TraceChecker, batch: Batch, tree: Tree, extra: str) -> list[str]:
-    """What TLC prints for the one trace, with `WatchNext` of `extra` as the next-state relation.
-    The constants are those of the whole batch, so that nothing else is another."""
-    kind = batch.kind
-    definitions, values = kind.constants(batch.traces)
-    arms = module.arms_text(checker.arms(kind), kind)
-    texts = module.sources(tree, kind, arms, definitions, extra)
-    task = Task(
-        modules={**checker.modules, **texts},
-        root=module.ROOT,
-        config=module.config(values).replace("NEXT RunNext", "NEXT WatchNext"),
-        deadlock=False,
-        coverage=False,
-        memory=checker.limits.memory,
-        timeout_s=checker.limits.timeout_s,
-    )
-    run = checker.runner.run(task)
-    if run.verdict.outcome != "ok":
-        raise failure(kind, run.verdict)
-    return run.output.loose
 
 
 def _action(checker: TraceChecker, kind: TraceBinding, event: Event) -> Definition | None:

@@ -102,17 +102,8 @@ class TraceWriter:
     ) -> None:
         self._out = out
         self._seen = dict(seen)
-        self.lines = 1
-        self._line(
-            {
-                "format": FORMAT,
-                "version": VERSION,
-                "module": module,
-                "source": source,
-                "constants": dict(constants),
-                "seen": self._seen,
-            }
-        )
+        head = {"format": FORMAT, "version": VERSION, "module": module, "source": source}
+        self._line({**head, "constants": dict(constants), "seen": self._seen})
 
     def event(self, event: Event) -> None:
         data: dict[str, Any] = {"action": event.action}
@@ -127,7 +118,6 @@ class TraceWriter:
         if changed:
             data["seen"] = changed
             self._seen = dict(seen)
-        self.lines += 1
         self._line(data)
 
     def _line(self, data: Mapping[str, Any]) -> None:

@@ -13,132 +13,84 @@ node is printed; a trace whose node is not printed was rejected.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from lychgate_tools.tlc.sany import Definition, Parsed
 from lychgate_tools.tlc.values import render
-from lychgate_tools.trace.format import Event, Seen, Trace
-from lychgate_tools.trace.spec_binding import TraceBinding
+from lychgate_tools.trace.format import Trace
+from lychgate_tools.trace.spec_binding import TOLD, TraceBinding
 from lychgate_tools.ui import ExitCode, UserError
 
 ROOT = "TraceRun"
-DATA = "TraceData"
 _HEAD = r"^{name}(?:\(([^)]*)\))?\s*=="
 
 
-@dataclass
-class Tree:
-    """Traces laid out. `ends` leads from a trace's last node to the traces that end there."""
-
-    nodes: list[int] = field(default_factory=list)
-    branches: list[list[int]] = field(default_factory=list)
-    starts: list[tuple[int, int]] = field(default_factory=list)  # first place, view
-    ends: dict[int, list[int]] = field(default_factory=dict)
-    events: list[str] = field(default_factory=list)
-    answers: list[str] = field(default_factory=list)
-    views: list[str] = field(default_factory=list)
-
-    @property
-    def distinct(self) -> int:
-        """Steps that are left after equal beginnings were joined."""
-        return sum(1 for node in self.nodes if node > 0)
-
-
-class _Table(dict[str, int]):
+class _Numbers(dict[str, int]):
     """Texts to numbers from 1."""
 
-    def number(self, text: str) -> int:
+    def __missing__(self, text: str) -> int:
         return self.setdefault(text, len(self) + 1)
 
 
-class _Interned:
-    """Events as texts, through tables of answers and views."""
+class TraceTree:
+    """Traces laid out. `ends` has the last node of each trace."""
 
-    def __init__(self, kind: TraceBinding) -> None:
-        self._kind = kind
-        self.events, self.answers, self.views = _Table(), _Table(), _Table()
-        self._seen: dict[int, tuple[Seen, int]] = {}
+    def __init__(self, traces: Sequence[Trace], kind: TraceBinding) -> None:
+        self.nodes: list[int] = []
+        self.branches: list[list[int]] = []
+        self.starts: list[tuple[int, int]] = []  # first place, view
+        self.ends: dict[int, int] = {}
+        self.events, self.answers, self.views = _Numbers(), _Numbers(), _Numbers()
+        self._paths = [list(self._numbered(trace, kind)) for trace in traces]
+        for view, numbers in self._split(range(len(traces)), 0).items():
+            self.starts.append((len(self.nodes) + 1, view))
+            self._write(numbers)
 
-    def view(self, seen: Seen) -> int:
-        found = self._seen.get(id(seen))
-        if found is None or found[0] is not seen:
-            number = self.views.number(self._kind.view(seen))
-            self._seen[id(seen)] = found = (seen, number)
-        return found[1]
-
-    def event(self, event: Event, before: Seen) -> int:
-        answer = self.answers.number(render(event.tokens))
-        view = 0 if event.seen is before else self.view(event.seen)
-        names = ", ".join(render(word) for word in (event.action, event.worker, event.fiber))
-        return self.events.number(f"<<{names}, {answer}, {view}, {render(event.how)}>>")
-
-
-@dataclass
-class _Node:
-    event: int
-    children: dict[int, _Node] = field(default_factory=dict)
-    traces: list[int] = field(default_factory=list)
-
-
-def lay_out(traces: Sequence[Trace], kind: TraceBinding) -> Tree:
-    """The tree of all traces."""
-    interned = _Interned(kind)
-    roots: dict[int, _Node] = {}
-    for number, trace in enumerate(traces):
-        node = roots.setdefault(interned.view(trace.seen), _Node(0))
-        before = trace.seen
+    def _numbered(self, trace: Trace, kind: TraceBinding) -> Iterator[int]:
+        """The first view, and then the events."""
+        yield self.views[kind.view(before := trace.seen)]
         for event in trace.events:
-            key = interned.event(event, before)
-            before = event.seen
-            child = node.children.get(key)
-            if child is None:
-                child = node.children[key] = _Node(key)
-            node = child
-        node.traces.append(number)
-    tree = Tree()
-    for view, root in roots.items():
-        tree.starts.append((len(tree.nodes) + 1, view))
-        _write(tree, root, interned.events.number(END_EVENT))
-    tree.events, tree.answers = list(interned.events), list(interned.answers)
-    tree.views = list(interned.views)
-    return tree
+            answer = self.answers[render(event.tokens)]
+            view = 0 if event.seen is before else self.views[kind.view(before := event.seen)]
+            names = ", ".join(render(word) for word in (event.action, event.worker, event.fiber))
+            yield self.events[f"<<{names}, {answer}, {view}, {render(event.how)}>>"]
 
+    def _split(self, numbers: Iterable[int], depth: int) -> dict[int, list[int]]:
+        """Traces by what they have at a depth."""
+        found = defaultdict(list)
+        for number in numbers:
+            path = self._paths[number]
+            found[path[depth] if depth < len(path) else self.events[END_EVENT]].append(number)
+        return found
 
-def _write(tree: Tree, root: _Node, end: int) -> None:
-    """Write a node and what follows it, spine by spine; a branch is linked when it is written."""
-    todo: list[tuple[_Node, int]] = [(root, 0)]  # node, and the branch that leads to it
-    while todo:
-        node, branch = todo.pop()
-        if branch:
-            tree.branches[branch - 1].append(len(tree.nodes) + 1)
-        while True:
-            tree.nodes.append(node.event)
-            children = list(node.children.values())
-            if node.traces and children:
-                children.append(_Node(end, {}, node.traces))
-            elif node.traces:
-                tree.ends[len(tree.nodes)] = node.traces
-            if len(children) != 1:
-                break
-            node = children[0]
-        if not children:
-            tree.nodes.append(0)
-            continue
-        tree.branches.append([])
-        tree.nodes.append(-len(tree.branches))
-        todo.extend((child, len(tree.branches)) for child in children)
+    def _write(self, numbers: list[int]) -> None:
+        """Write the traces of one start, spine by spine; a branch is linked when it is written."""
+        todo = [(0, numbers, 1, list[int]())]  # event, its traces, depth, the branch to it
+        while todo:
+            event, numbers, depth, branch = todo.pop()
+            self.nodes.append(event)
+            branch.append(len(self.nodes))
+            children, branch = self._split(numbers, depth), []
+            if list(children) == [self.events[END_EVENT]]:
+                self.ends |= dict.fromkeys(numbers, len(self.nodes))
+                self.nodes.append(0)
+                continue
+            if len(children) > 1:
+                self.branches.append(branch)
+                self.nodes.append(-len(self.branches))
+            todo += [(event, some, depth + 1, branch) for event, some in children.items()]
 
 
 # --- text -------------------------------------------------------------------------------------
 
 END_EVENT = '<<"End", "", "", 0, 0, "ok">>'
 
-_RUN = """---- MODULE {root} ----
-EXTENDS {extends}, {data}
+_RUN = """---- MODULE TraceRun ----
+EXTENDS {kind.root}, TraceData
 VARIABLE cursor
 {definitions}
-{overrides}
+{kind.overrides}
 
 Take(e) ==
   CASE {arms}
@@ -153,7 +105,7 @@ Step(e) ==
 Kids(n) ==
   IF Nodes[n + 1] > 0 THEN {{n + 1}} ELSE IF Nodes[n + 1] = 0 THEN {{}} ELSE Branches[-Nodes[n + 1]]
 
-RunInit == \\E k \\in 1..Len(Starts) : cursor = Starts[k][1] /\\ {init}(Views[Starts[k][2]])
+RunInit == \\E k \\in 1..Len(Starts) : cursor = Starts[k][1] /\\ TraceInit(Views[Starts[k][2]])
 RunNext ==
   \\E n \\in Kids(cursor) :
     /\\ cursor' = n
@@ -162,51 +114,28 @@ RunNext ==
 """
 
 
-_DATA = """\
----- MODULE {data} ----
-EXTENDS Integers
-Events == {events}
-Answers == {answers}
-Views == {views}
-Nodes == {nodes}
-Branches == {branches}
-Starts == {starts}
-====
-"""
-
-
 def sources(
-    tree: Tree, kind: TraceBinding, arms: str, definitions: Mapping[str, str], extra: str = ""
+    tree: TraceTree, kind: TraceBinding, arms: dict[str, str], defined: dict[str, str], extra: str
 ) -> dict[str, str]:
     """The module that runs, and the tables in one of their own: SANY looks through every line of a
     root module for a PlusCal algorithm, which takes longer than TLC takes for the traces."""
+    named = {f'e[1] = "{name}"': call for name, call in (TOLD | arms).items()}
+    cases = {**kind.cases(named), **named}  # faults come first
     run = _RUN.format(
-        root=ROOT,
-        data=DATA,
-        extends=kind.root,
-        definitions="\n".join(f"{name} == {value}" for name, value in definitions.items()),
-        overrides=kind.overrides,
-        init=kind.init,
-        arms=arms,
+        kind=kind,
+        definitions="\n".join(f"{name} == {value}" for name, value in defined.items()),
+        arms="\n    [] ".join(f"{condition} -> {call}" for condition, call in cases.items()),
     )
-    data = _DATA.format(
-        data=DATA,
-        events=_tuple(tree.events),
-        answers=_tuple(tree.answers),
-        views=_tuple(tree.views),
-        nodes=_tuple(map(str, tree.nodes)),
-        branches=_tuple(f"{{{', '.join(map(str, kids))}}}" for kids in tree.branches),
-        starts=_tuple(f"<<{place}, {view}>>" for place, view in tree.starts),
-    )
-    return {ROOT: f"{run}{extra}====\n", DATA: data}
-
-
-def config(values: Mapping[str, str], invariants: Sequence[str] = ()) -> str:
-    lines = ["CONSTANTS", *(f"  {name} {value}" for name, value in values.items())]
-    lines += ["INIT RunInit", "NEXT RunNext"]
-    if invariants:
-        lines.append(f"INVARIANTS {' '.join(invariants)}")
-    return "\n".join(lines) + "\n"
+    data = f"""---- MODULE TraceData ----
+EXTENDS Integers
+Events == {_tuple(tree.events)}
+Answers == {_tuple(tree.answers)}
+Views == {_tuple(tree.views)}
+Nodes == {_tuple(map(str, tree.nodes))}
+Branches == {_tuple(render(frozenset(kids)) for kids in tree.branches)}
+Starts == {_tuple(map(render, tree.starts))}
+"""
+    return {ROOT: f"{run}{extra}====\n", "TraceData": f"{data}====\n"}
 
 
 def _tuple(items: Iterable[str]) -> str:
@@ -250,10 +179,3 @@ def parameters(action: Definition, modules: Mapping[str, str]) -> list[str]:
     head = " ".join(lines[action.place.line - 1 : action.place.line + 1])
     found = re.match(_HEAD.format(name=re.escape(action.name)), head)
     return [] if found is None or not found[1] else re.findall(r"\w+", found[1])
-
-
-def arms_text(arms: Mapping[str, str], kind: TraceBinding) -> str:
-    """The cases of `Take`: faults and what is no step first."""
-    named = {f'e[1] = "{name}"': call for name, call in arms.items()}
-    cases = {**kind.cases(named), **named}
-    return "\n    [] ".join(f"{condition} -> {call}" for condition, call in cases.items())

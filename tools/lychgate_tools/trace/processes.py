@@ -1,153 +1,129 @@
 """Traces on real files: several processes, killed now and then.
 
 Every worker is a process of its own with real descriptors and real flocks on the same files. Before
-each step it asks for a turn (`child`), and this controller grants one turn at a time, to a worker
+each step it asks for a turn, and this controller grants one turn at a time, to a worker
 that a seeded generator chooses. So the order in which events arrive is the order of the steps: no
 two steps overlap, whatever is locked. That leaves out what only overlapping system calls
 could show, and the spec has none of that either: one step is one action.
+
+A turn lasts until the worker asks for the next one: what a program does in memory after a step
+belongs to the step, as it does in the spec.
 
 A worker is killed by SIGKILL while it waits for a turn inside a call, and started again.
 """
 
 from __future__ import annotations
 
-import json
-import subprocess
-import sys
-import tempfile
-from dataclasses import replace
+import multiprocessing
+import os
+from collections.abc import Callable
+from itertools import islice
+from multiprocessing.connection import Connection
+from multiprocessing.process import BaseProcess
 from random import Random
-from typing import IO, Any, TextIO
+from typing import Any, TextIO, cast
 
+from lychgate.core.driver import run
+from lychgate.core.fs import Fs
 from lychgate.core.os_fs import OsFs
-
-from lychgate_tools.trace.format import Event, TraceWriter
-from lychgate_tools.trace.real_stores import SUBJECTS
-from lychgate_tools.trace.recorder import TraceRecorder
-from lychgate_tools.trace.wal_observer import FileLabels
+from lychgate_tools.trace.recorder import TraceRecorder, outcome_of, settings
 from lychgate_tools.ui import UserError
 
 _KILL_SHARE = 0.01
+_FACTS = frozenset(("resolve", "now", "random", "pid", "boot"))
 
 
 def record(
-    out: TextIO, seed: int, calls: int, subject: str = "dead", workers: int = 3, kills: int = 2
+    out: TextIO, seed: int, calls: int, kind: type[TraceRecorder], workers: int = 3, kills: int = 2
 ) -> int:
     """Let the workers make `calls` calls each and write the trace; how many steps it has."""
-    what = SUBJECTS[subject]
     source = f"{workers} processes on real files, seed {seed}, {calls} calls each, {kills} kills"
-    with tempfile.TemporaryDirectory(prefix="lychgate-trace-") as directory:
-        labels = FileLabels()
-        observer = what.observer(directory, OsFs().boot, labels)
-        writer = TraceWriter(out, what.module, source, what.constants, observer.seen())
-        control = _Control(
-            directory, subject, TraceRecorder(writer, observer), writer, labels, seed
-        )
+    chance, spawn = Random(seed), multiprocessing.get_context("spawn")
+    live: dict[str, tuple[BaseProcess, Connection]] = {}
+
+    def start(name: str) -> None:
+        ours, theirs = spawn.Pipe()
+        chosen = list(islice(kind.calls(Random(chance.randrange(1 << 30)), name), calls))
+        child = spawn.Process(target=_work, args=(theirs, kind, directory, chosen))
+        with theirs:
+            child.start()
+        live[name] = child, ours
+        ours.recv()
+        recorder.latest[name] = "Restart"
+        if kind.restarts:
+            recorder.event("Restart", name)
+
+    def end(name: str) -> None:
+        child, pipe = live.pop(name)
+        child.kill()
+        child.join()
+        pipe.close()
+
+    with kind.on_real_files(out, source) as (recorder, directory):
         try:
-            control.run([f"w{number}" for number in range(1, workers + 1)], calls, kills)
+            for number in range(1, workers + 1):
+                start(f"w{number}")
+            while live:
+                name = chance.choice(sorted(live))
+                spared = recorder.latest[name] in ("Restart", "Call", "Return", *kind.spared)
+                if kills and not spared and chance.random() < _KILL_SHARE:
+                    kills -= 1
+                    end(name)
+                    recorder.event("Kill", name)
+                    start(name)
+                    continue
+                pipe = live[name][1]
+                pipe.send("go")
+                while isinstance(message := pipe.recv(), tuple):
+                    getattr(recorder, message[0])(name, "f1", *message[1:])
+                if message == "done":
+                    end(name)
+        except (EOFError, ConnectionError) as error:
+            raise UserError("a worker of the recording ended before its time") from error
         finally:
-            control.end()
-        return control.steps
+            for name in list(live):
+                end(name)
+    return recorder.steps
 
 
-class _TracedWorker:
-    def __init__(self, child: subprocess.Popen[str]) -> None:
-        assert child.stdin is not None and child.stdout is not None
-        self.child = child
-        self.stdin: IO[str] = child.stdin
-        self.stdout: IO[str] = child.stdout
-        self.last = "Return"  # its last step
+def _work(
+    pipe: Connection, kind: type[TraceRecorder], directory: str, calls: list[tuple[str, str]]
+) -> None:
+    """One worker, with the engine's synchronous driver. It sends what the recorder must be told."""
 
-    def kill(self) -> None:
-        self.child.kill()
-        self.child.wait()
-        self.stdin.close()
-        self.stdout.close()
+    def turn() -> None:
+        pipe.send("ready")
+        try:
+            pipe.recv()
+        except EOFError:
+            os._exit(0)  # the controller is gone
+
+    fs = cast(Fs, TurnFs(OsFs(), turn))
+    store, last = kind.store(directory, fs), [(kind.last, "")] if kind.last else []
+    with settings():
+        for op, record in [(kind.first, ""), *calls, *last]:
+            turn()
+            pipe.send(("call", op, record))
+            program = outcome_of(kind.program(store, op, record))
+            outcome = run(program, fs, lambda *step: pipe.send(("step", *step)))
+            pipe.send(("returned", op, record, outcome))
+    pipe.send("done")
 
 
-class _Control:
-    def __init__(
-        self,
-        directory: str,
-        subject: str,
-        recorder: TraceRecorder,
-        writer: TraceWriter,
-        labels: FileLabels,
-        seed: int,
-    ) -> None:
-        self._directory = directory
-        self._subject = subject
-        self._recorder = recorder
-        self._writer = writer
-        self._labels = labels
-        self._chance = Random(seed)
-        self._live: dict[str, _TracedWorker] = {}
-        self.steps = 0
+class TurnFs:
+    """The port on the real system, where every step waits for its turn and a sleep only waits."""
 
-    def run(self, names: list[str], calls: int, kills: int) -> None:
-        """Grant turns until every worker has done its calls."""
-        for name in names:
-            self._start(name, calls)
-        while self._live:
-            name = self._chance.choice(sorted(self._live))
-            worker = self._live[name]
-            spared = worker.last in SUBJECTS[self._subject].spared
-            if kills and not spared and self._chance.random() < _KILL_SHARE:
-                kills -= 1
-                worker.kill()
-                self._recorder.world("Kill", name)
-                del self._live[name]
-                self._start(name, calls)
-                continue
-            try:
-                worker.stdin.write("go\n")
-                worker.stdin.flush()
-            except BrokenPipeError:
-                pass  # it has ended: there is nothing more to hear, which is said below
-            self._hear(name, worker)
+    def __init__(self, fs: OsFs, turn: Callable[[], None]) -> None:
+        self._fs = fs
+        self._turn = turn
 
-    def _start(self, name: str, calls: int) -> None:
-        command = [sys.executable, "-m", "lychgate_tools.trace.child", self._directory]
-        command += [self._subject, name, str(self._chance.randrange(1 << 30)), str(calls)]
-        child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        self._live[name] = worker = _TracedWorker(child)
-        self._hear(name, worker)
-        if SUBJECTS[self._subject].restarts:
-            self._recorder.world("Restart", name)
+    def __getattr__(self, name: str) -> Any:
+        method = getattr(self._fs, name)
+        if name in _FACTS:
+            return method
 
-    def _hear(self, name: str, worker: _TracedWorker) -> None:
-        """Take what a worker says until it waits for its next turn."""
-        for line in worker.stdout:
-            message: Any = json.loads(line)
-            if message == "ready":
-                return
-            if message == "done":
-                del self._live[name]
-                worker.stdin.close()
-                worker.stdout.close()
-                worker.child.wait()
-                return
-            event = Event(**message)
-            worker.last = event.action
-            self.steps += event.is_step
-            self._write(event)
-        raise UserError(f"worker {name} of the recording ended before its time")
+        def call(*arguments: Any) -> Any:
+            self._turn()
+            return None if name == "sleep" else method(*arguments)
 
-    def _write(self, event: Event) -> None:
-        """Files by their labels: the workers know them by their names."""
-        label = self._labels.of if self._subject == "wal" else str
-        args, result = dict(event.args), event.result
-        if "file" in args:
-            args["file"] = label(args["file"])
-        if event.action == "ListWals" and result is not None:
-            result = [label(name) for name in result]
-        seen = {
-            label(name): None if cells is None else tuple(cells)
-            for name, cells in event.seen.items()
-        }
-        self._writer.event(replace(event, args=args, result=result, seen=seen))
-
-    def end(self) -> None:
-        """Leave no process behind."""
-        for worker in self._live.values():
-            worker.kill()
+        return call

@@ -3,10 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from lychgate_tools.tlc.values import render
 from lychgate_tools.trace.format import Event, Seen, Trace
+
+TOLD = {"Call": "UNCHANGED vars", "Return": "Told(e[2], e[3], Answers[e[4]]) /\\ UNCHANGED vars"}
+"""What the trace's own events do, unless the spec has an action of that name."""
+
+
+def _pairs(seen: Seen) -> str:
+    """Pairs of name and content, of the files that are there."""
+    return render(frozenset((name, cells) for name, cells in seen.items() if cells is not None))
 
 
 @dataclass(frozen=True)
@@ -18,21 +26,19 @@ class TraceBinding:
 
     module: str
     root: str
-    next: str
-    init: str
-    names: tuple[str, ...]  # that a `seen` may hold; empty: any
     parameters: Mapping[str, str]
-    free: Mapping[str, str]  # parameters that an event says nothing about, and their values
     constant: str  # that a header must give
-    told: frozenset[str]  # the trace's own events, which are no actions of the spec
-    cases: Callable[[Mapping[str, str]], dict[str, str]]  # of `Take`, before those by action
-    prepared: Callable[[Trace], Trace]  # a trace as the spec's steps
-    view: Callable[[Seen], str]  # what can be seen, as the spec's View gives it
-    overrides: str  # definitions that take the place of the spec's, in the generated module
     unseen: frozenset[str]  # actions of the spec that no trace can hold
     invariants: tuple[str, ...]
-    action_of: Callable[[Event], str]  # the spec's action of an event
     constants: Callable[[Sequence[Trace]], tuple[dict[str, str], dict[str, str]]]
+    next: str = "Next"
+    names: tuple[str, ...] = ()  # that a `seen` may hold; empty: any
+    free: Mapping[str, str] = field(default_factory=dict)  # values of what an event does not say
+    cases: Callable[[Mapping[str, str]], dict[str, str]] = lambda _: {}  # of `Take`, for faults
+    prepared: Callable[[Trace], Trace] = lambda trace: trace  # a trace as the spec's steps
+    view: Callable[[Seen], str] = _pairs  # what can be seen, as the spec's View gives it
+    overrides: str = ""  # definitions that take the place of the spec's, in the generated module
+    action_of: Callable[[Event], str] = lambda event: event.action  # the spec's action of an event
 
 
 def shared(crashes: bool = False) -> dict[str, str]:
@@ -46,12 +52,12 @@ def shared(crashes: bool = False) -> dict[str, str]:
 
 def times(traces: Sequence[Trace], *actions: str) -> int:
     """How often a trace has one of these actions, at most."""
-    return most(traces, lambda trace: count(trace, lambda event: event.action in actions))
+    return most(traces, lambda trace: sum(event.action in actions for event in trace.events))
 
 
 def failures(traces: Sequence[Trace]) -> int:
     """How many calls fail in a trace, at most."""
-    return most(traces, lambda trace: count(trace, lambda event: bool(event.error)))
+    return most(traces, lambda trace: sum(bool(event.error) for event in trace.events))
 
 
 def strings(values: Iterable[str]) -> str:
@@ -62,8 +68,3 @@ def strings(values: Iterable[str]) -> str:
 def most(traces: Sequence[Trace], counted: Callable[[Trace], int]) -> int:
     """The largest count of any trace."""
     return max((counted(trace) for trace in traces), default=0)
-
-
-def count(trace: Trace, wanted: Callable[[Event], bool]) -> int:
-    """How many events of a trace are wanted."""
-    return sum(map(wanted, trace.events))

@@ -6,127 +6,79 @@ cells; `+t` adds the task t and `-t` removes it, as in spec/Wal.tla.
 
 from __future__ import annotations
 
-import errno
-from collections.abc import Callable, Mapping
-from pathlib import Path
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping
+from random import Random
 from typing import Any
 
-from lychgate.core.op import Op
-from lychgate.core.steps import (
-    AppendWal,
-    ClaimCheck,
-    ClaimOpen,
-    ClaimTry,
-    CopyWal,
-    CreateWal,
-    ListWals,
-    OwnCheck,
-    OwnTry,
-    ReadWal,
-    TruncateWal,
-)
+from lychgate.core import steps
+from lychgate.core.op import Op, Program
+from lychgate.disk.backend import DiskPrograms
 from lychgate.disk.names import is_wal_name
-
+from lychgate_tools.simulator.target import PREFIX
 from lychgate_tools.trace.format import Seen
-from lychgate_tools.trace.recorder import Described
+from lychgate_tools.trace.recorder import TraceRecorder
 from lychgate_tools.walk.dead_tasks_cells import UNKNOWN
 from lychgate_tools.walk.wal_cells import wal_cells
 
-Directory = Callable[[], Mapping[str, bytes]]
-"""The files of the store's directory by name, with their bytes."""
 
+class WalRecorder(TraceRecorder):
+    """Callers add tasks, remove those that they have, and sync now and then."""
 
-def directory_of(path: str) -> Directory:
-    """The files of a directory on the real file system."""
+    module, constants, first = "Wal", {"Eager": True}, "start"
+    spared = ("ReadWal", "CopyWal", "CloseWal")  # pieces (`wal_coarse_steps`), and the last step
 
-    def look() -> Mapping[str, bytes]:
-        found: dict[str, bytes] = {}
-        for one in sorted(Path(path).iterdir()):
-            try:
-                found[one.name] = one.read_bytes()
-            except FileNotFoundError:
-                continue
-        return found
+    def __init__(self, look: Callable[[], Mapping[str, bytes]], boot: Callable[[], str]) -> None:
+        super().__init__(look, boot)
+        self._labels: dict[str, str] = defaultdict(lambda: f"f{len(self._labels) + 1}")
 
-    return look
+    @staticmethod
+    def calls(chance: Random, name: str) -> Iterator[tuple[str, str]]:
+        name, live, added = f"{name}n{chance.randrange(1 << 20)}n", list[str](), 0
+        while True:
+            op = chance.choice(("add", "add", "remove", "sync"))
+            if op == "remove" and live:
+                yield op, live.pop(chance.randrange(len(live)))
+            elif op == "sync":
+                yield op, ""
+            else:
+                added += 1
+                live.append(f"{name}{added}")
+                yield "add", live[-1]
 
-
-class FileNames:
-    """What a trace calls a file: its name. Good for a process that is one of several."""
-
-    def of(self, name: str) -> str:
-        return name
-
-
-class FileLabels(FileNames):
-    """Names to labels."""
-
-    def __init__(self) -> None:
-        self._found: dict[str, str] = {}
-
-    def of(self, name: str) -> str:
-        return self._found.setdefault(name, f"f{len(self._found) + 1}")
-
-
-class WalObserver:
-    """Looks at the WAL files of a prefix."""
-
-    def __init__(self, look: Directory, prefix: str, labels: FileNames) -> None:
-        self._look = look
-        self._prefix = prefix
-        self._labels = labels
-        self._short: dict[str, bytes] = {}  # what a worker was to write, when a part was written
+    @staticmethod
+    def program(store: DiskPrograms, op: str, record: str) -> Program[Any]:
+        if op == "add":
+            return store.add_task(None, task_id=record)
+        if op == "remove":
+            return store.remove_task(record)
+        return {"start": store._tasks.start, "sync": store.sync, "close": store._wal.close}[op]()
 
     def seen(self) -> Seen:
-        return {
-            self._labels.of(name): wal_cells(data)
-            for name, data in self._look().items()
-            if is_wal_name(self._prefix, name)
-        }
+        files = self.look()
+        return {self._labels[it]: wal_cells(files[it]) for it in files if is_wal_name(PREFIX, it)}
 
-    def describe(
-        self, worker: str, op: Op[Any], result: object, error: BaseException | None
-    ) -> Described | None:
-        if op.action not in WAL_ACTIONS:
-            return None
-        args = self._args(worker, op)
-        if isinstance(op, (AppendWal, CopyWal)) and error is None and result != len(op.data):
-            self._short[worker] = op.data
-        if isinstance(error, OSError):
-            if isinstance(op, ClaimOpen) and error.errno == errno.ENOENT:
-                return Described(args, False)
-            return Described(args, None, errno.errorcode.get(error.errno or 0, "error"))
-        if error is not None:
-            return Described(args, None, type(error).__name__)
-        if isinstance(op, (AppendWal, CopyWal)) and result != len(op.data):
-            return Described(args, None, "short")
-        return Described(args, self._result(op, result))
+    def arguments(self, worker: str, op: Op[Any], error: str) -> dict[str, Any] | None:
+        match op:
+            case steps.ClaimOpen() | steps.CreateWal():
+                return {"file": self._labels[op.path.rpartition("/")[2]]}
+            case steps.AppendWal() | steps.CopyWal():
+                cells, whole = wal_cells(op.data), self.short.get(worker, b"")
+                is_rest = cells == (UNKNOWN,) and whole.endswith(op.data)  # the back of a line
+                return {"data": wal_cells(whole)[-1:] if is_rest else cells}
+            case steps.TruncateWal():
+                return {"size": op.size}
+        return {} if op.action in WAL_ACTIONS else None
 
-    def _args(self, worker: str, op: Op[Any]) -> dict[str, Any]:
-        if isinstance(op, (ClaimOpen, CreateWal)):
-            return {"file": self._labels.of(op.path.rpartition("/")[2])}
-        if isinstance(op, (AppendWal, CopyWal)):
-            return {"data": self._cells(worker, op)}
-        return {"size": op.size} if isinstance(op, TruncateWal) else {}
-
-    def _cells(self, worker: str, op: AppendWal | CopyWal) -> tuple[str, ...]:
-        """What is left of a line after a short write is its back."""
-        cells = wal_cells(op.data)
-        if cells != (UNKNOWN,):
-            return cells
-        whole = self._short.get(worker, b"")
-        return wal_cells(whole)[-1:] if whole.endswith(op.data) else cells
-
-    def _result(self, op: Op[Any], result: object) -> Any:
-        if isinstance(op, ListWals):
-            assert isinstance(result, list)
-            return [self._labels.of(name) for name in result if is_wal_name(self._prefix, name)]
-        if isinstance(op, ReadWal):
-            assert isinstance(result, bytes)
-            return wal_cells(result)
-        if isinstance(op, (ClaimTry, ClaimCheck, OwnTry, OwnCheck)):
-            return bool(result)
-        return True if isinstance(op, ClaimOpen) else None
+    def result(self, op: Op[Any], result: Any) -> Any:
+        match op:
+            case steps.ListWals():
+                return [self._labels[name] for name in result if is_wal_name(PREFIX, name)]
+            case steps.ReadWal():
+                return wal_cells(result)
+            case steps.ClaimTry() | steps.ClaimCheck() | steps.OwnTry() | steps.OwnCheck():
+                return bool(result)
+        return True if isinstance(op, steps.ClaimOpen) else None
 
 
 WAL_ACTIONS = frozenset(

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from lychgate_tools.tlc.values import render
-from lychgate_tools.trace.format import Seen, Trace
+from lychgate_tools.trace.format import Trace
 from lychgate_tools.trace.spec_binding import TraceBinding, failures, most, shared, strings, times
 from lychgate_tools.trace.wal_coarse_steps import joined
 
@@ -19,20 +19,11 @@ _REPEATED = ("UnlinkWal", "FsyncWalDir", "CreateWal")
 
 
 def _cases(arms: Mapping[str, str]) -> dict[str, str]:
-    found = {
-        'e[1] = "Call"': "UNCHANGED vars",
-        'e[1] = "Return"': "Told(e[2], e[3], Answers[e[4]]) /\\ UNCHANGED vars",
-    }
+    found = {}
     for action in _REPEATED:
         step = arms[f'e[1] = "{action}"']
         found[f'e[6] = "fail" /\\ e[1] = "{action}"'] = f"({step}) \\/ Repeated(e[1], e[2])"
     return found
-
-
-def _view(seen: Seen) -> str:
-    """Pairs of label and content, of the files that are there."""
-    pairs = ((name, cells) for name, cells in seen.items() if cells is not None)
-    return render(frozenset(pairs))
 
 
 def _tasks(traces: Sequence[Trace]) -> set[str]:
@@ -91,23 +82,17 @@ def _constants(traces: Sequence[Trace]) -> tuple[dict[str, str], dict[str, str]]
 WAL = TraceBinding(
     module="Wal",
     root="TraceWal",
-    next="Next",
-    init="TraceInit",
-    names=(),
     parameters={"w": "e[2]", "out": "e[6]", "outcome": "e[6]", "r": "Record(Answers[e[4]])",
                 "child": "e[3]"},  # fmt: skip
     free={"why": '{"sync", "close"}'},
     constant="Eager",
-    told=frozenset(("Call", "Return")),
     cases=_cases,
     prepared=joined,
-    view=_view,
     overrides="TraceFirst(ns) == Picked(ns, Answers[Events[Nodes[cursor']][4]][1])",
     unseen=frozenset(("Done", "Fork")),
     invariants=(
         "TypeOK", "NoAcknowledgedLoss", "NoSyncedLoss", "NothingComesBack", "OneWriter",
         "NoGhostWrite", "MemoryIsBacked",
     ),
-    action_of=lambda event: event.action,
     constants=_constants,
 )  # fmt: skip

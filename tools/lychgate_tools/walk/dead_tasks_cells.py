@@ -8,15 +8,22 @@ the units that a disk loses are the same pieces. In traces of real files, lines 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import lru_cache
 
+from lychgate.core.lock import clean_mark
 from lychgate.disk.format import record_id
 from lychgate.disk.lines import LineScanner, seal, unseal
+from lychgate.disk.names import dead_data_name, dead_lock_name, staging_name
+from lychgate_tools.simulator.target import PREFIX
 
 CELL = 64
 UNKNOWN = "!"
 """Bytes that are no part of any record: no cell of the model."""
+_LIVE = dead_data_name(PREFIX)
+FILES = {"live": _LIVE, "tmp": staging_name(_LIVE), "lock": dead_lock_name(PREFIX)}
+"""The files, by the model's names for them."""
+
 _FRONT = re.compile(rb'.*"task_id":"([^"\\]*)"', re.S)
 
 
@@ -78,6 +85,18 @@ def cells_of_lines(
 def dead_cells(data: bytes) -> tuple[str, ...]:
     """The cells of a file of dead tasks, as the public API writes it."""
     return cells_of_lines(data, _name_of, _name_in_front)
+
+
+def store_cells(
+    files: Mapping[str, bytes], cells: Callable[[bytes], tuple[str, ...]], boot: str
+) -> dict[str, tuple[str, ...] | None]:
+    """The files of a store as the model has them; None for one that is not there."""
+    live, staging, mark = map(files.get, FILES.values())
+    return {
+        "live": None if live is None else cells(live),
+        "tmp": None if staging is None else cells(staging),
+        "lock": None if mark is None else ("clean" if mark == clean_mark(boot) else "dirty",),
+    }
 
 
 def _name_of(body: bytes) -> str | None:

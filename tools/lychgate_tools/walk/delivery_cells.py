@@ -65,6 +65,12 @@ def model_name(name: str) -> str | None:
     return _METAS_BACK.get(name) if place is None else f"g{place[0]}s{place[1]}"
 
 
+def name_of(path: str) -> str:
+    """The model's name for a path; a file that the model has not got stands out."""
+    name = path.rpartition("/")[2]
+    return model_name(name) or f"?{name}"
+
+
 def letter_of(state: State, reason: bytes) -> str:
     """An item's state; one that is quarantined is told by its reason, of one letter."""
     return reason.decode("ascii") if state is State.QUARANTINED else STANDINGS[state]
@@ -93,6 +99,12 @@ def segment_cells(data: bytes, generation: int, number: int) -> Cells:
         found += [f"{name}<", f"{name}>"]
         at += record.size
     return tuple(found)
+
+
+def added_cells(name: str, before: bytes, data: bytes) -> Cells:
+    """The cells that an append adds to the segment of this name."""
+    place = place_of(name)
+    return segment_cells(before + data, *place)[len(segment_cells(before, *place)) :]
 
 
 def record_name(record: Record) -> str:

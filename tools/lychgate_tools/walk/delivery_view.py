@@ -20,18 +20,18 @@ from lychgate.delivery.steps import (
 )
 from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.fs import SimFs
-
 from lychgate_tools.tlc.cfg import constant
 from lychgate_tools.walk.compare import EngineBinding, InodeLabels, View
 from lychgate_tools.walk.delivery_cells import (
     Cells,
     SegmentWriter,
+    added_cells,
+    cells_before,
     file_cells,
     file_name,
     letter_of,
-    model_name,
+    name_of,
     place_of,
-    cells_before,
     segment_cells,
     small_file,
     whole,
@@ -237,7 +237,7 @@ class DeliveryModel(EngineBinding):
         lock = inodes.pop(LOCK, None)
         del inodes[".keep"]
         files = {name: bytes(machine.disk.nodes[inode].data) for name, inode in inodes.items()}
-        named = sorted((model_name(name) or f"?{name}", name) for name in files)
+        named = sorted((name_of(name), name) for name in files)
         for name, real in named:
             found[name] = labels.of(inodes[real]), self.cells_of(name, files[real], files)
         found["next step"] = (rest,)
@@ -262,10 +262,10 @@ class DeliveryModel(EngineBinding):
         if pc == "idle" and op.action in self.labels[state]:
             return (pc,)
         if isinstance(op, RenameMeta):
-            return op.action, _named(op.old), _named(op.new)
+            return op.action, name_of(op.old), name_of(op.new)
         path, fd = getattr(op, "path", None), getattr(op, "fd", None)
         if path is not None and path != DIRECTORY:
-            return op.action, _named(path)
+            return op.action, name_of(path)
         if fd is None:
             return (op.action,)
         description = fs._fds[fd]
@@ -274,9 +274,7 @@ class DeliveryModel(EngineBinding):
             return op.action, labels.of(number), self.cells_of("", op.data, files)
         if isinstance(op, (AppendEvent, CopyItems)):
             name = next(n for n, i in self._entries(fs) if i == number)
-            place = place_of(model_name(name) or "")
-            before = bytes(description.node.data)
-            cells = segment_cells(before + op.data, *place)[len(segment_cells(before, *place)) :]
+            cells = added_cells(name_of(name), bytes(description.node.data), op.data)
             return op.action, labels.of(number), cells
         if op.action in ("SetMark", "ClearMark"):  # the lock file has no inode in the model
             return (op.action,)
@@ -289,11 +287,6 @@ class DeliveryModel(EngineBinding):
         """Nothing is read then: the engine has no step where the model has ReadSegment."""
         (word,) = {cell[:-1] for cell in self.mem_of(state, "manifest")}
         return not any(name.startswith(f"g{word[1]}s") for name in self.names(state))
-
-
-def _named(path: str) -> str:
-    name = path.rpartition("/")[2]
-    return model_name(name) or f"?{name}"
 
 
 def engine_memory(model: DeliveryModel, log: Log, ledger: Ledger, fs: SimFs) -> View:

@@ -6,7 +6,7 @@ They are made by the engine itself on a simulated disk, and then damaged by hand
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import cache
 
@@ -15,10 +15,15 @@ from lychgate.disk.backend import DiskPrograms
 from lychgate.disk.format import wal_add_line, wal_remove_line
 from lychgate.disk.names import dead_data_name, dead_lock_name, is_wal_name, staging_name
 from lychgate.records import JSON
-
-from lychgate_conformance.crash.state import Content, CrashState, cached_state, crash_state_of
 from lychgate_conformance.crash.machine import Machine
 from lychgate_conformance.crash.micro_ops import BLOCK_BYTES
+from lychgate_conformance.crash.state import (
+    DIRECTORY,
+    Content,
+    CrashState,
+    cached_state,
+    crash_state_of,
+)
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.oracle import Record
 from lychgate_tools.simulator.target import DEAD_CLASS, PATH, PREFIX
@@ -163,6 +168,18 @@ def find_start(name: str) -> Start:
     if name not in STARTS:
         raise ValueError(f"unknown start {name!r}; known: {', '.join(STARTS)}")
     return STARTS[name]()
+
+
+def machine_with(files: Mapping[str, bytes], boot: str = BOOT, unit: int = BLOCK_BYTES) -> Machine:
+    """A machine with these files in the store's directory."""
+    inside = {f"{_DIR}/{name}": data for name, data in files.items()}
+    return Machine(crash_state_of({_DIR: DIRECTORY, **inside}), boot=boot, unit=unit)
+
+
+def files_on(machine: Machine) -> dict[str, bytes]:
+    """The files in the store's directory, as every process sees them."""
+    entries = machine.directory(PATH).entries
+    return {name: bytes(machine.disk.nodes[inode].data) for name, inode in entries.items()}
 
 
 def happen(machine: Machine, event: str) -> None:
