@@ -6,6 +6,7 @@ import json
 from typing import Any
 
 import pytest
+
 from lychgate_tools.cli import main
 from lychgate_tools.ui import ExitCode, Progress
 
@@ -81,7 +82,7 @@ def test_an_interrupt_leaves_a_whole_summary(
         (["explore", "--workload", "nowhere;0;list"], "unknown start 'nowhere'"),
         (["explore", "--workload", "new;0;fly"], "unknown step 'fly'"),
         (["explore", "--budget", "0"], "above 0"),
-        (["explore", "--mutant", "nobody"], "unknown mutant 'nobody'"),
+        (["explore", "--mutant", "nobody"], "no mutant named 'nobody'"),
         (["mutants", "engine", "no-tail-repar"], "did you mean no-tail-repair?"),
         (["mutants", "engine", "--jobs", "0"], "at least 1"),
         (["mutants", "spec"], "invalid choice"),

@@ -78,7 +78,7 @@ BUDGET = {
     "lychgate_conformance/cases/support": 750,
     "lychgate_conformance/crash": 2_600,
     "lychgate_conformance/harness": 1_250,
-    "lychgate_conformance/mutants": 400,
+    "lychgate_conformance/mutants": 440,  # the reader of patches, which the engine's mutants share
     "lychgate_conformance/mutants/stores": 1_050,
     "lychgate_conformance/oracle": 1_000,
     "lychgate_conformance/program": 1_400,  # power cuts during a recovery, and replays (F1)

@@ -19,9 +19,10 @@ from lychgate.disk.wal import Wal
 from lychgate.disk.wal_file import Own, Replay, WalFile, close_wal
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.walk import graph as graphs, wal
+from lychgate_tools.walk.dead_tasks_cells import Cells
 from lychgate_tools.walk.graph import Graph
 from lychgate_tools.walk.tour import walk
-from lychgate_tools.walk.wal_cells import TORN, WalCells, line_of
+from lychgate_tools.walk.wal_cells import TORN, line_of
 
 CONFIG = """SPECIFICATION LeftSystem
 CONSTANTS
@@ -108,7 +109,7 @@ def test_the_engine_takes_every_step_of_the_two_roles(roles: Graph) -> None:
 
 def test_records_and_cells_are_the_same_pieces() -> None:
     """A line of the engine is two cells; a torn tail is none."""
-    cells = WalCells(["a", "b"])
+    cells = Cells(["+a", "-a", "+b", "-b"], line_of)
     data = line_of("+a") + line_of("-b")
     assert cells.to_cells(data) == ("+a<", "+a>", "-b<", "-b>")
     assert cells.to_bytes(cells.to_cells(data)) == data

@@ -10,11 +10,12 @@ from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wai
 from itertools import islice
 from typing import TypeVar
 
+T = TypeVar("T")
 R = TypeVar("R")
 
 
 def each(
-    names: Sequence[str], work: Callable[[str], R], jobs: int, budget_s: float | None
+    names: Sequence[T], work: Callable[[T], R], jobs: int, budget_s: float | None
 ) -> Iterator[R]:
     """What `work` gives for each name, as it is done; no name is begun after the budget.
 

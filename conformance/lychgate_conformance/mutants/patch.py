@@ -13,12 +13,10 @@ Rules of a patch
 """
 
 from __future__ import annotations
-from collections.abc import Iterable
-from itertools import pairwise
 
 import re
-from collections.abc import Iterator
-from itertools import groupby
+from collections.abc import Iterable, Iterator
+from itertools import groupby, pairwise
 from typing import NamedTuple
 
 

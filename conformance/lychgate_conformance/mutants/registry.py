@@ -16,21 +16,20 @@ of the store's, which `super()` has.
 """
 
 from __future__ import annotations
-from lychgate_conformance.mutants.patch import patched, Edit, read_patches
 
 import functools
-import itertools
 import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 from textwrap import indent
 from types import ModuleType
 
+from lychgate_conformance.mutants.patch import Edit, patched, read_patches
 from lychgate_conformance.protocol.resolve import Factory
 from lychgate_conformance.protocol.session import Command
 

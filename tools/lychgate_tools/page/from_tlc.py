@@ -27,10 +27,10 @@ from lychgate_tools.page.document import (
     Step,
     piece,
 )
-from lychgate_tools.page.tlc_crashes import entries, numbered, ordered
+from lychgate_tools.page.tlc_crashes import entries, ordered
 from lychgate_tools.tlc import cfg
 from lychgate_tools.tlc.output import TraceState, Verdict
-from lychgate_tools.tlc.values import Fn, render
+from lychgate_tools.tlc.values import Fn, mapping, render
 
 _CHANGES_MAX = 8
 _DIRECTORY = "dir"
@@ -211,7 +211,7 @@ def _lanes(made: Builder, values: Mapping[str, Any]) -> dict[str, Lanes]:
     named = {number for it in (fs["dir"], *fs["dirs"]) for _, number in entries(it)}
     inodes = fs["ino"]
     handles = _handles(values)
-    for number, inode in numbered(inodes).items():
+    for number, inode in mapping(inodes).items():
         held = handles.get(number, [])
         if number not in named and not held:
             continue

@@ -27,9 +27,9 @@ from lychgate_conformance.crash.state import cached_state
 from lychgate_tools.litmus.program import Litmus
 from lychgate_tools.litmus.real import Directory
 from lychgate_tools.page.file_contents import bytes_said
-from lychgate_tools.page.tlc_crashes import numbered
 from lychgate_tools.simulator.run import SimulatedRun
 from lychgate_tools.tlc.output import TraceState
+from lychgate_tools.tlc.values import mapping
 from lychgate_tools.ui import ExitCode, UserError
 
 Say = Callable[[str], None]
@@ -210,7 +210,7 @@ def _rebuild(cells: _Cells, fs: Any) -> list[str]:
     cells.close()
     for path in cells.root.iterdir():
         path.unlink()
-    inodes = numbered(fs["ino"])
+    inodes = mapping(fs["ino"])
     for name, number in sorted(fs["dir"].items()):
         if number:
             cells.make(number, name)
@@ -235,7 +235,7 @@ def _change(cells: _Cells, before: Any, fs: Any) -> list[str]:
         if number and not new[name] and number not in new.values():
             os.unlink(cells.root / name)
             done.append(f"unlink {name}")
-    then, inodes = numbered(before["ino"]), numbered(fs["ino"])
+    then, inodes = mapping(before["ino"]), mapping(fs["ino"])
     for number in sorted(cells.fds):
         if then[number]["mem"] != inodes[number]["mem"] and _kept(fs, number):
             done.append(cells.fill(number, then[number]["mem"], inodes[number]["mem"]))
@@ -264,7 +264,7 @@ def _kept(fs: Any, number: int) -> bool:
 
 
 def _compare(root: Path, fs: Any) -> None:
-    inodes = numbered(fs["ino"])
+    inodes = mapping(fs["ino"])
     expected = {n: _bytes(inodes[i]["mem"]) for n, i in fs["dir"].items() if i}
     found = {it.name: it.read_bytes() for it in root.iterdir()}
     if found != expected:

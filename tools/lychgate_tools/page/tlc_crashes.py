@@ -14,19 +14,14 @@ from typing import Any
 from lychgate_tools.page import file_contents as shown
 from lychgate_tools.page.disk import outcomes
 from lychgate_tools.page.document import Crash, Pieces
-from lychgate_tools.tlc.values import Fn, render
+from lychgate_tools.tlc.values import Fn, mapping, render
 
 _OUTCOMES_MAX = 300
 
 
-def numbered(function: Any) -> dict[int, Any]:
-    """A function over 1..n, which TLC prints as a sequence."""
-    return dict(enumerate(function, start=1)) if isinstance(function, tuple) else dict(function)
-
-
 def entries(directory: Any) -> list[tuple[str, int]]:
     """Names that lead to an inode, with its number; where the spec numbers files, `file 1`."""
-    named = numbered(directory).items()
+    named = mapping(directory).items()
     return sorted((f"file {n}" if isinstance(n, int) else str(n), i) for n, i in named if i)
 
 
@@ -40,7 +35,7 @@ def crash(
 ) -> Crash | None:
     """What a host crash may leave of `fs`; `taken` is what it left in this trace. `recovers`: a
     reader believes a complete journal (Journal.tla)."""
-    inodes = numbered(fs["ino"])
+    inodes = mapping(fs["ino"])
     now = _files(fs["dir"], {number: inode["mem"] for number, inode in inodes.items()})
     left = [
         (_files(*it), *_judged(values, *it, recovers), taken is not None and _is_taken(taken, *it))
@@ -55,7 +50,7 @@ def crash(
 
 def _left(fs: Any) -> Iterator[tuple[Any, dict[int, tuple[str, ...]]]]:
     """Directories, each with one content per inode that it names."""
-    inodes = numbered(fs["ino"])
+    inodes = mapping(fs["ino"])
     for directory in ordered(fs["dirs"]):
         numbers = sorted({number for _, number in entries(directory)})
         images = [ordered({image[0] for image in inodes[it]["disk"]}) for it in numbers]
@@ -69,7 +64,7 @@ def _files(directory: Any, contents: Mapping[int, Any]) -> tuple[tuple[str, Piec
 
 
 def _is_taken(taken: Any, directory: Any, contents: dict[int, tuple[str, ...]]) -> bool:
-    inodes = numbered(taken["ino"])
+    inodes = mapping(taken["ino"])
     return taken["dir"] == directory and all(
         inodes[number]["mem"] == cells for number, cells in contents.items()
     )

@@ -13,7 +13,7 @@ from lychgate.queue.scheduler import Core
 from lychgate_tools.simulator.calls import Calls, FacadeCall, calls_of
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.oracle import Change, StoreOracle
-from lychgate_tools.simulator.queue_calls import new_queue, queue_calls
+from lychgate_tools.simulator.queue_calls import SimClock, new_queue, queue_calls
 from lychgate_tools.simulator.target import DEAD_CLASS
 from lychgate_tools.simulator.workload import QUEUE_KINDS, WorkloadStep
 
@@ -42,7 +42,7 @@ class SimulatedProcess:
         if step.kind not in QUEUE_KINDS:
             return calls_of(step, serial)
         if self.queue is None:
-            self.queue = new_queue(self.fs)
+            self.queue = new_queue(SimClock(self.fs))
         return queue_calls(self.queue, step)
 
 

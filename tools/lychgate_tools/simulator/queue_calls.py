@@ -18,7 +18,6 @@ Rules of this file
 
 from __future__ import annotations
 
-import asyncio
 import threading
 from asyncio import CancelledError
 from typing import Any
@@ -27,13 +26,13 @@ from lychgate.backend import Abilities, Call as Effect
 from lychgate.core.driver import Execution
 from lychgate.errors import LychgateError
 from lychgate.queue import lifecycle, requeue, run_loop
+from lychgate.queue.clock import SystemClock
 from lychgate.queue.driver import Program, Run
 from lychgate.queue.job import Item, Job
 from lychgate.queue.policy import DRAW_MAX, Limits
 from lychgate.queue.scheduler import Core, Wakeups
 from lychgate.queue.task import Registry
-
-from lychgate_tools.simulator.calls import FacadeCall, Calls, Violated
+from lychgate_tools.simulator.calls import Calls, FacadeCall, Violated
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.target import serial_of
 from lychgate_tools.simulator.workload import WorkloadStep
@@ -50,7 +49,7 @@ def job() -> None:
     """The simulator decides how a run ends; nobody calls this."""
 
 
-class SimClock:
+class SimClock(SystemClock):
     """The queue's clock: the machine's, with a monotonic clock that began at another moment."""
 
     def __init__(self, fs: SimFs) -> None:
@@ -70,23 +69,18 @@ class SimClock:
     def pid(self) -> int:
         return self._fs.pid()
 
-    def wait(self, condition: threading.Condition, seconds: float) -> None:
-        """Nobody waits: a step is one program."""
 
-    async def pause(self, event: asyncio.Event, seconds: float) -> None:
-        """Nobody waits: a step is one program."""
-
-
-def new_queue(fs: SimFs) -> Core:
-    """The empty memory of a queue in one process."""
-    nobody = Wakeups(_nothing, _nothing, _nothing)
-    core = Core(_ABILITIES, registry, Limits(), SimClock(fs), threading.RLock(), nobody)
+def new_queue(
+    clock: SystemClock,
+    tasks: Registry = registry,
+    limits: Limits = Limits(),
+    abilities: Abilities = _ABILITIES,
+) -> Core:
+    """The empty memory of a queue in one process. Nobody waits in it: a step is one program."""
+    nobody = Wakeups(lambda: None, lambda: None, lambda: None)
+    core = Core(abilities, tasks, limits, clock, threading.RLock(), nobody)
     core.taking = True
     return core
-
-
-def _nothing() -> None:
-    pass
 
 
 def queue_calls(core: Core, step: WorkloadStep) -> Calls:

@@ -54,3 +54,10 @@ def perform(op: Op[Any], fs: Fs) -> tuple[object, BaseException | None]:
     except (OSError, CancelledError) as raised:
         error = raised
     return value, CancelledError() if isinstance(fs, SimFs) and fs.is_cancelled else error
+
+
+def kill(fs: SimFs, *programs: Execution[Any, Any] | None) -> None:
+    """A process is gone: none of its programs takes another step."""
+    fs.kill()
+    for program in filter(None, programs):
+        program.close()

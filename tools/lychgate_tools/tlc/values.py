@@ -87,6 +87,11 @@ def parse(text: str) -> Value:
     return value
 
 
+def mapping(function: Any) -> Mapping[Any, Any]:
+    """A function as a mapping, also one over 1..n, which TLC prints as a tuple."""
+    return dict(enumerate(function, 1)) if isinstance(function, tuple) else function
+
+
 class _Reader:
     """Recursive descent over the tokens of one value."""
 

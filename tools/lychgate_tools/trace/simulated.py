@@ -25,7 +25,7 @@ from lychgate_conformance.crash.models import PORTABLE
 from lychgate_tools.simulator.faults import Loss, SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.starts import BOOT, files_on, happen, machine_with
-from lychgate_tools.simulator.stepped import SteppedCall
+from lychgate_tools.simulator.stepped import SteppedCall, kill
 from lychgate_tools.simulator.target import PATH, SimulatedEngine
 from lychgate_tools.trace.dead_tasks_observer import DeadTasksRecorder
 from lychgate_tools.trace.delivery_observer import DeliveryRecorder
@@ -95,10 +95,7 @@ class SeededRun(ABC):
         self.fs[w].inject(SimulatedFault(self.fs[w].calls + 1, code, keep, loss=loss))
 
     def end(self, w: str, event: str = "", **more: Any) -> None:
-        """A process is gone: no program of it takes another step."""
-        self.fs.pop(w).kill()
-        for who in [it for it in self.running if it[0] == w]:
-            self.running.pop(who).close()
+        kill(self.fs.pop(w), *[self.running.pop(it) for it in list(self.running) if it[0] == w])
         if event:
             self.recorder.event(event, w, **more)
 

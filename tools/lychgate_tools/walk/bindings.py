@@ -5,14 +5,13 @@ Every quick model that must hold is walked, or named here: `lychgate walk` print
 
 from __future__ import annotations
 
-import logging
 import re
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
-from unittest import mock
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 
-from lychgate.core import lock
+from lychgate.disk.wal import ROTATE_BYTES
 from lychgate_tools.check.manifest import Model
+from lychgate_tools.simulator.target import ENGINE, SimulatedEngine
 from lychgate_tools.tlc import cfg
 from lychgate_tools.walk import (
     dead_tasks,
@@ -26,8 +25,8 @@ from lychgate_tools.walk import (
     store as walk_store,
     wal,
 )
-from lychgate_tools.walk.graph import Graph
 from lychgate_tools.walk.compare import EngineBinding
+from lychgate_tools.walk.graph import Graph
 
 SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
     "MCLock": dead_tasks.DeadTasksBinding,
@@ -86,12 +85,7 @@ def plain(root: str, config: str) -> tuple[str, str]:
     return "Wal", config
 
 
-@contextmanager
-def constants(config: str) -> Iterator[None]:
+def constants(config: str) -> AbstractContextManager[None]:
     """The engine with the model's constants, the cap of the retry loop (D14), and without a log."""
     tries = int(cfg.constant(config, "MaxTries") or _TRIES)
-    with ExitStack() as stack:
-        stack.enter_context(mock.patch.object(lock, "LOCK_ATTEMPTS_MAX", tries))
-        log = logging.getLogger("lychgate.queue")
-        stack.enter_context(mock.patch.object(log, "disabled", True))
-        yield
+    return SimulatedEngine(ENGINE, tries, ROTATE_BYTES).constants()

@@ -10,35 +10,22 @@ from __future__ import annotations
 import argparse
 import gc
 import time
-from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
-from dataclasses import dataclass
+from functools import partial
+from typing import Any
 
 from lychgate_tools.check import manifest as manifests
 from lychgate_tools.check.manifest import Model
 from lychgate_tools.check.models import default_jobs
 from lychgate_tools.check.spec_dir import Spec, locate
+from lychgate_tools.parallel import each
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, seconds, table
 from lychgate_tools.walk import bindings, graph
-from lychgate_tools.walk.tour import Walk, walk
+from lychgate_tools.walk.tour import walk
 
 EXAMPLE = """lychgate walk
   lychgate walk Lock --json"""
-
-
-@dataclass(frozen=True)
-class WalkOutcome:
-    """What the state-graph test of one model found."""
-
-    model: str
-    states: int
-    walk: Walk
-    seconds: float
-    path: tuple[str, ...]  # of a failure: its steps, and what changed in the last of them
-
-    @property
-    def coverage(self) -> float:
-        return 100 * self.walk.walked / self.walk.edges if self.walk.edges else 100.0
+_COUNTS = ("model", "states", "edges", "walked", "steps")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -54,20 +41,25 @@ def run(args: argparse.Namespace) -> int:
     spec = locate(args.spec)
     models, left_out = _chosen(spec, args.models, args.states_max)
     toolchain.find()  # fetched once, before several processes would
-    outcomes = _walk_all(spec, models, args.jobs or default_jobs("quick"))
-    code = ExitCode.OK if all(o.walk.complete for o in outcomes) else ExitCode.SHORT
+    by_size = sorted(models, key=lambda model: -(model.distinct or 0))
+    found = {}
+    with Progress("testing", len(models), "models") as progress:
+        for it in each(by_size, partial(_test, spec), args.jobs or default_jobs("quick"), None):
+            found[it["model"]] = it
+            progress.update(len(found), it["model"])
+    rows = [found[model.name] for model in models]
+    is_short = any(it["failure"] or it["walked"] < it["edges"] for it in rows)
+    code = ExitCode.SHORT if is_short else ExitCode.OK
     if args.json:
-        print_json({"models": [_json(outcome) for outcome in outcomes], "not_walked": left_out})
+        print_json({"models": rows, "not_walked": left_out})
         return code
-    headers = ("model", "states", "edges", "walked", "steps", "coverage", "time")
-    print(table(headers, [_row(outcome) for outcome in outcomes]))
+    print(table((*_COUNTS, "coverage", "time"), map(_row, rows)))
     for name, reason in left_out.items():
         print(f"not walked: {name}, {reason}")
-    for outcome in outcomes:
-        if outcome.walk.failure is not None:
-            print(f"\n{outcome.model}: {outcome.walk.failure[1]}")
-            print("\n".join(f"  {line}" for line in outcome.path))
-            print(f"again: lychgate walk {outcome.model}")
+    for it in rows:
+        if failure := it["failure"]:
+            print(f"\n{it['model']}: {failure['message']}", *failure["path"], sep="\n  ")
+            print(f"again: lychgate walk {it['model']}")
     return code
 
 
@@ -90,24 +82,7 @@ def _chosen(spec: Spec, names: list[str], states_max: int) -> tuple[list[Model],
     return chosen, {}
 
 
-def _walk_all(spec: Spec, models: list[Model], jobs: int) -> list[WalkOutcome]:
-    found: dict[str, WalkOutcome] = {}
-    with ProcessPoolExecutor(max_workers=jobs) as pool, Progress("walk", unit="models") as progress:
-        progress.total = len(models)
-        by_size = sorted(models, key=lambda model: -(model.distinct or 0))
-        futures: dict[Future[WalkOutcome], str] = {
-            pool.submit(walk_model, spec, model): model.name for model in by_size
-        }
-        waiting = set(futures)
-        while waiting:
-            done, waiting = wait(waiting, timeout=0.5, return_when=FIRST_COMPLETED)
-            for future in done:
-                found[futures[future]] = future.result()
-            progress.update(len(found), ", ".join(sorted(futures[future] for future in waiting)))
-    return [found[model.name] for model in models]
-
-
-def walk_model(spec: Spec, model: Model) -> WalkOutcome:
+def _test(spec: Spec, model: Model) -> dict[str, Any]:
     """Walk one model to its end, or to the first edge on which engine and model part ways."""
     begun = time.monotonic()
     root, config = bindings.plain(model.module, spec.config(model.config))
@@ -123,8 +98,17 @@ def walk_model(spec: Spec, model: Model) -> WalkOutcome:
     side = bindings.SIDES[root](found, config)
     with bindings.constants(config):
         done = walk(found, side)
-    path = () if done.failure is None else _explain(found, done.failure[0])
-    return WalkOutcome(model.name, len(found.states), done, time.monotonic() - begun, path)
+    failure = done.failure
+    return {
+        "model": model.name,
+        "states": len(found.states),
+        "edges": done.edges,
+        "walked": done.walked,
+        "coverage": round(100 * done.walked / done.edges, 2) if done.edges else 100.0,
+        "steps": done.steps,
+        "seconds": round(time.monotonic() - begun, 1),
+        "failure": failure and {"message": failure[1], "path": _explain(found, failure[0])},
+    }
 
 
 def _explain(found: graph.Graph, path: list[tuple[int, str, int]]) -> tuple[str, ...]:
@@ -139,27 +123,5 @@ def _explain(found: graph.Graph, path: list[tuple[int, str, int]]) -> tuple[str,
     return tuple(lines)
 
 
-def _row(outcome: WalkOutcome) -> tuple[object, ...]:
-    return (
-        outcome.model,
-        outcome.states,
-        outcome.walk.edges,
-        outcome.walk.walked,
-        outcome.walk.steps,
-        f"{outcome.coverage:.1f} %",
-        seconds(outcome.seconds),
-    )
-
-
-def _json(outcome: WalkOutcome) -> dict[str, object]:
-    failure = outcome.walk.failure
-    return {
-        "model": outcome.model,
-        "states": outcome.states,
-        "edges": outcome.walk.edges,
-        "walked": outcome.walk.walked,
-        "coverage": round(outcome.coverage, 2),
-        "steps": outcome.walk.steps,
-        "seconds": round(outcome.seconds, 1),
-        "failure": None if failure is None else {"message": failure[1], "path": outcome.path},
-    }
+def _row(it: dict[str, Any]) -> tuple[object, ...]:
+    return *map(it.get, _COUNTS), f"{it['coverage']:.1f} %", seconds(it["seconds"])

@@ -4,7 +4,7 @@ two states."""
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Protocol
 
 from lychgate_tools.tlc.values import render
@@ -36,7 +36,7 @@ class EngineBinding(ABC):
 
     def __init__(self, graph: Graph, config: str) -> None:
         self.graph = graph
-        self.steps = Steps(graph, self.who)
+        self._allowed: dict[int, frozenset[tuple[str, str]]] = {}
 
     def value(self, state: int, variable: str) -> Any:
         return self.graph.value(state, variable)
@@ -45,6 +45,26 @@ class EngineBinding(ABC):
         """Who takes the step of an edge: the one whose program counter moves, if it is one."""
         found = changed(self.value(source, "pc"), self.value(target, "pc"))
         return str(found[0]) if len(found) == 1 else ""
+
+    def allowed(self, state: int) -> frozenset[tuple[str, str]]:
+        """Who may do what here. A step that changes nothing counts for everybody."""
+        if state not in self._allowed:
+            self._allowed[state] = frozenset(
+                ("" if target == state else self.who(state, action, target), action)
+                for action, target in self.graph.edges[state]
+            )
+        return self._allowed[state]
+
+    def check_steps(self, state: int, would: Iterable[tuple[str, str]]) -> None:
+        """Raises Mismatch when the engine would take a step that has no edge."""
+        allowed = self.allowed(state)
+        for who, action in would:
+            if (who, action) not in allowed and ("", action) not in allowed:
+                known = ", ".join(sorted(a for w, a in allowed if w == who)) or "nothing"
+                raise Mismatch(
+                    "the engine takes a step that the model cannot\n"
+                    f"- model  {who}: {known}\n+ engine {who}: {action}"
+                )
 
     def can_be_built(self, state: int) -> bool:
         """Whether the engine can be put into this state without a way to it."""
@@ -80,20 +100,6 @@ def compare_views(engine: View, model: View) -> None:
     raise Mismatch("engine and model differ\n" + "\n".join(lines))
 
 
-class Bijection:
-    """Inode numbers of model and engine, one to one."""
-
-    def __init__(self) -> None:
-        self._to: dict[int, int] = {0: 0}
-        self._from: dict[int, int] = {0: 0}
-
-    def pair(self, what: str, model: int, engine: int) -> None:
-        if self._to.setdefault(model, engine) != engine or (
-            self._from.setdefault(engine, model) != model
-        ):
-            raise Mismatch(f"{what} is inode {engine}, in the model {model}, by {self._to}")
-
-
 class InodeLabels:
     """Numbers for inodes in the order of their first mention: equal on both sides exactly when
     the same places lead to the same inodes."""
@@ -103,35 +109,6 @@ class InodeLabels:
 
     def of(self, inode: object) -> int:
         return self._found.setdefault(inode, len(self._found) + 1)
-
-
-class Steps:
-    """Whose step each edge is, and which steps have an edge (by state, worked out once)."""
-
-    def __init__(self, graph: Graph, who: Callable[[int, str, int], str]) -> None:
-        self._graph = graph
-        self.who = who
-        self._allowed: dict[int, frozenset[tuple[str, str]]] = {}
-
-    def allowed(self, state: int) -> frozenset[tuple[str, str]]:
-        """Who may do what here. A step that changes nothing counts for everybody."""
-        if state not in self._allowed:
-            self._allowed[state] = frozenset(
-                ("" if target == state else self.who(state, action, target), action)
-                for action, target in self._graph.edges[state]
-            )
-        return self._allowed[state]
-
-    def check(self, state: int, would: Iterable[tuple[str, str]]) -> None:
-        """Raises Mismatch when the engine would take a step that has no edge."""
-        allowed = self.allowed(state)
-        for who, action in would:
-            if (who, action) not in allowed and ("", action) not in allowed:
-                known = ", ".join(sorted(a for w, a in allowed if w == who)) or "nothing"
-                raise Mismatch(
-                    "the engine takes a step that the model cannot\n"
-                    f"- model  {who}: {known}\n+ engine {who}: {action}"
-                )
 
 
 def changed(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[str]:

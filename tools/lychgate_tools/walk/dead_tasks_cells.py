@@ -38,21 +38,35 @@ def line_of(record: str) -> bytes:
 
 
 class Cells:
-    """Cells to bytes and back, for the records of one model."""
+    """Cells to bytes and back, for the records of one model. A line is cut in its middle."""
 
-    def __init__(self, records: list[str]) -> None:
+    def __init__(self, records: list[str], line_of: Callable[[str], bytes] = line_of) -> None:
         self._bytes: dict[str, bytes] = {"0": bytes(CELL)}
         for record in records:
             line = line_of(record)
-            self._bytes[f"{record}<"], self._bytes[f"{record}>"] = line[:CELL], line[CELL:]
-        self._names = {data: name for name, data in self._bytes.items()}
+            middle = len(line) // 2
+            self._bytes[f"{record}<"], self._bytes[f"{record}>"] = line[:middle], line[middle:]
 
     def to_bytes(self, cells: tuple[str, ...]) -> bytes:
         return b"".join(self._bytes[cell] for cell in cells)
 
     def to_cells(self, data: bytes) -> tuple[str, ...]:
-        parts = [data[start : start + CELL] for start in range(0, len(data), CELL)]
-        return tuple(self._names.get(part, f"?{part[:12]!r}") for part in parts)
+        """The cells of a content; what is none of them stands in the last place as it is."""
+        found: list[str] = []
+        while data:
+            for name, cell in self._bytes.items():
+                if data.startswith(cell):
+                    found.append(name)
+                    data = data[len(cell) :]
+                    break
+            else:
+                return (*found, f"?{data!r}")
+        return tuple(found)
+
+    def without_last(self, data: bytes) -> bytes:
+        """What a write that stops inside its last line leaves: all but one cell."""
+        last = self.to_cells(data)[-1]
+        return data[: -len(self._bytes[last])]
 
 
 def ids_in(data: bytes) -> list[str]:

@@ -12,20 +12,12 @@ from lychgate.core.stats import Stats
 from lychgate.core.steps import CloseLock
 from lychgate.disk.dead_tasks import Attempt, DeadStore
 from lychgate.disk.format import record_id
-from lychgate.disk.names import dead_data_name, dead_lock_name, staging_name
 from lychgate_tools.simulator.fs import SimFs
-from lychgate_tools.simulator.stepped import SteppedCall
+from lychgate_tools.simulator.stepped import SteppedCall, kill
+from lychgate_tools.simulator.target import PATH, PREFIX
 from lychgate_tools.tlc.values import render
 from lychgate_tools.walk.compare import Mismatch
 from lychgate_tools.walk.dead_tasks_cells import Cells, ids_in, line_of
-
-DIRECTORY = "s"
-PREFIX = "p-"
-FILES = {
-    "live": f"/{DIRECTORY}/{dead_data_name(PREFIX)}",
-    "tmp": f"/{DIRECTORY}/{staging_name(dead_data_name(PREFIX))}",
-    "lock": f"/{DIRECTORY}/{dead_lock_name(PREFIX)}",
-}
 
 
 class DeadTasksWorker:
@@ -33,7 +25,7 @@ class DeadTasksWorker:
 
     def __init__(self, fs: SimFs) -> None:
         self.fs = fs
-        self.store = DeadStore(f"/{DIRECTORY}", PREFIX, fs, Stats())
+        self.store = DeadStore(PATH, PREFIX, fs, Stats())
         self.calls: dict[str, SteppedCall] = {}
         self.opened: dict[tuple[str, str], int] = {}  # (fiber, role) -> descriptor
         self.inherited: int | None = None
@@ -47,6 +39,12 @@ class DeadTasksWorker:
         for fd in [fd for fd in child.fs._fds if fd != child.inherited]:
             child.fs.close(fd)
         return child
+
+    def kill(self) -> None:
+        kill(self.fs, *self.calls.values())
+
+    def inode(self, fd: int | None) -> int:
+        return 0 if fd is None else self.fs._fds[fd].node.number
 
     @property
     def lock_fd(self) -> int | None:

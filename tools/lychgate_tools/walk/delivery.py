@@ -45,13 +45,12 @@ from lychgate.delivery.steps import (
     ReadMeta,
     ReadSegment,
 )
-from lychgate_conformance.crash.state import Content, crash_state_of
-from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.fs import SimFs
-
+from lychgate_tools.simulator.starts import machine_with
+from lychgate_tools.simulator.stepped import kill
 from lychgate_tools.walk.compare import Mismatch, compare_views
 from lychgate_tools.walk.delivery_cells import FOOTER_BYTES, segment_bytes
-from lychgate_tools.walk.delivery_view import DIRECTORY, LOADING, DeliveryModel, engine_memory
+from lychgate_tools.walk.delivery_view import LOADING, DeliveryModel, engine_memory
 from lychgate_tools.walk.delivery_worker import (
     Change,
     DeliveryCall,
@@ -77,17 +76,13 @@ class DeliveryWorld:
     def __init__(self, model: DeliveryModel, state: int) -> None:
         self._model = model
         self._worker: DeliveryWorker | None = None
-        files: dict[str, Content] = {f"{DIRECTORY[1:]}/.keep": b""}
-        for name, data in model.files(state).items():
-            files[f"{DIRECTORY[1:]}/{name}"] = data
         mark = model.mark(state, _BOOT)
-        if mark is not None:
-            files[f"{DIRECTORY[1:]}/{LOCK}"] = mark
-        self._machine = Machine(crash_state_of(files), boot=f"boot-{_BOOT}")
+        files = model.files(state) | ({} if mark is None else {LOCK: mark})
+        self._machine = machine_with(files, f"boot-{_BOOT}")
 
     def close(self) -> None:
         if self._worker is not None:
-            self._worker.kill()
+            kill(self._worker.fs, self._worker.call)
             self._worker = None
 
     # --- following an edge ----------------------------------------------------------------------

@@ -32,19 +32,16 @@ from lychgate.delivery.limits import Limits
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.results import Claim, Claimed, Enqueued
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, segment_name
-from lychgate_conformance.crash.state import Content, crash_state_of
-from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.fs import SimFs
-
+from lychgate_tools.simulator.starts import BOOT, machine_with
+from lychgate_tools.simulator.target import PATH
 from lychgate_tools.tlc.cfg import constant
+from lychgate_tools.tlc.values import mapping
 from lychgate_tools.walk.compare import EngineBinding, Mismatch, compare_views
 from lychgate_tools.walk.delivery_cells import STANDINGS
-from lychgate_tools.walk.delivery_view import DIRECTORY
 from lychgate_tools.walk.graph import Graph
-from lychgate_tools.walk.wal_view import items
 
 _TICK_MS = 1000
-_BOOT = "boot-1"
 _STATES = {letter: state for state, letter in STANDINGS.items()}
 _REFUSALS = frozenset((Result.ALREADY_DONE, Result.NOT_CLAIMED, Result.CLAIM_LOST))
 
@@ -54,10 +51,10 @@ class LeasesWorld:
 
     def __init__(self, side: DeliveryLeasesBinding, state: int) -> None:
         self._side = side
-        self._machine = Machine(crash_state_of(self._files(state)), boot=_BOOT)
+        self._machine = machine_with(self._files(state))
         self._set_clock(state)
         self._fs = SimFs(self._machine)
-        self._queue = DeliveryPrograms(DIRECTORY, Limits(), self._fs)
+        self._queue = DeliveryPrograms(PATH, Limits(), self._fs)
         run(self._queue.open(), self._fs)
 
     def close(self) -> None:
@@ -66,7 +63,7 @@ class LeasesWorld:
     def _set_clock(self, state: int) -> None:
         self._machine.clock = self._side.value(state, "now") * _TICK_MS / 1000
 
-    def _files(self, state: int) -> dict[str, Content]:
+    def _files(self, state: int) -> dict[str, bytes]:
         data, event, place = b"", 0, Place(1, 1, 0)
         for s, item in self._side.items(state).items():
             if item["st"] in _STATES:
@@ -80,11 +77,11 @@ class LeasesWorld:
         high = self._side.value(state, "next") - 1
         manifest = Manifest(1, 1, len(data), high) if data else Manifest(1, 0, 0, high)
         files: dict[str, bytes] = {
-            LOCK: clean_mark(_BOOT), FORMAT: FORMAT_MARKER, MANIFEST: encode_manifest(manifest)
+            LOCK: clean_mark(BOOT), FORMAT: FORMAT_MARKER, MANIFEST: encode_manifest(manifest)
         }  # fmt: skip
         if data:
             files[segment_name(1, 1)] = data
-        return {f"{DIRECTORY[1:]}/{name}": content for name, content in files.items()}
+        return files
 
     # --- following an edge ----------------------------------------------------------------------
 
@@ -106,7 +103,7 @@ class LeasesWorld:
             delay = item["length"] * _TICK_MS
             self._expect(self._queue.retry(s, delay, receipt), Result.OK)
         else:
-            ended = dict(items(side.value(target, "ended")))[s]
+            ended = mapping(side.value(target, "ended"))[s]
             receipt = ended[0] if ended else None
             self._expect(self._finish(s, item["st"], item["reason"], receipt), Result.OK)
 
@@ -174,7 +171,7 @@ class DeliveryLeasesBinding(EngineBinding):
         self.attempts_max = int(constant(config, "AttemptMax"))
 
     def items(self, state: int) -> Mapping[int, Mapping[str, Any]]:
-        return dict(items(self.value(state, "item")))
+        return mapping(self.value(state, "item"))
 
     def claimable(self, state: int) -> int | None:
         """The item that the model would claim."""

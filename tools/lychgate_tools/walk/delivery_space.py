@@ -23,15 +23,13 @@ from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.results import Claimed, Enqueued
 from lychgate.delivery.segments import segment_name
 from lychgate.delivery.state import Item, Ledger
-from lychgate_conformance.crash.state import crash_state_of
-from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.fs import SimFs
-
+from lychgate_tools.simulator.starts import files_on, machine_with
+from lychgate_tools.simulator.target import PATH
 from lychgate_tools.tlc.cfg import constant
 from lychgate_tools.tlc.values import parse
 from lychgate_tools.walk.compare import EngineBinding, Mismatch, View, compare_views
 from lychgate_tools.walk.delivery_cells import STANDINGS
-from lychgate_tools.walk.delivery_view import DIRECTORY
 from lychgate_tools.walk.graph import Graph
 
 
@@ -40,9 +38,9 @@ class SpaceWorld:
 
     def __init__(self, side: DeliverySpaceBinding) -> None:
         self._side = side
-        self._machine = Machine(crash_state_of({f"{DIRECTORY[1:]}/.keep": b""}))
+        self._machine = machine_with({})
         self._fs = SimFs(self._machine)
-        self._queue = DeliveryPrograms(DIRECTORY, side.limits, self._fs)
+        self._queue = DeliveryPrograms(PATH, side.limits, self._fs)
         run(self._queue.open(), self._fs)
 
     def close(self) -> None:
@@ -107,13 +105,10 @@ class SpaceWorld:
 
     def _on_disk(self) -> int:
         """Bytes of the selected generation; what a compaction has left behind is gone."""
-        nodes, log = self._machine.disk.nodes, self._queue._log
-        entries = self._machine.directory(DIRECTORY).entries
+        files, log = files_on(self._machine), self._queue._log
         names = [segment_name(log.generation, segment.number) for segment in log.segments]
-        assert set(entries) - {".keep"} == {
-            "queue.lock", "queue.format", "queue.manifest", *names
-        }  # fmt: skip
-        return sum(len(nodes[entries[name]].data) for name in names)
+        assert set(files) == {"queue.lock", "queue.format", "queue.manifest", *names}
+        return sum(len(files[name]) for name in names)
 
     def _check_refusals(self, state: int) -> None:
         """What has no edge is refused: payloads for which there is no room with that of their

@@ -20,7 +20,10 @@ from lychgate.delivery.steps import (
 )
 from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.starts import files_on
+from lychgate_tools.simulator.target import PATH
 from lychgate_tools.tlc.cfg import constant
+from lychgate_tools.tlc.values import mapping
 from lychgate_tools.walk.compare import EngineBinding, InodeLabels, View
 from lychgate_tools.walk.delivery_cells import (
     Cells,
@@ -37,9 +40,7 @@ from lychgate_tools.walk.delivery_cells import (
     whole,
 )
 from lychgate_tools.walk.graph import Graph
-from lychgate_tools.walk.wal_view import items
 
-DIRECTORY = "/q"
 LOADING = ("down", "SetMark", "ListQueue", "ReadMeta", "ReadSegment", "corrupt")
 """Where an instance has no memory yet, or none that it would use."""
 
@@ -69,11 +70,11 @@ class DeliveryModel(EngineBinding):
 
     def names(self, state: int) -> list[str]:
         """The names that are there, in their order."""
-        return sorted(name for name, inode in items(self.value(state, "fs")["dir"]) if inode)
+        return sorted(name for name, inode in self.value(state, "fs")["dir"].items() if inode)
 
-    def standing(self, state: int) -> dict[int, str]:
+    def standing(self, state: int) -> Mapping[int, str]:
         """Per number of an item its state."""
-        return dict(items(self.value(state, "me")["st"]))
+        return mapping(self.value(state, "me")["st"])
 
     def may_change(self, state: int) -> list[tuple[int, str]]:
         """`Allowed` of the spec: which number may go over into which state."""
@@ -110,8 +111,8 @@ class DeliveryModel(EngineBinding):
         if out == "part":
             fronts = {cells[-1] for cells in self._changed(source, target)}
             return next((s, t) for s, t in allowed if fronts & {f"i{s}{t}<", f"e{s}{t}<"})
-        before, after = dict(items(self.value(source, "may"))), self.value(target, "may")
-        grown = [(s, t) for s, t in allowed if t in dict(items(after))[s] - before[s]]
+        before, after = mapping(self.value(source, "may")), self.value(target, "may")
+        grown = [(s, t) for s, t in allowed if t in mapping(after)[s] - before[s]]
         return grown[0] if grown else next((s, t) for s, t in allowed if t == "c")
 
     # --- disks ----------------------------------------------------------------------------------
@@ -189,7 +190,7 @@ class DeliveryModel(EngineBinding):
     def _next(self, state: int, labels: InodeLabels) -> tuple[object, ...]:
         """The next step of the program, with what it is about."""
         fs, me, pc = self.value(state, "fs"), self.value(state, "me"), self.pc(state)
-        at = {role: labels.of(inode) if inode else 0 for role, inode in items(fs["fd"])}
+        at = {role: labels.of(inode) if inode else 0 for role, inode in fs["fd"].items()}
         phase, _, step = pc.rpartition(".")
         if phase in _METAS:
             final, staged = _METAS[phase], f"{_METAS[phase]}.tmp"
@@ -233,18 +234,14 @@ class DeliveryModel(EngineBinding):
     ) -> dict[str, object]:
         """Files, mark and next step of the engine; `rest` says how it stands between calls."""
         labels, found = InodeLabels(), dict[str, object]()
-        inodes = dict(machine.directory(DIRECTORY).entries)
-        lock = inodes.pop(LOCK, None)
-        del inodes[".keep"]
-        files = {name: bytes(machine.disk.nodes[inode].data) for name, inode in inodes.items()}
+        inodes, files = machine.directory(PATH).entries, files_on(machine)
+        found["mark is clean"] = files.pop(LOCK, None) == clean_mark(machine.boot)
         named = sorted((name_of(name), name) for name in files)
         for name, real in named:
             found[name] = labels.of(inodes[real]), self.cells_of(name, files[real], files)
         found["next step"] = (rest,)
         if pending is not None and fs is not None:
             found["next step"] = self._engine_next(state, fs, pending, labels, files)
-        mark = b"" if lock is None else bytes(machine.disk.nodes[lock].data)
-        found["mark is clean"] = mark == clean_mark(machine.boot)
         return found
 
     def _engine_next(
@@ -264,7 +261,7 @@ class DeliveryModel(EngineBinding):
         if isinstance(op, RenameMeta):
             return op.action, name_of(op.old), name_of(op.new)
         path, fd = getattr(op, "path", None), getattr(op, "fd", None)
-        if path is not None and path != DIRECTORY:
+        if path is not None and path != PATH:
             return op.action, name_of(path)
         if fd is None:
             return (op.action,)
@@ -273,15 +270,12 @@ class DeliveryModel(EngineBinding):
         if isinstance(op, WriteMeta):
             return op.action, labels.of(number), self.cells_of("", op.data, files)
         if isinstance(op, (AppendEvent, CopyItems)):
-            name = next(n for n, i in self._entries(fs) if i == number)
+            name = next(n for n, i in fs._machine.directory(PATH).entries.items() if i == number)
             cells = added_cells(name_of(name), bytes(description.node.data), op.data)
             return op.action, labels.of(number), cells
         if op.action in ("SetMark", "ClearMark"):  # the lock file has no inode in the model
             return (op.action,)
         return op.action, labels.of(number)
-
-    def _entries(self, fs: SimFs) -> list[tuple[str, int]]:
-        return list(fs._machine.directory(DIRECTORY).entries.items())
 
     def _has_no_segment(self, state: int) -> bool:
         """Nothing is read then: the engine has no step where the model has ReadSegment."""

@@ -15,9 +15,8 @@ from lychgate.delivery.results import Claimed, Enqueued
 from lychgate.delivery.state import Ledger
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.stepped import SteppedCall
-
+from lychgate_tools.simulator.target import PATH
 from lychgate_tools.walk.delivery_cells import payload_of
-from lychgate_tools.walk.delivery_view import DIRECTORY
 
 Change = tuple[int, str]
 """A number, and the state that its item goes over to."""
@@ -67,17 +66,10 @@ class DeliveryWorker:
         self.queue: UnlimitedQueue | None = None
         self.call: DeliveryCall | None = None
 
-    def kill(self) -> None:
-        """No program of this process takes another step."""
-        self.fs.kill()
-        if self.call is not None:
-            self.call.close()
-            self.call = None
-
     # --- calls ----------------------------------------------------------------------------------
 
     def open(self) -> None:
-        self.queue = UnlimitedQueue(DIRECTORY, self._limits, self.fs)
+        self.queue = UnlimitedQueue(PATH, self._limits, self.fs)
         self._begin("open", None, self.queue.open())
 
     def begin(self, entry: str) -> None:

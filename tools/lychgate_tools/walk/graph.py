@@ -16,7 +16,9 @@ import json
 import os
 import re
 import tempfile
-from collections.abc import Callable, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -28,8 +30,7 @@ from lychgate_tools.ui import ExitCode, UserError
 _FORMAT = 1
 _EDGE = re.compile(r'(-?\d+) -> (-?\d+) \[label="([^"]*)"')
 _STATE = re.compile(r'(-?\d+) \[label="((?:[^"\\]|\\.)*)"(,style = filled)?\]')
-_EXTENDS = re.compile(r"^EXTENDS((?:\s+\w+\s*,)*\s+\w+)", re.M)
-_LEADS_TO = re.compile(r"\bINSTANCE (\w+)")
+_EXTENDS = re.compile(r"(?:^EXTENDS|\bINSTANCE)((?:\s+\w+\s*,)*\s+\w+)", re.M)
 _ESCAPE = re.compile(r"\\(.)")
 
 
@@ -52,31 +53,14 @@ class Graph:
             parsed[index] = parse(self.texts[variable][index])
         return parsed[index]
 
-    def parents(self) -> list[tuple[int, str] | None]:
-        """A breadth-first tree: how each state is first reached, None for initial states."""
-        found: dict[int, tuple[int, str] | None] = {state: None for state in self.initial}
-        queue = list(self.initial)
-        for state in queue:
-            for action, target in self.edges[state]:
-                if target not in found:
-                    found[target] = (state, action)
-                    queue.append(target)
-        assert len(found) == len(self.states), "TLC reaches every state that it prints"
-        return [found[state] for state in range(len(self.states))]
 
-
-def load(
-    modules: Mapping[str, str],
-    root: str,
-    config: str,
-    on_progress: Callable[[int], None] | None = None,
-) -> Graph:
+def load(modules: Mapping[str, str], root: str, config: str) -> Graph:
     """The graph of a model, from the cache or from TLC."""
     path = toolchain.cache_dir() / f"graph-{_digest(modules, root, config)}.json.gz"
     cached = _read(path)
     if cached is not None:
         return cached
-    graph = _from_tlc(modules, root, config, on_progress)
+    graph = _from_tlc(modules, root, config)
     _write(path, graph)
     return graph
 
@@ -89,18 +73,12 @@ def _digest(modules: Mapping[str, str], root: str, config: str) -> str:
         name = todo.pop()
         if name in modules and name not in needed:
             needed[name] = modules[name]
-            todo += _LEADS_TO.findall(_EXTENDS.sub(_one_each, modules[name]))
+            todo += re.findall(r"\w+", " ".join(_EXTENDS.findall(modules[name])))
     text = json.dumps([_FORMAT, root, sorted(needed.items()), config])
     return hashlib.sha256(text.encode("utf-8")).hexdigest()[:24]
 
 
-def _one_each(match: re.Match[str]) -> str:
-    return "".join(f"\nINSTANCE {name.strip()}" for name in match[1].split(","))
-
-
-def _from_tlc(
-    modules: Mapping[str, str], root: str, config: str, on_progress: Callable[[int], None] | None
-) -> Graph:
+def _from_tlc(modules: Mapping[str, str], root: str, config: str) -> Graph:
     with tempfile.TemporaryDirectory(prefix="lychgate-graph-") as place:
         dump = Path(place) / "graph"
         task = Task(
@@ -113,7 +91,7 @@ def _from_tlc(
             extra=("-dump", "dot,actionlabels", str(dump)),
         )
         with Runner(toolchain.find()) as runner:
-            run = runner.run(task, on_progress)
+            run = runner.run(task)
         if run.verdict.outcome != "ok":
             raise UserError(f"no graph of {root}: TLC says {run.verdict.said}", ExitCode.SHORT)
         with dump.with_suffix(".dot").open(encoding="utf-8") as lines:
@@ -128,59 +106,23 @@ def _from_tlc(
 
 def parse_dump(lines: Iterator[str]) -> Graph:
     """Read TLC's dot file. Values wrap at 80 columns: `/\\` at a line's start parts variables."""
-    numbers: dict[str, int] = {}
-    rows: dict[int, str] = {}
-    initial: list[int] = []
-    pairs: dict[tuple[int, str, int], None] = {}
-
-    def number(name: str) -> int:
-        return numbers.setdefault(name, len(numbers))
-
+    numbers: dict[str, int] = defaultdict(lambda: len(numbers))
+    texts: dict[str, dict[str, int]] = defaultdict(dict)
+    rows: dict[int, tuple[int, ...]] = {}
+    edges: dict[int, dict[tuple[str, int], None]] = defaultdict(dict)
+    initial: set[int] = set()
     for line in lines:
-        edge = _EDGE.match(line)
-        if edge:
-            source, target, action = edge.groups()
-            pairs[number(source), action, number(target)] = None
-            continue
-        state = _STATE.match(line)
-        if state:
-            name, label, filled = state.groups()
-            rows[number(name)] = _ESCAPE.sub(_unescape, label)
-            if filled:
-                initial.append(number(name))
-    return _columns(rows, initial, pairs)
-
-
-def _unescape(match: re.Match[str]) -> str:
-    return "\n" if match[1] == "n" else match[1]
-
-
-def _columns(
-    rows: Mapping[int, str], initial: list[int], pairs: Mapping[tuple[int, str, int], None]
-) -> Graph:
-    if not rows:
-        return Graph((), {}, [], [], [])
-    split = [_variables(rows[state]) for state in range(len(rows))]
-    variables = tuple(sorted(split[0]))
-    indexes: dict[str, dict[str, int]] = {name: {} for name in variables}
-    states = [
-        tuple(indexes[name].setdefault(values[name], len(indexes[name])) for name in variables)
-        for values in split
-    ]
-    edges: list[list[tuple[str, int]]] = [[] for _ in states]
-    for source, action, target in pairs:
-        edges[source].append((action, target))
-    texts = {name: list(indexes[name]) for name in variables}
-    return Graph(variables, texts, states, sorted(set(initial)), edges)
-
-
-def _variables(label: str) -> dict[str, str]:
-    found: dict[str, str] = {}
-    for part in re.split(r"(?:\A|\n)/\\ ", label):
-        if part:
-            name, _, value = part.partition(" = ")
-            found[name] = value
-    return found
+        if edge := _EDGE.match(line):
+            edges[numbers[edge[1]]][edge[3], numbers[edge[2]]] = None
+        elif state := _STATE.match(line):
+            label = _ESCAPE.sub(lambda it: "\n" if it[1] == "n" else it[1], state[2])
+            values = sorted(it.partition(" = ") for it in re.split(r"(?:\A|\n)/\\ ", label) if it)
+            row = (texts[name].setdefault(value, len(texts[name])) for name, _, value in values)
+            rows[numbers[state[1]]] = tuple(row)
+            if state[3]:
+                initial.add(numbers[state[1]])
+    states, out = [rows[it] for it in numbers.values()], [[*edges[it]] for it in numbers.values()]
+    return Graph(tuple(texts), {it: list(texts[it]) for it in texts}, states, sorted(initial), out)
 
 
 def _read(path: Path) -> Graph | None:
@@ -188,13 +130,8 @@ def _read(path: Path) -> Graph | None:
         with gzip.open(path, "rt", encoding="utf-8") as file:
             data = json.load(file)
         edges = [[(str(action), int(target)) for action, target in out] for out in data["edges"]]
-        graph = Graph(
-            tuple(data["variables"]),
-            {str(name): list(texts) for name, texts in data["texts"].items()},
-            [tuple(row) for row in data["states"]],
-            list(data["initial"]),
-            edges,
-        )
+        states = [tuple(row) for row in data["states"]]
+        graph = Graph(tuple(data["variables"]), data["texts"], states, data["initial"], edges)
     except (OSError, EOFError, ValueError, KeyError, TypeError):
         return None  # missing, or damaged: made again
     return graph if len(graph.states) == len(edges) else None
@@ -202,23 +139,10 @@ def _read(path: Path) -> Graph | None:
 
 def _write(path: Path, graph: Graph) -> None:
     """Keep the graph, if the cache can be written; several commands may do so at once."""
-    data = {
-        "variables": graph.variables,
-        "texts": graph.texts,
-        "states": graph.states,
-        "initial": graph.initial,
-        "edges": graph.edges,
-    }
-    try:
+    data = {name: value for name, value in vars(graph).items() if name != "_values"}
+    with suppress(OSError):  # a read-only cache only costs time
         path.parent.mkdir(parents=True, exist_ok=True)
-        handle, name = tempfile.mkstemp(dir=path.parent, prefix=path.name)
-        try:
-            os.close(handle)
-            with gzip.open(name, "wt", encoding="utf-8", compresslevel=3) as file:
+        with tempfile.TemporaryDirectory(dir=path.parent) as place:
+            with gzip.open(f"{place}/graph", "wt", encoding="utf-8", compresslevel=3) as file:
                 json.dump(data, file, separators=(",", ":"))
-            os.replace(name, path)
-        except BaseException:
-            os.unlink(name)
-            raise
-    except OSError:
-        pass  # a read-only cache only costs time
+            os.replace(f"{place}/graph", path)

@@ -23,14 +23,11 @@ from lychgate.disk.lines import LineScanner
 from lychgate.disk.names import wal_name
 from lychgate.disk.wal import Wal
 from lychgate.records import JSON
-from lychgate_conformance.crash.state import crash_state_of
-from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.fs import SimFs
-
+from lychgate_tools.simulator.starts import files_on, machine_with
+from lychgate_tools.simulator.target import PATH, PREFIX
 from lychgate_tools.walk.compare import EngineBinding, Mismatch, changed, compare_views
 
-_DIRECTORY = "/s"
-_PREFIX = "p-"
 _TICK_S = 1e-6
 
 Id = tuple[int, int]
@@ -42,7 +39,7 @@ class _IdsProcess:
     def __init__(self, fs: SimFs) -> None:
         self.fs = fs
         self.ids = TaskIds(fs)
-        self.wal = Wal(_DIRECTORY, _PREFIX, 1e9, fs, self.ids, Stats())
+        self.wal = Wal(PATH, PREFIX, 1e9, fs, self.ids, Stats())
 
     def fork(self) -> _IdsProcess:
         """The child has the parent's memory."""
@@ -71,7 +68,7 @@ class IdsWorld:
 
     def __init__(self, model: EngineBinding, state: int) -> None:
         self._value = model.value
-        self._machine = Machine(crash_state_of({f"{_DIRECTORY[1:]}/.keep": b""}))
+        self._machine = machine_with({})
         self._machine.clock = self._value(state, "clock") * _TICK_S
         self._known: dict[str, Id] = {}
         self._files = 0
@@ -89,12 +86,12 @@ class IdsWorld:
     def _put(self, ids: frozenset[Id]) -> None:
         """A file without an owner."""
         self._files += 1
-        name = wal_name(_PREFIX, "20260101", self._files, bytes(8))
+        name = wal_name(PREFIX, "20260101", self._files, bytes(8))
         for stamp, draw in ids:
             self._known[f"{stamp:020d}-{draw:016x}"] = stamp, draw
         texts = [text for text, known in self._known.items() if known in ids]
         if texts:
-            node = self._machine.disk.create(self._machine.directory(_DIRECTORY).number, name)
+            node = self._machine.disk.create(self._machine.directory(PATH).number, name)
             self._machine.disk.write(node.number, 0, b"".join(map(_line, texts)))
 
     def _start(self, w: Any) -> _IdsProcess:
@@ -170,8 +167,8 @@ class IdsWorld:
     def _on_disk(self) -> set[str]:
         """Every id that stands in a file, in whatever record."""
         found: set[str] = set()
-        for inode in self._machine.directory(_DIRECTORY).entries.values():
-            for line in LineScanner().feed(bytes(self._machine.disk.nodes[inode].data)):
+        for data in files_on(self._machine).values():
+            for line in LineScanner().feed(data):
                 record = None if line.body is None else parse_wal(line.body)
                 assert record is not None, "the engine writes whole lines"
                 found.add(record.task_id)

@@ -23,21 +23,20 @@ from lychgate import DeadTasksLockTimeout, StorageError
 from lychgate.backend import Call
 from lychgate.queue import lifecycle, requeue, run_loop
 from lychgate.queue.driver import Run
-from lychgate.queue.job import Job, to_json
 from lychgate.queue.policy import Limits
-from lychgate.records import DeadTask
-
 from lychgate_tools.tlc.cfg import constant
-from lychgate_tools.tlc.values import ModelValue
 from lychgate_tools.walk.compare import EngineBinding, Mismatch, View, changed, compare_views
 from lychgate_tools.walk.graph import Graph
 from lychgate_tools.walk.queue_worker import (
-    NOW,
     QueueProgram,
     QueueWorker,
     SharedStore,
+    attempt,
+    dead_job,
     declared,
-    take_first,
+    enqueue,
+    id_text,
+    stored_job,
 )
 
 _EFFECTS = {
@@ -55,10 +54,6 @@ _NEXT = {
 }  # fmt: skip
 
 
-def _text(identity: tuple[ModelValue, int]) -> str:
-    return f"{identity[0]}/{identity[1]}"
-
-
 class QueueWorld:
     """The engine in one state of the graph."""
 
@@ -67,21 +62,17 @@ class QueueWorld:
         self._store = SharedStore()
         self._workers: dict[Any, QueueWorker] = {}
         assert not self._value(state, "up"), "a state without workers can be built"
-        self._store.used = {_text(i) for i in self._value(state, "used")}
+        self._store.used = {id_text(i) for i in self._value(state, "used")}
         for i, entry in self._value(state, "task").items():
             if entry["now"]:
-                self._store.tasks[_text(i)] = self._stored(i, self._value(state, "count")[i])
-                self._store.owners[_text(i)] = None
+                self._unowned(i, **self._value(state, "count")[i])
         for i, entry in self._value(state, "dead").items():
             if entry["now"]:
-                context = self._stored(i, {"runs": 1, "deaths": 0, "open": False})
-                name = str(i[0])
-                self._store.dead[_text(i)] = DeadTask(_text(i), name, 1, context, "E", "", NOW)
+                self._store.dead[id_text(i)] = dead_job(i, id_text(i))
 
-    def _stored(self, i: tuple[ModelValue, int], count: Any) -> dict[str, object]:
-        link = f"{i[0]}/{i[1] - 1}" if i[1] else None
-        runs, deaths = count["runs"], count["deaths"]
-        return to_json(Job(str(i[0]), (), {}, NOW, runs, deaths, count["open"], link))
+    def _unowned(self, i: Any, **count: Any) -> None:
+        self._store.used.add(id_text(i))
+        self._store.tasks[id_text(i)], self._store.owners[id_text(i)] = stored_job(i, **count), None
 
     def close(self) -> None:
         for worker in self._workers.values():
@@ -95,7 +86,7 @@ class QueueWorld:
             (w,) = up2 - up
             model = self._model
             self._workers[w] = QueueWorker(w, self._store, model.registry, model.limits)
-            self._workers[w].load()
+            self._workers[w].take_in(run_loop.load(self._workers[w].core))
         elif action in ("Stop", "Kill", "RunKills"):
             (w,) = up - up2
             self._leave(w, gently=action == "Stop")
@@ -104,20 +95,19 @@ class QueueWorld:
                 worker.whole(run_loop.turn(worker.core))
         elif action == "Enqueue":
             (i,) = self._value(target, "used") - self._value(source, "used")
-            self._enqueue(self._value(target, "at")[i], str(i[0]))
+            worker = self._workers[self._value(target, "at")[i]]
+            worker.whole(enqueue(worker.core, self._model.targets[str(i[0])]))
         elif action == "EnqueueElsewhere":
             (i,) = self._value(target, "used") - self._value(source, "used")
-            self._store.used.add(_text(i))
-            self._store.tasks[_text(i)] = self._stored(i, {"runs": 0, "deaths": 0, "open": False})
-            self._store.owners[_text(i)] = None
+            self._unowned(i)
         elif action == "Adopt":
             at, at2 = self._value(source, "at"), self._value(target, "at")
             w = next(at2[i] for i in at if at[i] != at2[i])
-            self._workers[w].adopt()
+            self._workers[w].take_in(run_loop.take_in(self._workers[w].core))
         elif action == "Forget":
             before, after = self._value(source, "dead"), self._value(target, "dead")
             (i,) = [i for i in before if before[i]["now"] and not after[i]["now"]]
-            del self._store.dead[_text(i)]
+            del self._store.dead[id_text(i)]
         else:
             self._fiber_step(source, action, target)
 
@@ -128,34 +118,24 @@ class QueueWorld:
             worker.whole(run_loop.leave(worker.core))
         worker.end()
 
-    def _enqueue(self, w: Any, job: str) -> None:
-        core = self._workers[w].core
-        spec, entry, due = lifecycle.entry(core, self._model.targets[job], (), {}, None, None)
-        if not core.admit():
-            raise Mismatch(f"{w} takes no more tasks")
-        self._workers[w].whole(lifecycle.enqueue(core, spec, entry, due))
-
     def _fiber_step(self, source: int, action: str, target: int) -> None:
         (p,) = changed(self._value(source, "pc"), self._value(target, "pc"))
         worker, i = self._workers[p[0]], self._value(target, "cur")[p]
         if action == "TakeExhausted":
             loading, worker.loading = worker.loading, None
-            if loading is None or loading.task_id != _text(i):
-                raise Mismatch(f"the start of {p[0]} does not give up {_text(i)}")
+            if loading is None or loading.task_id != id_text(i):
+                raise Mismatch(f"the start of {p[0]} does not give up {id_text(i)}")
             worker.fibers[p] = loading
             return
         if action == "Count":
-            item = take_first(worker.core, _text(i))
-            if item is None:
-                raise Mismatch(f"no fiber of {p[0]} may take {_text(i)}")
-            worker.begin(p, lifecycle.attempt(worker.core, item), item.task_id)
+            worker.begin(p, attempt(worker.core, id_text(i)), id_text(i))
         elif action == "AddDeadAgain":
-            context, error = worker.core.to_dead_letter.pop(_text(i))
-            program = lifecycle.dead_letter(worker.core, _text(i), context, error)
-            worker.begin(p, program, _text(i))
+            context, error = worker.core.to_dead_letter.pop(id_text(i))
+            program = lifecycle.dead_letter(worker.core, id_text(i), context, error)
+            worker.begin(p, program, id_text(i))
             return
         elif action == "RetryDead":
-            worker.begin(p, requeue.retry_dead(worker.core, _text(i)), _text(i))
+            worker.begin(p, requeue.retry_dead(worker.core, id_text(i)), id_text(i))
             self._effect(worker, p, "find_dead_task", "")
             action = "Count"  # its next effect is an `add_task`, too
         self._effect(worker, p, _EFFECTS[action], action)
@@ -194,7 +174,7 @@ class QueueWorld:
                 would.append((str(p), _NEXT[pc]))
             elif p[0] in self._workers:
                 would += self._takes(str(p), self._workers[p[0]])
-        self._model.steps.check(state, would)
+        self._model.check_steps(state, would)
 
     def _takes(self, p: str, worker: QueueWorker) -> list[tuple[str, str]]:
         """What an idle fiber would do with the tasks that wait."""
@@ -206,7 +186,7 @@ class QueueWorld:
         task, at, count = (self._value(state, name) for name in ("task", "at", "count"))
         found: dict[str, object] = {
             "dead": frozenset(
-                _text(i) for i, entry in self._value(state, "dead").items() if entry["now"]
+                id_text(i) for i, entry in self._value(state, "dead").items() if entry["now"]
             ),
             "up": self._value(state, "up"),
         }
@@ -214,12 +194,12 @@ class QueueWorld:
             if entry["now"]:
                 runs = tuple(count[i][name] for name in ("runs", "open", "deaths"))
                 owner = at[i] if at[i] in self._value(state, "ready") else None
-                found[f"task {_text(i)}"] = str(owner), runs
+                found[f"task {id_text(i)}"] = str(owner), runs
         for w in self._value(state, "up"):
-            found[f"memory of {w}"] = frozenset(map(_text, self._value(state, "ready")[w]))
+            found[f"memory of {w}"] = frozenset(map(id_text, self._value(state, "ready")[w]))
         for p, pc in self._value(state, "pc").items():
             if pc != "idle":
-                found[f"fiber {p}"] = pc, _text(self._value(state, "cur")[p])
+                found[f"fiber {p}"] = pc, id_text(self._value(state, "cur")[p])
         return found
 
     def _engine_view(self, state: int) -> View:

@@ -8,23 +8,24 @@ business, so it knows nothing of durability.
 from __future__ import annotations
 
 import math
-import threading
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
 from lychgate.backend import CHANGES, Abilities, Call
-from lychgate.queue import run_loop
+from lychgate.queue import lifecycle
 from lychgate.queue.clock import SystemClock
 from lychgate.queue.driver import Effect, Program, drive
+from lychgate.queue.job import Job, Phase, to_json
 from lychgate.queue.policy import Limits
-from lychgate.queue.job import Item, Phase
-from lychgate.queue.scheduler import Core, Wakeups
+from lychgate.queue.scheduler import Core
 from lychgate.queue.task import Registry
 from lychgate.records import DeadTask
+from lychgate_tools.simulator.queue_calls import new_queue
 from lychgate_tools.simulator.stepped import SteppedProgram
 from lychgate_tools.tlc.cfg import constant
+from lychgate_tools.walk.compare import Mismatch
 
 NOW = 1_700_000_000.0
 ABILITIES = Abilities(
@@ -52,12 +53,27 @@ def declared(config: str, **options: Any) -> tuple[Registry, dict[str, Any]]:
     return registry, targets
 
 
-def new_core(registry: Registry, limits: Limits) -> Core:
-    """The empty memory of a queue, which takes tasks."""
-    nothing = Wakeups(lambda: None, lambda: None, lambda: None)
-    core = Core(ABILITIES, registry, limits, StillClock(), threading.RLock(), nothing)
-    core.taking = True
-    return core
+def id_text(i: Any) -> str:
+    """The engine's id for one of the model: a job, and how often it was requeued."""
+    return f"{i[0]}/{i[1]}"
+
+
+def stored_job(i: Any, runs: int = 0, deaths: int = 0, open: bool = False) -> dict[str, object]:
+    """The job of an id of the model, with the model's counts, as a backend stores it."""
+    link = id_text((i[0], i[1] - 1)) if i[1] else None
+    return to_json(Job(str(i[0]), (), {}, NOW, runs, deaths, open, link))
+
+
+def dead_job(i: Any, text: str) -> DeadTask:
+    return DeadTask(text, str(i[0]), 1, stored_job(i, runs=1), "E", "", NOW)
+
+
+def enqueue(core: Core, target: Any) -> Program[str]:
+    """The program that enqueues a job."""
+    spec, entry, due = lifecycle.entry(core, target, (), {}, None, None)
+    if not core.admit():
+        raise Mismatch("the queue takes no more tasks")
+    return lifecycle.enqueue(core, spec, entry, due)
 
 
 def successor(task_id: str) -> str:
@@ -66,15 +82,17 @@ def successor(task_id: str) -> str:
     return f"{job}/{int(number) + 1}"
 
 
-def take_first(core: Core, task_id: str) -> Item | None:
-    """What a queue takes, were this task the first of those that wait."""
+def attempt(core: Core, task_id: str) -> Program[Any]:
+    """The program that runs a task, were this task the first of those that wait."""
     ready, suspects, item = core._ready, core._suspects, core._items[task_id]
     core._ready = deque(i for i in ready if i is item)
     core._suspects = deque(i for i in suspects if i is item)
     taken = core.take()
     core._ready = deque(i for i in ready if i is not item)
     core._suspects = deque(i for i in suspects if i is not item)
-    return taken
+    if taken is None:
+        raise Mismatch(f"no fiber may take {task_id}")
+    return lifecycle.attempt(core, taken)
 
 
 @dataclass
@@ -152,25 +170,18 @@ class QueueWorker:
     def __init__(self, w: object, store: SharedStore, registry: Registry, limits: Limits) -> None:
         self.w = w
         self.store = store
-        self.core = new_core(registry, limits)
+        self.core = new_queue(StillClock(), registry, limits, ABILITIES)
         self.fibers: dict[object, QueueProgram] = {}
         self.loading: QueueProgram | None = None  # gives up what took too many workers with it
 
-    def load(self) -> None:
-        """Start: the first call of `load` and, unless something is to be given up, all of it."""
-        self._take_in(QueueProgram(run_loop.load(self.core), ""))
-
-    def _take_in(self, loading: QueueProgram) -> None:
-        self.loading = loading
+    def take_in(self, program: Program[Any]) -> None:
+        """Start, or adopt tasks: the first call and, unless a task is dead-lettered, all of it."""
+        self.loading = loading = QueueProgram(program, "")
         if loading.resume(self.perform(loading.step)):
             assert isinstance(loading.step, Call), "it moves a task to the dead-letter store"
             loading.task_id = str(loading.step.args[0])
         else:
             self.loading = None
-
-    def adopt(self) -> None:
-        """Take over what nobody owns while it runs; it may have to be given up at once, too."""
-        self._take_in(QueueProgram(run_loop.take_in(self.core), ""))
 
     def begin(self, p: object, program: Program[Any], task_id: str) -> None:
         """A program for a fiber, up to its first effect."""

@@ -42,6 +42,7 @@ from lychgate_tools.walk.sql_graph import due
 
 _CLOCK = {"Advance", "JumpBack", "Drift", "ChangeLimit"}
 _QUEUE = {"RunOk", "RunFails"}
+_ENDS = {"Finish": "finish", "Retry": "retry", "DeadLetter": "dead_letter"}
 
 
 class SqlWorld:
@@ -117,6 +118,8 @@ class SqlWorld:
     def step(self, source: int, action: str, target: int) -> None:
         if action in _CLOCK:
             self._set_clock(target)
+        elif action in _ENDS:
+            self._ends(source, target, _ENDS[action])
         elif action not in _QUEUE:
             getattr(self, f"_do_{action}")(source, target)
 
@@ -252,15 +255,6 @@ class SqlWorld:
         (i,) = changed(before, after)
         breaks = "commit" if self._lost(source, target) else ""
         self._call(self._end(before[i], i, how, source), breaks)
-
-    def _do_Finish(self, source: int, target: int) -> None:
-        self._ends(source, target, "finish")
-
-    def _do_Retry(self, source: int, target: int) -> None:
-        self._ends(source, target, "retry")
-
-    def _do_DeadLetter(self, source: int, target: int) -> None:
-        self._ends(source, target, "dead_letter")
 
     def _do_Leave(self, source: int, target: int) -> None:
         w = self._who(source, target, "held")

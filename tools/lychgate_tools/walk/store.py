@@ -26,23 +26,29 @@ import errno
 from typing import Any
 
 from lychgate.core.lock import UNFINISHED_MARK, clean_mark
-from lychgate.disk.format import dead_line, record_id, wal_add_line
+from lychgate.disk.format import dead_line, wal_add_line
 from lychgate.disk.lines import LineScanner
-from lychgate.disk.names import dead_data_name, dead_lock_name, is_wal_name, wal_name
+from lychgate.disk.names import is_wal_name, wal_name
 from lychgate.disk.wal_file import Replay
-from lychgate.queue import lifecycle
-from lychgate.queue.job import Job, to_json
-from lychgate.records import JSON, DeadTask
-from lychgate_conformance.crash.state import Content, crash_state_of
+from lychgate.records import JSON
 from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.fs import SimFs
-
+from lychgate_tools.simulator.starts import files_on, machine_with
+from lychgate_tools.simulator.target import PATH, PREFIX
 from lychgate_tools.walk.compare import EngineBinding, Mismatch, View, changed, compare_views
+from lychgate_tools.walk.dead_tasks_cells import FILES, ids_in
 from lychgate_tools.walk.graph import Graph
-from lychgate_tools.walk.queue_worker import NOW, declared, take_first
-from lychgate_tools.walk.store_worker import DIRECTORY, PREFIX, ComposedWorker, QueueThread
+from lychgate_tools.walk.queue_worker import (
+    attempt,
+    dead_job,
+    declared,
+    enqueue,
+    id_text,
+    stored_job,
+)
+from lychgate_tools.walk.store_worker import ComposedWorker, QueueThread
 
-_LIVE, _LOCK = (f"{DIRECTORY}/{name(PREFIX)}" for name in (dead_data_name, dead_lock_name))
+_LIVE, _LOCK = FILES["live"], FILES["lock"]
 _AT = {
     "add_dead_task": "add", "remove_dead_tasks": "drop", "remove_task": "remove", "sync": "sync",
     "AppendRecord": "add.AppendRecord", "FsyncData": "add.FsyncData", "CloseData": "add.Unlock",
@@ -80,28 +86,15 @@ class ComposedWorld:
 
     def _mount(self, state: int) -> Machine:
         """An empty directory at the beginning, else what a crash has left."""
-        files: dict[str, Content] = {f"{DIRECTORY[1:]}/.keep": b""}
-        if not self._value(state, "up"):
-            now = [i for i, entry in self._value(state, "task").items() if entry["now"]]
-            if now:
-                name = wal_name(PREFIX, "20260101", 1, bytes(8))
-                lines = [wal_add_line(JSON, self._text(i), self._job(i), None) for i in now]
-                files[f"{DIRECTORY[1:]}/{name}"] = b"".join(lines)
-            lines = [dead_line(JSON, self._dead(i)) for i in self._value(state, "live")]
-            files[_LIVE[1:]], files[_LOCK[1:]] = b"".join(lines), UNFINISHED_MARK
-        return Machine(crash_state_of(files))
-
-    def _text(self, i: Any) -> str:
-        text = f"{i[0]}/{i[1]}"
-        self._ids[text] = i
-        return text
-
-    def _job(self, i: Any) -> dict[str, object]:
-        link = f"{i[0]}/{i[1] - 1}" if i[1] else None
-        return to_json(Job(str(i[0]), (), {}, NOW, retry_of=link))
-
-    def _dead(self, i: Any) -> DeadTask:
-        return DeadTask(self._text(i), str(i[0]), 1, self._job(i), "E", "", NOW)
+        if self._value(state, "up"):
+            return machine_with({})
+        now = [i for i, entry in self._value(state, "task").items() if entry["now"]]
+        self._ids = {id_text(i): i for i in (*now, *self._value(state, "live"))}
+        lines = [dead_line(JSON, dead_job(i, id_text(i))) for i in self._value(state, "live")]
+        files = {_LIVE: b"".join(lines), _LOCK: UNFINISHED_MARK}
+        if lines := [wal_add_line(JSON, id_text(i), stored_job(i), None) for i in now]:
+            files[wal_name(PREFIX, "20260101", 1, bytes(8))] = b"".join(lines)
+        return machine_with(files)
 
     # --- following an edge ----------------------------------------------------------------------
 
@@ -124,11 +117,7 @@ class ComposedWorld:
     def _append_new(self, source: int, target: int) -> None:
         (i,) = self._value(target, "used") - self._value(source, "used")
         worker = self._workers[self._value(target, "at")[i]]
-        core, job = worker.core, self._model.targets[str(i[0])]
-        spec, entry, due = lifecycle.entry(core, job, (), {}, None, None)
-        if not core.admit():
-            raise Mismatch("the queue takes no more tasks")
-        self._ids[str(worker.whole(lifecycle.enqueue(core, spec, entry, due)))] = i
+        self._ids[str(worker.whole(enqueue(worker.core, self._model.targets[str(i[0])])))] = i
 
     def _fsync(self, source: int, target: int) -> None:
         """The sync of a worker whose tasks become durable, or whose removals do."""
@@ -144,7 +133,7 @@ class ComposedWorld:
             self._run(worker, p, self._value(target, "cur")[p], fails=action == "RunFails")
             return
         if action == "AppendSuccessor":
-            self._revive(worker, p, source, target)
+            self._requeue(worker, p, source, target)
             return
         fiber = worker.fibers[p]
         if action == "StoreFails":
@@ -157,21 +146,17 @@ class ComposedWorld:
 
     def _run(self, worker: ComposedWorker, p: Any, i: Any, fails: bool) -> None:
         text = next(text for text in worker.waiting() if self._ids[text] == i)
-        item = take_first(worker.core, text)
-        if item is None:
-            raise Mismatch(f"no fiber of {p[0]} may take {text}")
-        fiber = worker.begin(p, lifecycle.attempt(worker.core, item), text)
+        fiber = worker.begin(p, attempt(worker.core, text), text)
         fiber.until("run")
         if fiber.at != "run":
             raise Mismatch(f"{p} does not run {text}, but comes to {fiber.at}")
         fiber.answer(ValueError("a run that fails") if fails else None, None)
 
-    def _revive(self, worker: ComposedWorker, p: Any, source: int, target: int) -> None:
+    def _requeue(self, worker: ComposedWorker, p: Any, source: int, target: int) -> None:
         i = self._value(target, "cur")[p]
         text = next(text for text in self._dead_ids() if self._ids[text] == i)
-        dead = DeadTask(text, str(i[0]), 1, self._job(i), "E", "", NOW)
         known = worker.waiting()
-        fiber = worker.revive(p, dead)
+        fiber = worker.requeue(p, dead_job(i, text))
         fiber.until("sync")
         (new,) = worker.waiting() - known
         (self._ids[new],) = self._value(target, "used") - self._value(source, "used")
@@ -186,7 +171,7 @@ class ComposedWorld:
             action = _STEPS.get(pc) or pc.partition(".")[2]
             if action and (action != "LockTry" or not isinstance(holder, tuple)):
                 would.append((str(p), action))
-        self._model.steps.check(state, would)
+        self._model.check_steps(state, would)
 
     def _model_view(self, state: int) -> View:
         holder, at = self._value(state, "holder"), self._value(state, "at")
@@ -208,7 +193,7 @@ class ComposedWorld:
         return found
 
     def _engine_view(self) -> View:
-        lock = self._machine.look_up(_LOCK)
+        lock = self._machine.look_up(f"{PATH}/{_LOCK}")
         assert lock is not None, "the lock file is never unlinked"
         held = self._machine.locks.get(lock.number)
         holders = [str(w) for w, worker in self._workers.items() if worker.fs.has(held)]
@@ -238,20 +223,17 @@ class ComposedWorld:
             if own is not None and own.file is not None:
                 owners[own.file.path] = str(w)
         found: dict[str, str] = {}
-        for name, inode in self._machine.directory(DIRECTORY).entries.items():
+        for name, data in files_on(self._machine).items():
             if is_wal_name(PREFIX, name):
                 replay = Replay()
-                for line in LineScanner().feed(bytes(self._machine.disk.nodes[inode].data)):
+                for line in LineScanner().feed(data):
                     replay.take(line)
-                owner = owners.get(f"{DIRECTORY}/{name}", "")
+                owner = owners.get(f"{PATH}/{name}", "")
                 found.update((text, owner) for text in replay.live)
         return found
 
     def _dead_ids(self) -> list[str]:
-        live = self._machine.look_up(_LIVE)
-        lines = [] if live is None else LineScanner().feed(bytes(live.data))
-        bodies = [line.body for line in lines if line.body is not None]
-        return [(record_id(body) or b"").decode("ascii") for body in bodies]
+        return ids_in(files_on(self._machine).get(_LIVE, b""))
 
 
 class StoreBinding(EngineBinding):

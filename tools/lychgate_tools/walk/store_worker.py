@@ -15,17 +15,16 @@ from lychgate.core.driver import run
 from lychgate.disk.backend import DiskPrograms
 from lychgate.queue import requeue, run_loop
 from lychgate.queue.driver import Effect, Program
-from lychgate.queue.policy import Limits
 from lychgate.queue.job import Phase
+from lychgate.queue.policy import Limits
 from lychgate.queue.task import Registry
 from lychgate.records import JSON, DeadTask
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.queue_calls import new_queue
 from lychgate_tools.simulator.stepped import SteppedCall, SteppedProgram
+from lychgate_tools.simulator.target import PATH, PREFIX
+from lychgate_tools.walk.queue_worker import ABILITIES, StillClock
 
-from lychgate_tools.walk.queue_worker import new_core
-
-DIRECTORY = "/s"
-PREFIX = "p-"
 _NEVER_S = 1e9
 
 
@@ -101,8 +100,8 @@ class ComposedWorker:
 
     def __init__(self, fs: SimFs, registry: Registry) -> None:
         self.fs = fs
-        self.disk = DiskPrograms(DIRECTORY, PREFIX, _NEVER_S, JSON, fs)
-        self.core = new_core(registry, Limits(crashes_max=1000))
+        self.disk = DiskPrograms(PATH, PREFIX, _NEVER_S, JSON, fs)
+        self.core = new_queue(StillClock(), registry, Limits(crashes_max=1000), ABILITIES)
         self.fibers: dict[Any, QueueThread] = {}
 
     def open(self) -> None:
@@ -130,7 +129,7 @@ class ComposedWorker:
         fiber = self.fibers[p] = QueueThread(self, program, task_id)
         return fiber
 
-    def revive(self, p: object, dead: DeadTask) -> QueueThread:
+    def requeue(self, p: object, dead: DeadTask) -> QueueThread:
         """`retry_dead` from the moment at which it has found the dead task."""
 
         def add(dead_id: str) -> Program[str]:

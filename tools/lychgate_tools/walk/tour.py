@@ -13,11 +13,14 @@ lead to it. `EngineBinding.rebuilds` names these actions.
 from __future__ import annotations
 
 import traceback
-from collections.abc import Callable
-from dataclasses import dataclass, field
+from collections.abc import Mapping
+from contextlib import closing
+from dataclasses import dataclass
 
-from lychgate_tools.walk.compare import EngineBinding, Mismatch, World
+from lychgate_tools.walk.compare import EngineBinding, Mismatch
 from lychgate_tools.walk.graph import Graph
+
+Edge = tuple[int, str, int]
 
 
 @dataclass
@@ -27,17 +30,14 @@ class Walk:
     edges: int
     walked: int = 0
     steps: int = 0
-    skipped: dict[str, int] = field(default_factory=dict)
-    failure: tuple[list[tuple[int, str, int]], str] | None = None
+    failure: tuple[list[Edge], str] | None = None
 
     @property
     def complete(self) -> bool:
         return self.failure is None and self.walked == self.edges
 
 
-def walk(
-    graph: Graph, side: EngineBinding, on_progress: Callable[[int], None] = lambda walked: None
-) -> Walk:
+def walk(graph: Graph, side: EngineBinding) -> Walk:
     """Walk every edge that leads from one state to another. Self-loops change nothing and are
     stutters of the spec, except where the engine takes a step in them: none does."""
     done = Walk(edges=0)
@@ -49,39 +49,22 @@ def walk(
         rebuilt.update((target, action) for action, target in edges if action in side.rebuilds)
         done.edges += len(edges)
         done.walked += len(edges) - len(untried[-1])
-    tree = _tree(graph, side.starts())
-    assert all(tree.above[state] is None for state in rebuilt), "what a crash leaves can be built"
-    for state, action in rebuilt.items():
-        if not _is_built(side, state, action, done):
-            return done
-    for state in tree.order:
-        while untried[state]:
-            path = tree.path(state)
-            world = side.world(path[0][0] if path else state)
-            try:
-                _follow(graph, world, path, state, untried, done)
-            except Exception as error:
-                assert done.failure is not None
-                done.failure = (done.failure[0], _said(error))
-                return done
-            finally:
-                world.close()
-            on_progress(done.walked)
-    return done
-
-
-def _is_built(side: EngineBinding, state: int, action: str, done: Walk) -> bool:
-    """Whether the engine finds what a crash has left."""
-    world = side.world(state)
-    done.steps += 1
+    above = _tree(graph, side.starts())
+    assert all(above[state] is None for state in rebuilt), "what a crash leaves can be built"
+    path: list[Edge] = []
     try:
-        world.compare(state)
-        return True
+        for state, action in rebuilt.items():
+            path = [(state, action, state)]
+            done.steps += 1
+            with closing(side.world(state)) as world:
+                world.compare(state)
+        for state in above:
+            while untried[state]:
+                path = []
+                _follow(side, above, state, untried, path, done)
     except Exception as error:
-        done.failure = ([(state, action, state)], _said(error))
-        return False
-    finally:
-        world.close()
+        done.failure = path, _said(error)
+    return done
 
 
 def _said(error: Exception) -> str:
@@ -95,55 +78,39 @@ def _said(error: Exception) -> str:
 
 
 def _follow(
-    graph: Graph,
-    world: World,
-    path: list[tuple[int, str, int]],
+    side: EngineBinding,
+    above: Mapping[int, Edge | None],
     state: int,
     untried: list[list[tuple[str, int]]],
+    path: list[Edge],
     done: Walk,
 ) -> None:
-    taken: list[tuple[int, str, int]] = []
-    done.failure = (taken, "")
-    for edge in path:
-        taken.append(edge)
-        world.step(*edge)
-        done.steps += 1
-    if not path:
-        world.compare(state)
-    while untried[state]:
-        action, target = untried[state].pop()
-        taken.append((state, action, target))
-        world.step(state, action, target)
-        world.compare(target)
-        done.steps += 1
-        done.walked += 1
-        state = target
-    done.failure = None
+    """Go to a state, and on along untried edges. `path` gets each edge before it is taken."""
+    way: list[Edge] = []
+    while edge := above[state]:
+        way.append(edge)
+        state = edge[0]
+    with closing(side.world(state)) as world:
+        if not way:
+            world.compare(state)
+        while way or untried[state]:
+            is_new = not way
+            path.append((state, *untried[state].pop()) if is_new else way.pop())
+            world.step(*path[-1])
+            state = path[-1][2]
+            if is_new:
+                world.compare(state)
+                done.walked += 1
+            done.steps += 1
 
 
-class _Tree:
-    """Breadth-first from the starts: how each state is first reached."""
-
-    def __init__(self) -> None:
-        self.order: list[int] = []
-        self.above: dict[int, tuple[int, str] | None] = {}
-
-    def path(self, state: int) -> list[tuple[int, str, int]]:
-        found: list[tuple[int, str, int]] = []
-        while (step := self.above[state]) is not None:
-            found.append((step[0], step[1], state))
-            state = step[0]
-        return found[::-1]
-
-
-def _tree(graph: Graph, starts: list[int]) -> _Tree:
-    tree = _Tree()
-    tree.order = list(starts)
-    tree.above = {state: None for state in starts}
-    for state in tree.order:
+def _tree(graph: Graph, starts: list[int]) -> dict[int, Edge | None]:
+    """Breadth-first from the starts: the edge by which each state is first reached."""
+    above: dict[int, Edge | None] = dict.fromkeys(starts)
+    for state in (order := list(starts)):
         for action, target in graph.edges[state]:
-            if target not in tree.above:
-                tree.above[target] = (state, action)
-                tree.order.append(target)
-    assert len(tree.order) == len(graph.states), "every state is reached"
-    return tree
+            if target not in above:
+                above[target] = state, action, target
+                order.append(target)
+    assert len(above) == len(graph.states), "every state is reached"
+    return above

@@ -46,14 +46,16 @@ from lychgate.core.steps import (
     UnlinkWal,
 )
 from lychgate.disk.names import wal_name
-from lychgate_conformance.crash.state import Content, crash_state_of
 from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.fs import SimFs
-
-from lychgate_tools.walk.compare import Mismatch, compare_views
+from lychgate_tools.simulator.starts import files_on, machine_with
+from lychgate_tools.simulator.stepped import kill
+from lychgate_tools.simulator.target import PATH, PREFIX
+from lychgate_tools.tlc.values import mapping
+from lychgate_tools.walk.compare import Mismatch, changed, compare_views
 from lychgate_tools.walk.wal_cells import TORN, line_of
-from lychgate_tools.walk.wal_view import BETWEEN_CALLS, REPEATED, WalModel, items
-from lychgate_tools.walk.wal_worker import DIRECTORY, PREFIX, WalCall, WalWorker
+from lychgate_tools.walk.wal_view import BETWEEN_CALLS, REPEATED, WalModel
+from lychgate_tools.walk.wal_worker import WalCall, WalWorker
 
 _FORGIVEN = (
     "start.ClaimOpen", "start.ClaimTry", "start.ClaimCheck", "start.ReadWal",
@@ -67,7 +69,7 @@ class WalWorld:
 
     def __init__(self, model: WalModel, state: int) -> None:
         self._model, self._value = model, model.value
-        self._workers: dict[str, WalWorker | None] = {w: None for w in self._value(state, "pc")}
+        self._workers: dict[str, WalWorker] = {}
         self._names: dict[str, int] = {}  # the model's number of each name ever made
         self._boot = 1
         self._machine = self._mount(state)
@@ -76,62 +78,49 @@ class WalWorld:
                 self._workers[w] = WalWorker(SimFs(self._machine), model.eager)
 
     def close(self) -> None:
-        for worker in self._workers.values():
-            if worker is not None:
-                self._drop(worker)
+        for w in list(self._workers):
+            self._drop(w)
 
-    def _drop(self, worker: WalWorker) -> None:
-        """A process is gone: no program of it takes another step."""
-        worker.fs.kill()
-        if worker.call is not None:
-            worker.call.close()
+    def _drop(self, w: str) -> None:
+        kill(self._worker(w).fs, self._workers.pop(w).call)
 
     def _mount(self, state: int) -> Machine:
         """What a crash has left: the model's files, every other one with a torn tail."""
         fs = self._value(state, "fs")
-        files: dict[str, Content] = {f"{DIRECTORY[1:]}/.keep": b""}
-        for number, inode in items(fs["dir"]):
+        files = {}
+        for number, inode in mapping(fs["dir"]).items():
             if inode:
                 name = wal_name(PREFIX, "20260101", 1000 * self._boot + number, bytes(8))
                 self._names[name] = number
                 tail = TORN if (state + number) % 2 else b""
-                data = self._model.cells.to_bytes(fs["ino"][inode - 1]["mem"]) + tail
-                files[f"{DIRECTORY[1:]}/{name}"] = data
-        return Machine(crash_state_of(files), boot=f"boot-{self._boot}")
+                files[name] = self._model.cells.to_bytes(fs["ino"][inode - 1]["mem"]) + tail
+        return machine_with(files, boot=f"boot-{self._boot}")
 
     # --- following an edge ----------------------------------------------------------------------
 
     def step(self, source: int, action: str, target: int) -> None:
         if action == "HostCrash":
-            self._machine.crash()
             self.close()
-            self._workers = {w: None for w in self._workers}
             self._boot += 1
             self._machine = self._mount(target)
             return
         if action == "DeleteWal":
-            old, new = (self._value(state, "fs")["dir"] for state in (source, target))
-            gone = {number for number, inode in items(old) if inode != dict(items(new))[number]}
-            (name,) = (
-                name
-                for name in self._machine.directory(DIRECTORY).entries
-                if self._names.get(name) in gone
-            )
-            self._machine.unlink(f"{DIRECTORY}/{name}")
+            gone = self._renamed(source, target)
+            (name,) = (it for it in files_on(self._machine) if self._names[it] == gone)
+            self._machine.unlink(f"{PATH}/{name}")
             return
         w = self._model.who(source, action, target)
         if action == "Fork":
-            parent = next(p for n, p in self._workers.items() if n != w and p is not None)
+            parent = next(p for n, p in self._workers.items() if n != w)
             self._workers[w] = parent.fork()
         elif action in ("Kill", "Quit"):
             if self._value(source, "pc")[w] == "idle":
                 self._worker(w).end_failed_close()
-            self._drop(self._worker(w))
-            self._workers[w] = None
+            self._drop(w)
         elif action == "ListWals":
-            worker = self._workers[w] or WalWorker(SimFs(self._machine), self._model.eager)
+            worker = self._workers.get(w) or WalWorker(SimFs(self._machine), self._model.eager)
             worker.abandon()
-            worker.begin("adopt" if self._workers[w] else "start", rotates=False)
+            worker.begin("adopt" if w in self._workers else "start", rotates=False)
             self._workers[w] = worker
             self._perform(w, worker, source, action, target)
         else:
@@ -141,7 +130,7 @@ class WalWorld:
             self._perform(w, worker, source, action, target)
 
     def _worker(self, w: str) -> WalWorker:
-        worker = self._workers[w]
+        worker = self._workers.get(w)
         if worker is None:
             raise Mismatch(f"worker {w} takes a step and is down in the engine")
         return worker
@@ -227,8 +216,7 @@ class WalWorld:
         if outcome is not None and call.name == "close" and pc2 == "down":
             if worker.fs.open_descriptors():
                 raise Mismatch(f"{w} has closed and left descriptors open")
-            self._drop(worker)
-            self._workers[w] = None
+            self._drop(w)
 
     def _is_same_read(self, pc: str, op: Op[Any], result: object) -> bool:
         """A file is replayed to its end; a run of records is in one piece in these models."""
@@ -270,9 +258,12 @@ class WalWorld:
             assert worker.call is not None
             worker.call.by_size = worker.file is not None and not worker.file.suspect
             worker.opened("new", result, op.path)
-            old, new = self._value(source, "fs")["dir"], self._value(target, "fs")["dir"]
-            number = next(n for n, inode in items(new) if inode != dict(items(old))[n])
-            self._names[op.path.rpartition("/")[2]] = number
+            self._names[op.path.rpartition("/")[2]] = self._renamed(source, target)
+
+    def _renamed(self, source: int, target: int) -> int:
+        """The name that an edge creates or removes."""
+        (number,) = changed(*(mapping(self._value(it, "fs")["dir"]) for it in (source, target)))
+        return int(number)
 
     def _check_arguments(self, w: str, op: Op[Any], source: int, target: int) -> None:
         """What an op is about to do beyond its action and its file."""
@@ -307,8 +298,6 @@ class WalWorld:
         compare_views(engine, model.view(state))
         for w, worker in self._workers.items():
             between = self._value(state, "pc")[w] in BETWEEN_CALLS
-            if worker is None:
-                continue
             if worker.call is None and between:
                 self._look_around(state, w, worker)
             elif worker.call is not None and not between:
@@ -356,7 +345,7 @@ class WalWorld:
     def _check_edge(self, state: int, w: str, op: Op[Any]) -> None:
         """The model has few names and inodes; a new file that it has no room for has no edge."""
         if not isinstance(op, CreateWal) or self._model.has_room(state):
-            self._model.steps.check(state, [(w, op.action)])
+            self._model.check_steps(state, [(w, op.action)])
 
 
 class WalBinding(WalModel):

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import cache
 from typing import Any
 
 from lychgate.core.steps import AppendWal, CloseWal, CreateWal
 from lychgate_conformance.crash.machine import Machine
-
+from lychgate_tools.simulator.target import PATH
 from lychgate_tools.tlc.cfg import constant
-from lychgate_tools.tlc.values import Fn
+from lychgate_tools.tlc.values import Fn, mapping
 from lychgate_tools.walk.compare import EngineBinding, InodeLabels, Mismatch, View, changed
+from lychgate_tools.walk.dead_tasks_cells import Cells
 from lychgate_tools.walk.graph import Graph
-from lychgate_tools.walk.wal_cells import TORN, WalCells
-from lychgate_tools.walk.wal_worker import DIRECTORY, WalCall, WalWorker
+from lychgate_tools.walk.wal_cells import TORN, line_of
+from lychgate_tools.walk.wal_worker import WalCall, WalWorker
 
 ROLES = ("own", "new", "cur")
 BETWEEN_CALLS = ("idle", "dropped.FsyncWalDir")
@@ -44,8 +46,8 @@ class WalModel(EngineBinding):
         word: Any = graph.value(0, "word")
         begin: Any = graph.value(graph.initial[0], "pc")
         self.producers = {w for w, pc in begin.items() if pc == "idle"}
-        self.cells = WalCells(sorted(word))
-        self._views: dict[int, View] = {}
+        self.cells = Cells([sign + task for task in sorted(word) for sign in "+-"], line_of)
+        self.view = cache(self._view)
         self._looked: set[tuple[int, str]] = set()
 
     def who(self, source: int, action: str, target: int) -> str:
@@ -111,22 +113,17 @@ class WalModel(EngineBinding):
         fs = self.value(state, "fs")
         dirs = [*fs["dirs"], fs["dir"], fs["dwant"]]
         listed = {n for me in self.value(state, "me").values() for n in me["todo"]}
-        names = [n for n, _ in items(fs["dir"]) if n not in listed]
-        reached = {inode for d in dirs for _, inode in items(d)} | set(fs["fd"].values())
-        is_unused = any(all(dict(items(d))[n] == 0 for d in dirs) for n in names)
+        names = [n for n, _ in mapping(fs["dir"]).items() if n not in listed]
+        reached = {inode for d in dirs for _, inode in mapping(d).items()} | set(fs["fd"].values())
+        is_unused = any(all(mapping(d)[n] == 0 for d in dirs) for n in names)
         return is_unused and not reached >= set(range(1, len(fs["ino"]) + 1))
 
     # --- views ----------------------------------------------------------------------------------
 
-    def view(self, state: int) -> View:
-        """What the model shows."""
-        if state not in self._views:
-            self._views[state] = self._view(state)
-        return self._views[state]
-
     def _view(self, state: int) -> View:
+        """What the model shows."""
         fs, labels, found = self.value(state, "fs"), InodeLabels(), dict[str, object]()
-        for number, inode in items(fs["dir"]):
+        for number, inode in mapping(fs["dir"]).items():
             if inode:
                 found[f"name {number}"] = labels.of(inode), fs["ino"][inode - 1]["mem"]
         for w, pc in self.value(state, "pc").items():
@@ -146,18 +143,18 @@ class WalModel(EngineBinding):
         state: int,
         machine: Machine,
         names: Mapping[str, int],
-        workers: Mapping[str, WalWorker | None],
+        workers: Mapping[str, WalWorker],
     ) -> View:
         """What the engine shows, where the model is in a state."""
         labels, found = InodeLabels(), dict[str, object]()
-        entries = machine.directory(DIRECTORY).entries
+        entries = machine.directory(PATH).entries
         known = sorted((names[name], inode) for name, inode in entries.items() if name in names)
-        assert len(known) == len(entries) - 1, "nothing else is in the directory"
+        assert len(known) == len(entries), "nothing else is in the directory"
         for number, inode in known:
             data = bytes(machine.disk.nodes[inode].data)
             found[f"name {number}"] = labels.of(inode), self._cells_of(data)
         for w, pc in self.value(state, "pc").items():
-            worker = workers[w]
+            worker = workers.get(w)
             if worker is None:
                 found[f"next step of {w}"] = "down"
                 continue
@@ -186,7 +183,7 @@ class WalModel(EngineBinding):
             return "quit" if pc == "quit" else "between calls"
         action = worker.call.step.action
         if pc in BETWEEN_CALLS and (
-            (w, action) in self.steps.allowed(state) or self._is_excused(state, w, worker.call)
+            (w, action) in self.allowed(state) or self._is_excused(state, w, worker.call)
         ):
             return "between calls"
         return f"{action} {worker.role_of(worker.call.step)}".strip()
@@ -237,10 +234,3 @@ def _place(content: tuple[str, ...], task: str) -> int:
     """Where the record that counts for a task ends, 0 if there is none."""
     back = f"+{task}>"
     return max((n for n, cell in enumerate(content, 1) if cell == back), default=0)
-
-
-def items(function: Any) -> list[tuple[Any, Any]]:
-    """The pairs of a function; TLC prints one over 1..n as a tuple."""
-    if isinstance(function, tuple):
-        return list(enumerate(function, 1))
-    return list(function.items())

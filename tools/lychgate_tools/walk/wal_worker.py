@@ -30,11 +30,9 @@ from lychgate_conformance.crash.machine import Description
 from lychgate_conformance.crash.micro_ops import Node
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.stepped import SteppedCall
-
+from lychgate_tools.simulator.target import PATH, PREFIX
 from lychgate_tools.walk.wal_cells import line_of
 
-DIRECTORY = "/s"
-PREFIX = "p-"
 _ONE_BYTE = 1.0  # a limit that every append passes
 
 
@@ -53,7 +51,7 @@ class WalWorker:
     def __init__(self, fs: SimFs, eager: bool) -> None:
         self.fs = fs
         frequency = 0.0 if eager else 1e9
-        self.wal = Wal(DIRECTORY, PREFIX, frequency, fs, TaskIds(fs), Stats())
+        self.wal = Wal(PATH, PREFIX, frequency, fs, TaskIds(fs), Stats())
         self.call: WalCall | None = None
         self._let_go: WalFile | None = None
         self.fds: dict[str, tuple[int, str]] = {}  # own, new, cur: with their paths
