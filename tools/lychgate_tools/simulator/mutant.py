@@ -87,7 +87,7 @@ def codes_of(mutant: EngineMutant) -> tuple[tuple[FunctionType, CodeType], ...]:
         module_name, _, name = where.partition(":")
         module = importlib.import_module(f"lychgate.{module_name}")
         try:
-            function = attrgetter(name)(module)
+            function = inspect.unwrap(attrgetter(name)(module))  # behind `contextmanager`
             old, first = inspect.getsourcelines(function)
             new = patched("".join(old), (it for it in mutant.edits if it.function == where))
         except AttributeError:

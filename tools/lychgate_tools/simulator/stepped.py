@@ -53,7 +53,10 @@ def perform(op: Op[Any], fs: Fs) -> tuple[object, BaseException | None]:
         value = op.perform(fs)
     except (OSError, CancelledError) as raised:
         error = raised
-    return value, CancelledError() if isinstance(fs, SimFs) and fs.is_cancelled else error
+    if isinstance(fs, SimFs) and fs.is_cancelled:
+        cause, error = error, CancelledError()
+        error.__cause__ = cause if isinstance(cause, OSError) else None  # as in the drivers
+    return value, error
 
 
 def kill(fs: SimFs, *programs: Execution[Any, Any] | None) -> None:

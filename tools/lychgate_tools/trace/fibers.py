@@ -18,7 +18,8 @@ from itertools import islice
 from random import Random
 from typing import Any, TextIO
 
-from lychgate.core.driver import Observer, drive
+from lychgate.aio.driver import drive
+from lychgate.core.driver import Observer
 from lychgate.core.op import Op
 from lychgate.core.os_fs import OsFs
 from lychgate.core.steps import Sleep
