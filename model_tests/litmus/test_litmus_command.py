@@ -8,10 +8,11 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+
 from lychgate_conformance.blackbox.failed_state import as_json, crash_state_from
 from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.state import DIRECTORY, CrashState, Symlink, crash_state_of
 from lychgate_conformance.crash.models import find_model
+from lychgate_conformance.crash.state import DIRECTORY, CrashState, Symlink, crash_state_of
 from lychgate_tools.cli import main
 from lychgate_tools.litmus import jobs, page
 from lychgate_tools.litmus.blocklog import Bounds
@@ -32,7 +33,7 @@ def result(*states: jobs.State, untried: int = 0) -> jobs.Result:
 
 
 def state(image: CrashState, *moments: int) -> jobs.State:
-    return jobs.State(image, "", {moment: "none" for moment in moments})
+    return jobs.State(image, {moment: "none" for moment in moments})
 
 
 def give(
@@ -119,7 +120,7 @@ def test_a_state_outside_its_model_ends_with_1_and_tells_everything(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """F1: program, writes kept, the model's states."""
-    torn = jobs.State(TORN, "", {1: "7 durable writes"})
+    torn = jobs.State(TORN, {1: "7 durable writes"})
     give(monkeypatch, result(state(APPEND.start(), 0, 1), torn, untried=3))
     assert main(["litmus", "append-in-block", "--fs", "xfs"]) == 1
     said = capsys.readouterr().out
@@ -145,7 +146,7 @@ def test_an_image_that_cannot_be_mounted_is_outside_every_model(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """F1: a file system that a crash makes unusable keeps no promise at all."""
-    give(monkeypatch, result(jobs.State(None, "mnt: Structure needs cleaning", {0: "none"})))
+    give(monkeypatch, result(jobs.State("mnt: Structure needs cleaning", {0: "none"})))
     assert main(["litmus", "append-in-block", "--fs", "ext4"]) == 1
     assert "OUTSIDE any" in capsys.readouterr().out
 
@@ -170,7 +171,7 @@ def test_states_of_a_model_that_were_never_seen_are_a_figure() -> None:
 
 
 def test_images_travel_unchanged() -> None:
-    """F1: names, bytes, links between the driver and the command."""
+    """F1: names, bytes, links, through the JSON of a report."""
     contents = (DIRECTORY, b"ab\0\xff", b"ab\0\xff", Symlink("f"))
     linked = CrashState(("d", "f", "g", "s"), contents, ((1, 2),))
     assert crash_state_from(json.loads(json.dumps(as_json(linked)))) == linked

@@ -61,14 +61,14 @@ def test_the_log_has_writes_flushes_and_marks_in_order() -> None:
     """F1: and only what came while it was kept."""
     server = Server(SIZE)
     ask(server, WRITE, at(0, 1, b"x"))
-    server.control("record", None)
+    server.record()
     ask(server, WRITE, at(5, 1, b"y"))
-    server.control("mark", 0)
+    server.mark(0)
     ask(server, FSYNC, bytes(16))
-    assert server.control("log", None) == [Write(5, b"y"), Mark(0), Flush()]
+    assert server.end_log() == [Write(5, b"y"), Mark(0), Flush()]
     ask(server, FSYNC, bytes(16))
-    server.control("record", None)
-    assert server.control("log", None) == []
+    server.record()
+    assert server.end_log() == []
 
 
 def test_states_are_kept_and_put_back() -> None:
@@ -76,29 +76,29 @@ def test_states_are_kept_and_put_back() -> None:
     server = Server(SIZE)
     one, two = b"1" * BLOCK_BYTES, b"2" * BLOCK_BYTES
     ask(server, WRITE, at(0, BLOCK_BYTES, one))
-    server.control("keep", "start")
+    server.keep("start")
     ask(server, WRITE, at(0, BLOCK_BYTES, two))
-    server.control("use", "start")
-    assert server.read(0, 1) == b"1" and server.control("block", 0) == one
-    server.control("under", ({3: two}, frozenset()))
-    server.control("load", {0: two})
+    server.use("start")
+    assert server.read(0, 1) == b"1" and server.block(0) == one
+    server.under({3: two}, frozenset())
+    server.load({0: two})
     assert (server.read(0, 1), server.read(3 * BLOCK_BYTES, 1)) == (b"2", b"2")
-    server.control("load", {})
+    server.load({})
     assert server.read(0, 1) == b"1"
-    server.control("use", "start")
+    server.use("start")
     assert server.read(3 * BLOCK_BYTES, 1) == b"z"
 
 
 def test_reads_of_watched_blocks_are_noticed_unless_they_were_written_over_first() -> None:
     """F1: what an image shows depends on what was read of it, and on nothing else."""
     server = Server(SIZE)
-    server.control("under", ({}, frozenset({1, 2, 3, 4})))
-    server.control("load", {1: OLD})
+    server.under({}, frozenset({1, 2, 3, 4}))
+    server.load({1: OLD})
     server.read(0, 2 * BLOCK_BYTES)
     server.write(2 * BLOCK_BYTES, OLD)
     server.read(2 * BLOCK_BYTES, 1)
     server.write(3 * BLOCK_BYTES, b"short")  # the rest of the block is still the image's
     server.read(3 * BLOCK_BYTES, BLOCK_BYTES)
-    assert server.control("reads", None) == {1, 3}
-    server.control("load", {})
-    assert server.control("reads", None) == frozenset()
+    assert server.reads() == {1, 3}
+    server.load({})
+    assert server.reads() == frozenset()

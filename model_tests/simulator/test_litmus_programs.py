@@ -6,11 +6,12 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+
 from lychgate_conformance.crash.enumerate import Enumerator, crash_states_after
-from lychgate_conformance.crash.state import CrashState, crash_state_of
-from lychgate_conformance.crash.state_sets import Limits
 from lychgate_conformance.crash.micro_ops import ROOT, Kind, Recorder
 from lychgate_conformance.crash.models import GARBAGE, find_model
+from lychgate_conformance.crash.state import CrashState, crash_state_of
+from lychgate_conformance.crash.state_sets import Limits
 from lychgate_tools.litmus.program import (
     Litmus,
     Run,
@@ -23,7 +24,9 @@ from lychgate_tools.litmus.program import (
     states,
     step_of,
 )
-from lychgate_tools.litmus.programs import BTRFS, EXT4, LITMUS, XFS
+from lychgate_tools.litmus.programs import LITMUS
+
+EXT4, XFS, BTRFS = "ext4-ordered", "xfs", "btrfs"
 from lychgate_tools.simulator.explorer import EngineExplorer
 from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import parse_workload

@@ -17,9 +17,9 @@ from lychgate_tools.litmus.filesystems import FILE_SYSTEMS, FileSystem
 from lychgate_tools.litmus.handbook import PROGRAMS, rewritten
 from lychgate_tools.litmus.judge import Judge, Verdict
 from lychgate_tools.litmus.program import Litmus
-from lychgate_tools.litmus.programs import LITMUS
+from lychgate_tools.litmus.programs import BY_NAME
 from lychgate_tools.litmus.real import variants
-from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, table, unknown
+from lychgate_tools.ui import ExitCode, Progress, UserError, named, print_json, table
 
 EXAMPLE = """lychgate litmus append-in-block replace-no-fsync --fs ext4
   lychgate litmus --list"""
@@ -53,13 +53,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    programs = _programs(args.programs)
+    names = dict.fromkeys(args.programs or BY_NAME)
+    programs = [named("litmus program", it, BY_NAME) for it in names]
     if args.list:
         _list(programs, args.json)
         return ExitCode.OK
     if args.handbook:
         return _handbook(args.handbook)
-    systems = _systems(args.fs or ["all"])
+    chosen = [named("file system", it, FILE_SYSTEMS) for it in args.fs or () if it != "all"]
+    systems = [it for it in FILE_SYSTEMS.values() if it in chosen or "all" in (args.fs or ["all"])]
     if args.budget <= 0:
         raise UserError("--budget must be more than 0 seconds", ExitCode.USAGE)
     lacking = {system.name: jobs.missing(system) for system in systems}
@@ -145,21 +147,6 @@ def _run(
             judges[system.name][result.program].take(result)
             done += 1
             progress.update(done, f"{system.name} {result.program}")
-
-
-def _programs(names: list[str]) -> list[Litmus]:
-    known = {litmus.name: litmus for litmus in LITMUS}
-    for name in names:
-        if name not in known:
-            raise unknown("litmus program", name, known)
-    return [known[name] for name in dict.fromkeys(names)] or LITMUS
-
-
-def _systems(names: list[str]) -> list[FileSystem]:
-    for name in names:
-        if name != "all" and name not in FILE_SYSTEMS:
-            raise unknown("file system", name, FILE_SYSTEMS)
-    return [one for one in FILE_SYSTEMS.values() if "all" in names or one.name in names]
 
 
 def _list(programs: list[Litmus], as_json: bool) -> None:

@@ -1,126 +1,80 @@
 """One file system, in a process and a mount namespace of its own. Run by `jobs`, not by hand.
 
-stdin has one JSON object, the job. stdout gets one JSON line per program and variant, then a last
-one; an error is a line too. Everything it mounts, attaches and starts goes with it.
+stdin is a connection that brings the job. It takes one result per program and variant, and then an
+exit code with its reason. Everything that the driver mounts, attaches and starts goes with it.
 """
 
 from __future__ import annotations
 
-import json
 import signal
 import sys
 import time
 from collections.abc import Callable
+from contextlib import closing
+from multiprocessing.connection import Connection
 from pathlib import Path
-from types import FrameType
-from typing import Any, NoReturn
 
 from lychgate_tools.litmus import kernel, real
 from lychgate_tools.litmus.blocklog import Bounds
 from lychgate_tools.litmus.explore import Exploration
-from lychgate_tools.litmus.filesystems import FILE_SYSTEMS, FileSystem
+from lychgate_tools.litmus.fuse import Server
+from lychgate_tools.litmus.jobs import Result
 from lychgate_tools.litmus.machine import Machine
 from lychgate_tools.litmus.program import Litmus
-from lychgate_tools.litmus.programs import LITMUS
+from lychgate_tools.litmus.programs import BY_NAME
+from lychgate_tools.ui import ExitCode
 
-Send = Callable[[dict[str, Any]], None]
-
-
-def run(job: dict[str, Any], send: Send) -> None:
-    """Every program of a job, an equal share of the remaining time for each."""
-    machine = _machine(FILE_SYSTEMS[job["fs"]], Path(job["place"]))
-    try:
-        by_name = {litmus.name: litmus for litmus in LITMUS}
-        deadline = time.monotonic() + job["budget_s"]
-        for position, name in enumerate(job["programs"]):
-            now = time.monotonic()
-            share = max(0.0, deadline - now) / (len(job["programs"]) - position)
-            _run_program(machine, by_name[name], job["seed"], now + share, send)
-    finally:
-        machine.close()
-
-
-class Impossible(Exception):
-    """This machine does not let us make and mount this file system."""
-
-
-def _machine(system: FileSystem, place: Path) -> Machine:
-    """A machine with a fresh file system that can be mounted."""
-    try:
-        machine = Machine(system, place)
-    except OSError as error:
-        raise Impossible(str(error)) from error
-    try:
-        machine.make()
-        with machine.mounted():
-            return machine
-    except BaseException as error:
-        machine.close()
-        if isinstance(error, OSError):
-            raise Impossible(str(error)) from error
-        raise
+Send = Callable[[Result], None]
 
 
 def _run_program(
     machine: Machine, litmus: Litmus, seed: int, deadline: float, send: Send
 ) -> None:
     """Record and explore every variant; time that is left goes to those that had too little."""
-    machine.device.use("made")
+    machine.device.ask(Server.use, "made")
     with machine.mounted() as root:
         real.set_up(real.Directory(root), litmus.start())
-    machine.device.keep(litmus.name)
+    machine.device.ask(Server.keep, litmus.name)
     kinds = real.variants(machine.system)
     unfinished: list[tuple[str, Exploration]] = []
     for position, variant in enumerate(kinds):
         log = machine.record(litmus, variant, seed)
-        machine.device.use(litmus.name)
+        machine.device.ask(Server.use, litmus.name)
         exploration = Exploration(machine, log, Bounds(seed=seed))
         now = time.monotonic()
         if exploration.go(now + (deadline - now) / (len(kinds) - position)):
-            send(_result(litmus, variant, exploration))
+            send(exploration.stop(litmus.name, variant))
         else:
             unfinished.append((variant, exploration))
     for position, (variant, exploration) in enumerate(unfinished):
         now = time.monotonic()
-        machine.device.use(litmus.name)
+        machine.device.ask(Server.use, litmus.name)
         exploration.go(now + (deadline - now) / (len(unfinished) - position))
-        send(_result(litmus, variant, exploration))
+        send(exploration.stop(litmus.name, variant))
 
 
-def _result(litmus: Litmus, variant: str, exploration: Exploration) -> dict[str, Any]:
-    found = exploration.stop()
-    return {
-        "program": litmus.name,
-        "variant": variant,
-        "images": found.images,
-        "mounts": found.mounts,
-        "untried": found.untried,
-        "states": found.to_json(),
-    }
-
-
-def _terminate(signum: int, frame: FrameType | None) -> NoReturn:
-    sys.exit(128 + signum)
-
-
-def main() -> int:
-    signal.signal(signal.SIGTERM, _terminate)
+def main() -> None:
+    """Every program of the job, with an equal share of the remaining time for each."""
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     kernel.die_with_parent(signal.SIGTERM)
-    job = json.loads(sys.stdin.read())
-    out = sys.stdout
-
-    def send(line: dict[str, Any]) -> None:
-        out.write(json.dumps(line) + "\n")
-        out.flush()
-
+    parent, is_possible = Connection(0), False
+    system, place, programs, budget_s, seed = parent.recv()
     try:
-        run(job, send)
-    except (Impossible, OSError, RuntimeError) as error:
-        send({"error": str(error), "impossible": isinstance(error, Impossible)})
-        return 1
-    send({"end": True})
-    return 0
+        with closing(Machine(system, Path(place))) as machine:
+            machine.make()
+            with machine.mounted():
+                is_possible = True
+            deadline = time.monotonic() + budget_s
+            for position, name in enumerate(programs):
+                now = time.monotonic()
+                share = max(0.0, deadline - now) / (len(programs) - position)
+                _run_program(machine, BY_NAME[name], seed, now + share, parent.send)
+    except (OSError, RuntimeError) as error:
+        is_fault = is_possible or isinstance(error, RuntimeError)
+        parent.send((ExitCode.FAULT if is_fault else ExitCode.INCONCLUSIVE, str(error)))
+    else:
+        parent.send((ExitCode.OK, ""))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

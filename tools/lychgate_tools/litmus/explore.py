@@ -4,11 +4,8 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from itertools import chain, zip_longest
-from typing import Any
 
-from lychgate_conformance.blackbox.failed_state import as_json
 from lychgate_conformance.crash.state import CrashState
 from lychgate_tools.litmus.blocklog import (
     Blocks,
@@ -22,40 +19,26 @@ from lychgate_tools.litmus.blocklog import (
     rounds,
     windows,
 )
+from lychgate_tools.litmus.fuse import Server
+from lychgate_tools.litmus.jobs import Result, State
 from lychgate_tools.litmus.machine import Machine
 
 Choice = tuple[Window, tuple[Piece, ...]]
 
 
-@dataclass(slots=True)
-class Found:
-    """What the images of one run showed."""
-
-    images: int = 0
-    mounts: int = 0
-    untried: int = 0
-    states: dict[CrashState | str, dict[int, str]] = field(default_factory=dict)
-    """State (or why there is none): after how many steps, and which writes were kept for it."""
-
-    def to_json(self) -> list[dict[str, Any]]:
-        return [
-            {
-                "image": as_json(state) if isinstance(state, CrashState) else None,
-                "trouble": "" if isinstance(state, CrashState) else state,
-                "moments": moments,
-            }
-            for state, moments in self.states.items()
-        ]
-
-
-class Images:
-    """The images of one log, each mounted only if what it shows is not known.
+class Exploration:
+    """All choices of writes to keep, of one log. An image is mounted only if it may show news.
 
     What is shown depends on the blocks that were read and on nothing else. So an image that has
     the same content as an earlier one in every block that was read then shows the same.
     """
 
-    def __init__(self, machine: Machine, log: list[Entry], windows_of: list[Window]) -> None:
+    def __init__(self, machine: Machine, log: list[Entry], bounds: Bounds) -> None:
+        windows_of = windows(log)
+        self._left: Iterator[Choice] = _choices(windows_of, bounds)
+        self._seen: dict[frozenset[tuple[int, bytes]], CrashState | str] = {}
+        self._moments: dict[CrashState | str, dict[int, str]] = {}
+        self._mounts = 0
         self._machine = machine
         self._known: dict[int, bytes] = {}
         self._shown: dict[frozenset[int], dict[tuple[bytes | None, ...], CrashState | str]] = {}
@@ -69,20 +52,12 @@ class Images:
         self._first, self._watched = first, frozenset(pending | last.keys())
         self._known.update(first)
 
-    def lay(self) -> None:
-        """Put on the device what every image of the log has."""
-        self._machine.device.under(self._first, self._watched)
-
     def _beneath(self, number: int) -> bytes:
         if number not in self._known:
-            self._known[number] = self._machine.device.block(number)
+            self._known[number] = self._machine.device.ask(Server.block, number)
         return self._known[number]
 
-    def blocks(self, window: Window, kept: tuple[Piece, ...]) -> Blocks:
-        """The image that keeps these pieces of a window, over what every image of the log has."""
-        return overlay(kept, self._durable[window.durable], self._beneath)
-
-    def known(self, blocks: Blocks) -> CrashState | str | None:
+    def _recall(self, blocks: Blocks) -> CrashState | str | None:
         """What an image shows, if an earlier one tells."""
         for reads, shown in self._shown.items():
             found = shown.get(tuple(blocks.get(number) for number in sorted(reads)))
@@ -90,56 +65,39 @@ class Images:
                 return found
         return None
 
-    def mount(self, blocks: Blocks) -> CrashState | str:
+    def _mount(self, blocks: Blocks) -> CrashState | str:
         """What an image shows."""
         shown = self._machine.state(blocks)
-        reads = self._machine.device.reads()
+        reads = self._machine.device.ask(Server.reads)
         content = tuple(blocks.get(number) for number in sorted(reads))
         self._shown.setdefault(reads, {})[content] = shown
+        self._mounts += 1
         return shown
-
-
-class Exploration:
-    """All choices of writes to keep, of one log; may be interrupted and gone on with."""
-
-    def __init__(self, machine: Machine, log: list[Entry], bounds: Bounds) -> None:
-        self.found = Found()
-        every = windows(log)
-        self._images = Images(machine, log, every)
-        self._seen: dict[frozenset[tuple[int, bytes]], CrashState | str] = {}
-        self._left: Iterator[Choice] = _choices(every, bounds)
 
     def go(self, deadline: float) -> bool:
         """Go on until nothing is left (True) or time is up. The device has the program's start."""
-        self._images.lay()
+        self._machine.device.ask(Server.under, self._first, self._watched)
         for choice in self._left:
             if not self._try(*choice, time.monotonic() <= deadline):
                 self._left = chain([choice], self._left)
                 return False
         return True
 
-    def stop(self) -> Found:
+    def stop(self, program: str, variant: str) -> Result:
         """What was found; of the choices that are left, those that need no mount count."""
-        for choice in self._left:
-            if not self._try(*choice, False):
-                self.found.untried += 1
-        return self.found
+        untried = sum(not self._try(*choice, False) for choice in self._left)
+        states = tuple(State(*it) for it in self._moments.items())
+        return Result(program, variant, len(self._seen), self._mounts, untried, states)
 
     def _try(self, window: Window, kept: tuple[Piece, ...], may_mount: bool) -> bool:
         """Take one choice; False when only a mount could tell what it shows."""
-        blocks = self._images.blocks(window, kept)
+        blocks = overlay(kept, self._durable[window.durable], self._beneath)
         key = frozenset(blocks.items())
-        shown = self._seen.get(key)
-        if shown is None:
-            shown = self._images.known(blocks)
-            if shown is None:
-                if not may_mount:
-                    return False
-                shown = self._images.mount(blocks)
-                self.found.mounts += 1
-            self._seen[key] = shown
-            self.found.images += 1
-        moments = self.found.states.setdefault(shown, {})
+        known = self._seen.get(key) or self._recall(blocks)
+        if known is None and not may_mount:
+            return False
+        self._seen[key] = known or self._mount(blocks)
+        moments = self._moments.setdefault(self._seen[key], {})
         for moment in window.moments(kept):
             if moment not in moments:
                 moments[moment] = _evidence(window, kept)

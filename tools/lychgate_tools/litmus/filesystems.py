@@ -73,18 +73,15 @@ def mkfs_of(system: FileSystem) -> str | None:
     return shutil.which(system.mkfs[0], path=SYSTEM_PATH)
 
 
-def mkfs_version(system: FileSystem) -> str:
-    """What the program calls itself."""
+def run_mkfs(system: FileSystem, *arguments: str) -> subprocess.CompletedProcess[str]:
     found = mkfs_of(system)
     assert found is not None, "asked only where it is installed"
-    done = subprocess.run(
-        [found, "-V"],
-        capture_output=True,
-        text=True,
-        errors="replace",
-        check=False,
-        stdin=subprocess.DEVNULL,
-    )
+    return subprocess.run([found, *arguments], input="", capture_output=True, errors="replace")
+
+
+def mkfs_version(system: FileSystem) -> str:
+    """What the program calls itself."""
+    done = run_mkfs(system, "-V")
     first = (done.stdout + done.stderr).strip().partition("\n")[0]
     version = re.search(r"v?\d+\.\d[\w.]*", first)
     return f"{system.package} {version[0] if version else '?'}"

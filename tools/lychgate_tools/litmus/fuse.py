@@ -23,9 +23,10 @@ import select
 import signal
 import struct
 import time
+from collections.abc import Callable
 from enum import IntEnum
 from multiprocessing.connection import Connection, Pipe
-from typing import Any
+from typing import Concatenate, ParamSpec, TypeVar, cast
 
 from lychgate_tools.litmus import kernel
 from lychgate_tools.litmus.blocklog import (
@@ -38,6 +39,9 @@ from lychgate_tools.litmus.blocklog import (
     pieces,
     put,
 )
+
+P = ParamSpec("P")
+R = TypeVar("R")
 
 OLD = b"z" * BLOCK_BYTES
 _WRITE_MAX_BYTES = 1 << 20
@@ -75,7 +79,7 @@ _OPEN_DIRECT_IO = 1
 
 
 class Server:
-    """The file and its log. `control` is what the driver may ask; `answer` what the kernel asks."""
+    """The file and its log. `answer` serves the kernel; the driver calls the methods before it."""
 
     def __init__(self, size: int) -> None:
         assert size % BLOCK_BYTES == 0, "whole blocks"
@@ -89,44 +93,53 @@ class Server:
         self._written: set[int] = set()
         self._read: set[int] = set()
 
-    def control(self, verb: str, argument: Any) -> object:
-        """mark, record, log, keep, use, under, load, reads, block: see `Device`."""
-        if verb == "mark":
-            self.log.append(Mark(argument))
-        elif verb == "record":
-            self.recording, self.log = True, []
-        elif verb == "log":
-            self.recording = False
-            return self.log
-        elif verb == "keep":
-            self._kept[argument] = {**self._base, **self._over}
-        elif verb == "use":
-            self._base, self._over = self._kept[argument], {}
-        elif verb == "under":
-            blocks, self._watched = argument
-            self._base = {**self._base, **blocks}
-        elif verb == "load":
-            self._over = dict(argument)
-            self._written, self._read = set(), set()
-        elif verb == "reads":
-            return frozenset(self._read)
-        else:
-            assert verb == "block", verb
-            return self._base.get(argument, OLD)
-        return None
+    def record(self) -> None:
+        """Begin an empty log."""
+        self.recording, self.log = True, []
+
+    def mark(self, done: int) -> None:
+        """Note in the log that so many steps have returned."""
+        self.log.append(Mark(done))
+
+    def end_log(self) -> list[Entry]:
+        self.recording = False
+        return self.log
+
+    def keep(self, name: str) -> None:
+        """Give what stands on the device a name."""
+        self._kept[name] = {**self._base, **self._over}
+
+    def use(self, name: str) -> None:
+        """Put on the device what was kept under a name."""
+        self._base, self._over = self._kept[name], {}
+
+    def under(self, blocks: Blocks, watched: frozenset[int]) -> None:
+        """Put blocks under all that is loaded from now on; notice who reads the `watched` ones."""
+        self._base, self._watched = {**self._base, **blocks}, watched
+
+    def load(self, blocks: Blocks) -> None:
+        """Replace all that was written by these blocks."""
+        self._over, self._written, self._read = dict(blocks), set(), set()
+
+    def reads(self) -> frozenset[int]:
+        """The watched blocks that were read since `load`, as they were loaded."""
+        return frozenset(self._read)
+
+    def block(self, number: int) -> bytes:
+        """A block as it is under what was written or loaded."""
+        return self._base.get(number, OLD)
 
     def answer(self, request: bytes) -> bytes | None:
         """The answer to one request of the kernel's, None where it wants none."""
         _, number, unique, *_ = _HEADER.unpack_from(request)
         if number in _NO_ANSWER:
             return None
-        try:
-            body = self._answer(number, request[_HEADER.size :])
-        except UnknownRequest:
+        body = self._answer(number, request[_HEADER.size :])
+        if body is None:  # the kernel does without
             return _ANSWER.pack(_ANSWER.size, -errno.ENOSYS, unique)
         return _ANSWER.pack(_ANSWER.size + len(body), 0, unique) + body
 
-    def _answer(self, number: int, body: bytes) -> bytes:
+    def _answer(self, number: int, body: bytes) -> bytes | None:
         if number == _Ask.READ:
             _, offset, size, *_ = _RANGE.unpack_from(body)
             return self.read(offset, size)
@@ -152,9 +165,7 @@ class Server:
             return struct.pack("<QII", 1, _OPEN_DIRECT_IO, 0)
         if number == _Ask.STATFS:
             return struct.pack("<5Q4I24x", 0, 0, 0, 0, 0, BLOCK_BYTES, 255, BLOCK_BYTES, 0)
-        if number in (_Ask.FLUSH, _Ask.RELEASE, _Ask.DESTROY):
-            return b""
-        raise UnknownRequest
+        return b"" if number in (_Ask.FLUSH, _Ask.RELEASE, _Ask.DESTROY) else None
 
     def read(self, offset: int, size: int) -> bytes:
         end = min(offset + size, self.size)
@@ -173,17 +184,9 @@ class Server:
         written = Write(offset, data)
         if self.recording:
             self.log.append(written)
-
-        def beneath(number: int) -> bytes:
-            return self._base.get(number, OLD)
-
         parts = list(pieces(written))
-        put(parts, self._over, beneath)
+        put(parts, self._over, self.block)
         self._written.update(part.block for part in parts if len(part.data) == BLOCK_BYTES)
-
-
-class UnknownRequest(Exception):
-    """A request that this file system has no answer to; the kernel does without."""
 
 
 def serve(server: Server, queue: int, driver: Connection) -> None:
@@ -198,18 +201,18 @@ def serve(server: Server, queue: int, driver: Connection) -> None:
                     return
                 continue
             try:
-                verb, argument = driver.recv()
+                message = driver.recv()
             except EOFError:  # the driver is gone: what it mounted goes next
                 if not mounted:
                     return
                 waiting.unregister(ready)
                 continue
-            if verb == "mounted":
+            if message == "mounted":
                 mounted = True
                 waiting.register(queue, select.POLLIN)
-                driver.send(None)
             else:
-                driver.send(server.control(verb, argument))
+                method, args, kwargs = message
+                driver.send(method(server, *args, **kwargs))
 
 
 def _serve_kernel(server: Server, queue: int) -> bool:
@@ -245,50 +248,14 @@ class Device:
         kernel.mount("lychgate-litmus", path, "fuse", 0, options)
         os.close(self._queue)
         self._queue = -1
-        self._ask("mounted")
+        self._server.send("mounted")
 
-    def mark(self, done: int) -> None:
-        """Note in the log that so many steps have returned."""
-        self._ask("mark", done)
-
-    def record(self) -> None:
-        """Begin an empty log."""
-        self._ask("record")
-
-    def log(self) -> list[Entry]:
-        """End the log and have it."""
-        found: list[Entry] = self._ask("log")
-        return found
-
-    def keep(self, name: str) -> None:
-        """Give what stands on the device a name."""
-        self._ask("keep", name)
-
-    def use(self, name: str) -> None:
-        """Put on the device what was kept under a name."""
-        self._ask("use", name)
-
-    def under(self, blocks: Blocks, watched: frozenset[int]) -> None:
-        """Put blocks under all that is loaded from now on; notice who reads the `watched` ones."""
-        self._ask("under", (blocks, watched))
-
-    def load(self, blocks: Blocks) -> None:
-        """Replace all that was written by these blocks."""
-        self._ask("load", blocks)
-
-    def reads(self) -> frozenset[int]:
-        """The watched blocks that were read since `load`, as they were loaded."""
-        found: frozenset[int] = self._ask("reads")
-        return found
-
-    def block(self, number: int) -> bytes:
-        """A block as it is under what was written or loaded."""
-        found: bytes = self._ask("block", number)
-        return found
-
-    def _ask(self, verb: str, argument: object = None) -> Any:
-        self._server.send((verb, argument))
-        return self._server.recv()
+    def ask(
+        self, method: Callable[Concatenate[Server, P], R], *args: P.args, **kwargs: P.kwargs
+    ) -> R:
+        """Call a method of the server, in its process."""
+        self._server.send((method, args, kwargs))
+        return cast(R, self._server.recv())
 
     def end(self) -> None:
         """Wait for the server, once the file is unmounted; end it if it does not notice."""

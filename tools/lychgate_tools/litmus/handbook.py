@@ -18,7 +18,7 @@ from lychgate_conformance.crash.models import find_model
 from lychgate_tools.litmus.filesystems import FILE_SYSTEMS
 from lychgate_tools.litmus.page import Data, seen
 from lychgate_tools.litmus.program import Litmus, shown, simulate
-from lychgate_tools.litmus.programs import LITMUS
+from lychgate_tools.litmus.programs import BY_NAME
 
 BEGIN = "<!-- made by lychgate litmus --handbook: begin -->"
 END = "<!-- made by lychgate litmus --handbook: end -->"
@@ -51,8 +51,6 @@ GROUPS = tuple(_read(Path(__file__).with_name("handbook.txt").read_text(encoding
 PROGRAMS = tuple(dict.fromkeys(it.program for _, group in GROUPS for it in group))
 """The programs that the tables refer to."""
 
-_LITMUS = {litmus.name: litmus for litmus in LITMUS}
-
 
 def portable(litmus: Litmus) -> list[str]:
     """The states that any file system of the model `portable` may leave."""
@@ -72,7 +70,7 @@ def tables(measured: Data) -> str:
         lines.append(f"| after a power cut | steps | {' | '.join(systems)} | everywhere |")
         lines.append("| --- " * (len(systems) + 3) + "|")
         for it in expectations:
-            litmus = _LITMUS[it.program]
+            litmus = BY_NAME[it.program]
             steps = " ".join(litmus.steps.split())
             cells = [_cell(it.broken_by(left[it.program, system])) for system in systems]
             cells.append("no" if it.broken_by(portable(litmus)) else "yes")
@@ -88,9 +86,7 @@ def _cell(bad: list[str]) -> str:
 
 def rewritten(handbook: str, measured: Data) -> str:
     """The handbook with its tables made anew. Raises ValueError where it has no marks."""
-    found = re.search(f"{re.escape(BEGIN)}\n(.*?){re.escape(END)}", handbook, re.DOTALL)
-    if found is None:
+    before, _, rest = handbook.partition(f"{BEGIN}\n")
+    if END not in rest:
         raise ValueError(f"no {BEGIN} … {END}")
-    return handbook[: found.start(1)] + "\n" + tables(measured) + "\n" + handbook[found.end(1) :]
-
-
+    return f"{before}{BEGIN}\n\n{tables(measured)}\n{rest[rest.index(END) :]}"

@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import json
 import os
-import selectors
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Generator
-from contextlib import ExitStack, suppress
+from collections.abc import Generator, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
+from multiprocessing.connection import Connection, Pipe, wait
 from pathlib import Path
-from typing import Any
+from typing import IO
 
-from lychgate_conformance.blackbox.failed_state import crash_state_from
 from lychgate_conformance.crash.state import CrashState
 from lychgate_tools.litmus.filesystems import FileSystem, mkfs_of
 from lychgate_tools.ui import ExitCode, UserError
@@ -28,9 +26,8 @@ _CAP_SYS_ADMIN = 21
 class State:
     """Something that a crash image showed."""
 
-    image: CrashState | None
-    """None where the file system could make nothing of it."""
-    trouble: str
+    files: CrashState | str
+    """Or why the file system could make nothing of it."""
     moments: dict[int, str]
     """After how many steps of the program, and which writes were kept."""
 
@@ -79,79 +76,30 @@ class Ended:
     """Why it ended early: code 2 when it is not possible here, 3 when the driver failed."""
 
 
-class _Driver:
-    """One driver's process: started, read from, ended."""
-
-    def __init__(
-        self, system: FileSystem, programs: list[str], budget_s: float, seed: int
-    ) -> None:
-        self.system = system
-        self._began = time.monotonic()
-        self._rest = b""
-        self._complete = False
-        self._error: UserError | None = None
-        self._place = tempfile.mkdtemp(prefix="lychgate-litmus-")
-        self._said = tempfile.TemporaryFile()
-        self._child = subprocess.Popen(
+@contextmanager
+def _driver(system: FileSystem, *job: object) -> Iterator[tuple[Connection, IO[bytes]]]:
+    """A driver's connection and its stderr. It cleans up on SIGTERM, the kernel does on SIGKILL."""
+    ours, theirs = Pipe()
+    place = tempfile.mkdtemp(prefix="lychgate-litmus-")
+    with ours, tempfile.TemporaryFile() as said:
+        child = subprocess.Popen(
             [sys.executable, "-m", "lychgate_tools.litmus.driver"],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=self._said,
+            stdin=theirs.fileno(),
+            stderr=said,
             start_new_session=True,  # Ctrl-C is for us; the driver is told by SIGTERM
         )
-        assert self._child.stdin is not None and self._child.stdout is not None
-        self.output = self._child.stdout.fileno()
-        job = {
-            "fs": system.name,
-            "place": self._place,
-            "programs": programs,
-            "budget_s": budget_s,
-            "seed": seed,
-        }
-        self._child.stdin.write(json.dumps(job).encode())
-        self._child.stdin.close()
-
-    def read(self) -> list[Result] | None:
-        """The results that have come; None at the end of them."""
-        data = os.read(self.output, 1 << 16)
-        if not data:
-            return None
-        *lines, self._rest = (self._rest + data).split(b"\n")
-        found = []
-        for line in lines:
-            value = json.loads(line)
-            if "program" in value:
-                found.append(_result(value))
-            elif "error" in value:
-                code = ExitCode.INCONCLUSIVE if value["impossible"] else ExitCode.FAULT
-                self._error = UserError(f"litmus on {self.system.name}: {value['error']}", code)
-            self._complete = "end" in value
-        return found
-
-    def ended(self) -> Ended:
-        """How it went, after the end of the results."""
-        self._child.wait()
-        if not self._complete and self._error is None:
-            self._said.seek(0)
-            last = self._said.read().decode(errors="replace").strip().splitlines()[-1:]
-            text = f"litmus on {self.system.name}: the driver ended early: {''.join(last)}"
-            self._error = UserError(text)
-        return Ended(time.monotonic() - self._began, self._error)
-
-    def close(self) -> None:
-        """End it if it still runs: it cleans up on SIGTERM, the kernel does on SIGKILL."""
-        if self._child.poll() is None:
-            self._child.terminate()
-            try:
-                self._child.wait(_END_S)
-            except subprocess.TimeoutExpired:
-                self._child.kill()
-                self._child.wait()
-        assert self._child.stdout is not None
-        self._child.stdout.close()
-        self._said.close()
-        with suppress(FileNotFoundError):  # the driver has removed it, unless it was killed
-            os.rmdir(self._place)
+        try:
+            theirs.close()
+            ours.send((system, place, *job))
+            yield ours, said
+        finally:
+            child.terminate()
+            with suppress(subprocess.TimeoutExpired):
+                child.wait(_END_S)
+            child.kill()
+            child.wait()
+            with suppress(FileNotFoundError):  # the driver has removed it, unless it was killed
+                os.rmdir(place)
 
 
 def run(
@@ -159,30 +107,22 @@ def run(
 ) -> Generator[tuple[FileSystem, Result | Ended], None, None]:
     """Run programs in every variant, on all file systems at once: a driver waits more than it
     works. Closing the iterator ends everything."""
-    with ExitStack() as ends, selectors.DefaultSelector() as outputs:
-        for system in systems:
-            driver = _Driver(system, programs, budget_s, seed)
-            ends.callback(driver.close)
-            outputs.register(driver.output, selectors.EVENT_READ, driver)
-        while outputs.get_map():
-            for key, _ in outputs.select():
-                driver = key.data
-                results = driver.read()
-                if results is None:
-                    outputs.unregister(key.fd)
-                    yield driver.system, driver.ended()
-                    continue
-                for result in results:
-                    yield driver.system, result
-
-
-def _result(value: dict[str, Any]) -> Result:
-    states = tuple(
-        State(
-            None if state["image"] is None else crash_state_from(state["image"]),
-            state["trouble"],
-            {int(moment): kept for moment, kept in state["moments"].items()},
-        )
-        for state in value["states"]
-    )
-    return Result(**{**value, "states": states})
+    began = time.monotonic()
+    with ExitStack() as ends:
+        drivers = {it: ends.enter_context(_driver(it, programs, budget_s, seed)) for it in systems}
+        while drivers:
+            ready = wait([connection for connection, _ in drivers.values()])
+            system = next(it for it in drivers if drivers[it][0] in ready)
+            connection, said = drivers[system]
+            try:
+                message = connection.recv()
+            except (EOFError, OSError):
+                said.seek(0)
+                last = said.read().decode(errors="replace").strip().rpartition("\n")[2]
+                message = ExitCode.FAULT, f"the driver ended early: {last}"
+            if not isinstance(message, Result):
+                del drivers[system]
+                code, why = message
+                error = UserError(f"litmus on {system.name}: {why}", code) if code else None
+                message = Ended(time.monotonic() - began, error)
+            yield system, message

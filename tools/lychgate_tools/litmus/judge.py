@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import cache
 
 from lychgate_conformance.crash.enumerate import Enumerator
+from lychgate_conformance.crash.models import find_model
 from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.crash.state_sets import Limits
-from lychgate_conformance.crash.models import find_model
 from lychgate_tools.litmus.filesystems import FileSystem
 from lychgate_tools.litmus.jobs import Result
 from lychgate_tools.litmus.program import Litmus, Run, matches, outside, shown, simulate
@@ -21,13 +23,13 @@ class Outside:
 
     model: str
     variant: str
-    done: int
+    steps_done: int
     """How many steps of the program had returned."""
     state: str
-    kept: str
+    writes_kept: str
     allowed: tuple[str, ...]
     """The model's states; the first of them where there are many."""
-    partial: str
+    model_bounded: str
     """What was left out of the model's states, if anything."""
 
 
@@ -61,9 +63,9 @@ class Judge:
             Enumerator(find_model(name), _LIMITS)
             for name in (system.model, *(("portable",) if system.in_portable else ()))
         ]
-        self._allowed: dict[tuple[str, int], tuple[set[CrashState], str]] = {}
+        self._states = cache(self._allowed)
         self._seen: set[CrashState] = set()
-        self._reported: set[tuple[str, str]] = set()
+        self._outside: dict[tuple[str, str], Outside] = {}  # each state once per model
 
     def take(self, result: Result) -> None:
         """Hold one variant's states against the models."""
@@ -73,17 +75,11 @@ class Judge:
         verdict.untried += result.untried
         for state in result.states:
             for done, kept in state.moments.items():
-                if state.image is None:
-                    self._report("any", result, done, state.trouble, kept, set(), "")
-                    continue
-                if done == len(self._run.ends) - 1:
-                    self._seen.add(state.image)
-                for enumerator in self._models:
-                    allowed, partial = self._states(enumerator, done)
-                    model = enumerator.model
-                    if outside(state.image, allowed, model):
-                        text = shown(state.image)
-                        self._report(model.name, result, done, text, kept, allowed, partial)
+                if done == len(self._run.ends) - 1 and isinstance(state.files, CrashState):
+                    self._seen.add(state.files)
+                for model, text, allowed, partial in self._rejections(state.files, done):
+                    found = Outside(model, result.variant, done, text, kept, allowed, partial)
+                    self._outside.setdefault((model, text), found)
 
     def end(self) -> Verdict:
         """The verdict, after the last result."""
@@ -98,31 +94,22 @@ class Judge:
         self.verdict.seen = {shown(image) for image in self._seen}
         self.verdict.modelled = {shown(image) for image in allowed}
         self.verdict.unseen = {shown(image) for image in unseen}
+        self.verdict.outside = list(self._outside.values())
         return self.verdict
 
-    def _states(self, enumerator: Enumerator, done: int) -> tuple[set[CrashState], str]:
-        key = (enumerator.model.name, done)
-        if key not in self._allowed:
-            found = self._run.allowed_after(done, enumerator)
-            self._allowed[key] = (set(found.states()), found.partial)
-        return self._allowed[key]
+    def _allowed(self, enumerator: Enumerator, done: int) -> tuple[set[CrashState], str]:
+        found = self._run.allowed_after(done, enumerator)
+        return set(found.states()), found.partial
 
-    def _report(
-        self,
-        model: str,
-        result: Result,
-        done: int,
-        state: str,
-        kept: str,
-        allowed: set[CrashState],
-        partial: str,
-    ) -> None:
-        """Each state once per model, with the first writes that led to it."""
-        if (model, state) in self._reported:
+    def _rejections(
+        self, files: CrashState | str, done: int
+    ) -> Iterator[tuple[str, str, tuple[str, ...], str]]:
+        """Each model without this state: its name, the state, its own states, and their bound."""
+        if isinstance(files, str):
+            yield "any", files, (), ""
             return
-        self._reported.add((model, state))
-        names = tuple(sorted({shown(image) for image in allowed})[: self._SHOWN_MAX])
-        self.verdict.outside.append(
-            Outside(model, result.variant, done, state, kept, names, partial)
-        )
-
+        for enumerator in self._models:
+            allowed, partial = self._states(enumerator, done)
+            if outside(files, allowed, enumerator.model):
+                names = tuple(sorted(set(map(shown, allowed)))[: self._SHOWN_MAX])
+                yield enumerator.model.name, shown(files), names, partial

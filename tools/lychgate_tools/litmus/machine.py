@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 from lychgate_conformance.crash.state import CrashState
 from lychgate_tools.litmus import kernel, real
 from lychgate_tools.litmus.blocklog import Blocks, Entry
-from lychgate_tools.litmus.filesystems import FileSystem, mkfs_of
-from lychgate_tools.litmus.fuse import Device
+from lychgate_tools.litmus.filesystems import FileSystem, run_mkfs
+from lychgate_tools.litmus.fuse import Device, Server
 from lychgate_tools.litmus.program import Litmus
 
 
@@ -45,20 +44,11 @@ class Machine:
 
     def make(self) -> None:
         """mkfs. RuntimeError with what it said when it fails."""
-        program = mkfs_of(self.system)
-        assert program is not None, "looked for before a driver was started"
-        done = subprocess.run(
-            [program, *self.system.mkfs[1:], self.loop.node],
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            check=False,
-        )
+        done = run_mkfs(self.system, *self.system.mkfs[1:], self.loop.node)
         if done.returncode != 0:
             raise RuntimeError(f"{self.system.mkfs[0]} failed: {done.stderr.strip()[-300:]}")
         self.loop.forget_cache()
-        self.device.keep("made")
+        self.device.ask(Server.keep, "made")
 
     @contextmanager
     def mounted(self, flags: int = 0) -> Iterator[Path]:
@@ -73,27 +63,24 @@ class Machine:
 
     def record(self, litmus: Litmus, variant: str, seed: int) -> list[Entry]:
         """The block log of one run of a program on what was kept under its name."""
-        self.device.use(litmus.name)
-        self.device.record()
+        self.device.ask(Server.use, litmus.name)
+        self.device.ask(Server.record)
         with self.mounted() as root:
-            directory = real.Directory(root)
-            try:
+            with closing(real.Directory(root)) as directory:
                 between = real.between(variant, self.system, f"{seed} {litmus.name}")
                 directory.other_fsync()  # what the mount itself wrote is flushed
                 directory.sync_all()
-                self.device.mark(0)
+                self.device.ask(Server.mark, 0)
                 for done, step in enumerate(litmus.program(), 1):
                     directory.take(step)
-                    self.device.mark(done)
+                    self.device.ask(Server.mark, done)
                     between(directory)
                 directory.sync_all()
-                return self.device.log()
-            finally:
-                directory.close()
+                return self.device.ask(Server.end_log)
 
     def state(self, blocks: Blocks) -> CrashState | str:
         """What the file system makes of an image; or why it makes nothing of it."""
-        self.device.load(blocks)
+        self.device.ask(Server.load, blocks)
         try:
             with self.mounted(kernel.RDONLY) as root:
                 return real.read(root)

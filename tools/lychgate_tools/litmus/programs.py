@@ -11,8 +11,6 @@ from pathlib import Path
 
 from lychgate_tools.litmus.program import Litmus
 
-EXT4, XFS, BTRFS = "ext4-ordered", "xfs", "btrfs"
-
 _STATES = re.compile(r"  (allowed|seen) ([^:]*):((?:.*\|\n    )*.*)")
 
 
@@ -28,3 +26,4 @@ def _read(text: str) -> Iterator[Litmus]:
 
 LITMUS = list(_read(Path(__file__).with_name("programs.txt").read_text(encoding="utf-8")))
 """All of them, each under a name of its own."""
+BY_NAME = {litmus.name: litmus for litmus in LITMUS}

@@ -59,7 +59,7 @@ class Directory:
         elif verb == "fdatasync":
             os.fdatasync(self._descriptor(path))
         elif verb in ("fsyncdir", "sync"):
-            self._sync_directory(path, everything=verb == "sync")
+            _on_directory(path, os.fsync if verb == "fsyncdir" else kernel.sync_filesystem)
         elif verb == "link":
             os.link(path, self.root / step.to)
         elif verb == "rename":
@@ -73,19 +73,9 @@ class Directory:
             self._open[inode] = os.open(path, os.O_RDWR | os.O_CLOEXEC)
         return self._open[inode]
 
-    def _sync_directory(self, path: Path, everything: bool = False) -> None:
-        fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            if everything:
-                kernel.sync_filesystem(fd)
-            else:
-                os.fsync(fd)
-        finally:
-            os.close(fd)
-
     def sync_all(self) -> None:
         """Everything of this file system."""
-        self._sync_directory(self.root, everything=True)
+        _on_directory(self.root, kernel.sync_filesystem)
 
     def close(self) -> None:
         for fd in self._open.values():
@@ -95,12 +85,9 @@ class Directory:
     # --- between steps ------------------------------------------------------------------------
 
     def other_fsync(self) -> None:
-        fd = os.open(self.root / OTHER, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        try:
-            os.pwrite(fd, b"o", os.fstat(fd).st_size)  # a change of size always needs the log
-            os.fsync(fd)
-        finally:
-            os.close(fd)
+        with open(self.root / OTHER, "ab", buffering=0) as file:
+            file.write(b"o")  # a change of size always needs the log
+            os.fsync(file)
 
     def write_back(self, share: Callable[[], bool] = lambda: True) -> None:
         for fd in self._open.values():
@@ -108,11 +95,15 @@ class Directory:
                 kernel.write_back(fd)
 
     def commit(self) -> None:
-        fd = os.open(self.root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            kernel.btrfs_commit(fd)
-        finally:
-            os.close(fd)
+        _on_directory(self.root, kernel.btrfs_commit)
+
+
+def _on_directory(path: Path, call: Callable[[int], None]) -> None:
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        call(fd)
+    finally:
+        os.close(fd)
 
 
 def between(variant: str, system: FileSystem, seed: str) -> Callable[[Directory], None]:

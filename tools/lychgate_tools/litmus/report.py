@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Any
 
 from lychgate_tools.litmus.blocklog import Bounds
@@ -80,16 +80,16 @@ def text(runs: Sequence[Run], bounds: Bounds) -> str:
 
 
 def _outside(system: FileSystem, verdict: Verdict, one: Outside) -> list[str]:
-    program = verdict.litmus
+    program, done = verdict.litmus, one.steps_done
     headline = f"OUTSIDE {one.model}: {program.name} on {system.name}: {one.state or EMPTY}"
     return [
         colour(headline, "bad"),
         f"  start    {program.files or EMPTY}",
         f"  program  {program.steps}",
-        f"  crash    after step {one.done} of {len(program.program())} had returned; {one.variant}",
-        f"  kept     {one.kept}",
+        f"  crash    after step {done} of {len(program.program())} had returned; {one.variant}",
+        f"  kept     {one.writes_kept}",
         f"  model    {' | '.join(state or EMPTY for state in one.allowed)}",
-        *([f"  bounded  {one.partial}"] if one.partial else []),
+        *([f"  bounded  {one.model_bounded}"] if one.model_bounded else []),
     ]
 
 
@@ -138,16 +138,5 @@ def _verdict_to_json(verdict: Verdict) -> dict[str, Any]:
         "seen": sorted(verdict.seen),
         "modelled": len(verdict.modelled),
         "never_seen": sorted(verdict.unseen),
-        "outside": [
-            {
-                "model": one.model,
-                "variant": one.variant,
-                "steps_done": one.done,
-                "state": one.state,
-                "writes_kept": one.kept,
-                "allowed": list(one.allowed),
-                "model_bounded": one.partial,
-            }
-            for one in verdict.outside
-        ],
+        "outside": [asdict(one) for one in verdict.outside],
     }
