@@ -22,11 +22,13 @@ import tempfile
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from importlib.util import find_spec
 from pathlib import Path
 from typing import ClassVar, Self
+from unittest import mock
 
+from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
 from lychgate_conformance.adapters.sql_store import RUN, SERVER
 from lychgate_tools.ui import ExitCode, UserError
@@ -36,13 +38,8 @@ _USERS = ("postgres", "mysql", "nobody")
 
 
 def _other_user() -> str | None:
-    for name in _USERS:
-        try:
-            pwd.getpwnam(name)
-        except KeyError:
-            continue
-        return name
-    return None
+    known = {user.pw_name for user in pwd.getpwall()}
+    return next((name for name in _USERS if name in known), None)
 
 
 class SqlServer(ABC):
@@ -161,11 +158,8 @@ class SqlServer(ABC):
         """A URL whose tables are nobody else's."""
         self._schemas += 1
         name = f"s{self._schemas}"
-        connection = driver_of(self.url(), str).connect()
-        try:
+        with connected(self.url()) as connection:
             connection.change(f"CREATE SCHEMA {name}")
-        finally:
-            connection.close()
         return self.url(name)
 
 
@@ -281,33 +275,20 @@ def server_for(backend: str) -> Iterator[None]:
     server = SERVERS.get(backend)
     if server is None:
         yield
-        return
-    if SERVER in os.environ:
-        with _guest(server, secrets.token_hex(4)):
+    elif SERVER not in os.environ:
+        with server() as running, mock.patch.dict(os.environ, {SERVER: running.plain_url}):
             yield
-        return
-    with server() as running:
-        os.environ[SERVER] = running.plain_url
+    else:
+        word = secrets.token_hex(4)
         try:
-            yield
+            with mock.patch.dict(os.environ, {RUN: word}):
+                yield
         finally:
-            del os.environ[SERVER]
+            ours = "SELECT schema_name FROM information_schema.schemata WHERE schema_name LIKE :it"
+            with connected(os.environ[SERVER]) as connection:
+                for (name,) in connection.rows(ours, {"it": f"suite\\_{word}\\_%"}):
+                    connection.change(f"DROP SCHEMA {name}{server.and_all_in_it}")
 
 
-@contextmanager
-def _guest(server: type[SqlServer], word: str) -> Iterator[None]:
-    os.environ[RUN] = word
-    try:
-        yield
-    finally:
-        del os.environ[RUN]
-        connection = driver_of(os.environ[SERVER], str).connect()
-        try:
-            found = connection.rows(
-                "SELECT schema_name FROM information_schema.schemata WHERE schema_name LIKE :word",
-                {"word": f"suite\\_{word}\\_%"},
-            )
-            for (name,) in found:
-                connection.change(f"DROP SCHEMA {name}{server.and_all_in_it}")
-        finally:
-            connection.close()
+def connected(url: str) -> closing[Connection]:
+    return closing(driver_of(url, str).connect())

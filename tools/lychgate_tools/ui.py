@@ -203,7 +203,7 @@ class Progress:
         self._start = time.monotonic()
         self._last = 0.0
         self._shown = 0
-        self._guard = threading.Lock()
+        self._guard = threading.RLock()
 
     def __enter__(self) -> Progress:
         return self
@@ -245,13 +245,15 @@ class Progress:
     def message(self, text: str) -> None:
         """A line that stays, whatever the progress line does."""
         with self._guard:
-            self._clear()
+            self.clear()
             print(text, file=self._out, flush=True)
 
     def clear(self) -> None:
         """Take the line away before something is written to stdout; the next update brings it."""
         with self._guard:
-            self._clear()
+            if self._shown:
+                print("\r" + " " * self._shown, end="\r", file=self._out, flush=True)
+                self._shown = 0
 
     def _show(self, text: str) -> None:
         if not self._tty:
@@ -261,12 +263,6 @@ class Progress:
         self._out.write("\r" + text.ljust(self._shown))
         self._out.flush()
         self._shown = len(text)
-
-    def _clear(self) -> None:
-        if self._shown:
-            self._out.write("\r" + " " * self._shown + "\r")
-            self._out.flush()
-            self._shown = 0
 
 
 def seconds(value: float) -> str:

@@ -6,9 +6,9 @@ import dataclasses
 import functools
 import inspect
 from typing import Any, cast
+from unittest import mock
 
 from lychgate.core import steps as core_steps
-from lychgate.core.fs import Fs
 from lychgate.core.op import Op
 from lychgate.delivery import steps as delivery_steps
 
@@ -55,19 +55,6 @@ _OTHERS = {
 }
 
 
-class _Recorder:
-    """A port that does nothing and remembers what it was asked."""
-
-    def __init__(self) -> None:
-        self.calls: list[str] = []
-
-    def __getattr__(self, name: str) -> Any:
-        def call(*arguments: object) -> None:
-            self.calls.append(name)
-
-        return call
-
-
 @functools.cache
 def engine_steps() -> dict[str, tuple[str, ...]]:
     """Each op class of the engine and the calls on the port that one `perform` makes."""
@@ -79,9 +66,8 @@ def engine_steps() -> dict[str, tuple[str, ...]]:
         if name.startswith("_") or inspect.isabstract(one):
             continue
         arguments = [None] * len(dataclasses.fields(cast(Any, one)))
-        recorder = _Recorder()
-        one(*arguments).perform(cast(Fs, recorder))
-        found[name] = tuple(recorder.calls)
+        one(*arguments).perform(port := mock.Mock())
+        found[name] = tuple(call[0] for call in port.method_calls)
     return found
 
 

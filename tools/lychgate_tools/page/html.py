@@ -7,6 +7,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 from lychgate_conformance import frame
@@ -35,13 +36,9 @@ def as_html(document: Document) -> str:
         "data": data,
         "script": f"{script}\n{render.script()}" if program else script,
     }
-    pieces = part("page.html").split("{{")
-    made = [pieces[0]]
-    for piece in pieces[1:]:
-        name, _, rest = piece.partition("}}")
-        made += [parts[name], rest]
+    body = re.sub(r"\{\{(\w+)\}\}", lambda found: parts[found[1]], part("page.html"))
     style = f"{part('page.css')}\n{render.style()}" if program else part("page.css")
-    return frame.page(title, "".join(made), style)
+    return frame.page(title, body, style)
 
 
 def _as_text(document: Document) -> str:

@@ -16,6 +16,7 @@ import errno
 import fcntl
 import os
 from collections.abc import Callable, Mapping
+from contextlib import closing
 from pathlib import Path
 from typing import Any, cast
 
@@ -190,8 +191,7 @@ def _bytes(cells: tuple[str, ...]) -> bytes:
 
 def states_again(states: tuple[TraceState, ...], root: Path, say: Say) -> None:
     """Make every change of `fs` on real files; compare at the end."""
-    cells = _Cells(root)
-    try:
+    with closing(_Cells(root)) as cells:
         before: Mapping[str, Any] = {}
         for state in states:
             fs: Any = state.values["fs"]
@@ -202,8 +202,6 @@ def states_again(states: tuple[TraceState, ...], root: Path, say: Say) -> None:
             say(f"{state.action}{': ' if done else ''}{'; '.join(done)}")
             before = state.values
         _compare(root, before["fs"])
-    finally:
-        cells.close()
 
 
 def _rebuild(cells: _Cells, fs: Any) -> list[str]:
@@ -277,10 +275,7 @@ def _compare(root: Path, fs: Any) -> None:
 def litmus_again(litmus: Litmus, root: Path, say: Say) -> None:
     """The program's calls on real files."""
     litmus.start().write_to(root)
-    real = Directory(root)
-    try:
+    with closing(Directory(root)) as real:
         for text, step in zip(litmus.steps.split(";"), litmus.program(), strict=True):
             real.take(step)
             say(text.strip())
-    finally:
-        real.close()

@@ -27,7 +27,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lychgate_tools.check.spec_dir import checkout
-from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, table, unknown
+from lychgate_tools.ui import ExitCode, Progress, UserError, colour, named, print_json, table
 
 EXAMPLE = "lychgate contracts --per-condition 10"
 PACKAGES = ("lychgate", "lychgate_conformance", "lychgate_tools")
@@ -69,13 +69,8 @@ def run(args: argparse.Namespace) -> int:
         raise UserError(
             "CrossHair is not installed: pip install 'lychgate[dev]'", ExitCode.INCONCLUSIVE
         )
-    targets = list(find())
-    if args.functions:
-        known = {target.name: target for target in targets}
-        for name in args.functions:
-            if name not in known:
-                raise unknown("contract", name, known)
-        targets = [known[name] for name in args.functions]
+    known = {target.name: target for target in find()}
+    targets = [named("contract", name, known) for name in args.functions or known]
     with Progress("CrossHair", len(targets), "functions") as progress:
         with ThreadPoolExecutor(_JOBS) as pool:
             findings: list[Finding] = []

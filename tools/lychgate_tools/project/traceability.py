@@ -64,13 +64,12 @@ def read_requirements(path: Path) -> Requirements:
 
 def gather(root: Path) -> dict[str, Cited]:
     """Every citation, by column."""
-    models = _models(root / "spec" / "manifest.toml")
     return {
-        "spec": _collected([*_spec(root / "spec", False), *_by_model(models, True)]),
+        "spec": _collected([*_spec(root / "spec", False), *_models(root, True).items()]),
         "engine": _collected(_engine(root / "reference" / "lychgate")),
         "model test": _collected(_tests(root / "model_tests")),
         "conformance case": _collected((it.id, it.requires) for it in all_cases()),
-        "mutant": _collected(_mutants(root, models)),
+        "mutant": _collected(_mutants(root)),
     }
 
 
@@ -122,26 +121,14 @@ def _module(path: Path) -> Iterator[tuple[str, list[str]]]:
         yield (f"{path.stem}!{name}" if name else path.stem), cited
 
 
-@dataclass(frozen=True)
-class _Model:
-    ids: list[str]
-    holds: bool
-
-
-def _models(manifest: Path) -> dict[str, _Model]:
-    """What each model's `about` cites."""
+def _models(root: Path, holds: bool) -> dict[str, list[str]]:
+    """What the `about` cites of each model that must hold, or of each that must fail."""
+    manifest = tomllib.loads((root / "spec" / "manifest.toml").read_text(encoding="utf-8"))
     return {
-        it["name"]: _Model(
-            ids_in(it.get("about", ""), it["name"].startswith("Delivery")), it["expect"] == "ok"
-        )
-        for it in tomllib.loads(manifest.read_text(encoding="utf-8"))["model"]
+        f"model {it['name']}": ids_in(it.get("about", ""), it["name"].startswith("Delivery"))
+        for it in manifest["model"]
+        if (it["expect"] == "ok") == holds
     }
-
-
-def _by_model(models: dict[str, _Model], holds: bool) -> Iterator[tuple[str, list[str]]]:
-    for name, model in models.items():
-        if model.holds == holds:
-            yield f"model {name}", model.ids
 
 
 # --- Python -----------------------------------------------------------------------------------
@@ -192,18 +179,19 @@ def _tests(directory: Path) -> Iterator[tuple[str, list[str]]]:
 # --- mutants ----------------------------------------------------------------------------------
 
 
-def _mutants(root: Path, models: dict[str, _Model]) -> Iterator[tuple[str, list[str]]]:
-    yield from _by_model(models, False)
+def _mutants(root: Path) -> Iterator[tuple[str, list[str]]]:
+    models = _models(root, False)
+    yield from models.items()
     yield from _spec(root / "spec", True)
     for it in MUTANTS:
-        also = models[it.like].ids if it.like else []
+        also = models[f"model {it.like}"] if it.like else []
         yield f"engine {it.name}", [*ids_in(it.about, False), *also]
     requires = {it.id: it.requires for it in all_cases()}
     for other in all_mutants():
         cited = [one for case_id in other.kills for one in requires.get(case_id, ())]
         yield f"suite {other.name}", cited
     for it in read_mutants(root / "model_tests" / "delivery" / "delivery_mutants.txt"):
-        yield f"delivery {it.name}", models[it.like].ids if it.like else []
+        yield f"delivery {it.name}", models[f"model {it.like}"] if it.like else []
 
 
 # --- gaps -------------------------------------------------------------------------------------

@@ -16,7 +16,7 @@ import sys
 import tempfile
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from heapq import nsmallest
 from pathlib import Path
 from typing import TextIO
@@ -121,9 +121,7 @@ def verify(store: Store, args: argparse.Namespace) -> int:
 
 def retry(store: Store, args: argparse.Namespace) -> int:
     """Requeue a snapshot."""
-    with Progress("reading") as progress:
-        chosen = groups(store, args.filter, frozenset(args.ids))
-        progress.clear()
+    chosen = groups(store, args.filter, frozenset(args.ids))
     left = set(args.ids) - {group.task_id for group in chosen}
     if args.dry_run:
         return _would("retry", [group.task_id for group in chosen], args) or _missing(left)
@@ -272,17 +270,13 @@ def import_(store: Store, args: argparse.Namespace) -> int:
     return ExitCode.SHORT if wrong else ExitCode.OK
 
 
-@contextmanager
-def _input(name: str) -> Iterator[TextIO]:
+def _input(name: str) -> AbstractContextManager[TextIO]:
     if name == "-":
-        yield sys.stdin
-        return
+        return nullcontext(sys.stdin)
     try:
-        file = open(name, encoding="utf-8", errors="surrogateescape")
+        return open(name, encoding="utf-8", errors="surrogateescape")
     except OSError as error:
         raise UserError(f"cannot read {name}: {error.strerror}", ExitCode.USAGE) from error
-    with file:
-        yield file
 
 
 # --- showing ----------------------------------------------------------------------------------

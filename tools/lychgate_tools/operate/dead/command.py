@@ -12,6 +12,7 @@ from __future__ import annotations
 import argparse
 import time
 from collections.abc import Callable
+from contextlib import closing
 
 from lychgate import ConfigError, LychgateError
 from lychgate.disk.backend import PREFIX
@@ -115,10 +116,8 @@ def run(args: argparse.Namespace) -> int:
         store: Store = (
             SqlStore(args.store) if "://" in args.store else DiskStore(args.store, args.prefix)
         )
-        try:
+        with closing(store):
             return action(store, args)
-        finally:
-            store.close()
     except ConfigError as error:
         raise UserError(str(error), ExitCode.USAGE) from error
     except LychgateError as error:

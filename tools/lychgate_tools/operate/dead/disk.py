@@ -26,7 +26,7 @@ from lychgate.core.stats import Stats
 from lychgate.disk.backend import PREFIX
 from lychgate.disk.dead_tasks import CHUNK_BYTES, DeadStore, Snapshot
 from lychgate.disk.format import dead_line, parse_dead, wal_add_line
-from lychgate.disk.lines import LineScanner, unseal
+from lychgate.disk.lines import Line, LineScanner, unseal
 from lychgate.disk.names import check_prefix, dead_data_name, dead_lock_name
 from lychgate.disk.wal import Wal
 from lychgate.records import checked_time
@@ -78,15 +78,13 @@ class DiskStore:
     def records(self) -> Iterator[Record]:
         self.damaged = 0
         self._open(lock=True)
-        scanner = LineScanner()
-        for chunk in _chunks(self._snapshot):
-            for line in scanner.feed(chunk):
-                dead = None if line.body is None else parse_dead(AS_STORED, line.body)
-                if line.body is None or dead is None:
-                    self.damaged += 1
-                    continue
-                self._ids.observe(dead.task_id)
-                yield Record(dead, Ref(mark_of(line.body), line.offset, line.length))
+        for line in _lines(self._snapshot):
+            dead = None if line.body is None else parse_dead(AS_STORED, line.body)
+            if line.body is None or dead is None:
+                self.damaged += 1
+                continue
+            self._ids.observe(dead.task_id)
+            yield Record(dead, Ref(mark_of(line.body), line.offset, line.length))
 
     def load(self, ref: Ref) -> Record | None:
         assert self._snapshot.fd is not None, "load follows records"
@@ -96,12 +94,9 @@ class DiskStore:
 
     def verify(self) -> Iterator[Finding]:
         self._open(lock=os.path.exists(self._lock_path))
-        scanner = LineScanner()
-        for chunk in _chunks(self._snapshot):
-            for line in scanner.feed(chunk):
-                what = _wrong(line.body)
-                if what is not None:
-                    yield Finding(self._live, line.offset, line.length, what)
+        for line in _lines(self._snapshot):
+            if what := _wrong(line.body):
+                yield Finding(self._live, line.offset, line.length, what)
         end, size = self._snapshot.end, self._snapshot.size
         if end < size:
             what = "torn line: no newline; the next add cuts it"
@@ -140,14 +135,14 @@ class DiskStore:
             self._fs.close(snapshot.fd)
 
 
-def _chunks(snapshot: Snapshot) -> Iterator[bytes]:
-    offset = 0
+def _lines(snapshot: Snapshot) -> Iterator[Line]:
+    scanner, offset = LineScanner(), 0
     while snapshot.fd is not None and offset < snapshot.end:
         chunk = os.pread(snapshot.fd, min(CHUNK_BYTES, snapshot.end - offset), offset)
         if not chunk:
             return  # somebody who is not the engine cut the file
         offset += len(chunk)
-        yield chunk
+        yield from scanner.feed(chunk)
 
 
 def _wrong(body: bytes | None) -> str | None:

@@ -232,10 +232,9 @@ def to_export(dead: DeadTask) -> dict[str, object]:
     context = dead.context
     if isinstance(context, Json) and _reads_back(context):
         return {**fields, "context": context.value()}
-    codec, data = (
-        (JSON.name, context.data) if isinstance(context, Json) else _undecodable(context)
-    )
-    return {**fields, "codec": codec, "data": b64encode(data).decode("ascii")}
+    assert isinstance(context, (Json, Undecodable)), "a context is kept as its bytes"
+    codec = JSON.name if isinstance(context, Json) else context.codec
+    return {**fields, "codec": codec, "data": b64encode(context.data).decode("ascii")}
 
 
 def _reads_back(context: Json) -> bool:
@@ -243,11 +242,6 @@ def _reads_back(context: Json) -> bool:
         return JSON.dumps(context.value()) == context.data
     except (ValueError, RecursionError):
         return False
-
-
-def _undecodable(context: object) -> tuple[str, bytes]:
-    assert isinstance(context, Undecodable), "a context is kept as its bytes"
-    return context.codec, context.data
 
 
 def from_export(text: str) -> DeadTask:
@@ -293,13 +287,7 @@ def _context(fields: dict[str, object]) -> object:
     if "context" in fields:
         return Json(JSON.dumps(fields["context"]))
     codec, data = _text(fields, "codec"), _text(fields, "data")
-    stored = b64decode(data, validate=True)
-    if codec != JSON.name:
-        return Undecodable(codec, stored)
-    try:
-        return AS_STORED.loads(stored)
-    except (ValueError, RecursionError):
-        return Undecodable(codec, stored)
+    return decode_value(AS_STORED, codec, b64decode(data, validate=True))
 
 
 # --- times ------------------------------------------------------------------------------------

@@ -10,25 +10,22 @@ import os
 import re
 import shlex
 import stat
-from dataclasses import dataclass, field
+from collections import defaultdict
 
 from lychgate.core.lock import UNFINISHED_MARK
 from lychgate.disk.names import VERSION
 from lychgate_tools.operate.doctor.check import FAILS, NOTE, OK, WARNING, Check
 
-_DEAD = re.compile(rf"(.*)dead_tasks(\.lock|-{VERSION}\.tmp|-{VERSION})", re.DOTALL)
-_WAL = re.compile(rf"(.*){VERSION}-\d{{8}}-\d+-[0-9a-f]{{16}}", re.ASCII | re.DOTALL)
+_NAME = re.compile(
+    rf"(.*)(?:dead_tasks(?:(?P<lock>\.lock)|(?P<staging>-{VERSION}\.tmp)|(?P<data>-{VERSION}))"
+    rf"|(?P<wal>{VERSION}-\d{{8}}-\d+-[0-9a-f]{{16}}))",
+    re.ASCII | re.DOTALL,
+)
 _NAMED_MAX = 5
 
 
-@dataclass(slots=True)
-class Store:
-    """The files of one prefix."""
-
-    lock: os.stat_result | None = None
-    data: os.stat_result | None = None
-    staging: os.stat_result | None = None
-    wals: list[os.stat_result] = field(default_factory=list)
+_Files = dict[str, list[os.stat_result]]
+"""The files of one prefix: `lock`, `data`, `staging`, `wal`."""
 
 
 def look(directory: str) -> list[Check]:
@@ -39,11 +36,11 @@ def look(directory: str) -> list[Check]:
         fix = "let this user read the directory"
         return [Check("files", FAILS, f"cannot be listed: {error.strerror}", fix)]
     owners = {0, os.geteuid(), os.stat(directory).st_uid}
-    stores: dict[str, Store] = {}
+    stores: dict[str, _Files] = {}
     foreign: list[str] = []
     checks: list[Check] = []
     for name in names:
-        kind = _WAL.fullmatch(name) or _DEAD.fullmatch(name)
+        kind = _NAME.fullmatch(name)
         if kind is None:
             foreign.append(name)
             continue
@@ -60,7 +57,7 @@ def look(directory: str) -> list[Check]:
         if wrong is not None:
             checks.append(Check(f"file {name!r}", FAILS, *wrong))
             continue
-        _sort_in(stores.setdefault(kind.group(1), Store()), kind, found)
+        stores.setdefault(kind[1], defaultdict(list))[str(kind.lastgroup)].append(found)
     locked = _locked_inodes()
     for prefix, store in sorted(stores.items()):
         checks.append(_describe(directory, prefix, store, locked))
@@ -87,36 +84,25 @@ def _distrust(path: str, found: os.stat_result, owners: set[int]) -> tuple[str, 
     return None
 
 
-def _sort_in(store: Store, kind: re.Match[str], found: os.stat_result) -> None:
-    if kind.re is _WAL:
-        store.wals.append(found)
-    elif kind.group(2) == ".lock":
-        store.lock = found
-    elif kind.group(2).endswith(".tmp"):
-        store.staging = found
-    else:
-        store.data = found
-
-
 def _describe(
-    directory: str, prefix: str, store: Store, locked: frozenset[int] | None
+    directory: str, prefix: str, store: _Files, locked: frozenset[int] | None
 ) -> Check:
     state, parts, fix = OK, [], ""
-    if store.data is not None:
-        parts.append(f"{store.data.st_size:,} bytes of dead tasks")
-    busy = locked is not None and store.lock is not None and store.lock.st_ino in locked
+    if store["data"]:
+        parts.append(f"{store['data'][0].st_size:,} bytes of dead tasks")
+    busy = locked is not None and store["lock"] and store["lock"][0].st_ino in locked
     if busy:
         parts.append("somebody works on it now")
-    elif store.lock is not None:
+    elif store["lock"]:
         parts.append(_mark(os.path.join(directory, f"{prefix}dead_tasks.lock")))
-    if store.staging is not None and not busy:
+    if store["staging"] and not busy:
         state = NOTE
         parts.append("an unfinished copy (staging), which the next copy replaces")
-    if store.wals:
-        parts.append(_describe_wals(store.wals, locked))
-        if locked is not None and any(wal.st_ino not in locked for wal in store.wals):
+    if store["wal"]:
+        parts.append(_describe_wals(store["wal"], locked))
+        if locked is not None and any(wal.st_ino not in locked for wal in store["wal"]):
             state = NOTE
-    if store.data is not None and store.lock is None:
+    if store["data"] and not store["lock"]:
         state = WARNING
         parts.append("no lock file: restored from a copy, or the lock was deleted")
         fix = "keep clean-up jobs away from here; the next change makes a new lock file"

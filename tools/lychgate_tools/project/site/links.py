@@ -3,44 +3,33 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
 from html.parser import HTMLParser
 from pathlib import Path
 from urllib.parse import unquote
 
 
-@dataclass
-class _Page:
+class _PageLinks(HTMLParser):
     """What a page offers and what it asks for."""
 
-    ids: set[str] = field(default_factory=set)
-    links: list[str] = field(default_factory=list)
-    resources: list[str] = field(default_factory=list)
-
-
-class _Reader(HTMLParser):
-    def __init__(self) -> None:
+    def __init__(self, path: Path) -> None:
         super().__init__()
-        self.page = _Page()
+        self.ids: set[str] = set()
+        self.links: list[str] = []
+        self.resources: list[str] = []
+        self.feed(path.read_text(encoding="utf-8"))
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         values = dict(attrs)
         if (name := values.get("id")) is not None:
-            self.page.ids.add(name)
+            self.ids.add(name)
         target = values.get("href" if tag in ("a", "link") else "src")
         if target is not None:
-            (self.page.links if tag == "a" else self.page.resources).append(target)
-
-
-def _read(path: Path) -> _Page:
-    reader = _Reader()
-    reader.feed(path.read_text(encoding="utf-8"))
-    return reader.page
+            (self.links if tag == "a" else self.resources).append(target)
 
 
 def broken(directory: Path) -> list[str]:
     """Links to pages, places and files that are not there; resources from elsewhere."""
-    pages = {path.resolve(): _read(path) for path in sorted(directory.rglob("*.html"))}
+    pages = {path.resolve(): _PageLinks(path) for path in sorted(directory.rglob("*.html"))}
     found = []
     for path, page in pages.items():
         name = path.relative_to(directory.resolve())

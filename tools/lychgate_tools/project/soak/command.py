@@ -32,7 +32,7 @@ from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply, check, status
 from lychgate_tools.bench.measure import surroundings
 from lychgate_tools.project.soak.worker import PRODUCERS
-from lychgate_tools.sql_server import SERVERS
+from lychgate_tools.sql_server import SERVERS, connected
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json
 
 EXAMPLE = """lychgate soak
@@ -189,12 +189,8 @@ def _drain(url: str, show: Callable[[int], None]) -> None:
 
 
 def _ask(url: str, statement: str) -> list[tuple[Any, ...]]:
-    driver = driver_of(url, str)
-    connection = driver.connect()
-    try:
+    with connected(url) as connection:
         return connection.rows(statement)
-    finally:
-        connection.close()
 
 
 def outcome(url: str, plan: Plan, fleet: Fleet, log: str, seconds: float) -> Outcome:
