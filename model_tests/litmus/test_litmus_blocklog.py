@@ -6,12 +6,12 @@ from itertools import combinations
 
 from lychgate_tools.litmus.blocklog import (
     BLOCK_BYTES,
-    Bounds,
     Entry,
     Flush,
     Mark,
     Window,
     Write,
+    WriteBounds,
     durable_blocks,
     overlay,
     pieces,
@@ -64,8 +64,8 @@ def test_an_image_belongs_to_every_moment_from_its_newest_write_to_the_flush() -
 
 def test_a_small_window_is_tried_completely() -> None:
     """F1: every subset, and none twice among whole writes."""
-    for count in range(Bounds().exhaustive_max + 1):
-        tried = {kept for of_one in rounds(window(count), Bounds()) for kept in of_one}
+    for count in range(WriteBounds().exhaustive_max + 1):
+        tried = {kept for of_one in rounds(window(count), WriteBounds()) for kept in of_one}
         wanted = {
             tuple(piece for place in some for piece in pieces(window(count).writes[place], place))
             for size in range(count + 1)
@@ -77,22 +77,22 @@ def test_a_small_window_is_tried_completely() -> None:
 def test_a_large_window_is_bounded_and_the_bound_is_seeded() -> None:
     """F1: prefixes, one left out, one alone; the rest by chance that can be repeated."""
     large = window(20)
-    tried = [[{p.write for p in kept} for kept in one] for one in rounds(large, Bounds(seed=3))]
+    tried = [[{p.write for p in kept} for kept in it] for it in rounds(large, WriteBounds(seed=3))]
     assert tried == [
-        [{p.write for p in kept} for kept in one] for one in rounds(large, Bounds(seed=3))
+        [{p.write for p in kept} for kept in it] for it in rounds(large, WriteBounds(seed=3))
     ]
     flat = [kept for one in tried for kept in one]
     every = set(range(20))
     assert all(set(range(end)) in flat for end in range(21))
     assert all(every - {one} in flat and {one} in flat for one in every)
     assert len(flat) < 150
-    other = [[{p.write for p in kept} for kept in one] for one in rounds(large, Bounds(seed=4))]
+    other = [[{p.write for p in kept} for kept in it] for it in rounds(large, WriteBounds(seed=4))]
     assert other[:3] == tried[:3] and other[3] != tried[3]
 
 
 def test_long_writes_are_cut_between_blocks() -> None:
     """F1: a device writes blocks whole, not requests."""
-    *_, cuts = rounds(window(2, blocks_each=3), Bounds())
+    *_, cuts = rounds(window(2, blocks_each=3), WriteBounds())
     assert any({p.write for p in kept} == {0} and len(kept) == 2 for kept in cuts)
     assert all(len(piece.data) == BLOCK_BYTES for kept in cuts for piece in kept)
 

@@ -15,12 +15,12 @@ from lychgate_conformance.crash.models import find_model
 from lychgate_conformance.crash.state import DIRECTORY, CrashState, Symlink, crash_state_of
 from lychgate_tools.cli import main
 from lychgate_tools.litmus import jobs, page
-from lychgate_tools.litmus.blocklog import Bounds
+from lychgate_tools.litmus.blocklog import WriteBounds
 from lychgate_tools.litmus.filesystems import FILE_SYSTEMS, FileSystem
 from lychgate_tools.litmus.judge import Judge
 from lychgate_tools.litmus.program import Litmus, outside, simulate, start_of
 from lychgate_tools.litmus.programs import LITMUS
-from lychgate_tools.litmus.report import Run, details, text
+from lychgate_tools.litmus.report import SystemRun, details, text
 from lychgate_tools.ui import UserError
 
 PAGE = Path(__file__).parents[2] / "docs" / "litmus.md"
@@ -28,26 +28,26 @@ APPEND = next(litmus for litmus in LITMUS if litmus.name == "append-in-block")
 TORN = crash_state_of({"f": b"a" * 1000 + b"b" * 100})
 
 
-def result(*states: jobs.State, untried: int = 0) -> jobs.Result:
-    return jobs.Result(APPEND.name, "plain", 9, 4, untried, states)
+def result(*states: jobs.SeenState, untried: int = 0) -> jobs.VariantResult:
+    return jobs.VariantResult(APPEND.name, "plain", 9, 4, untried, states)
 
 
-def state(image: CrashState, *moments: int) -> jobs.State:
-    return jobs.State(image, {moment: "none" for moment in moments})
+def state(image: CrashState, *moments: int) -> jobs.SeenState:
+    return jobs.SeenState(image, {moment: "none" for moment in moments})
 
 
 def give(
-    monkeypatch: pytest.MonkeyPatch, *results: jobs.Result, error: UserError | None = None
+    monkeypatch: pytest.MonkeyPatch, *results: jobs.VariantResult, error: UserError | None = None
 ) -> None:
     """Have the command take these results for what the driver said."""
 
     def run(
         systems: list[FileSystem], programs: list[str], budget_s: float, seed: int
-    ) -> Generator[tuple[FileSystem, jobs.Result | jobs.Ended], None, None]:
+    ) -> Generator[tuple[FileSystem, jobs.VariantResult | jobs.DriverEnd], None, None]:
         for system in systems:
             for one in results:
                 yield system, one
-            yield system, jobs.Ended(1.5, error)
+            yield system, jobs.DriverEnd(1.5, error)
 
     monkeypatch.setattr(jobs, "run", run)
     monkeypatch.setattr(jobs, "missing", lambda system: "")
@@ -120,7 +120,7 @@ def test_a_state_outside_its_model_ends_with_1_and_tells_everything(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """F1: program, writes kept, the model's states."""
-    torn = jobs.State(TORN, {1: "7 durable writes"})
+    torn = jobs.SeenState(TORN, {1: "7 durable writes"})
     give(monkeypatch, result(state(APPEND.start(), 0, 1), torn, untried=3))
     assert main(["litmus", "append-in-block", "--fs", "xfs"]) == 1
     said = capsys.readouterr().out
@@ -146,7 +146,7 @@ def test_an_image_that_cannot_be_mounted_is_outside_every_model(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """F1: a file system that a crash makes unusable keeps no promise at all."""
-    give(monkeypatch, result(jobs.State("mnt: Structure needs cleaning", {0: "none"})))
+    give(monkeypatch, result(jobs.SeenState("mnt: Structure needs cleaning", {0: "none"})))
     assert main(["litmus", "append-in-block", "--fs", "ext4"]) == 1
     assert "OUTSIDE any" in capsys.readouterr().out
 
@@ -187,13 +187,13 @@ def test_a_page_says_what_was_seen_and_can_be_read_again(tmp_path: Path) -> None
     empty = Litmus("nothing", "f=1a", "unlink f; fsyncdir .")
     second = Judge(empty, FILE_SYSTEMS["ext4"])
     second.take(replace(result(state(crash_state_of({}), 2)), program="nothing"))
-    run = Run(FILE_SYSTEMS["ext4"], (judge.end(), second.end()), 1.5)
-    page.write(tmp_path / "page.md", page.data([run], Bounds()), ["nothing"])
+    run = SystemRun(FILE_SYSTEMS["ext4"], (judge.end(), second.end()), 1.5)
+    page.write(tmp_path / "page.md", page.data([run], WriteBounds()), ["nothing"])
     found = page.seen(page.read(tmp_path / "page.md"))
     assert found == {("append-in-block", "ext4"): ["f=1000a"], ("nothing", "ext4"): [""]}
     written = (tmp_path / "page.md").read_text(encoding="utf-8")
     assert "- ext4: `(empty)`" in written and "append-in-block" not in written
-    assert "no time for 2" in text([run], Bounds())
+    assert "no time for 2" in text([run], WriteBounds())
 
 
 def test_every_state_that_was_ever_written_down_is_in_its_model() -> None:

@@ -6,13 +6,13 @@ import errno
 import struct
 
 from lychgate_tools.litmus.blocklog import BLOCK_BYTES, Flush, Mark, Write
-from lychgate_tools.litmus.fuse import OLD, Server
+from lychgate_tools.litmus.fuse import OLD, BlockServer
 
 READ, WRITE, FSYNC, INIT, OPEN, GETATTR, FORGET, LOOKUP = 15, 16, 20, 26, 14, 3, 2, 1
 SIZE = 16 * BLOCK_BYTES
 
 
-def ask(server: Server, number: int, body: bytes = b"") -> tuple[int, bytes]:
+def ask(server: BlockServer, number: int, body: bytes = b"") -> tuple[int, bytes]:
     """Error and body of the answer to a request."""
     header = struct.pack("<IIQQIIIHH", 40 + len(body), number, 77, 1, 0, 0, 0, 0, 0)
     answer = server.answer(header + body)
@@ -28,7 +28,7 @@ def at(offset: int, size: int, data: bytes = b"") -> bytes:
 
 def test_the_kernel_gets_what_it_needs_to_mount_a_file() -> None:
     """F1: version, attributes of a regular file, a handle without a cache."""
-    server = Server(SIZE)
+    server = BlockServer(SIZE)
     error, init = ask(server, INIT, struct.pack("<IIII", 7, 45, 0, 0))
     assert error == 0 and len(init) == 64 and struct.unpack_from("<II", init) == (7, 31)
     _, older = ask(server, INIT, struct.pack("<IIII", 7, 28, 0, 0))
@@ -42,7 +42,7 @@ def test_the_kernel_gets_what_it_needs_to_mount_a_file() -> None:
 
 def test_what_it_does_not_know_it_says_and_what_wants_no_answer_gets_none() -> None:
     """F1: a request of a newer kernel is refused, not taken for something else."""
-    server = Server(SIZE)
+    server = BlockServer(SIZE)
     assert ask(server, LOOKUP)[0] == ask(server, 9999)[0] == -errno.ENOSYS
     header = struct.pack("<IIQQIIIHH", 48, FORGET, 1, 1, 0, 0, 0, 0, 0)
     assert server.answer(header + bytes(8)) is None
@@ -50,7 +50,7 @@ def test_what_it_does_not_know_it_says_and_what_wants_no_answer_gets_none() -> N
 
 def test_a_disk_that_nobody_wrote_is_old_and_sectors_are_kept_apart() -> None:
     """F1: unwritten blocks read as somebody else's; a short write leaves its neighbours."""
-    server = Server(SIZE)
+    server = BlockServer(SIZE)
     assert ask(server, READ, at(100, 8)) == (0, OLD[:8])
     assert ask(server, WRITE, at(BLOCK_BYTES - 2, 4, b"abcd")) == (0, struct.pack("<II", 4, 0))
     assert ask(server, READ, at(BLOCK_BYTES - 3, 6)) == (0, b"zabcdz")
@@ -59,7 +59,7 @@ def test_a_disk_that_nobody_wrote_is_old_and_sectors_are_kept_apart() -> None:
 
 def test_the_log_has_writes_flushes_and_marks_in_order() -> None:
     """F1: and only what came while it was kept."""
-    server = Server(SIZE)
+    server = BlockServer(SIZE)
     ask(server, WRITE, at(0, 1, b"x"))
     server.record()
     ask(server, WRITE, at(5, 1, b"y"))
@@ -73,7 +73,7 @@ def test_the_log_has_writes_flushes_and_marks_in_order() -> None:
 
 def test_states_are_kept_and_put_back() -> None:
     """F1: `use` forgets what was written since; `load` lies over it; `under` lies beneath both."""
-    server = Server(SIZE)
+    server = BlockServer(SIZE)
     one, two = b"1" * BLOCK_BYTES, b"2" * BLOCK_BYTES
     ask(server, WRITE, at(0, BLOCK_BYTES, one))
     server.keep("start")
@@ -91,7 +91,7 @@ def test_states_are_kept_and_put_back() -> None:
 
 def test_reads_of_watched_blocks_are_noticed_unless_they_were_written_over_first() -> None:
     """F1: what an image shows depends on what was read of it, and on nothing else."""
-    server = Server(SIZE)
+    server = BlockServer(SIZE)
     server.under({}, frozenset({1, 2, 3, 4}))
     server.load({1: OLD})
     server.read(0, 2 * BLOCK_BYTES)

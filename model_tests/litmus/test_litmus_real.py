@@ -14,6 +14,7 @@ import time
 from pathlib import Path
 
 import pytest
+
 from lychgate_tools.litmus import jobs
 from lychgate_tools.litmus.filesystems import FILE_SYSTEMS, FileSystem
 from lychgate_tools.litmus.judge import Judge
@@ -70,7 +71,7 @@ def test_real_states_are_in_their_models(
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     judges = {p.name: Judge(p, system) for p in LITMUS if p.name in PROGRAMS}
     for _, result in jobs.run([system], list(judges), BUDGET_S, 1):
-        if isinstance(result, jobs.Result):
+        if isinstance(result, jobs.VariantResult):
             judges[result.program].take(result)
         elif result.error is not None:
             assert result.error.code == ExitCode.INCONCLUSIVE, result.error.message
@@ -121,7 +122,7 @@ def test_nothing_is_left_when_the_driver_is_killed(
     """F3: the kernel takes back what was mounted and attached; it is a fault, in one line."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     for _, result in jobs.run([system], ["append-in-block"], 30.0, 1):
-        if isinstance(result, jobs.Result):
+        if isinstance(result, jobs.VariantResult):
             for pid in drivers_of(os.getpid()):
                 os.kill(pid, signal.SIGKILL)
         else:

@@ -11,7 +11,7 @@ import pytest
 from conformance.browser import Browser
 from pages.lesson_traces import made
 
-from lychgate_tools.page.document import Builder, Document, Lanes, Step, first_broken, piece
+from lychgate_tools.page.document import Builder, Document, Lanes, PageStep, first_broken, piece
 from lychgate_tools.page.file_contents import names_of
 from lychgate_tools.page.html import as_html
 
@@ -50,7 +50,7 @@ def long(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for n in range(LONG):
         record = [piece("record", f"r{n}")]
         verdict = "broken" if n == 7_777 else "holds"
-        step = Step("AppendRecord", "write", f"w{n % 3}", "write(2)", f"record {n}",
+        step = PageStep("AppendRecord", "write", f"w{n % 3}", "write(2)", f"record {n}",
                     verdicts=[verdict])  # fmt: skip
         made.add(step, {"i1": Lanes((), record, (record, None))})
     return page(made.document(), tmp_path_factory, "long")
@@ -134,7 +134,7 @@ def test_names_without_an_inode(browser: Browser, tmp_path_factory: pytest.TempP
     made.object("f", "file", "f")
     names = Lanes((), names_of([("f", "f")]), ())
     shown = {"directory": names, "f": Lanes((), [piece("record", "a")])}
-    made.add(Step("Begin", "begin"), shown)
+    made.add(PageStep("Begin", "begin"), shown)
     browser.open(page(made.document(), tmp_path_factory, "names"))
     assert "f → f" in text(browser, "#files") and "undefined" not in text(browser, "body")
     assert browser.errors == []

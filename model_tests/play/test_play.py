@@ -45,14 +45,14 @@ def test_a_planted_fault_is_seen_at_once_when_the_wrong_thing_survives() -> None
     left = game.left()
     assert [bool(it.broken) for it in left] == sorted(bool(it.broken) for it in left)
     assert not left[0].broken and left[-1].broken.startswith("acknowledged-add-lost")
-    game.play(left[-1].image.digest())
+    game.play(left[-1].state.digest())
     assert game.broken == left[-1].broken and game.is_over
     assert not game.choices()
     with pytest.raises(ValueError, match="over"):
         game.play(0)
     game.take_back()
     assert not game.broken and not game.is_over
-    game.play(left[0].image.digest())
+    game.play(left[0].state.digest())
     assert not game.broken and game.seen == left[0].outcome
 
 
@@ -60,7 +60,7 @@ def test_after_a_crash_the_game_goes_on_with_what_survived() -> None:
     """D17: and the next crash is judged by everything that was acknowledged before."""
     game = game_of(ADD)
     run_on(game)
-    game.play(game.left()[0].image.digest())
+    game.play(game.left()[0].state.digest())
     run_on(game)
     assert {it.broken for it in game.left()} == {""}
     assert all(("a", 11) in it.outcome.dead for it in game.left())

@@ -14,7 +14,7 @@ from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.crash.state_sets import Limits
 from lychgate_tools.litmus.program import (
     Litmus,
-    Run,
+    LitmusRun,
     apply,
     bytes_of,
     outside,
@@ -81,7 +81,7 @@ def test_portable_holds_every_named_model(litmus: Litmus) -> None:
 
 def test_a_crash_during_a_step_may_leave_what_the_step_did_but_not_what_it_promised() -> None:
     """F1: a sync in flight forces nothing; when it has returned, it does."""
-    run: Run = simulate(Litmus("", "f=1a", "append f 1b; fsync f"))
+    run: LitmusRun = simulate(Litmus("", "f=1a", "append f 1b; fsync f"))
     judge = Enumerator(find_model(EXT4))
     seen = [{shown(i) for i in run.allowed_after(done, judge).states()} for done in range(3)]
     assert seen[0] == seen[1] == {"f=1a", "f=1a+1b", "f=1a+1."}

@@ -27,7 +27,7 @@ from lychgate_tools.simulator.campaign import PARTS, CampaignPart, Search, run_p
 from lychgate_tools.simulator.explorer import EngineExplorer, EngineFinding, ExplorerBounds
 from lychgate_tools.simulator.fault_sweep import faults_of
 from lychgate_tools.simulator.plan import RunPlan, parse_plan
-from lychgate_tools.simulator.recovery import Recovery, RecoveryOutcome
+from lychgate_tools.simulator.recovery import Recoverer, RecoveryOutcome
 from lychgate_tools.simulator.replay import command, replay
 from lychgate_tools.simulator.run import SimulatedRun
 from lychgate_tools.simulator.shrink import shrink
@@ -116,7 +116,7 @@ def test_a_batched_wal_loses_no_more_than_it_says() -> None:
 def test_a_second_crash_during_recovery_brings_nothing_back() -> None:
     """D29: what was read as absent after the first crash stays absent after the second."""
     totals = explored(
-        SimulatedEngine(), "clean;0;add:a", ExplorerBounds(depth=2, second_images=1)
+        SimulatedEngine(), "clean;0;add:a", ExplorerBounds(depth=2, second_states=1)
     ).totals
     assert not totals.findings and totals.runs > 5
 
@@ -274,7 +274,7 @@ def test_images_give_the_same_on_real_files(tmp_path: Path) -> None:
     """A crash state written to a real directory is recovered there as on the simulated disk."""
     target = SimulatedEngine()
     run = SimulatedRun(target, RunPlan(parse_workload("torn-old;0;add:a,remove:p,task:t")))
-    recovery = Recovery(target, "boot-2")
+    recovery = Recoverer(target, "boot-2")
     images: dict[CrashState, None] = {}
     with target.constants():
         while run.enabled():
@@ -332,7 +332,7 @@ def test_old_blocks_of_another_file_are_a_tier_of_their_own(
 ) -> None:
     """F1, D28: where a file system may show old blocks of another file (ext4 with data=writeback),
     a removed record's line is valid there: a line's CRC does not say to which file it belongs."""
-    line = find_start("clean").image.files()[DATA]
+    line = find_start("clean").state.files()[DATA]
     stale = replace(PORTABLE, name="portable-foreign", fills=(NUL, line))
     monkeypatch.setitem(MODELS, stale.name, stale)
     explorer = EngineExplorer(SimulatedEngine(), stale)

@@ -8,11 +8,11 @@ from lychgate_tools.simulator.dead_history import (
     count_contradiction,
     find_contradiction,
     found,
-    image_contradiction,
     list_contradiction,
     listed,
+    state_contradiction,
 )
-from lychgate_tools.simulator.oracle import ACKED, MAYBE, NO, OPEN_END, Change, StoreOracle, Record
+from lychgate_tools.simulator.oracle import ACKED, MAYBE, NO, OPEN_END, Change, Record, StoreOracle
 
 A, B = ("a", 11), ("b", 12)
 P, Q = ("p", 1), ("q", 2)
@@ -28,7 +28,7 @@ def add(model: StoreOracle, record: Record, status: str = ACKED) -> None:
 
 def shown(model: StoreOracle, *records: Record, binding: bool = True) -> str:
     """What is said of a crash state that shows these records now."""
-    return image_contradiction(model, records, binding).partition(":")[0]
+    return state_contradiction(model, records, binding).partition(":")[0]
 
 
 def reads(model: StoreOracle, records: Sequence[Record], change: Change | None = None) -> str:

@@ -13,7 +13,7 @@ from sql.database import ask
 
 from lychgate import Sql
 from lychgate_tools.cli import main
-from lychgate_tools.project.soak.command import Fleet, Plan, outcome, soak
+from lychgate_tools.project.soak.command import Fleet, SoakPlan, outcome, soak
 
 HERE = Path(__file__).parent
 
@@ -42,7 +42,7 @@ def test_workers_replaced_under_load(url: str, tmp_path: Path) -> None:
     """Q10, U3, U9: killed at random moments and stopped gracefully, in turn: every task runs or is
     dead once, none is early, and what ran twice has its reason. `lychgate soak` does it at length.
     """
-    plan = Plan(tasks=300, workers=3, replacements=5, seed=7)
+    plan = SoakPlan(tasks=300, workers=3, replacements=5, seed=7)
     done = soak(url, plan, tmp_path / "runs", lambda turn, what: None)
     assert done.is_well, done
     assert (done.dead, done.kills, done.stops) == (plan.failing, 3, 5)
@@ -57,7 +57,7 @@ def test_what_a_soak_finds(sqlite_url: str, tmp_path: Path) -> None:
         for _ in range(2):
             worker.add_dead_task("d", 1, None, "c", 1)
     log = "1 1 ok\n1 2 ok\n2 2 early\n3 2 ok\n3 3 ok\n3 3 ok\n"
-    found = outcome(sqlite_url, Plan(tasks=6), fleet, log, 1.0)
+    found = outcome(sqlite_url, SoakPlan(tasks=6), fleet, log, 1.0)
     assert (found.lost, found.early, found.dead, found.dead_twice) == (2, 1, 1, 1)
     assert (found.twice_by_kill, found.twice_by_lost_claim, found.twice_unexplained) == (1, 1, 1)
     assert not found.is_well

@@ -20,7 +20,7 @@ from lychgate_tools.walk import graph as graphs
 from lychgate_tools.walk.graph import Graph
 from lychgate_tools.walk.sql import SqlBinding
 from lychgate_tools.walk.sql_graph import atomic
-from lychgate_tools.walk.tour import Walk, walk
+from lychgate_tools.walk.tour import TourResult, walk
 
 Patch = Callable[[pytest.MonkeyPatch], None]
 
@@ -33,7 +33,7 @@ def model(name: str) -> tuple[Graph, str]:
     return atomic(graphs.load(spec.modules(), "Sql", config)), config
 
 
-def walked(name: str) -> Walk:
+def walked(name: str) -> TourResult:
     graph, config = model(name)
     return walk(graph, SqlBinding(graph, config))
 

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from lychgate import Disk, Sql
 from lychgate_tools.cli import main
-from lychgate_tools.operate.dead.database import SqlStore
-from lychgate_tools.operate.dead.disk import DiskStore
-from lychgate_tools.operate.dead.records import Store
+from lychgate_tools.operate.dead.database import SqlDeadLetters
+from lychgate_tools.operate.dead.disk import DiskDeadLetters
+from lychgate_tools.operate.dead.records import DeadLetters
 
 KINDS = ("disk", "sqlite")
 
@@ -31,9 +31,11 @@ def backend(target: str) -> Disk | Sql:
 
 
 @contextmanager
-def opened(target: str) -> Iterator[Store]:
+def opened(target: str) -> Iterator[DeadLetters]:
     """The store as the command has it."""
-    store: Store = SqlStore(target) if "://" in target else DiskStore(target, "deferred-")
+    store: DeadLetters = (
+        SqlDeadLetters(target) if "://" in target else DiskDeadLetters(target, "deferred-")
+    )
     try:
         yield store
     finally:

@@ -7,7 +7,7 @@ import ast
 import pytest
 
 from lychgate_tools.project import contracts
-from lychgate_tools.project.contracts import Target, explore, find, judge
+from lychgate_tools.project.contracts import Contract, explore, find, judge
 
 
 @pytest.mark.parametrize(
@@ -35,9 +35,9 @@ def test_contracts_are_found_wherever_they_are() -> None:
         'class A:\n def f(self):\n  """x\n\n  post: True\n  """\n'
         'async def g():\n """\n post: True\n """\ndef h():\n "no contract"\n'
     )
-    assert list(contracts._in(tree, "m")) == [Target("m.A.f", False), Target("m.g", True)]
+    assert list(contracts._in(tree, "m")) == [Contract("m.A.f", False), Contract("m.g", True)]
 
 
 def test_async_contracts_are_unreached() -> None:
     """CrossHair says nothing about them, which is not the same as good."""
-    assert explore(Target("m.g", True), 1.0).verdict == "unreached"
+    assert explore(Contract("m.g", True), 1.0).verdict == "unreached"

@@ -13,10 +13,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
-from tools import dead_stores
-from tools.dead_stores import backend, add_dead, dead_ids, job, make, opened
+from hypothesis import given, strategies as st
+from tools.dead_stores import add_dead, backend, dead_ids, job, make, opened
 
 from lychgate import Codec, DeadTask, Disk, Queue, Registry, Sql, Undecodable, configure
 from lychgate.disk.format import dead_line, parse_dead
@@ -26,10 +24,10 @@ from lychgate_tools.operate.dead import retry as retry_module
 from lychgate_tools.operate.dead.app import load_codec
 from lychgate_tools.operate.dead.records import (
     AS_STORED,
+    BadRecord,
+    DeadRecord,
     Filter,
-    Finding,
     Json,
-    Record,
     Ref,
     cursor_of,
     from_export,
@@ -40,6 +38,7 @@ from lychgate_tools.operate.dead.records import (
 )
 from lychgate_tools.operate.dead.retry import Retry, groups
 from lychgate_tools.ui import ExitCode
+from tools import dead_stores
 
 
 @pytest.fixture(params=dead_stores.KINDS)
@@ -165,14 +164,14 @@ class Told:
         self.calls: list[str] = []
         self._stop_at, self._stop = stop_at, stop
 
-    def _record(self, n: int) -> Record:
+    def _record(self, n: int) -> DeadRecord:
         dead = DeadTask(str(n), "t", 1, Json(JSON.dumps(job("t", n))), "E", "m", float(n))
-        return Record(dead, Ref(b"%d" % n, n, 0))
+        return DeadRecord(dead, Ref(b"%d" % n, n, 0))
 
-    def records(self) -> Iterator[Record]:
+    def records(self) -> Iterator[DeadRecord]:
         return iter(self.records_)
 
-    def load(self, ref: Ref) -> Record | None:
+    def load(self, ref: Ref) -> DeadRecord | None:
         return self.records_[ref.place]
 
     def remove(self, refs: Sequence[Ref]) -> int:
@@ -191,7 +190,7 @@ class Told:
 
     def check(self, dead: DeadTask) -> None: ...
     def restore(self, batch: Sequence[DeadTask]) -> None: ...
-    def verify(self) -> Iterator[Finding]:
+    def verify(self) -> Iterator[BadRecord]:
         return iter(())
 
     def close(self) -> None: ...
@@ -358,5 +357,5 @@ def test_a_line_of_an_export_is_the_record(
     assert stored is not None
     again = from_export(json.dumps(to_export(stored)))
     assert again == stored and mark_of_dead(again) == mark_of_dead(stored)
-    record = Record(stored, Ref(mark_of_dead(stored), 0, 0))
+    record = DeadRecord(stored, Ref(mark_of_dead(stored), 0, 0))
     assert parse_cursor(cursor_of(record)) == key_of(record)

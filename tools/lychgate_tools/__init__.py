@@ -9,7 +9,7 @@
     trace/       lets TLC check recorded runs of the engine
     page/, play/ show crashes to people
     litmus/      compares real file systems with the crash model
-    bench/       measures the engine beside other queues
+    bench/       measures the engine next to other queues
     project/     is for maintainers: requirements, contracts, results, site, soak
 
 The engine and the conformance suite import nothing from here.

@@ -82,7 +82,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     previous = signal.getsignal(signal.SIGTERM)
     try:
         signal.signal(signal.SIGTERM, _terminate)
-    except ValueError:  # not the main thread: whoever embeds us owns the signals
+    except ValueError:  # not the main thread: the embedding program owns the signals
         previous = None
     try:
         return _run(arguments)

@@ -53,7 +53,7 @@ _GRAPH_STATES = 2_000  # of the largest one whose state graph is tested on the e
 
 
 @dataclass(frozen=True)
-class Part:
+class JobPart:
     """A command, and its usual seconds on two idle cores: their ratio gives the time left."""
 
     name: str
@@ -63,8 +63,8 @@ class Part:
 
 
 @dataclass(frozen=True)
-class Outcome:
-    part: Part
+class PartOutcome:
+    part: JobPart
     code: int
     summary: str
     seconds: float
@@ -96,7 +96,7 @@ def run(args: argparse.Namespace) -> int:
     return code
 
 
-def _as_json(outcome: Outcome, reports: Path) -> dict[str, Any]:
+def _as_json(outcome: PartOutcome, reports: Path) -> dict[str, Any]:
     return {
         "name": outcome.part.name,
         "exit_code": outcome.code,
@@ -106,35 +106,35 @@ def _as_json(outcome: Outcome, reports: Path) -> dict[str, Any]:
     }
 
 
-def parts(directory: Path, everything: bool) -> list[Part]:
+def parts(directory: Path, everything: bool) -> list[JobPart]:
     """What is run: in about two minutes what each check is like, or all that exist. The longest
     parts come first, so that no core is idle at the end."""
 
-    def conform(backend: str, usual: float, *more: str) -> Part:
+    def conform(backend: str, usual: float, *more: str) -> JobPart:
         command = ("conform", backend, "--path", str(directory / backend), *more)
-        return Part(f"{backend} backend", command, f"{backend}.json", usual)
+        return JobPart(f"{backend} backend", command, f"{backend}.json", usual)
 
     if not everything:
         return [
-            Part("models", ("check", "--cpu-max", _MODEL_CPU), "check.json", 70),
-            Part("engine", ("walk", "--states-max", str(_GRAPH_STATES)), "walk.json", 25),
+            JobPart("models", ("check", "--cpu-max", _MODEL_CPU), "check.json", 70),
+            JobPart("engine", ("walk", "--states-max", str(_GRAPH_STATES)), "walk.json", 25),
             conform("disk", 20, "--quick"),
         ]
     spec = locate().root
     return [
-        Part("largest models", ("check", "--class", "nightly"), "check-nightly.json", 7200),
-        Part("large models", ("check", "--class", "full"), "check-full.json", 1800),
-        Part("suite's mutants", ("mutants", "suite"), "mutants-suite.json", 1200),
-        Part("simulator", ("explore",), "explore.json", 600),
-        Part("engine's mutants", ("mutants", "engine"), "mutants-engine.json", 600),
-        Part("engine", ("walk",), "walk.json", 300),
+        JobPart("largest models", ("check", "--class", "nightly"), "check-nightly.json", 7200),
+        JobPart("large models", ("check", "--class", "full"), "check-full.json", 1800),
+        JobPart("suite's mutants", ("mutants", "suite"), "mutants-suite.json", 1200),
+        JobPart("simulator", ("explore",), "explore.json", 600),
+        JobPart("engine's mutants", ("mutants", "engine"), "mutants-engine.json", 600),
+        JobPart("engine", ("walk",), "walk.json", 300),
         *(conform(name, 200) for name in ("disk", "delivery", "sqlite", "postgres", "mariadb")),
-        Part("models", ("check",), "check.json", 150),
+        JobPart("models", ("check",), "check.json", 150),
         *(
-            Part(f"mutants of {name}", ("mutate", str(spec / f"{name}.tla")), f"{name}.json", 300)
+            JobPart(f"mutants of {name}", ("mutate", f"{spec}/{name}.tla"), f"{name}.json", 300)
             for name in MANY_MUTANTS
         ),
-        Part("contracts", ("contracts",), "contracts.json", 120),
+        JobPart("contracts", ("contracts",), "contracts.json", 120),
         conform("nil", 5),
     ]
 
@@ -191,7 +191,7 @@ def show_crash(reports: Path) -> None:
 class _Child:
     """A part that runs. Its report goes to its file, and what it says besides to a log."""
 
-    def __init__(self, part: Part, reports: Path, logs: Path, mark: str) -> None:
+    def __init__(self, part: JobPart, reports: Path, logs: Path, mark: str) -> None:
         self.part = part
         self._report = reports / part.report
         self._log = logs / f"{part.report}.log"
@@ -206,7 +206,7 @@ class _Child:
                 start_new_session=True,  # Ctrl-C is for us; the child is told by SIGTERM
             )
 
-    def outcome(self) -> Outcome:
+    def outcome(self) -> PartOutcome:
         code = self.process.returncode
         try:
             summary = summarise(json.loads(self._report.read_text(encoding="utf-8")))
@@ -214,12 +214,12 @@ class _Child:
             said = self._log.read_text(encoding="utf-8", errors="replace").splitlines()
             summary = said[-1] if said else "no report"
         took = time.monotonic() - self.began
-        return Outcome(self.part, code if code >= 0 else int(ExitCode.FAULT), summary, took)
+        return PartOutcome(self.part, code if code >= 0 else int(ExitCode.FAULT), summary, took)
 
 
 def _run(
-    chosen: Sequence[Part], reports: Path, logs: Path
-) -> Generator[Outcome, None, None]:
+    chosen: Sequence[JobPart], reports: Path, logs: Path
+) -> Generator[PartOutcome, None, None]:
     """Run the parts; each outcome as it is there."""
     waiting, running = list(chosen), list[_Child]()
     total = sum(part.usual for part in chosen)
@@ -276,7 +276,7 @@ def _kill_marked(mark: str) -> None:
             continue  # it has ended, or it is somebody else's
 
 
-def _told(outcome: Outcome, quietly: bool) -> Outcome:
+def _told(outcome: PartOutcome, quietly: bool) -> PartOutcome:
     """Print a line about a part, and how to run it alone if it is not well."""
     if quietly:
         return outcome

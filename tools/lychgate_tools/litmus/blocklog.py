@@ -10,7 +10,7 @@ Rules of this file (it touches no disk)
   * A window has `done`: how many steps of the program had returned when each of its writes was
     made. An image that keeps writes up to number n can be the work of a crash at any moment from
     there to the end of the window, so what it shows must be right for all these moments.
-  * Where there are more subsets than `Bounds` lets through: all prefixes, everything but one or two
+  * Where there are more subsets than `WriteBounds` allows: all prefixes, everything but one or two
     writes, nothing but one or two, and a seeded sample; then cuts inside long writes. What was left
     out is counted.
 """
@@ -81,7 +81,7 @@ class Window:
 
 
 @dataclass(frozen=True, slots=True)
-class Bounds:
+class WriteBounds:
     """Where enumeration stops being complete."""
 
     exhaustive_max: int = 6
@@ -122,7 +122,7 @@ def windows(log: Iterable[Entry]) -> list[Window]:
     return found
 
 
-def rounds(window: Window, bounds: Bounds) -> Iterator[list[tuple[Piece, ...]]]:
+def rounds(window: Window, bounds: WriteBounds) -> Iterator[list[tuple[Piece, ...]]]:
     """What to keep of a window, the most telling first: five rounds, each a list of choices."""
     count = len(window.writes)
     places = range(count)
@@ -148,7 +148,7 @@ def rounds(window: Window, bounds: Bounds) -> Iterator[list[tuple[Piece, ...]]]:
 
 
 def _cuts(
-    every: list[Piece], count: int, bounds: Bounds, chance: random.Random
+    every: list[Piece], count: int, bounds: WriteBounds, chance: random.Random
 ) -> list[tuple[Piece, ...]]:
     """Choices that cut long writes: prefixes and subsets by block."""
     if len(every) == count:

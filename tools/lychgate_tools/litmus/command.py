@@ -12,10 +12,10 @@ from contextlib import closing
 from pathlib import Path
 
 from lychgate_tools.litmus import jobs, page, report
-from lychgate_tools.litmus.blocklog import Bounds
+from lychgate_tools.litmus.blocklog import WriteBounds
 from lychgate_tools.litmus.filesystems import FILE_SYSTEMS, FileSystem
 from lychgate_tools.litmus.handbook import PROGRAMS, rewritten
-from lychgate_tools.litmus.judge import Judge, Verdict
+from lychgate_tools.litmus.judge import Judge, LitmusVerdict
 from lychgate_tools.litmus.program import Litmus
 from lychgate_tools.litmus.programs import BY_NAME
 from lychgate_tools.litmus.real import variants
@@ -65,12 +65,12 @@ def run(args: argparse.Namespace) -> int:
     if args.budget <= 0:
         raise UserError("--budget must be more than 0 seconds", ExitCode.USAGE)
     lacking = {system.name: jobs.missing(system) for system in systems}
-    bounds = Bounds(seed=args.seed)
-    runs: list[report.Run] = []
+    bounds = WriteBounds(seed=args.seed)
+    runs: list[report.SystemRun] = []
     possible = [system for system in systems if not lacking[system.name]]
     for system, ended, verdicts in _run(possible, programs, args):
         if ended.error is None:
-            runs.append(report.Run(system, verdicts, ended.seconds))
+            runs.append(report.SystemRun(system, verdicts, ended.seconds))
         elif ended.error.code == ExitCode.INCONCLUSIVE:
             lacking[system.name] = ended.error.message
         else:
@@ -103,8 +103,8 @@ def _handbook(path: Path) -> int:
 
 
 def _print(
-    runs: list[report.Run],
-    bounds: Bounds,
+    runs: list[report.SystemRun],
+    bounds: WriteBounds,
     lacking: dict[str, str],
     code: ExitCode,
     args: argparse.Namespace,
@@ -126,7 +126,7 @@ def _print(
 
 def _run(
     systems: list[FileSystem], programs: list[Litmus], args: argparse.Namespace
-) -> Iterator[tuple[FileSystem, jobs.Ended, tuple[Verdict, ...]]]:
+) -> Iterator[tuple[FileSystem, jobs.DriverEnd, tuple[LitmusVerdict, ...]]]:
     """Each file system with its verdicts, as their drivers end."""
     judges = {
         system.name: {litmus.name: Judge(litmus, system) for litmus in programs}
@@ -140,7 +140,7 @@ def _run(
         closing(jobs.run(systems, names, args.budget, args.seed)) as results,
     ):
         for system, result in results:
-            if isinstance(result, jobs.Ended):
+            if isinstance(result, jobs.DriverEnd):
                 every = judges[system.name].values()
                 yield system, result, tuple(judge.end() for judge in every)
                 continue

@@ -15,32 +15,32 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 
 from lychgate_tools.litmus import kernel, real
-from lychgate_tools.litmus.blocklog import Bounds
+from lychgate_tools.litmus.blocklog import WriteBounds
 from lychgate_tools.litmus.explore import Exploration
-from lychgate_tools.litmus.fuse import Server
-from lychgate_tools.litmus.jobs import Result
-from lychgate_tools.litmus.machine import Machine
+from lychgate_tools.litmus.fuse import BlockServer
+from lychgate_tools.litmus.jobs import VariantResult
+from lychgate_tools.litmus.machine import LoopDisk
 from lychgate_tools.litmus.program import Litmus
 from lychgate_tools.litmus.programs import BY_NAME
 from lychgate_tools.ui import ExitCode
 
-Send = Callable[[Result], None]
+Send = Callable[[VariantResult], None]
 
 
 def _run_program(
-    machine: Machine, litmus: Litmus, seed: int, deadline: float, send: Send
+    machine: LoopDisk, litmus: Litmus, seed: int, deadline: float, send: Send
 ) -> None:
     """Record and explore every variant; time that is left goes to those that had too little."""
-    machine.device.ask(Server.use, "made")
+    machine.device.ask(BlockServer.use, "made")
     with machine.mounted() as root:
-        real.set_up(real.Directory(root), litmus.start())
-    machine.device.ask(Server.keep, litmus.name)
+        real.set_up(real.RealDirectory(root), litmus.start())
+    machine.device.ask(BlockServer.keep, litmus.name)
     kinds = real.variants(machine.system)
     unfinished: list[tuple[str, Exploration]] = []
     for position, variant in enumerate(kinds):
         log = machine.record(litmus, variant, seed)
-        machine.device.ask(Server.use, litmus.name)
-        exploration = Exploration(machine, log, Bounds(seed=seed))
+        machine.device.ask(BlockServer.use, litmus.name)
+        exploration = Exploration(machine, log, WriteBounds(seed=seed))
         now = time.monotonic()
         if exploration.go(now + (deadline - now) / (len(kinds) - position)):
             send(exploration.stop(litmus.name, variant))
@@ -48,7 +48,7 @@ def _run_program(
             unfinished.append((variant, exploration))
     for position, (variant, exploration) in enumerate(unfinished):
         now = time.monotonic()
-        machine.device.ask(Server.use, litmus.name)
+        machine.device.ask(BlockServer.use, litmus.name)
         exploration.go(now + (deadline - now) / (len(unfinished) - position))
         send(exploration.stop(litmus.name, variant))
 
@@ -60,7 +60,7 @@ def main() -> None:
     parent, is_possible = Connection(0), False
     system, place, programs, budget_s, seed = parent.recv()
     try:
-        with closing(Machine(system, Path(place))) as machine:
+        with closing(LoopDisk(system, Path(place))) as machine:
             machine.make()
             with machine.mounted():
                 is_possible = True

@@ -9,19 +9,19 @@ from itertools import chain, zip_longest
 from lychgate_conformance.crash.state import CrashState
 from lychgate_tools.litmus.blocklog import (
     Blocks,
-    Bounds,
     Entry,
     Piece,
     Window,
+    WriteBounds,
     durable_blocks,
     overlay,
     pieces,
     rounds,
     windows,
 )
-from lychgate_tools.litmus.fuse import Server
-from lychgate_tools.litmus.jobs import Result, State
-from lychgate_tools.litmus.machine import Machine
+from lychgate_tools.litmus.fuse import BlockServer
+from lychgate_tools.litmus.jobs import SeenState, VariantResult
+from lychgate_tools.litmus.machine import LoopDisk
 
 Choice = tuple[Window, tuple[Piece, ...]]
 
@@ -33,7 +33,7 @@ class Exploration:
     the same content as an earlier one in every block that was read then shows the same.
     """
 
-    def __init__(self, machine: Machine, log: list[Entry], bounds: Bounds) -> None:
+    def __init__(self, machine: LoopDisk, log: list[Entry], bounds: WriteBounds) -> None:
         windows_of = windows(log)
         self._left: Iterator[Choice] = _choices(windows_of, bounds)
         self._seen: dict[frozenset[tuple[int, bytes]], CrashState | str] = {}
@@ -54,7 +54,7 @@ class Exploration:
 
     def _beneath(self, number: int) -> bytes:
         if number not in self._known:
-            self._known[number] = self._machine.device.ask(Server.block, number)
+            self._known[number] = self._machine.device.ask(BlockServer.block, number)
         return self._known[number]
 
     def _recall(self, blocks: Blocks) -> CrashState | str | None:
@@ -68,7 +68,7 @@ class Exploration:
     def _mount(self, blocks: Blocks) -> CrashState | str:
         """What an image shows."""
         shown = self._machine.state(blocks)
-        reads = self._machine.device.ask(Server.reads)
+        reads = self._machine.device.ask(BlockServer.reads)
         content = tuple(blocks.get(number) for number in sorted(reads))
         self._shown.setdefault(reads, {})[content] = shown
         self._mounts += 1
@@ -76,18 +76,18 @@ class Exploration:
 
     def go(self, deadline: float) -> bool:
         """Go on until nothing is left (True) or time is up. The device has the program's start."""
-        self._machine.device.ask(Server.under, self._first, self._watched)
+        self._machine.device.ask(BlockServer.under, self._first, self._watched)
         for choice in self._left:
             if not self._try(*choice, time.monotonic() <= deadline):
                 self._left = chain([choice], self._left)
                 return False
         return True
 
-    def stop(self, program: str, variant: str) -> Result:
+    def stop(self, program: str, variant: str) -> VariantResult:
         """What was found; of the choices that are left, those that need no mount count."""
         untried = sum(not self._try(*choice, False) for choice in self._left)
-        states = tuple(State(*it) for it in self._moments.items())
-        return Result(program, variant, len(self._seen), self._mounts, untried, states)
+        states = tuple(SeenState(*it) for it in self._moments.items())
+        return VariantResult(program, variant, len(self._seen), self._mounts, untried, states)
 
     def _try(self, window: Window, kept: tuple[Piece, ...], may_mount: bool) -> bool:
         """Take one choice; False when only a mount could tell what it shows."""
@@ -104,7 +104,7 @@ class Exploration:
         return True
 
 
-def _choices(every: list[Window], bounds: Bounds) -> Iterator[Choice]:
+def _choices(every: list[Window], bounds: WriteBounds) -> Iterator[Choice]:
     """The first round of every window, the last window first; then the second, and so on."""
     order = every[::-1]
     for of_all in zip_longest(*(rounds(window, bounds) for window in order)):

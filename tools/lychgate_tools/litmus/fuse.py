@@ -78,7 +78,7 @@ _ASYNC_READ, _BIG_WRITES, _MAX_PAGES = 1, 1 << 5, 1 << 22
 _OPEN_DIRECT_IO = 1
 
 
-class Server:
+class BlockServer:
     """The file and its log. `answer` serves the kernel; the driver calls the methods before it."""
 
     def __init__(self, size: int) -> None:
@@ -189,7 +189,7 @@ class Server:
         self._written.update(part.block for part in parts if len(part.data) == BLOCK_BYTES)
 
 
-def serve(server: Server, queue: int, driver: Connection) -> None:
+def serve(server: BlockServer, queue: int, driver: Connection) -> None:
     """Answer the kernel and the driver until the file is unmounted or, unmounted, nobody asks."""
     waiting = select.poll()
     waiting.register(driver.fileno(), select.POLLIN)
@@ -215,7 +215,7 @@ def serve(server: Server, queue: int, driver: Connection) -> None:
                 driver.send(method(server, *args, **kwargs))
 
 
-def _serve_kernel(server: Server, queue: int) -> bool:
+def _serve_kernel(server: BlockServer, queue: int) -> bool:
     """One request; False when the file has been unmounted."""
     try:
         answer = server.answer(os.read(queue, _WRITE_MAX_BYTES + BLOCK_BYTES))
@@ -251,7 +251,7 @@ class Device:
         self._server.send("mounted")
 
     def ask(
-        self, method: Callable[Concatenate[Server, P], R], *args: P.args, **kwargs: P.kwargs
+        self, method: Callable[Concatenate[BlockServer, P], R], *args: P.args, **kwargs: P.kwargs
     ) -> R:
         """Call a method of the server, in its process."""
         self._server.send((method, args, kwargs))
@@ -265,7 +265,7 @@ class Device:
         patience = time.monotonic() + _END_S
         while os.waitpid(self._process, os.WNOHANG) == (0, 0):
             if time.monotonic() > patience:
-                os.kill(self._process, signal.SIGKILL)  # whoever waits for the file gets errors
+                os.kill(self._process, signal.SIGKILL)  # users of the file get errors
                 os.waitpid(self._process, 0)
                 return
             time.sleep(0.005)
@@ -280,7 +280,7 @@ def _server_process(size: int, queue: int, driver: Connection) -> None:
         nothing = os.open(os.devnull, os.O_RDWR)
         os.dup2(nothing, 0)
         os.dup2(nothing, 1)  # the driver's pipe ends with the driver
-        serve(Server(size), queue, driver)
+        serve(BlockServer(size), queue, driver)
         code = 0
     finally:
         os._exit(code)

@@ -23,7 +23,7 @@ _CAP_SYS_ADMIN = 21
 
 
 @dataclass(frozen=True, slots=True)
-class State:
+class SeenState:
     """Something that a crash image showed."""
 
     files: CrashState | str
@@ -33,7 +33,7 @@ class State:
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class VariantResult:
     """One program in one variant."""
 
     program: str
@@ -44,7 +44,7 @@ class Result:
     """Those of them that were mounted; for the others an earlier one tells."""
     untried: int
     """Choices of writes for which there was no time."""
-    states: tuple[State, ...]
+    states: tuple[SeenState, ...]
 
 
 def missing(system: FileSystem) -> str:
@@ -68,7 +68,7 @@ def _may_mount() -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class DriverEnd:
     """A file system's driver has ended."""
 
     seconds: float
@@ -104,7 +104,7 @@ def _driver(system: FileSystem, *job: object) -> Iterator[tuple[Connection, IO[b
 
 def run(
     systems: list[FileSystem], programs: list[str], budget_s: float, seed: int
-) -> Generator[tuple[FileSystem, Result | Ended], None, None]:
+) -> Generator[tuple[FileSystem, VariantResult | DriverEnd], None, None]:
     """Run programs in every variant, on all file systems at once: a driver waits more than it
     works. Closing the iterator ends everything."""
     began = time.monotonic()
@@ -120,9 +120,9 @@ def run(
                 said.seek(0)
                 last = said.read().decode(errors="replace").strip().rpartition("\n")[2]
                 message = ExitCode.FAULT, f"the driver ended early: {last}"
-            if not isinstance(message, Result):
+            if not isinstance(message, VariantResult):
                 del drivers[system]
                 code, why = message
                 error = UserError(f"litmus on {system.name}: {why}", code) if code else None
-                message = Ended(time.monotonic() - began, error)
+                message = DriverEnd(time.monotonic() - began, error)
             yield system, message

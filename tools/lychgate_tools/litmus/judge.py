@@ -11,8 +11,8 @@ from lychgate_conformance.crash.models import find_model
 from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.crash.state_sets import Limits
 from lychgate_tools.litmus.filesystems import FileSystem
-from lychgate_tools.litmus.jobs import Result
-from lychgate_tools.litmus.program import Litmus, Run, matches, outside, shown, simulate
+from lychgate_tools.litmus.jobs import VariantResult
+from lychgate_tools.litmus.program import Litmus, LitmusRun, matches, outside, shown, simulate
 
 _LIMITS = Limits(states_max=200_000, torn_files_max=2)
 
@@ -34,7 +34,7 @@ class Outside:
 
 
 @dataclass(slots=True)
-class Verdict:
+class LitmusVerdict:
     """One program on one file system, all variants."""
 
     litmus: Litmus
@@ -57,8 +57,8 @@ class Judge:
     _SHOWN_MAX = 12
 
     def __init__(self, litmus: Litmus, system: FileSystem) -> None:
-        self.verdict = Verdict(litmus, system)
-        self._run: Run = simulate(litmus)
+        self.verdict = LitmusVerdict(litmus, system)
+        self._run: LitmusRun = simulate(litmus)
         self._models = [
             Enumerator(find_model(name), _LIMITS)
             for name in (system.model, *(("portable",) if system.in_portable else ()))
@@ -67,7 +67,7 @@ class Judge:
         self._seen: set[CrashState] = set()
         self._outside: dict[tuple[str, str], Outside] = {}  # each state once per model
 
-    def take(self, result: Result) -> None:
+    def take(self, result: VariantResult) -> None:
         """Hold one variant's states against the models."""
         verdict = self.verdict
         verdict.images += result.images
@@ -81,7 +81,7 @@ class Judge:
                     found = Outside(model, result.variant, done, text, kept, allowed, partial)
                     self._outside.setdefault((model, text), found)
 
-    def end(self) -> Verdict:
+    def end(self) -> LitmusVerdict:
         """The verdict, after the last result."""
         model = find_model(self.verdict.system.model)
         allowed, _ = self._states(self._models[0], len(self._run.ends) - 1)

@@ -10,11 +10,11 @@ from lychgate_conformance.crash.state import CrashState
 from lychgate_tools.litmus import kernel, real
 from lychgate_tools.litmus.blocklog import Blocks, Entry
 from lychgate_tools.litmus.filesystems import FileSystem, run_mkfs
-from lychgate_tools.litmus.fuse import Device, Server
+from lychgate_tools.litmus.fuse import BlockServer, Device
 from lychgate_tools.litmus.program import Litmus
 
 
-class Machine:
+class LoopDisk:
     """A device with a file system on it that can be mounted, crashed and put back."""
 
     def __init__(self, system: FileSystem, place: Path) -> None:
@@ -48,7 +48,7 @@ class Machine:
         if done.returncode != 0:
             raise RuntimeError(f"{self.system.mkfs[0]} failed: {done.stderr.strip()[-300:]}")
         self.loop.forget_cache()
-        self.device.ask(Server.keep, "made")
+        self.device.ask(BlockServer.keep, "made")
 
     @contextmanager
     def mounted(self, flags: int = 0) -> Iterator[Path]:
@@ -63,24 +63,24 @@ class Machine:
 
     def record(self, litmus: Litmus, variant: str, seed: int) -> list[Entry]:
         """The block log of one run of a program on what was kept under its name."""
-        self.device.ask(Server.use, litmus.name)
-        self.device.ask(Server.record)
+        self.device.ask(BlockServer.use, litmus.name)
+        self.device.ask(BlockServer.record)
         with self.mounted() as root:
-            with closing(real.Directory(root)) as directory:
+            with closing(real.RealDirectory(root)) as directory:
                 between = real.between(variant, self.system, f"{seed} {litmus.name}")
                 directory.other_fsync()  # what the mount itself wrote is flushed
                 directory.sync_all()
-                self.device.ask(Server.mark, 0)
+                self.device.ask(BlockServer.mark, 0)
                 for done, step in enumerate(litmus.program(), 1):
                     directory.take(step)
-                    self.device.ask(Server.mark, done)
+                    self.device.ask(BlockServer.mark, done)
                     between(directory)
                 directory.sync_all()
-                return self.device.ask(Server.end_log)
+                return self.device.ask(BlockServer.end_log)
 
     def state(self, blocks: Blocks) -> CrashState | str:
         """What the file system makes of an image; or why it makes nothing of it."""
-        self.device.ask(Server.load, blocks)
+        self.device.ask(BlockServer.load, blocks)
         try:
             with self.mounted(kernel.RDONLY) as root:
                 return real.read(root)

@@ -15,9 +15,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from lychgate_tools.litmus.blocklog import Bounds
+from lychgate_tools.litmus.blocklog import WriteBounds
 from lychgate_tools.litmus.filesystems import mkfs_version
-from lychgate_tools.litmus.report import EMPTY, HEADERS, Run, bound, rows
+from lychgate_tools.litmus.report import EMPTY, HEADERS, SystemRun, bound, rows
 
 Data = dict[str, Any]
 
@@ -39,7 +39,7 @@ a power cut may leave were built from that record, mounted and read.
 """
 
 
-def data(runs: Sequence[Run], bounds: Bounds) -> Data:
+def data(runs: Sequence[SystemRun], bounds: WriteBounds) -> Data:
     """Everything that was seen in these runs."""
     tools = dict.fromkeys(mkfs_version(run.system) for run in runs)
     kernel = os.uname()

@@ -23,16 +23,16 @@ from dataclasses import dataclass, field
 from itertools import groupby
 
 from lychgate_conformance.crash.enumerate import Enumerator
+from lychgate_conformance.crash.micro_ops import ROOT, Kind, Recorder, Scope, Sync
+from lychgate_conformance.crash.models import GARBAGE, Model
 from lychgate_conformance.crash.state import (
     DIRECTORY,
     Content,
     CrashState,
-    groups_of,
     crash_state_of,
+    groups_of,
 )
 from lychgate_conformance.crash.state_sets import CrashStates
-from lychgate_conformance.crash.micro_ops import ROOT, Kind, Recorder, Scope, Sync
-from lychgate_conformance.crash.models import GARBAGE, Model
 
 _RUN = re.compile(r"(\d+)([a-z.])")
 _WORDS = {
@@ -45,7 +45,7 @@ _SCOPES = {
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class LitmusStep:
     """One call: its verb, the name it works on, and what else it takes."""
 
     verb: str
@@ -72,23 +72,23 @@ class Litmus:
         """What stands on the disk first."""
         return start_of(self.files)
 
-    def program(self) -> tuple[Step, ...]:
+    def program(self) -> tuple[LitmusStep, ...]:
         return tuple(step_of(text) for text in self.steps.split(";"))
 
 
-def step_of(text: str) -> Step:
+def step_of(text: str) -> LitmusStep:
     """A step from its text. ValueError when it is none."""
     verb, *words = text.split()
     if _WORDS.get(verb) != len(words):
         raise ValueError(f"not a litmus step: {text.strip()!r}")
     path = words[0] if words and words[0] != "." else ""
     if verb in ("link", "rename"):
-        return Step(verb, path, to=words[1])
+        return LitmusStep(verb, path, to=words[1])
     if verb == "append":
-        return Step(verb, path, data=bytes_of(words[1]))
+        return LitmusStep(verb, path, data=bytes_of(words[1]))
     if verb == "write":
-        return Step(verb, path, number=int(words[1]), data=bytes_of(words[2]))
-    return Step(verb, path, number=int(words[1]) if verb == "truncate" else 0)
+        return LitmusStep(verb, path, number=int(words[1]), data=bytes_of(words[2]))
+    return LitmusStep(verb, path, number=int(words[1]) if verb == "truncate" else 0)
 
 
 def bytes_of(text: str) -> bytes:
@@ -121,7 +121,7 @@ def start_of(text: str) -> CrashState:
 # --- on a simulated disk ----------------------------------------------------------------------
 
 
-def apply(step: Step, disk: Recorder) -> None:
+def apply(step: LitmusStep, disk: Recorder) -> None:
     """Take one step on a simulated disk."""
     verb, (parent, name) = step.verb, _place(disk, step.path)
     if verb in ("create", "mkdir"):
@@ -156,7 +156,7 @@ def _place(disk: Recorder, path: str) -> tuple[int, str]:
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class LitmusRun:
     """A program carried out on a simulated disk, and where in its log each step ended."""
 
     disk: Recorder
@@ -171,14 +171,14 @@ class Run:
         return judge.at(self.disk, end)
 
 
-def simulate(litmus: Litmus) -> Run:
+def simulate(litmus: Litmus) -> LitmusRun:
     """Carry a program out on a simulated disk."""
     disk = litmus.start().mount()
     ends = [0]
     for step in litmus.program():
         apply(step, disk)
         ends.append(len(disk.log))
-    return Run(disk, tuple(ends))
+    return LitmusRun(disk, tuple(ends))
 
 
 # --- states -----------------------------------------------------------------------------------

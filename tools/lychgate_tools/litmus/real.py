@@ -22,7 +22,7 @@ from pathlib import Path
 from lychgate_conformance.crash.state import DIRECTORY, Content, CrashState, Symlink, groups_of
 from lychgate_tools.litmus import kernel
 from lychgate_tools.litmus.filesystems import FileSystem
-from lychgate_tools.litmus.program import Step
+from lychgate_tools.litmus.program import LitmusStep
 
 OTHER = ".other"
 _NOT_OURS = {OTHER, "lost+found"}
@@ -34,14 +34,14 @@ def variants(system: FileSystem) -> list[str]:
     return ["plain", "other-fsync", "write-back", *commit, "closing", "mixed-1", "mixed-2"]
 
 
-class Directory:
+class RealDirectory:
     """A mounted directory on which a program runs; descriptors stay open until `close`."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
         self._open: dict[int, int] = {}  # by inode
 
-    def take(self, step: Step) -> None:
+    def take(self, step: LitmusStep) -> None:
         """One step, one call."""
         verb, path = step.verb, self.root / step.path
         if verb == "create":
@@ -106,27 +106,27 @@ def _on_directory(path: Path, call: Callable[[int], None]) -> None:
         os.close(fd)
 
 
-def between(variant: str, system: FileSystem, seed: str) -> Callable[[Directory], None]:
+def between(variant: str, system: FileSystem, seed: str) -> Callable[[RealDirectory], None]:
     """What a variant does after each step."""
-    does: dict[str, Callable[[Directory], None]] = {
+    does: dict[str, Callable[[RealDirectory], None]] = {
         "plain": lambda directory: None,
-        "other-fsync": Directory.other_fsync,
-        "write-back": Directory.write_back,
-        "closing": Directory.close,
+        "other-fsync": RealDirectory.other_fsync,
+        "write-back": RealDirectory.write_back,
+        "closing": RealDirectory.close,
     }
     if system.commits_apart:
-        does["commit"] = Directory.commit
+        does["commit"] = RealDirectory.commit
     if variant in does:
         return does[variant]
     chance = random.Random(f"{seed} {variant}")
-    some: list[Callable[[Directory], None]] = [
+    some: list[Callable[[RealDirectory], None]] = [
         *does.values(),
         lambda directory: directory.write_back(lambda: chance.random() < 0.5),
     ]
     return lambda directory: chance.choice(some)(directory)
 
 
-def set_up(directory: Directory, start: CrashState) -> None:
+def set_up(directory: RealDirectory, start: CrashState) -> None:
     """Put a program's start on a fresh file system, durably, with the unrelated file."""
     for name in _NOT_OURS & set(os.listdir(directory.root)):
         os.rmdir(directory.root / name)  # lost+found

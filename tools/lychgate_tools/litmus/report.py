@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from lychgate_tools.litmus.blocklog import Bounds
+from lychgate_tools.litmus.blocklog import WriteBounds
 from lychgate_tools.litmus.filesystems import FileSystem
-from lychgate_tools.litmus.judge import Outside, Verdict
+from lychgate_tools.litmus.judge import LitmusVerdict, Outside
 from lychgate_tools.litmus.real import variants
 from lychgate_tools.ui import colour, seconds, table
 
@@ -17,11 +17,11 @@ _UNSEEN_MAX = 6
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class SystemRun:
     """All programs on one file system."""
 
     system: FileSystem
-    verdicts: tuple[Verdict, ...]
+    verdicts: tuple[LitmusVerdict, ...]
     seconds: float
 
     def total(self, name: str) -> int:
@@ -30,7 +30,7 @@ class Run:
         return sum(it if isinstance(it, int) else len(it) for it in values)
 
     @property
-    def outside(self) -> list[tuple[Verdict, Outside]]:
+    def outside(self) -> list[tuple[LitmusVerdict, Outside]]:
         return [(verdict, one) for verdict in self.verdicts for one in verdict.outside]
 
 
@@ -40,7 +40,7 @@ HEADERS = (
 )  # fmt: skip
 
 
-def rows(runs: Sequence[Run]) -> list[tuple[object, ...]]:
+def rows(runs: Sequence[SystemRun]) -> list[tuple[object, ...]]:
     """The figures of each file system."""
     return [
         (
@@ -54,7 +54,7 @@ def rows(runs: Sequence[Run]) -> list[tuple[object, ...]]:
     ]  # fmt: skip
 
 
-def bound(bounds: Bounds) -> str:
+def bound(bounds: WriteBounds) -> str:
     """Which images are tried, in a sentence."""
     return (
         f"every subset of up to {bounds.exhaustive_max} writes between two flushes; of more "
@@ -64,7 +64,7 @@ def bound(bounds: Bounds) -> str:
     )
 
 
-def text(runs: Sequence[Run], bounds: Bounds) -> str:
+def text(runs: Sequence[SystemRun], bounds: WriteBounds) -> str:
     """The report for a person."""
     lines = [table(HEADERS, rows(runs)), "", f"Tried {bound(bounds)}."]
     for run in runs:
@@ -79,7 +79,7 @@ def text(runs: Sequence[Run], bounds: Bounds) -> str:
     return "\n".join(lines)
 
 
-def _outside(system: FileSystem, verdict: Verdict, one: Outside) -> list[str]:
+def _outside(system: FileSystem, verdict: LitmusVerdict, one: Outside) -> list[str]:
     program, done = verdict.litmus, one.steps_done
     headline = f"OUTSIDE {one.model}: {program.name} on {system.name}: {one.state or EMPTY}"
     return [
@@ -96,7 +96,7 @@ def _outside(system: FileSystem, verdict: Verdict, one: Outside) -> list[str]:
 EMPTY = "(empty)"
 
 
-def details(verdict: Verdict) -> str:
+def details(verdict: LitmusVerdict) -> str:
     """Seen and unseen states of one program on one file system."""
     seen = " | ".join(sorted(state or EMPTY for state in verdict.seen))
     unseen = sorted(state or EMPTY for state in verdict.unseen)
@@ -107,7 +107,7 @@ def details(verdict: Verdict) -> str:
     return "\n".join(lines)
 
 
-def to_json(runs: Sequence[Run], bounds: Bounds, exit_code: int) -> dict[str, Any]:
+def to_json(runs: Sequence[SystemRun], bounds: WriteBounds, exit_code: int) -> dict[str, Any]:
     """The report for a program."""
     return {
         "schema": SCHEMA,
@@ -127,7 +127,7 @@ def to_json(runs: Sequence[Run], bounds: Bounds, exit_code: int) -> dict[str, An
     }
 
 
-def _verdict_to_json(verdict: Verdict) -> dict[str, Any]:
+def _verdict_to_json(verdict: LitmusVerdict) -> dict[str, Any]:
     return {
         "name": verdict.litmus.name,
         "files": verdict.litmus.files,

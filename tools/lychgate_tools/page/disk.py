@@ -1,8 +1,8 @@
 """The three lanes of a simulated disk, and what a crash may leave of it.
 
-What the disk lane lists, and what a crash may leave, are one enumeration: the image set of the
-model at this moment. Images that look alike (the same records, torn lines and NULs, whatever their
-lengths) and are judged alike become one outcome with a count.
+The disk lane and the outcomes of a crash come from one enumeration: the model's crash states at
+this moment. States that look alike (the same records, torn lines and NULs, whatever their lengths)
+and are judged alike become one outcome with a count.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ from lychgate_tools.page.document import (
     SHOWN_MAX,
     Builder,
     Crash,
+    CrashOutcome,
     Lanes,
-    Outcome,
+    PageStep,
     Piece,
     Pieces,
-    Step,
     piece,
 )
 from lychgate_tools.page.file_contents import names_of, shape
 
-_IMAGES_MAX = 4_000
+_STATES_MAX = 4_000
 _OUTCOMES_MAX = 60
 KEPT = "everything is kept"
 
@@ -58,10 +58,10 @@ class DiskObserver:
         self, disk: Recorder, held: Mapping[int, list[Piece]] = {}, locks: Mapping[int, str] = {}
     ) -> tuple[dict[str, Lanes], CrashStates]:
         """All objects now, and the crash states. `held`: what processes hold of each inode."""
-        images = self._enumerator.at(disk)
+        states = self._enumerator.at(disk)
         paths = dict(_paths(disk))
         self._names |= paths
-        trees, contents = self._left(disk, images)
+        trees, contents = self._left(disk, states)
         found: dict[str, Lanes] = {}
         for inode, node in disk.nodes.items():
             kept = inode in paths or inode in contents or inode in trees or inode in held
@@ -81,9 +81,9 @@ class DiskObserver:
             found[self._object(inode, "file")] = Lanes(
                 memory, cache, tuple(may[:SHOWN_MAX]), max(0, len(may) - SHOWN_MAX)
             )
-        return found, images
+        return found, states
 
-    def add(self, step: Step, disk: Recorder, judge: Judge, always: bool = True) -> CrashStates:
+    def add(self, step: PageStep, disk: Recorder, judge: Judge, always: bool = True) -> CrashStates:
         """Add a step with its verdict. Unless `always`, a single good outcome is not shown."""
         lanes, states = self.lanes(disk)
         crash, holds = self.crash(disk, states, judge)
@@ -101,12 +101,12 @@ class DiskObserver:
         return self._made.object(self._id(inode), kind, label)
 
     def _left(
-        self, disk: Recorder, images: CrashStates
+        self, disk: Recorder, states: CrashStates
     ) -> tuple[dict[int, list[Pieces]], dict[int, list[bytes]]]:
         """What a crash may leave: entries per directory, contents per file."""
         trees: dict[int, list[Pieces]] = {}
         contents: dict[int, list[bytes]] = {}
-        for family in images.families:
+        for family in states.families:
             for number, entries in _directories(family):
                 shown = names_of([(name, self._id(it)) for name, it in entries])
                 listed = trees.setdefault(number, [])
@@ -119,7 +119,7 @@ class DiskObserver:
         return trees, contents
 
     def _distinct(self, name: str, contents: list[bytes]) -> list[Pieces]:
-        """One of each shape, whole ones first; nothing at all when no image has the file."""
+        """One of each shape, whole ones first; nothing at all when no crash state has the file."""
         found: dict[object, list[Pieces]] = {}
         for content in dict.fromkeys(contents):
             pieces = self._reader(name, content)
@@ -131,10 +131,10 @@ class DiskObserver:
         ordered = sorted(listed, key=lambda it: any(p["kind"] in torn for p in it or ()))
         return ordered or [None]
 
-    def after(self, images: CrashStates, image: CrashState) -> dict[str, Lanes]:
-        """All objects once the host has started again from one of these images; none at all when
+    def after(self, states: CrashStates, state: CrashState) -> dict[str, Lanes]:
+        """All objects once the host has started again from one of these states; none at all when
         the set holds only a part of them and this one is not in it."""
-        family = next((it for it in images.families if _has(it, image)), None)
+        family = next((it for it in states.families if _has(it, state)), None)
         found: dict[str, Lanes] = {}
         if family is None:
             return found
@@ -142,7 +142,7 @@ class DiskObserver:
             names = names_of([(name, self._id(it)) for name, it in entries])
             found[self._object(number, "directory")] = Lanes((), names, (names,))
         for path, place in zip(family.paths, family.places, strict=True):
-            content = image.get(path)
+            content = state.get(path)
             if isinstance(content, bytes):
                 pieces = self._reader(path, content)
                 found[self._object(family.inodes[place], "file")] = Lanes((), pieces, (pieces,))
@@ -151,38 +151,38 @@ class DiskObserver:
     # --- crashes ------------------------------------------------------------------------------
 
     def crash(
-        self, disk: Recorder, images: CrashStates, judge: Judge, taken: CrashState | None = None
+        self, disk: Recorder, states: CrashStates, judge: Judge, taken: CrashState | None = None
     ) -> tuple[Crash, bool | None]:
         """Every outcome, and whether all of them are good (None: nothing judges)."""
-        left = ((self.files(it), *judge(it), it == taken) for it in images.states())
-        found = outcomes(self.files(cached_state(disk)), islice(left, _IMAGES_MAX))
-        partial = [images.partial] if images.partial else []
+        left = ((self.files(it), *judge(it), it == taken) for it in states.states())
+        found = outcomes(self.files(cached_state(disk)), islice(left, _STATES_MAX))
+        partial = [states.partial] if states.partial else []
         if next(left, None):
-            partial.append(f"the first {_IMAGES_MAX:,} crash states")
+            partial.append(f"the first {_STATES_MAX:,} crash states")
         if len(found) > _OUTCOMES_MAX:
             partial.append(f"{len(found) - _OUTCOMES_MAX} more outcomes")
         count = sum(it.images for it in found)
         crash = Crash(found[:_OUTCOMES_MAX], count, taken is not None, "; ".join(partial))
         return crash, min((it.holds for it in found if it.holds is not None), default=None)
 
-    def files(self, image: CrashState) -> Files:
+    def files(self, state: CrashState) -> Files:
         """Names and contents; directories only where they are empty."""
         found: list[tuple[str, Pieces]] = []
-        for path, content in zip(image.paths, image.contents, strict=True):
+        for path, content in zip(state.paths, state.contents, strict=True):
             name = path.rpartition("/")[2]
             if isinstance(content, bytes):
                 found.append((name, self._reader(name, content)))
             elif isinstance(content, Symlink):
                 found.append((name, [piece("bytes", f"-> {content.target}")]))
-            elif content is DIRECTORY and not any(it.startswith(f"{path}/") for it in image.paths):
+            elif content is DIRECTORY and not any(it.startswith(f"{path}/") for it in state.paths):
                 found.append((f"{name}/", []))
         return tuple(found)
 
 
-def _has(family: Family, image: CrashState) -> bool:
-    """Whether an image is one of a family."""
-    return family.paths == image.paths and all(
-        image.contents[n] in family.slots[place].contents
+def _has(family: Family, state: CrashState) -> bool:
+    """Whether a crash state is one of a family."""
+    return family.paths == state.paths and all(
+        state.contents[n] in family.slots[place].contents
         for n, place in enumerate(family.places)
     )
 
@@ -213,15 +213,15 @@ def _directories(family: Family) -> Iterator[tuple[int, list[tuple[str, int]]]]:
 
 def outcomes(
     now: Files, left: Iterable[tuple[Files, bool | None, str, bool]]
-) -> tuple[Outcome, ...]:
+) -> tuple[CrashOutcome, ...]:
     """Group crash states: their files, whether they are good, why, whether the trace takes them.
     The one that is taken comes first, then the bad ones."""
-    found: dict[object, Outcome] = {}
+    found: dict[object, CrashOutcome] = {}
     for files, holds, text, taken in left:
         key = tuple((name, shape(it)) for name, it in files), text
         count = found[key].images + 1 if key in found else 1
         if count == 1 or taken:
-            found[key] = Outcome(_label(now, files), files, holds, text, count, taken)
+            found[key] = CrashOutcome(_label(now, files), files, holds, text, count, taken)
         else:
             found[key] = replace(found[key], images=count)
     plain_first = sorted(found.values(), key=lambda it: (it.label != KEPT, it.label.count(";")))

@@ -13,7 +13,7 @@ Rules of this file
     descriptors), `cache` (what every process sees, and locks), `disk` (every content that a host
     crash may leave: one when it is durable). A lane holds pieces; null is "there is nothing".
   * A step holds what changed; the state at a step is the sum of the changes before it.
-  * A crash point lists every legal outcome that differs to the eye, with the number of images that
+  * A crash point lists every legal outcome that differs to the eye, with the number of states that
     look like it, and its verdict; `taken` is the one that the trace goes on with.
 """
 
@@ -63,7 +63,7 @@ class Lanes:
 
 
 @dataclass(frozen=True)
-class Outcome:
+class CrashOutcome:
     """One thing that a crash may leave: names and what they hold."""
 
     label: str
@@ -82,7 +82,7 @@ class Outcome:
 class Crash:
     """Every legal outcome of a crash after a step. `happens` when it is the step itself."""
 
-    outcomes: tuple[Outcome, ...]
+    outcomes: tuple[CrashOutcome, ...]
     images: int
     happens: bool = False
     partial: str = ""
@@ -92,7 +92,7 @@ class Crash:
 
 
 @dataclass
-class Step:
+class PageStep:
     """One step as a source tells it."""
 
     action: str
@@ -136,7 +136,7 @@ class Builder:
         source = self.sources.definition(definition, homes) if definition else ""
         self.invariants.append({"name": name, "about": about, "source": source})
 
-    def add(self, step: Step, lanes: Mapping[str, Lanes]) -> None:
+    def add(self, step: PageStep, lanes: Mapping[str, Lanes]) -> None:
         """A step and the state after it; objects that are not named are gone."""
         changes, moves = self._compared(step, lanes)
         found: dict[str, Any] = {"action": step.action, "kind": step.kind}
@@ -152,7 +152,7 @@ class Builder:
         self.steps.append(found)
 
     def _compared(
-        self, step: Step, lanes: Mapping[str, Lanes]
+        self, step: PageStep, lanes: Mapping[str, Lanes]
     ) -> tuple[list[dict[str, Any]], list[list[str]]]:
         changes: list[dict[str, Any]] = []
         moves: list[list[str]] = []

@@ -120,8 +120,8 @@ def _list(as_json: bool) -> int:
 
 def _run(made: Made, where: Path, as_json: bool) -> int:
     said: list[str] = []
-    image = made.on_real_files(where, said.append)
-    kept = where / (real_files.LIVE if image is None else real_files.AFTER)
+    state = made.on_real_files(where, said.append)
+    kept = where / (real_files.LIVE if state is None else real_files.AFTER)
     files = {
         str(it.relative_to(kept)): it.read_bytes().decode("utf-8", "backslashreplace")
         for it in sorted(kept.rglob("*")) if it.is_file()
@@ -130,7 +130,7 @@ def _run(made: Made, where: Path, as_json: bool) -> int:
     if as_json:
         print_json({"verdict": verdict, "steps": said, "directory": str(kept), "files": files})
         return ExitCode.OK
-    head = f"In {kept}, as it is after the power failure:" if image else f"In {kept}, as it is:"
+    head = f"In {kept}, as it is after the power failure:" if state else f"In {kept}, as it is:"
     listed = [f"  {name}: {ascii(text[:100])}" for name, text in files.items()] or ["  (nothing)"]
     for line in [*said, "", head, *listed, "", verdict]:
         output.say(line)
@@ -143,12 +143,12 @@ def _run(made: Made, where: Path, as_json: bool) -> int:
 def make(lesson: Lesson) -> Made:
     """Find the trace of a lesson now. UserError when it is not to be found any more."""
     source, left = lesson.source, None
-    if isinstance(source, lessons.Model):
+    if isinstance(source, lessons.FromModel):
         made, again = _from_tlc(source)
         made.meta["holds"] = lesson.holds
-    elif isinstance(source, lessons.Program):
+    elif isinstance(source, lessons.FromLitmus):
         program = next(it for it in LITMUS if it.name == source.name)
-        made, left = from_litmus.builder(program, source.model, source.promise, source.about)
+        made, left = from_litmus.builder(program, source.model, source.guarantee, source.about)
         again = partial(real_files.litmus_again, program)
     else:
         plan = _plan(source)
@@ -168,9 +168,9 @@ def make(lesson: Lesson) -> Made:
     return Made(made.document(), again, left)
 
 
-def _plan(source: lessons.Mutant | lessons.Engine) -> RunPlan:
+def _plan(source: lessons.FromMutant | lessons.FromEngine) -> RunPlan:
     """The run that shows a mutant, or that of the engine until all processes end."""
-    if isinstance(source, lessons.Mutant):
+    if isinstance(source, lessons.FromMutant):
         finding = led(find_mutant(source.name)).finding
         if finding is None:
             raise UserError(f"no run shows the mutant {source.name} any more", ExitCode.SHORT)
@@ -185,7 +185,7 @@ def _plan(source: lessons.Mutant | lessons.Engine) -> RunPlan:
     return plan.then(RunPhase((0,) * steps, None, "kill"))
 
 
-def _from_tlc(source: lessons.Model) -> tuple[Builder, RealFiles]:
+def _from_tlc(source: lessons.FromModel) -> tuple[Builder, RealFiles]:
     """TLC's counter-example of the model, with the lesson's own definitions on top."""
     spec = locate()
     (model,) = manifests.load(spec.manifest).chosen([source.name], "quick")

@@ -10,7 +10,7 @@ import shlex
 from pathlib import Path
 
 from lychgate_tools.page.calls import call_of, kind_of
-from lychgate_tools.page.document import Builder, Document, Lanes, Step
+from lychgate_tools.page.document import Builder, Document, Lanes, PageStep
 from lychgate_tools.page.file_contents import names_of, of_cells
 from lychgate_tools.trace.format import Event, Seen, read
 
@@ -30,13 +30,13 @@ def document(path: Path) -> Document:
         command=f"lychgate page {shlex.quote(path.name)}",
     )
     made.object(_DIRECTORY, "directory", "directory")
-    made.add(Step("Begin", "begin", says="what can be seen at first"), _lanes(made, trace.seen))
+    made.add(PageStep("Begin", "begin", says="what can be seen at first"), _lanes(made, trace.seen))
     for event in trace.events:
         made.add(_step(made, event), _lanes(made, event.seen))
     return made.document()
 
 
-def _step(made: Builder, event: Event) -> Step:
+def _step(made: Builder, event: Event) -> PageStep:
     who = ".".join(part for part in (event.worker, event.fiber) if part)
     if who:
         made.worker(who)
@@ -47,7 +47,7 @@ def _step(made: Builder, event: Event) -> Step:
         says += f" = {event.result}"
     says += f" ({event.error})" if event.error else ""
     links = made.sources.links(event.action)
-    return Step(event.action, kind, who, call_of(event.action), says.strip(), links=links)
+    return PageStep(event.action, kind, who, call_of(event.action), says.strip(), links=links)
 
 
 def _lanes(made: Builder, seen: Seen) -> dict[str, Lanes]:

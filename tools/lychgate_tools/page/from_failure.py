@@ -1,8 +1,8 @@
 """A failure of the conformance suite as a document: the recorded calls of a foreign backend.
 
 What strace has recorded is replayed micro-op by micro-op, so that every call shows what it moved
-between the cache and what a crash may leave. Only the image that failed was judged when the suite
-stopped at it; the other legal images of the same moment are shown without a verdict.
+between the cache and what a crash may leave. Only the state that failed was judged when the suite
+stopped at it; the other legal crash states of the same moment are shown without a verdict.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ from lychgate_tools.page.document import (
     UNKNOWN,
     Builder,
     Crash,
+    CrashOutcome,
     Document,
-    Outcome,
-    Step,
+    PageStep,
 )
 from lychgate_tools.page.file_contents import of_file
 
@@ -54,14 +54,14 @@ def document(failure: Failure, backend: str, case_id: str) -> Document:
     observer = DiskObserver(made, Enumerator(PORTABLE, _LIMITS), of_file)
     disk = mounted(failure.recording.disk)
     lanes, _ = observer.lanes(disk)
-    made.add(Step("Begin", "begin", says="what stood there at first", verdicts=[HOLDS]), lanes)
+    made.add(PageStep("Begin", "begin", says="what stood there at first", verdicts=[HOLDS]), lanes)
     for step in _told(failure):
         if isinstance(step, Recorded):
             carry(disk, failure.recording.disk.log[step.begin : min(step.end, failure.met.point)])
             name = step.call.name
-            shown = Step(name, kind_of(name), worker, f"{name}(2)", step.text)
+            shown = PageStep(name, kind_of(name), worker, f"{name}(2)", step.text)
         else:
-            shown = Step("Return", "return", worker, says=f"{step} is acknowledged")
+            shown = PageStep("Return", "return", worker, says=f"{step} is acknowledged")
         shown.verdicts = [UNKNOWN]
         lanes, _ = observer.lanes(disk)
         made.add(shown, lanes)
@@ -87,18 +87,18 @@ def kind_of(name: str) -> str:
 
 
 def _end(failure: Failure, made: Builder, observer: DiskObserver, disk: Recorder) -> None:
-    lanes, images = observer.lanes(disk)
-    image, text = failure.met.crash_state, problem(failure)
+    lanes, states = observer.lanes(disk)
+    state, text = failure.met.crash_state, problem(failure)
     if not failure.host_crash:
-        outcome = Outcome("what the kernel has", observer.files(image), False, text, 1, True)
-        step = Step("Kill", "kill", "", "SIGKILL", text, crash=Crash((outcome,), 1, True))
+        outcome = CrashOutcome("what the kernel has", observer.files(state), False, text, 1, True)
+        step = PageStep("Kill", "kill", "", "SIGKILL", text, crash=Crash((outcome,), 1, True))
         step.verdicts = [BROKEN]
         made.add(step, lanes)
         return
 
     def judged(other: CrashState) -> tuple[bool | None, str]:
-        return (False, text) if other == image else (None, "not judged: the suite stopped before")
+        return (False, text) if other == state else (None, "not judged: the suite stopped before")
 
-    step = Step("HostCrash", "crash", says=text, verdicts=[BROKEN])
-    step.crash, _ = observer.crash(disk, images, judged, image)
-    made.add(step, observer.after(images, image) or lanes)
+    step = PageStep("HostCrash", "crash", says=text, verdicts=[BROKEN])
+    step.crash, _ = observer.crash(disk, states, judged, state)
+    made.add(step, observer.after(states, state) or lanes)

@@ -16,7 +16,7 @@ from lychgate_conformance.crash.state_sets import Limits
 from lychgate_conformance.program.report import File, line_of
 from lychgate_conformance.program.states import reports_by
 from lychgate_tools.page.disk import DiskObserver
-from lychgate_tools.page.document import Builder, Document, Step
+from lychgate_tools.page.document import Builder, Document, PageStep
 from lychgate_tools.page.file_contents import of_file
 from lychgate_tools.page.from_failure import kind_of
 
@@ -83,14 +83,14 @@ def _tell(made: Builder, recording: Recording, part: Part, judge_at: _JudgeAt, u
         carry(disk, ops)
         if number < last - _CALLS_MAX:
             continue
-        step = _step(begin, part, recording, worker) if ops else Step("Begin", "begin")
+        step = _step(begin, part, recording, worker) if ops else PageStep("Begin", "begin")
         observer.add(step, disk, partial(judge_at, end))
 
 
-def _step(begin: int, part: Part, recording: Recording, worker: str) -> Step:
+def _step(begin: int, part: Part, recording: Recording, worker: str) -> PageStep:
     if isinstance(part.disk.log[begin], Ack):
-        return Step("Report", "return", worker, says="the program reports success")
+        return PageStep("Report", "return", worker, says="the program reports success")
     line = line_of(begin, part, recording)
     call = "" if line is None else line.call
     name = call.partition("(")[0]
-    return Step(name or "call", kind_of(name), worker, f"{name}(2)", call)
+    return PageStep(name or "call", kind_of(name), worker, f"{name}(2)", call)

@@ -1,7 +1,7 @@
 """A run of the simulator as a document: a plan, replayed and looked at after every step.
 
 The strip has what the simulator judges: the answers of calls, the state after the end of all
-processes, and every image of a host crash at this moment, each by the simulator's oracle.
+processes, and every crash state of a host crash at this moment, each by the simulator's oracle.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from lychgate_tools.page.document import (
     UNKNOWN,
     Builder,
     Crash,
-    Outcome,
+    CrashOutcome,
+    PageStep,
     Piece,
-    Step,
     piece,
 )
 from lychgate_tools.page.file_contents import bytes_said, of_file
@@ -37,7 +37,7 @@ from lychgate_tools.simulator.target import SimulatedEngine
 STRIP = (
     ("answers", "what calls return, and what they leave locked", "MutualExclusion"),
     ("process kill", "what a new process finds if all end here", "AcknowledgedSurvives"),
-    ("host crash", "what every image of a host crash here shows", "AcknowledgedSurvives"),
+    ("host crash", "what every state of a host crash here shows", "AcknowledgedSurvives"),
 )
 
 _WELL = "every guarantee holds"
@@ -67,7 +67,7 @@ class RunPage(Playback):
             self._observer = DiskObserver(made, self.enumerator, of_file)
             for worker in self.run.workers:
                 self._worker(worker.number)
-            begin = Step("Begin", "begin", says="what stands on the disk at first")
+            begin = PageStep("Begin", "begin", says="what stands on the disk at first")
             self._show(begin, self.run.oracle)
             said = finding_in_words(self.follow(plan.phases)).capitalize() or "Nothing is broken"
         made.meta |= {"holds": not self.broken, "verdict": f"{said}.", "begin": opening_ends(made)}
@@ -97,13 +97,13 @@ class RunPage(Playback):
         self.left, shown = state, _found(self.seen) + (f"; {text}" if text else "")
         if state is None:
             files = self._observer.files(cached_state(disk))
-            outcome = Outcome("what the kernel has", files, not text, text or _WELL, 1, True)
+            outcome = CrashOutcome("what the kernel has", files, not text, text or _WELL, 1, True)
             says = f"all processes end; {shown}"
-            step = Step("Kill", "kill", "", "SIGKILL to every process", says)
+            step = PageStep("Kill", "kill", "", "SIGKILL to every process", says)
             step.crash = Crash((outcome,), 1, True)
             step.verdicts = [HOLDS, BROKEN if text else HOLDS, UNKNOWN]
         else:
-            step = Step("HostCrash", "crash", "", "", f"the power fails; {shown}")
+            step = PageStep("HostCrash", "crash", "", "", f"the power fails; {shown}")
             judge = partial(self._judge, self.run.oracle)
             step.crash, holds = self._observer.crash(disk, states, judge, state)
             step.verdicts = [HOLDS, HOLDS, HOLDS if holds else BROKEN]
@@ -116,25 +116,25 @@ class RunPage(Playback):
     def _worker(self, number: int) -> str:
         return self.made.worker(f"w{number + 1}", f"worker {number + 1}")
 
-    def _step(self, worker: int, action: str, what: object) -> Step:
+    def _step(self, worker: int, action: str, what: object) -> PageStep:
         who = self._worker(worker)
         if isinstance(what, Op):
             says = _arguments(what)
             links = self.made.sources.links(action, place=self._place)
-            return Step(action, kind_of(action), who, call_of(action), says, links=links)
+            return PageStep(action, kind_of(action), who, call_of(action), says, links=links)
         if action.endswith((" returns", " fails")):
             call = action.rpartition(" ")[0].rstrip(":")
             shown = f"{call.replace(':', '(', 1)})" if ":" in call else call
             ending = action.rpartition(" ")[2]
             says = f"{shown} {ending}" + ("" if what is None else f": {_short(what)}")
-            return Step("Return", "return", who, says=says)
+            return PageStep("Return", "return", who, says=says)
         if action.startswith("SIGKILL"):
-            return Step("Kill", "kill", who, "SIGKILL", action)
+            return PageStep("Kill", "kill", who, "SIGKILL", action)
         if action.startswith("fork"):
-            return Step("Fork", "start", who, "fork(2)", action)
-        return Step("World", "other", "", says=action)
+            return PageStep("Fork", "start", who, "fork(2)", action)
+        return PageStep("World", "other", "", says=action)
 
-    def _show(self, step: Step, oracle: StoreOracle) -> None:
+    def _show(self, step: PageStep, oracle: StoreOracle) -> None:
         """Add a step. `oracle` is what was known then: a call returns after its last step."""
         disk = self.run.machine.disk
         lanes, states = self._observer.lanes(disk, *self._held(self.run))

@@ -23,8 +23,8 @@ from lychgate_tools.page.document import (
     Builder,
     Document,
     Lanes,
+    PageStep,
     Piece,
-    Step,
     piece,
 )
 from lychgate_tools.page.tlc_crashes import entries, ordered
@@ -96,7 +96,8 @@ def _add(
     fs = state.values.get("fs")
     lanes = _lanes(made, state.values) if isinstance(fs, Fn) else {}
     says = _says(before, state.values, worker, kind, bool(lanes))
-    step = Step(action, kind, worker, call_of(action), says, variant, _next(state.values), verdicts)
+    step = PageStep(action, kind, worker, call_of(action), says, variant, verdicts=verdicts)
+    step.next = _next(state.values)
     if isinstance(fs, Fn):
         happened = before.get("fs") if kind == "crash" and before else None
         taken = fs if happened else None
@@ -218,7 +219,7 @@ def _lanes(made: Builder, values: Mapping[str, Any]) -> dict[str, Lanes]:
         name = made.object(f"i{number}", "file", f"inode {number}")
         cache = shown.of_cells(inode["mem"])
         locks = [it for it in held if it["kind"] == "lock"]
-        disk = [shown.of_cells(image[0]) for image in ordered(inode["disk"])]
+        disk = [shown.of_cells(state[0]) for state in ordered(inode["disk"])]
         distinct = [it for n, it in enumerate(disk) if it not in disk[:n]]
         memory = [it for it in held if it["kind"] != "lock"]
         memory += _buffered(values, number)

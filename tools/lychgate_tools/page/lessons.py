@@ -1,9 +1,9 @@
 """The scenarios of `lychgate explain`: question, where the trace comes from, rule, guards.
 
-    Mutant   a fault injected into the engine, in the run of the simulator that is known to show it
-    Engine   the engine as it is, up to a moment at which all processes end
-    Model    a model of the manifest; with `extra`, a module on top that TLC is given besides
-    Program  a litmus program under one persistence model
+    FromMutant   a fault injected into the engine, in the simulated run that is known to show it
+    FromEngine   the engine as it is, up to a moment at which all processes end
+    FromModel    a model of the manifest; with `extra`, a module on top that TLC is given besides
+    FromLitmus   a litmus program under one persistence model
 
 Nothing here says how a trace goes: that is found by TLC or by the simulator whenever it is asked
 for.
@@ -14,24 +14,24 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from lychgate_conformance.crash.state import CrashState
-from lychgate_tools.page.from_litmus import Promise
+from lychgate_tools.page.from_litmus import Guarantee
 from lychgate_tools.page.small.programs import TEXTS, paragraph
 
 
 @dataclass(frozen=True)
-class Mutant:
+class FromMutant:
     name: str
 
 
 @dataclass(frozen=True)
-class Engine:
+class FromEngine:
     workload: str
     until: str
     """The entry of the run after which all processes end."""
 
 
 @dataclass(frozen=True)
-class Model:
+class FromModel:
     name: str
     extra: str = ""
     """Definitions of a module that extends the model's own."""
@@ -40,10 +40,10 @@ class Model:
 
 
 @dataclass(frozen=True)
-class Program:
+class FromLitmus:
     name: str
     model: str
-    promise: Promise
+    guarantee: Guarantee
     about: str
 
 
@@ -55,7 +55,7 @@ class Lesson:
     name: str
     title: str
     question: str
-    source: Mutant | Engine | Model | Program
+    source: FromMutant | FromEngine | FromModel | FromLitmus
     rule: str
     guards: tuple[tuple[str, str], ...]
     says: str = ""
@@ -63,17 +63,17 @@ class Lesson:
     """Whether the guarantee holds: most lessons show how it is broken."""
 
 
-def _whole(image: CrashState, ended: bool) -> str:
+def _whole(state: CrashState, ended: bool) -> str:
     """f is the old file or the new one, whole."""
-    content = image.get("f")
+    content = state.get("f")
     if content in (b"a" * 10, b"b" * 100):
         return ""
     return "f is neither the old file nor the new one"
 
 
-def _renamed(image: CrashState, ended: bool) -> str:
+def _renamed(state: CrashState, ended: bool) -> str:
     """Once fdatasync has returned, f is the new file with its last change."""
-    content = image.get("f")
+    content = state.get("f")
     return "" if not ended or content == b"c" * 100 else "the old f is back after fdatasync"
 
 
@@ -96,11 +96,11 @@ CrashWhenCut ==
 NotRecoveredYet == ~(left.crashes = 0 /\\ job.op = "list" /\\ pc = "start")
 """
 
-SOURCES: dict[str, Mutant | Engine | Model | Program] = {
-    "torn-append": Mutant("no-fsync-data"),
-    "append-after-torn-tail": Mutant("no-tail-repair"),
-    "ghost-inode": Model("DeadTasksGhostInode"),
-    "ghost-renamed-back": Model(
+SOURCES: dict[str, FromMutant | FromEngine | FromModel | FromLitmus] = {
+    "torn-append": FromMutant("no-fsync-data"),
+    "append-after-torn-tail": FromMutant("no-tail-repair"),
+    "ghost-inode": FromModel("DeadTasksGhostInode"),
+    "ghost-renamed-back": FromModel(
         "DeadTasksGhostRename",
         _BACK,
         (
@@ -109,23 +109,23 @@ SOURCES: dict[str, Mutant | Engine | Model | Program] = {
             ("", "ACTION_CONSTRAINTS TakeTurns"),
         ),
     ),
-    "in-place-rewrite": Mutant("in-place"),
-    "rename-without-fsync": Program(
+    "in-place-rewrite": FromMutant("in-place"),
+    "rename-without-fsync": FromLitmus(
         "replace-no-fsync", "portable", _whole, "f is the old file or the new one, whole"
     ),
-    "rename-without-directory-fsync": Mutant("no-dir-fsync"),
-    "fdatasync-after-rename": Program(
+    "rename-without-directory-fsync": FromMutant("no-dir-fsync"),
+    "fdatasync-after-rename": FromLitmus(
         "fdatasync-after-rename", "ext4-ordered", _renamed,
         "after fdatasync f is the new file with its last change",
     ),  # fmt: skip
-    "handoff-wrong-order": Mutant("remove-first"),
-    "handoff-crash": Engine("new;0;task:t,giveup:t", "add:t returns"),
-    "fibers-sharing-a-lock": Model("LockNoFlag"),
-    "unlinked-lock-file": Model("LockUnlinkedOnRelease"),
-    "fork-with-a-lock": Model("LockForkShares"),
-    "fsync-failure": Mutant("mark-not-set-by-add"),
-    "journal-without-recovery": Model("JournalNoRecovery"),
-    "journal-with-recovery": Model(
+    "handoff-wrong-order": FromMutant("remove-first"),
+    "handoff-crash": FromEngine("new;0;task:t,giveup:t", "add:t returns"),
+    "fibers-sharing-a-lock": FromModel("LockNoFlag"),
+    "unlinked-lock-file": FromModel("LockUnlinkedOnRelease"),
+    "fork-with-a-lock": FromModel("LockForkShares"),
+    "fsync-failure": FromMutant("mark-not-set-by-add"),
+    "journal-without-recovery": FromModel("JournalNoRecovery"),
+    "journal-with-recovery": FromModel(
         "Journal",
         _RECOVERED,
         (

@@ -26,7 +26,7 @@ from lychgate.core.op import Op
 from lychgate.core.os_fs import OsFs
 from lychgate_conformance.crash.state import cached_state
 from lychgate_tools.litmus.program import Litmus
-from lychgate_tools.litmus.real import Directory
+from lychgate_tools.litmus.real import RealDirectory
 from lychgate_tools.page.file_contents import bytes_said
 from lychgate_tools.simulator.run import SimulatedRun
 from lychgate_tools.tlc.output import TraceState
@@ -52,7 +52,7 @@ def prepared(path: Path) -> Path:
 # --- runs of the simulator --------------------------------------------------------------------
 
 
-class _Worker:
+class _RealPort:
     """The port of one process: the simulator's paths and descriptor numbers on real files."""
 
     def __init__(self, root: Path) -> None:
@@ -91,9 +91,9 @@ class _Worker:
     def sleep(self, seconds: float, bell: Bell | None = None) -> None:
         """Nobody is waited for: the order of steps is given."""
 
-    def copied(self) -> _Worker:
+    def copied(self) -> _RealPort:
         """After a fork that keeps descriptors: copies of the same descriptions."""
-        child = _Worker(self.root)
+        child = _RealPort(self.root)
         for number, fd in self.fds.items():
             child.fds[number] = fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, 3)
             child.fs._fds.add(child.fds[number])
@@ -105,9 +105,9 @@ class _Worker:
 def run_again(run: SimulatedRun, root: Path, say: Say) -> None:
     """Take every step of a run on real files; UserError if they end up unlike the simulator's."""
     run.start.write_to(root)
-    workers: dict[int, _Worker] = {}
+    workers: dict[int, _RealPort] = {}
     for number, action, what in run.trace:
-        worker = workers.setdefault(number, _Worker(root))
+        worker = workers.setdefault(number, _RealPort(root))
         if isinstance(what, Op):
             say(f"worker {number + 1}  {_took(worker, what)}")
         elif action.startswith("SIGKILL"):
@@ -124,7 +124,7 @@ def run_again(run: SimulatedRun, root: Path, say: Say) -> None:
         raise UserError(f"real files differ from the simulator's: {', '.join(other)}")
 
 
-def _took(worker: _Worker, op: Op[Any]) -> str:
+def _took(worker: _RealPort, op: Op[Any]) -> str:
     try:
         result = op.perform(cast(Fs, worker))
     except OSError as error:
@@ -136,7 +136,7 @@ def _took(worker: _Worker, op: Op[Any]) -> str:
 # --- traces of TLC ----------------------------------------------------------------------------
 
 
-class _Cells:
+class _RealInodes:
     """Inodes of the spec as real files; one descriptor each keeps them while they have no name."""
 
     def __init__(self, root: Path) -> None:
@@ -191,7 +191,7 @@ def _bytes(cells: tuple[str, ...]) -> bytes:
 
 def states_again(states: tuple[TraceState, ...], root: Path, say: Say) -> None:
     """Make every change of `fs` on real files; compare at the end."""
-    with closing(_Cells(root)) as cells:
+    with closing(_RealInodes(root)) as cells:
         before: Mapping[str, Any] = {}
         for state in states:
             fs: Any = state.values["fs"]
@@ -204,7 +204,7 @@ def states_again(states: tuple[TraceState, ...], root: Path, say: Say) -> None:
         _compare(root, before["fs"])
 
 
-def _rebuild(cells: _Cells, fs: Any) -> list[str]:
+def _rebuild(cells: _RealInodes, fs: Any) -> list[str]:
     cells.close()
     for path in cells.root.iterdir():
         path.unlink()
@@ -216,7 +216,7 @@ def _rebuild(cells: _Cells, fs: Any) -> list[str]:
     return ["the files as they are found"]
 
 
-def _change(cells: _Cells, before: Any, fs: Any) -> list[str]:
+def _change(cells: _RealInodes, before: Any, fs: Any) -> list[str]:
     done: list[str] = []
     old, new = before["dir"], fs["dir"]
     taken = {number: name for name, number in old.items() if number}
@@ -248,7 +248,7 @@ def _change(cells: _Cells, before: Any, fs: Any) -> list[str]:
     return done
 
 
-def _asked(cells: _Cells, before: Mapping[str, Any], values: Mapping[str, Any]) -> list[str]:
+def _asked(cells: _RealInodes, before: Mapping[str, Any], values: Mapping[str, Any]) -> list[str]:
     """An attempt on a lock that changed nothing: refused, or granted to the holder."""
     for worker, holder in sorted(values["lock"].items()):
         if before["pc"][worker] != values["pc"][worker] and holder:
@@ -275,7 +275,7 @@ def _compare(root: Path, fs: Any) -> None:
 def litmus_again(litmus: Litmus, root: Path, say: Say) -> None:
     """The program's calls on real files."""
     litmus.start().write_to(root)
-    with closing(Directory(root)) as real:
+    with closing(RealDirectory(root)) as real:
         for text, step in zip(litmus.steps.split(";"), litmus.program(), strict=True):
             real.take(step)
             say(text.strip())

@@ -1,7 +1,7 @@
 """The outcomes of a host crash in a state of `FileSystem.tla`, and whether they are good.
 
-The outcomes are those of `FsHostCrashes`: a directory of `fs.dirs`, and one image per inode that it
-names. Where a module keeps what callers may rely on (`known`), an outcome is judged by
+The outcomes are those of `FsHostCrashes`: a directory of `fs.dirs`, and one content per inode that
+it names. Where a module keeps what callers may rely on (`known`), an outcome is judged by
 AcknowledgedSurvives and AbsentStaysAbsent; elsewhere it is not judged.
 """
 
@@ -53,7 +53,7 @@ def _left(fs: Any) -> Iterator[tuple[Any, dict[int, tuple[str, ...]]]]:
     inodes = mapping(fs["ino"])
     for directory in ordered(fs["dirs"]):
         numbers = sorted({number for _, number in entries(directory)})
-        images = [ordered({image[0] for image in inodes[it]["disk"]}) for it in numbers]
+        images = [ordered({state[0] for state in inodes[it]["disk"]}) for it in numbers]
         for chosen in product(*images):
             yield directory, dict(zip(numbers, chosen, strict=True))
 

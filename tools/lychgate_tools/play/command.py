@@ -108,7 +108,7 @@ class _Talk:
         self.hints = hints
         self.silent = silent
         self._left: list[str] = []
-        """Digests of the images that can be chosen now, while a crash waits for its image."""
+        """Digests of the crash states among which the player must choose now."""
 
     @property
     def is_choosing(self) -> bool:
@@ -173,7 +173,7 @@ class _Talk:
 
     def _ask(self) -> None:
         left = self.game.left()
-        self._left = [it.image.digest() for it in left]
+        self._left = [it.state.digest() for it in left]
         self._say(*question(left, self.game.cache(), self.hints))
 
     def _choose(self, word: str) -> None:

@@ -6,7 +6,7 @@ Rules of this file
     plays the others again, so nothing here needs to be undone.
   * The simulator does all of it: who can go, what a crash may leave, what a new process sees, and
     the verdict. A game can be given away as a plan (`lychgate replay`).
-  * What a crash may leave is grouped by what a new process then sees; of each group the image that
+  * What a crash may leave is grouped by what a new process then sees; of each group the state that
     hides least is offered.
 """
 
@@ -45,9 +45,9 @@ class Choice:
 class Left:
     """Something that a crash of the host may leave."""
 
-    image: CrashState
+    state: CrashState
     images: int
-    """How many images a new process sees alike."""
+    """How many crash states a new process sees alike."""
     outcome: RecoveryOutcome
     broken: str
     """What is wrong with it; empty when nothing is."""
@@ -118,14 +118,14 @@ class Game(Playback):
         """What every process sees now."""
         return cached_state(self.run.machine.disk)
 
-    def images(self) -> tuple[list[CrashState], str]:
+    def states(self) -> tuple[list[CrashState], str]:
         """What a crash of the host may leave now, and what was left out, if anything."""
         found = self.enumerator.at(self.run.machine.disk)
         return list(found.states()), found.partial
 
     def durability(self) -> tuple[CrashState, frozenset[CrashState]]:
         """What stands in the files now, and what a crash of the host may leave of it."""
-        return self.cache(), frozenset(self.images()[0])
+        return self.cache(), frozenset(self.states()[0])
 
     def left(self) -> list[Left]:
         """The same, one for each thing that a new process sees; sound ones first."""
@@ -133,13 +133,13 @@ class Game(Playback):
         oracle.crash()
         groups: dict[tuple[RecoveryOutcome, str], list[CrashState]] = {}
         with self.target.constants():
-            for image in self.images()[0]:
-                groups.setdefault(self.recover(image, oracle), []).append(image)
+            for state in self.states()[0]:
+                groups.setdefault(self.recover(state, oracle), []).append(state)
         found = []
         for (outcome, broken), images in groups.items():
             example = min(images, key=lambda it: (bool(it.hidden), _size(it)))
             found.append(Left(example, len(images), outcome, broken))
-        return sorted(found, key=lambda it: (bool(it.broken), -it.images, it.image.paths))
+        return sorted(found, key=lambda it: (bool(it.broken), -it.images, it.state.paths))
 
     def command(self) -> str:
         """The command that replays the game so far."""
@@ -147,5 +147,5 @@ class Game(Playback):
         return command(self.plan.then(RunPhase(tuple(self.taken))) if is_open else self.plan)
 
 
-def _size(image: CrashState) -> int:
-    return sum(map(len, image.files().values()))
+def _size(state: CrashState) -> int:
+    return sum(map(len, state.files().values()))

@@ -122,7 +122,7 @@ def _cut(game: Game, words: Iterator[str], say: Say) -> bool:
         say(*wrapped(seen_text(it.outcome), f"{number:3}  ", " " * 5))
     while (word := next(words, "q")) != "q":
         if word.isdigit() and 1 <= int(word) <= len(left):
-            game.play(left[int(word) - 1].image.digest())
+            game.play(left[int(word) - 1].state.digest())
             return True
         say(f"  choose 1 to {len(left)}")
     return False

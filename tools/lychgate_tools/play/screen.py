@@ -34,16 +34,16 @@ HELP = """\
 
 def board(game: Game) -> Iterator[str]:
     """The state of a game, and what can be done."""
-    images, partial = game.images()
+    states, partial = game.states()
     rows = [
-        (_short(path), text_of(path, content), _ways(path, content, images))
+        (_short(path), text_of(path, content), _ways(path, content, states))
         for path, content in _files(game.cache())
     ]
-    ghosts = {path for image in images for path, _ in _files(image)}
+    ghosts = {path for state in states for path, _ in _files(state)}
     for path in sorted(ghosts - {path for path, _ in _files(game.cache())}):
-        rows.append((_short(path), "no such name", _ways(path, None, images)))
+        rows.append((_short(path), "no such name", _ways(path, None, states)))
     more = f" (and more: {partial})" if partial else ""
-    text = f"move {len(game.moves)}: a crash of the host may leave {_images(len(images))}{more}"
+    text = f"move {len(game.moves)}: a crash of the host may leave {_images(len(states))}{more}"
     yield from wrapped(text)
     if rows:
         yield table(("file", "every process sees", "a host crash may leave"), rows)
@@ -68,11 +68,11 @@ def question(left: Sequence[Left], cache: CrashState, hints: bool) -> Iterator[s
     for number, it in enumerate(left, 1):
         text = f"{seen_text(it.outcome)}  ({_images(it.images)})"
         yield from wrapped(text, f"{number:3}  ", " " * 7)
-        for path, content in _files(it.image):
+        for path, content in _files(it.state):
             if content != cache.get(path):
                 yield from wrapped(f"{_short(path)}: {text_of(path, content)}", " " * 7, " " * 9)
         for path, _ in _files(cache):
-            if it.image.get(path) is None:
+            if it.state.get(path) is None:
                 yield from wrapped(f"{_short(path)}: gone", " " * 7)
         if hints:
             yield from wrapped(it.broken or "every guarantee holds", " " * 7, " " * 9)
@@ -106,9 +106,9 @@ def text_of(path: str, content: Content | None) -> str:
     return pieces_text(of_file(path, content), {})
 
 
-def _ways(path: str, cached: Content | None, images: Sequence[CrashState]) -> str:
+def _ways(path: str, cached: Content | None, states: Sequence[CrashState]) -> str:
     """What a crash may leave of one file; `the same` where it is durable."""
-    found = list(dict.fromkeys(image.get(path) for image in images))
+    found = list(dict.fromkeys(state.get(path) for state in states))
     if found == [cached]:
         return "the same"
     alike: dict[object, Content | None] = {}
@@ -124,8 +124,8 @@ def _images(count: int) -> str:
     return "1 crash state" if count == 1 else f"{count} crash states"
 
 
-def _files(image: CrashState) -> list[tuple[str, Content]]:
-    pairs = zip(image.paths, image.contents, strict=True)
+def _files(state: CrashState) -> list[tuple[str, Content]]:
+    pairs = zip(state.paths, state.contents, strict=True)
     return [(path, content) for path, content in pairs if isinstance(content, bytes)]
 
 

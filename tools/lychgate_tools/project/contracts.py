@@ -37,14 +37,14 @@ _GRACE_S = 60
 
 
 @dataclass(frozen=True)
-class Target:
+class Contract:
     name: str  # module.function or module.Class.method
     asynchronous: bool
 
 
 @dataclass(frozen=True)
-class Finding:
-    target: Target
+class ContractResult:
+    target: Contract
     verdict: str
     detail: str = ""
 
@@ -73,7 +73,7 @@ def run(args: argparse.Namespace) -> int:
     targets = [named("contract", name, known) for name in args.functions or known]
     with Progress("CrossHair", len(targets), "functions") as progress:
         with ThreadPoolExecutor(_JOBS) as pool:
-            findings: list[Finding] = []
+            findings: list[ContractResult] = []
             for finding in pool.map(lambda target: explore(target, args.per_condition), targets):
                 findings.append(finding)
                 progress.update(len(findings), finding.target.name)
@@ -94,7 +94,7 @@ def run(args: argparse.Namespace) -> int:
     return code
 
 
-def find() -> Iterator[Target]:
+def find() -> Iterator[Contract]:
     """Every function with a contract in its docstring: in our packages, then next to the tests."""
     for package in PACKAGES:
         spec = importlib.util.find_spec(package)
@@ -114,19 +114,19 @@ def _tests() -> Path | None:
     return root / "model_tests" if root is not None else None
 
 
-def _in(tree: ast.AST, prefix: str) -> Iterator[Target]:
+def _in(tree: ast.AST, prefix: str) -> Iterator[Contract]:
     for node in ast.iter_child_nodes(tree):
         if isinstance(node, ast.ClassDef):
             yield from _in(node, f"{prefix}.{node.name}")
         elif isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
             if _CONTRACT.search(ast.get_docstring(node) or ""):
-                yield Target(f"{prefix}.{node.name}", isinstance(node, ast.AsyncFunctionDef))
+                yield Contract(f"{prefix}.{node.name}", isinstance(node, ast.AsyncFunctionDef))
 
 
-def explore(target: Target, per_condition_s: float) -> Finding:
+def explore(target: Contract, per_condition_s: float) -> ContractResult:
     """Run CrossHair on one function in a process of its own; it patches the interpreter."""
     if target.asynchronous:
-        return Finding(target, "unreached", "CrossHair checks nothing inside async def")
+        return ContractResult(target, "unreached", "CrossHair checks nothing inside async def")
     command = [sys.executable, "-m", "crosshair", "check", "--analysis_kind=PEP316", "--report_all"]
     try:
         done = subprocess.run(
@@ -140,8 +140,8 @@ def explore(target: Target, per_condition_s: float) -> Finding:
             env={**os.environ, "PYTHONPATH": str(_tests() or "")},
         )
     except subprocess.TimeoutExpired:
-        return Finding(target, "unreached", "CrossHair did not end in time")
-    return Finding(target, *judge(done.stdout, done.stderr, done.returncode))
+        return ContractResult(target, "unreached", "CrossHair did not end in time")
+    return ContractResult(target, *judge(done.stdout, done.stderr, done.returncode))
 
 
 def judge(stdout: str, stderr: str, code: int) -> tuple[str, str]:

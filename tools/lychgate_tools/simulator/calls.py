@@ -11,7 +11,7 @@ from lychgate_tools.simulator.workload import WorkloadStep
 
 
 class Violated(Exception):
-    """The target broke a promise. `kind` names it."""
+    """The target violated a guarantee. `kind` names it."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text)

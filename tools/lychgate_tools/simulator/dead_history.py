@@ -16,7 +16,7 @@ from collections.abc import Iterator, Sequence
 from lychgate_conformance.oracle import tasks as suite
 from lychgate_conformance.oracle.after_crash import without_sights
 from lychgate_conformance.oracle.tasks import Did, Fate, Rules, State, Violation
-from lychgate_tools.simulator.oracle import ACKED, MAYBE, NO, Change, StoreOracle, Record
+from lychgate_tools.simulator.oracle import ACKED, MAYBE, NO, Change, Record, StoreOracle
 
 _RULES = Rules()
 _FATES = {ACKED: Fate.RETURNED, MAYBE: Fate.MAYBE, NO: Fate.FAILED}
@@ -77,7 +77,7 @@ def _initial(model: StoreOracle) -> tuple[State]:
     return (State(tuple(map(_word, model.first))),)
 
 
-def image_contradiction(model: StoreOracle, shown: Sequence[Record], binding: bool) -> str:
+def state_contradiction(model: StoreOracle, shown: Sequence[Record], binding: bool) -> str:
     """What is wrong with what a new process sees; empty when nothing is."""
     allowed = model.possible.get(binding)
     if allowed is None:

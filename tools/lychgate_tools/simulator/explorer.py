@@ -29,11 +29,11 @@ from lychgate_conformance.crash.models import PORTABLE, Model
 from lychgate_conformance.crash.state import CrashState, cached_state
 from lychgate_conformance.crash.state_sets import Family, Limits
 from lychgate_tools.simulator.calls import Violated
-from lychgate_tools.simulator.dead_history import image_contradiction
+from lychgate_tools.simulator.dead_history import state_contradiction
 from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.oracle import StoreOracle
 from lychgate_tools.simulator.plan import RunPhase, RunPlan, Setting
-from lychgate_tools.simulator.recovery import Recovery, RecoveryOutcome, part_of
+from lychgate_tools.simulator.recovery import Recoverer, RecoveryOutcome, part_of
 from lychgate_tools.simulator.run import Reboot, SimulatedRun
 from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import ThreadSteps, Workload
@@ -42,7 +42,7 @@ ANY = "any"
 
 _Seen = dict[tuple[object, ...], tuple[int, int]]  # states, with the preemptions and kills left
 _SETS_MAX = 50_000
-"""Image sets that are remembered; beyond it memory is given back and work may be done again."""
+"""Remembered sets of crash states; beyond it memory is given back and work may be done again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,8 +53,8 @@ class ExplorerBounds:
     kills: int = 0
     depth: int = 1
     """Crashes in a row: 2 crashes the recovery as well."""
-    second_images: int = 2
-    """Images per crash point from which depth 2 starts (distinct outcomes first)."""
+    second_states: int = 2
+    """Crash states per crash point from which depth 2 starts (distinct outcomes first)."""
     seconds: float = 1e9
     limits: Limits = Limits()
     revival: ThreadSteps = ()
@@ -79,7 +79,7 @@ class Totals:
     images: int = 0
     """Crash states, summed over the distinct sets of crash states."""
     distinct: int = 0
-    """Images that differ in content from all that were counted before; 0 if nobody counts."""
+    """Crash states that differ in content from all that were counted before; 0 if nobody counts."""
     recoveries: int = 0
     partial: Counter[str] = field(default_factory=Counter)
     findings: list[EngineFinding] = field(default_factory=list)
@@ -122,9 +122,9 @@ class EngineExplorer:
         self.enumerator = Enumerator(model, bounds.limits, part_of)
         depths = range(1, bounds.depth + 1)
         self.after_crash = {
-            n: Recovery(target, f"boot-{n + 1}", prefers_hidden=n < bounds.depth) for n in depths
+            n: Recoverer(target, f"boot-{n + 1}", prefers_hidden=n < bounds.depth) for n in depths
         }
-        self.after_kill = {n: Recovery(target, f"boot-{n}") for n in depths}
+        self.after_kill = {n: Recoverer(target, f"boot-{n}") for n in depths}
         self._sets: dict[tuple[object, ...], dict[RecoveryOutcome, CrashState]] = {}
         self._distinct = distinct
         self._is_found = False
@@ -243,8 +243,8 @@ class EngineExplorer:
             if text := verdict(oracle, outcome, True):
                 self._report(plan, RunPhase(choices, example.digest()[:16]), text)
         if depth < self.bounds.depth:
-            examples = sorted(outcomes.values(), key=lambda image: not image.hidden)
-            chosen = examples[: self.bounds.second_images]
+            examples = sorted(outcomes.values(), key=lambda state: not state.hidden)
+            chosen = examples[: self.bounds.second_states]
             if len(chosen) < len(outcomes):
                 self.totals.partial[f"depth 2 from {len(chosen)} outcomes per state"] += 1
             for example in chosen:
@@ -268,9 +268,9 @@ class EngineExplorer:
         for family in images.families:
             self.totals.images += family.size
             self._count_distinct(family)
-            for outcome, image in self.after_crash[run.depth].outcomes(family):
+            for outcome, state in self.after_crash[run.depth].outcomes(family):
                 if outcome not in found:
-                    found[outcome] = image()
+                    found[outcome] = state()
         if len(self._sets) > _SETS_MAX:
             self._sets.clear()
         self._sets[key] = found
@@ -297,7 +297,7 @@ def verdict(oracle: StoreOracle, outcome: RecoveryOutcome, host_crashed: bool) -
     if outcome.error:
         return outcome.error
     return (
-        image_contradiction(oracle, outcome.dead, binding=not host_crashed)
+        state_contradiction(oracle, outcome.dead, binding=not host_crashed)
         or oracle.check_tasks(outcome.tasks, host_crashed)
         or oracle.check_custody(outcome.dead, outcome.tasks, host_crashed)
     )

@@ -2,7 +2,7 @@
 
 Rules of this file
   * A method checks three things in this order: is the process alive, does a fault strike this call,
-    would the system refuse it. Only then it changes anything.
+    would the system reject it. Only then it changes anything.
   * Randomness and process ids are functions of the boot, the process and a count, so that a run is
     the same every time and two processes never draw the same bytes.
   * `sleep` moves no clock: what a run writes must not depend on who waited for whom. The clock is
@@ -125,7 +125,7 @@ class SimFs:
         return None if calls < self._strikes_at else self._strike(name)
 
     def end(self) -> None:
-        """The machine is gone: every later call is refused."""
+        """The machine is gone: every later call is rejected."""
         self._alive = False
         self._looks_at = 0
 

@@ -13,7 +13,7 @@ from lychgate_tools.simulator.dead_history import (
     list_contradiction,
     listed,
 )
-from lychgate_tools.simulator.oracle import ACKED, MAYBE, Change, StoreOracle, Record
+from lychgate_tools.simulator.oracle import ACKED, MAYBE, Change, Record, StoreOracle
 from lychgate_tools.simulator.process import SimulatedProcess
 from lychgate_tools.simulator.target import dead_record, task_record
 
@@ -51,7 +51,7 @@ def judge(
     if call.kind == "open":
         worker.opened = oracle.time
     if call.kind == "close":
-        worker.owned.clear()  # whoever opens next may take the file over
+        worker.owned.clear()  # the next worker may take the file over
         worker.shown = frozenset()
         if count := worker.fs.open_descriptors():
             return text or f"descriptor-leak: {count} open after close"

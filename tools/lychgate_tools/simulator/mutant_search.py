@@ -48,7 +48,7 @@ class Kill:
             what = "recovery twice"
         elif self.finding.kind == "parts-depend":
             what = "recovery as a whole"
-        elif last.image is not None:
+        elif last.state is not None:
             what = "host crash" if len(plan.phases) == 1 else "second host crash"
         else:
             what = "restart" if last.how == "kill" else "answers and locks"

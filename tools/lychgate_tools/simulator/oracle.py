@@ -1,6 +1,6 @@
-"""What was done in a run and what is known of it, kept beside it; what may be seen of the WAL.
+"""What was done in a run and what is known of it, kept next to it; what may be seen of the WAL.
 
-    acknowledged   must hold from then on, through any crash that the promise covers
+    acknowledged   must hold from then on, through any crash that the guarantee covers
     in flight      may or may not have happened
     failed         definite: has not happened; indefinite: may have happened
     all else       must not have changed
@@ -45,7 +45,7 @@ class Change:
     durable: bool = False
     handoff: bool = False
     """A removal that is the second half of moving a task elsewhere (U3, U4)."""
-    beside: bool = False
+    foreign: bool = False
     """A task written by a worker that may not own what was there under its id: anything goes."""
     count: int | None = None
     """What a removal of dead tasks returned."""
@@ -111,8 +111,8 @@ class StoreOracle:
         self.removals.setdefault(key, []).append(change)
         return change
 
-    def start_task(self, key: str, serial: int, worker: int = 0, beside: bool = False) -> Change:
-        change = Change(self._now(), serial=serial, worker=worker, beside=beside)
+    def start_task(self, key: str, serial: int, worker: int = 0, foreign: bool = False) -> Change:
+        change = Change(self._now(), serial=serial, worker=worker, foreign=foreign)
         self.tasks.setdefault(key, []).append(change)
         return change
 
@@ -234,7 +234,7 @@ class StoreOracle:
             for change in self.tasks.get(key, ())
             if change.status != NO and (handoffs or not change.handoff)
         ]
-        if any(change.beside for change in changes):
+        if any(change.foreign for change in changes):
             return {None, *(change.serial for change in changes if not change.removes)}
         sure = [
             position

@@ -24,7 +24,7 @@ class RunPhase:
     """The choices up to a crash, and the crash state that it left."""
 
     choices: tuple[int, ...]
-    image: str | None = None
+    state: str | None = None
     how: str = ""
 
 
@@ -80,7 +80,7 @@ class RunPlan:
                 for field in dataclass_fields(Setting)
                 if getattr(self.setting, field.name) != field.default
             },
-            "phases": [[_packed(phase.choices), phase.image, phase.how] for phase in self.phases],
+            "phases": [[_packed(phase.choices), phase.state, phase.how] for phase in self.phases],
         }
         return json.dumps(fields, separators=(",", ":"))
 
@@ -98,7 +98,7 @@ def parse_plan(text: str) -> RunPlan:
             str(fields["target"]),
             str(fields["model"]),
             fault,
-            tuple(RunPhase(_unpacked(c), image, how) for c, image, how in fields["phases"]),
+            tuple(RunPhase(_unpacked(c), state, how) for c, state, how in fields["phases"]),
             Setting(**fields.get("setting", {})),
         )
     except (KeyError, TypeError, IndexError, AttributeError, json.JSONDecodeError) as error:

@@ -83,8 +83,8 @@ def started(
     if call.kind == "remove":
         return oracle.start_remove(key, call.handoff), backend.remove_dead_tasks([key])
     if call.kind == "task":
-        beside = key in oracle.tasks and owned is not None and key not in owned
-        change = oracle.start_task(key, call.serial, worker.number, beside)
+        foreign = key in oracle.tasks and owned is not None and key not in owned
+        change = oracle.start_task(key, call.serial, worker.number, foreign)
         return change, backend.add_task(*(call.args or (call.serial, None)), key)
     if call.kind == "done":
         change = oracle.start_done(key, worker.number, call.handoff)

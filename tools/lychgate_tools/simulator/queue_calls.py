@@ -4,7 +4,7 @@
     run       take the next task that is due, and run it well    (U2, U7)
     fail      the same, but the run fails for good               (U3)
     flaky     the same, but the run fails and is tried again     (U2)
-    back:j    bring a dead task back, under the id `j-again`     (U4, U8)
+    back:j    requeue a dead task under the id `j-again`     (U4, U8)
     load      what a queue does when it starts                   (U6, U7)
 
 Rules of this file

@@ -71,7 +71,7 @@ def _parts(
         yield mine, tuple(paths[place] for place in mine)
 
 
-class Recovery:
+class Recoverer:
     """Recovers crash states for one target, one boot id."""
 
     def __init__(self, target: SimulatedEngine, boot: str, prefers_hidden: bool = False) -> None:
@@ -85,11 +85,11 @@ class Recovery:
         self._again: dict[Key, tuple[RecoveryOutcome, frozenset[str]]] = {}
         self._wholes = 0
 
-    def outcome(self, image: CrashState) -> RecoveryOutcome:
+    def outcome(self, state: CrashState) -> RecoveryOutcome:
         """What recovery shows on this crash state."""
         dead, wal = (
-            self._of_part(paths, tuple(image.contents[place] for place in mine))
-            for mine, paths in _parts(image.paths, image.contents)
+            self._of_part(paths, tuple(state.contents[place] for place in mine))
+            for mine, paths in _parts(state.paths, state.contents)
         )
         return joined(dead, wal)
 
@@ -106,16 +106,16 @@ class Recovery:
         self._known[paths, look, tuple([contents[place] for place in look])] = found
         return found
 
-    def once(self, image: CrashState) -> RecoveryOutcome:
+    def once(self, state: CrashState) -> RecoveryOutcome:
         """Recover a whole crash state a single time, without looking into memory."""
-        machine = Machine(image, boot=self.boot)
+        machine = Machine(state, boot=self.boot)
         machine.pids = _PIDS
         return self._open_and_read(machine)[0]
 
-    def _run(self, image: CrashState) -> tuple[RecoveryOutcome, tuple[int, ...]]:
+    def _run(self, state: CrashState) -> tuple[RecoveryOutcome, tuple[int, ...]]:
         """The outcome, and the places of the crash state that it depends on."""
         self.done += 1
-        machine = Machine(image, boot=self.boot)
+        machine = Machine(state, boot=self.boot)
         machine.pids = _PIDS
         nodes = list(machine.disk.nodes)[1:]  # mounting makes them in the order of the paths
         first, seen = self._open_and_read(machine)
@@ -133,7 +133,7 @@ class Recovery:
                 self._again.clear()
             known = self._again[after.paths, after.contents] = second, read
         second, read = known
-        look |= {place for place, path in enumerate(image.paths) if path in read}
+        look |= {place for place, path in enumerate(state.paths) if path in read}
         return _compared(first, second), tuple(sorted(look))
 
     def outcomes(
@@ -177,13 +177,13 @@ class Recovery:
         self, family: Family, contents: tuple[Content, ...], outcome: RecoveryOutcome
     ) -> CrashState:
         """An example of an outcome that is new, recovered as a whole now and then."""
-        image = family.crash_state(contents)
+        state = family.crash_state(contents)
         self._wholes += 1
         if self._wholes <= _CHECKED or self._wholes % _CHECK_EVERY == 0:
-            check = self._run(image)[0]
+            check = self._run(state)[0]
             if not (check.error or outcome.error or check == outcome):
                 raise Violated(f"parts-depend: recovered as a whole {check}, in parts {outcome}")
-        return image
+        return state
 
     def _open_and_read(self, machine: Machine) -> tuple[RecoveryOutcome, set[int]]:
         fs = SimFs(machine)
@@ -217,7 +217,7 @@ def _compared(first: RecoveryOutcome, second: RecoveryOutcome) -> RecoveryOutcom
 
 def _inode(machine: Machine, path: str) -> int:
     node = machine.look_up(f"/{path}")
-    assert node is not None, "an image's own path"
+    assert node is not None, "a crash state's own path"
     return node.number
 
 

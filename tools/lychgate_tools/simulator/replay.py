@@ -16,7 +16,7 @@ from lychgate_tools.simulator.calls import Violated
 from lychgate_tools.simulator.explorer import verdict
 from lychgate_tools.simulator.oracle import StoreOracle
 from lychgate_tools.simulator.plan import RunPhase, RunPlan
-from lychgate_tools.simulator.recovery import Recovery, RecoveryOutcome, part_of
+from lychgate_tools.simulator.recovery import Recoverer, RecoveryOutcome, part_of
 from lychgate_tools.simulator.run import SimulatedRun
 from lychgate_tools.simulator.target import SimulatedEngine
 
@@ -43,7 +43,7 @@ class Playback:
         it = plan.setting
         limits = Limits(it.images_max, it.torn_max, sample=it.sample, seed=it.seed)
         self.enumerator = Enumerator(find_model(plan.model), limits, part_of)
-        self._recovery = cache(partial(Recovery, target))
+        self._recovery = cache(partial(Recoverer, target))
         self._say = say
 
     def follow(self, phases: Sequence[RunPhase]) -> str:
@@ -53,10 +53,10 @@ class Playback:
                 self.take(choice)
                 if self.broken:
                     return self.broken
-            if phase.image is None and not phase.how:
+            if phase.state is None and not phase.how:
                 self.check_end()
                 break
-            state = None if phase.image is None else self.find(phase.image)
+            state = None if phase.state is None else self.find(phase.state)
             self.end(state)
             if self.broken or state is None or number == len(phases):
                 break
@@ -105,7 +105,7 @@ class Playback:
             self._say("      all processes end; another one opens the store")
         else:
             phase = RunPhase(tuple(self.taken), state.digest()[:16])
-            self._say(f"      the host crashes and leaves state {phase.image}:")
+            self._say(f"      the host crashes and leaves state {phase.state}:")
             for path, content in zip(state.paths, state.contents, strict=True):
                 self._say(f"        {path}: {content!r}")
         self.plan, self.taken = self.plan.then(phase), []

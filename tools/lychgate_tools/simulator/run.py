@@ -65,7 +65,7 @@ class SimulatedRun:
         self.target = target
         self.workload = parse_workload(f"new;0;{plan.setting.second}") if reboot else plan.workload
         self.depth = len(plan.phases) + 1
-        self.start = reboot[0] if reboot else start.image
+        self.start = reboot[0] if reboot else start.state
         self.machine = Machine(self.start, boot=f"boot-{self.depth}", unit=model.unit)
         if reboot:
             self.oracle = reboot[1].clone()

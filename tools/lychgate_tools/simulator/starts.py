@@ -43,7 +43,7 @@ STAGING = f"{_DIR}/{staging_name(dead_data_name(PREFIX))}"
 class Start:
     """A crash state and what it holds."""
 
-    image: CrashState
+    state: CrashState
     dead: tuple[Record, ...] = ()
     tasks: tuple[Record, ...] = ()
 
@@ -77,7 +77,7 @@ def _sound(boot: str = BOOT) -> Start:
 
 def _changed(start: Start, **changes: Callable[[bytes], bytes | None]) -> Start:
     """The start with its data, lock, staging or wal file changed; None removes a file."""
-    files: dict[str, Content] = dict(start.image.files())
+    files: dict[str, Content] = dict(start.state.files())
     wals = [path for path in files if part_is_wal(path)]
     paths = {"data": [DATA], "lock": [LOCK], "staging": [STAGING], "wal": wals}
     for name, change in changes.items():
@@ -86,7 +86,7 @@ def _changed(start: Start, **changes: Callable[[bytes], bytes | None]) -> Start:
             new = change(old if isinstance(old, bytes) else b"")
             if new is not None:
                 files[path] = new
-    return replace(start, image=crash_state_of(files))
+    return replace(start, state=crash_state_of(files))
 
 
 def _torn(data: bytes) -> bytes:
@@ -115,11 +115,11 @@ def _aligned(data: bytes) -> bytes:
 def _twins() -> Start:
     """Two files: in one a task is live, in the other it was added before and removed (W12)."""
     start = _sound()
-    files: dict[str, Content] = dict(start.image.files())
+    files: dict[str, Content] = dict(start.state.files())
     (wal,) = [path for path in files if part_is_wal(path)]
     line = wal_add_line(JSON, _U[0], 9, None)
     files[f"{wal[:-16]}{'f' * 16}"] = line + wal_remove_line(_U[0])
-    return replace(start, image=crash_state_of(files))
+    return replace(start, state=crash_state_of(files))
 
 
 def part_is_wal(path: str) -> bool:
@@ -130,12 +130,12 @@ def part_is_wal(path: str) -> bool:
 def _hiding(start: Start) -> Start:
     """Whole lines beyond the end of data and WAL, as a crash may leave them (D29): no record of
     theirs was ever acknowledged, and none may appear."""
-    lost = _made("boot-0", (("lost", 8),), (("lost", 9),)).image
-    mine = dict(start.image.files())
+    lost = _made("boot-0", (("lost", 8),), (("lost", 9),)).state
+    mine = dict(start.state.files())
     hidden = {DATA: lost.files()[DATA]}
     wals = [path for path in mine if part_is_wal(path)]
     hidden |= {wals[0]: data for path, data in lost.files().items() if part_is_wal(path)}
-    return replace(start, image=crash_state_of(mine, hidden))
+    return replace(start, state=crash_state_of(mine, hidden))
 
 
 STARTS: dict[str, Callable[[], Start]] = {
@@ -148,7 +148,7 @@ STARTS: dict[str, Callable[[], Start]] = {
     "torn-old": lambda: _changed(_sound("boot-0"), data=_torn, wal=_torn),
     "damaged": lambda: _changed(_sound(), data=_damaged, wal=_damaged),
     "empty": lambda: Start(
-        _changed(_sound(), data=lambda _: b"", lock=lambda _: b"", wal=lambda _: b"").image
+        _changed(_sound(), data=lambda _: b"", lock=lambda _: b"", wal=lambda _: b"").state
     ),
     "orphan": lambda: _changed(_sound("boot-0"), staging=lambda _: b"half of a li"),
     "edge": lambda: _changed(_sound(), data=_at_an_edge, wal=_at_an_edge),
@@ -157,7 +157,7 @@ STARTS: dict[str, Callable[[], Start]] = {
     "twins": _twins,
     "hidden": lambda: _hiding(_sound("boot-0")),
     "no-lock": lambda: _changed(_sound(), lock=lambda _: None),
-    "no-data": lambda: Start(_changed(_sound(), data=lambda _: None).image, (), (_U, _V)),
+    "no-data": lambda: Start(_changed(_sound(), data=lambda _: None).state, (), (_U, _V)),
 }
 """Starts by name."""
 

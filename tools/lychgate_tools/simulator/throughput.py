@@ -17,7 +17,7 @@ from lychgate_conformance.crash.state_sets import CrashStates
 from lychgate_tools.simulator.explorer import verdict
 from lychgate_tools.simulator.oracle import StoreOracle
 from lychgate_tools.simulator.plan import RunPlan
-from lychgate_tools.simulator.recovery import Recovery, part_of
+from lychgate_tools.simulator.recovery import Recoverer, part_of
 from lychgate_tools.simulator.run import SimulatedRun
 from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import parse_workload
@@ -29,7 +29,7 @@ _LOOPS = 1_000_000
 
 @dataclass(frozen=True, slots=True)
 class Rates:
-    """Images a second and core."""
+    """Crash states a second and core."""
 
     images: int
     recoveries: int
@@ -47,15 +47,15 @@ def measure(workload: str = WORKLOAD) -> Rates:
     """Judge every crash state of a workload, three times."""
     target = SimulatedEngine()
     with target.constants():
-        sets = _image_sets(target, workload)
-        recovery = Recovery(target, "boot-2")
+        sets = _state_sets(target, workload)
+        recovery = Recoverer(target, "boot-2")
         images, first = _judge_all(sets, recovery)
         _, second = _judge_all(sets, recovery)
-        pool = [(image, oracle) for found, oracle in sets for image in found.states()]
+        pool = [(state, oracle) for found, oracle in sets for state in found.states()]
         random.Random(1).shuffle(pool)
         began = time.process_time()
-        for image, oracle in pool[:_COLD]:
-            assert not verdict(oracle, recovery.once(image), True), "the engine is sound here"
+        for state, oracle in pool[:_COLD]:
+            assert not verdict(oracle, recovery.once(state), True), "the engine is sound here"
         cold = time.process_time() - began
     began = time.process_time()
     for _ in range(_LOOPS):
@@ -71,7 +71,7 @@ def measure(workload: str = WORKLOAD) -> Rates:
     )
 
 
-def _image_sets(target: SimulatedEngine, workload: str) -> list[tuple[CrashStates, StoreOracle]]:
+def _state_sets(target: SimulatedEngine, workload: str) -> list[tuple[CrashStates, StoreOracle]]:
     run = SimulatedRun(target, RunPlan(parse_workload(workload)))
     enumerator = Enumerator(PORTABLE, part_of=part_of)
     sets: list[tuple[CrashStates, StoreOracle]] = []
@@ -84,13 +84,13 @@ def _image_sets(target: SimulatedEngine, workload: str) -> list[tuple[CrashState
 
 
 def _judge_all(
-    sets: list[tuple[CrashStates, StoreOracle]], recovery: Recovery
+    sets: list[tuple[CrashStates, StoreOracle]], recovery: Recoverer
 ) -> tuple[int, float]:
     """How many crash states there were, and the seconds that they took."""
     began = time.process_time()
     count = 0
     for found, oracle in sets:
-        for image in found.states():
+        for state in found.states():
             count += 1
-            assert not verdict(oracle, recovery.outcome(image), True), "the engine is sound here"
+            assert not verdict(oracle, recovery.outcome(state), True), "the engine is sound here"
     return count, time.process_time() - began

@@ -1,7 +1,7 @@
 """Checking traces with TLC, all of one kind in one run.
 
-TLC says which traces have a behaviour of the spec beside them: the node of a trace's end is printed
-when it is reached. For a trace that has none `explain` finds the step and the guard.
+TLC says which traces are behaviours of the spec: the node of a trace's end is printed
+when it is reached. For a trace that is none, `explain` finds the step and the guard.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Maps each model to the part of the engine that is tested with it, or to the reason why none is.
 
-Every quick model that must hold is walked, or named here: `lychgate walk` prints both lists.
+Every quick model that must hold is tested, or named here: `lychgate walk` prints both lists.
 """
 
 from __future__ import annotations
@@ -45,19 +45,19 @@ SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
 _TRIES = 2  # attempts on a lock where the model does not count them
 
 _WITHOUT_ENGINE = {
-    "BackendSpec": "a promise without steps of its own: Queue and Store refine it",
+    "BackendSpec": "a guarantee without steps of its own: Queue and Store refine it",
     "Journal": "a design that was not taken: no engine is built so",
     "AtomicReplace": "an example for other people's specifications",
 }
 
 
 def possible(models: tuple[Model, ...]) -> list[Model]:
-    """The quick models that must hold: those that a walk is asked for."""
+    """The quick models that must hold: those that a test is asked for."""
     return [model for model in models if model.positive and model.time_class == "quick"]
 
 
 def excluded(model: Model) -> str:
-    """Why a model is not walked; empty if it is."""
+    """Why a model is not tested; empty if it is."""
     if not model.positive:
         return "it must fail, and the engine must not"
     if model.module.endswith("Broken"):
@@ -73,7 +73,7 @@ def walked(root: str, graph: Graph) -> Graph:
 
 
 def plain(root: str, config: str) -> tuple[str, str]:
-    """Root module and model file of the graph to walk.
+    """Root module and model file of the graph to test.
 
     WalRefines computes two more variables out of the others in each step, and TLC does not name the
     actions inside. The same model without them has the same states and steps, and names.

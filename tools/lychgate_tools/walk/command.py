@@ -2,7 +2,7 @@
 
 At each edge the engine takes the same step on the simulated file system, and its whole state is
 compared with the model's. A step that the engine can take and the spec cannot, or the reverse,
-ends the walk with both sides shown. Coverage must be 100 % for every quick model.
+ends the test with both sides shown. Coverage must be 100 % for every quick model.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ def run(args: argparse.Namespace) -> int:
         return code
     print(table((*_COUNTS, "coverage", "time"), map(_row, rows)))
     for name, reason in left_out.items():
-        print(f"not walked: {name}, {reason}")
+        print(f"not tested: {name}, {reason}")
     for it in rows:
         if failure := it["failure"]:
             print(f"\n{it['model']}: {failure['message']}", *failure["path"], sep="\n  ")
@@ -64,7 +64,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _chosen(spec: Spec, names: list[str], states_max: int) -> tuple[list[Model], dict[str, str]]:
-    """The models to walk, and why others are not."""
+    """The models to test, and why others are not."""
     manifest = manifests.load(spec.manifest)
     reasons = {model.name: bindings.excluded(model) for model in manifest.models}
     if not names:
@@ -78,12 +78,12 @@ def _chosen(spec: Spec, names: list[str], states_max: int) -> tuple[list[Model],
     chosen = manifest.chosen(names, "quick")
     for model in chosen:
         if reasons[model.name]:
-            raise UserError(f"{model.name} is not walked: {reasons[model.name]}", ExitCode.USAGE)
+            raise UserError(f"{model.name} is not tested: {reasons[model.name]}", ExitCode.USAGE)
     return chosen, {}
 
 
 def _test(spec: Spec, model: Model) -> dict[str, Any]:
-    """Walk one model to its end, or to the first edge on which engine and model part ways."""
+    """Test one model to its end, or to the first edge on which engine and model part ways."""
     begun = time.monotonic()
     root, config = bindings.plain(model.module, spec.config(model.config))
     found = graph.load(spec.modules(), root, config)
@@ -94,7 +94,7 @@ def _test(spec: Spec, model: Model) -> dict[str, Any]:
             ExitCode.SHORT,
         )
     found = bindings.walked(root, found)
-    gc.freeze()  # the graph is never garbage: looking through it again costs a third of the walk
+    gc.freeze()  # the graph is never garbage: looking through it again costs a third of the test
     side = bindings.SIDES[root](found, config)
     with bindings.constants(config):
         done = walk(found, side)

@@ -3,10 +3,10 @@
 Model and engine are held together at every step:
   * the step that the engine would take next is the one that `pc` names, on the file that the model
     has there, with the model's bytes: a record, a snapshot, a manifest, where a tail is cut;
-  * names, the inode behind every name, every byte of content, and the mark of a clean end agree;
+  * names, the inode behind every name, every byte of content, and the dirty flag agree;
   * memory agrees: items, generation, segments, records in the last one, high-water mark, poison;
   * a call that returns gives what the model says: a result, a number, or which error;
-  * between calls every change that the model allows begins, and every other one is refused.
+  * between calls every change that the model allows begins, and every other one is rejected.
 
 Which change an edge is, is read off its two states; a call failed where `left.fails` goes down.
 
@@ -19,7 +19,7 @@ Mapped, with the reason
   * which item is claimed is DeliverySpec's business, and admission is DeliverySpace's: the model
     says which item, and everything is admitted;
   * an open that fails leaves no instance. The model goes on with a recovery, the engine with a new
-    open, whose ReadMark and SetMark find and leave the mark of an unfinished one;
+    open, whose ReadMark and SetMark find and leave the dirty flag set;
   * where a poisoned instance is killed, it is closed in every other state: the same is left;
   * what a crash of the host or a foreign hand leaves is taken from the model's state; that the
     simulated disk leaves the same crash states is the simulator's business.
@@ -228,8 +228,8 @@ class DeliveryWorld:
         return None, pc if pc in ("poisoned", "corrupt") else "no instance"
 
     def _look_around(self, state: int, worker: DeliveryWorker, high: int) -> None:
-        """Between calls: what the model allows begins, with a step of its own, or is refused for
-        want of room; everything else is refused."""
+        """Between calls: what the model allows begins, with a step of its own, or is rejected for
+        want of room; everything else is rejected."""
         model, allowed = self._model, self._model.may_change(state)
         may_compact = model.value(state, "left")["compactions"] > 0
         changes = [(s, t) for s in model.sequences if s <= high for t in ("p", "c", "-", "x")]

@@ -3,7 +3,7 @@
 An edge is a whole call of the engine on the simulated disk, records and all: the model has the
 engine's own sizes. Compared are the items in their order, with payload and reason, the segments,
 the bytes in the last one, the bytes of all, and what the files hold; and in every state each
-payload size and each record that an item may ask for is refused where the model has no edge.
+payload size and each record that an item may ask for is rejected where the model has no edge.
 
 Mapped: which item is claimed is DeliverySpec's business, here the model says which. A queue full of
 items is asked for one more only by the model's count.
@@ -111,7 +111,7 @@ class SpaceWorld:
         return sum(len(files[name]) for name in names)
 
     def _check_refusals(self, state: int) -> None:
-        """What has no edge is refused: payloads for which there is no room with that of their
+        """What has no edge is rejected: payloads for which there is no room with that of their
         ends."""
         graph, items = self._side.graph, self._side.items(state)
         taken = {
@@ -151,7 +151,7 @@ class DeliverySpaceBinding(EngineBinding):
         }
         for name, size in sizes.items():
             if constant(config, name) != str(size):
-                raise Mismatch(f"{name} of the engine is {size}: the model cannot be walked")
+                raise Mismatch(f"{name} of the engine is {size}: the model cannot be tested")
         reason, segment, segments, items = (
             int(constant(config, name)) for name in ("ReasonMax", "SegBytes", "SegMax", "ItemsMax")
         )

@@ -9,7 +9,7 @@ Mapped, with the reason
   * `find_dead_task` changes nothing and is taken with the `add_task` behind it;
   * the model takes any task that waits, the engine the first: the order is that of due times, which
     the model leaves out;
-  * what took too many workers with it is given up by the program of the start; in the model by the
+  * what took too many workers with it is dead-lettered by the start; in the model by the
     fiber that finds it, and nobody runs before the start is over;
   * a tick or sync shows nothing; what a host crash leaves is taken from the model's state.
 """
@@ -124,7 +124,7 @@ class QueueWorld:
         if action == "TakeExhausted":
             loading, worker.loading = worker.loading, None
             if loading is None or loading.task_id != id_text(i):
-                raise Mismatch(f"the start of {p[0]} does not give up {id_text(i)}")
+                raise Mismatch(f"the start of {p[0]} does not dead-letter {id_text(i)}")
             worker.fibers[p] = loading
             return
         if action == "Count":

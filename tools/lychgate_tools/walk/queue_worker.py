@@ -124,7 +124,7 @@ class SharedStore:
 
     def _pending_tasks(self, w: object) -> list[tuple[str, object, None]]:
         """A start takes every task without an owner (W2), in any order: here those last whose
-        count may be used up, since the start gives them up before it goes on."""
+        count may be used up, since the start dead-letters them before it goes on."""
         self.owners = {key: w if owner is None else owner for key, owner in self.owners.items()}
         mine = [key for key, owner in self.owners.items() if owner == w]
         mine.sort(key=lambda key: self.tasks[key]["crashes"] + self.tasks[key]["running"])
@@ -172,7 +172,7 @@ class QueueWorker:
         self.store = store
         self.core = new_queue(StillClock(), registry, limits, ABILITIES)
         self.fibers: dict[object, QueueProgram] = {}
-        self.loading: QueueProgram | None = None  # gives up what took too many workers with it
+        self.loading: QueueProgram | None = None  # dead-letters tasks that killed workers
 
     def take_in(self, program: Program[Any]) -> None:
         """Start, or adopt tasks: the first call and, unless a task is dead-lettered, all of it."""
@@ -201,7 +201,7 @@ class QueueWorker:
                 self.core.touched()
 
     def waiting(self) -> frozenset[str]:
-        """Tasks in memory that no fiber has in hand, those included that a start will give up."""
+        """Tasks in memory that no fiber has in hand, and those that a start will dead-letter."""
         found = {key for key, i in self.core._items.items() if i.phase is Phase.WAITING}
         return frozenset(found if self.loading is None else {*found, self.loading.task_id})
 

@@ -37,7 +37,7 @@ from lychgate.sql.worker import Held, Worker
 from lychgate_tools.tlc import cfg
 from lychgate_tools.walk.compare import EngineBinding, Mismatch, changed, compare_views
 from lychgate_tools.walk.graph import Graph
-from lychgate_tools.walk.sql_driver import UNIT_S, PlannedBreaks, Walked, due_at
+from lychgate_tools.walk.sql_driver import UNIT_S, BreakingDriver, PlannedBreaks, due_at
 from lychgate_tools.walk.sql_graph import due
 
 _CLOCK = {"Advance", "JumpBack", "Drift", "ChangeLimit"}
@@ -341,7 +341,7 @@ class SqlWorld:
 
 
 class SqlBinding(EngineBinding):
-    """Sql beside the engine: one database for all worlds, emptied for each. It is the server's at
+    """Sql next to the engine: one database for all worlds, emptied for each. It is the server's at
     `url`, or else a file of our own."""
 
     def __init__(self, graph: Graph, config: str, url: str | None = None) -> None:
@@ -350,7 +350,7 @@ class SqlBinding(EngineBinding):
         self.threshold = int(cfg.constant(config, "Threshold") or 1)
         self.delay = int(cfg.constant(config, "Delay") or 0)
         place = url or f"sqlite:///{directory}/walk.db"
-        self.driver = driver = Walked(driver_of(place, str))
+        self.driver = driver = BreakingDriver(driver_of(place, str))
         with mock.patch("lychgate.sql.backend.driver_of", lambda url, resolve: driver):
             apply(driver)
             self.template = Sql(

@@ -47,7 +47,7 @@ class ConnectionBroken(Exception):
     """The answer does not come."""
 
 
-class Walked:
+class BreakingDriver:
     """A driver without the fsyncs that it can spare: no test here crashes the host."""
 
     _FAST = {

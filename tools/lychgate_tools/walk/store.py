@@ -2,9 +2,9 @@
 
 The queue's programs over the disk backend, on the simulated file system. Compared are the tasks in
 the WAL files and whose files they are; the dead tasks that the live path shows; who holds the lock
-and whether the mark is set; and each worker's memory and fibers.
+and whether the dirty flag is set; and each worker's memory and fibers.
 
-Steps of the model are several of the engine, all of which the walks of Wal, DeadTasks and Queue
+Steps of the model are several of the engine, all of which the tests of Wal, DeadTasks and Queue
 take one by one. Where a fiber stands between two steps of the model:
 
     sync, remove   before that call               FsyncData, FsyncDir, RenameStaging, AppendRecord

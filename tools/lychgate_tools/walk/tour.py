@@ -1,7 +1,7 @@
 """State-graph tests: a way over every edge of a graph, and what the engine does along it.
 
 The engine's coroutines cannot be copied, so a state is reached by replaying a path to it. From
-there the walk goes on along untried edges as far as they lead, and starts again where some are
+there the test goes on along untried edges as far as they lead, and starts again where some are
 left. States that can be built directly (nobody is inside a call) are starts as well as the initial
 ones, which keeps the paths short.
 
@@ -24,7 +24,7 @@ Edge = tuple[int, str, int]
 
 
 @dataclass
-class Walk:
+class TourResult:
     """What a state-graph test did. `failure`: the states and actions of a path that failed."""
 
     edges: int
@@ -37,10 +37,10 @@ class Walk:
         return self.failure is None and self.walked == self.edges
 
 
-def walk(graph: Graph, side: EngineBinding) -> Walk:
-    """Walk every edge that leads from one state to another. Self-loops change nothing and are
+def walk(graph: Graph, side: EngineBinding) -> TourResult:
+    """Test every edge that leads from one state to another. Self-loops change nothing and are
     stutters of the spec, except where the engine takes a step in them: none does."""
-    done = Walk(edges=0)
+    done = TourResult(edges=0)
     untried: list[list[tuple[str, int]]] = []
     rebuilt: dict[int, str] = {}
     for state, out in enumerate(graph.edges):
@@ -83,7 +83,7 @@ def _follow(
     state: int,
     untried: list[list[tuple[str, int]]],
     path: list[Edge],
-    done: Walk,
+    done: TourResult,
 ) -> None:
     """Go to a state, and on along untried edges. `path` gets each edge before it is taken."""
     way: list[Edge] = []

@@ -23,9 +23,9 @@ from typing import TextIO
 
 from lychgate import Codec, DeadTask, LychgateError, Refused
 from lychgate_tools.operate.dead.records import (
-    Record,
+    DeadLetters,
+    DeadRecord,
     Ref,
-    Store,
     context_text,
     cursor_of,
     from_export,
@@ -46,7 +46,7 @@ _RESTORE_BYTES_MAX = 4 * 1024 * 1024
 # --- looking ----------------------------------------------------------------------------------
 
 
-def list_(store: Store, args: argparse.Namespace) -> int:
+def list_(store: DeadLetters, args: argparse.Namespace) -> int:
     """A page, oldest first. For `find`, the filter has the text."""
     after = parse_cursor(args.cursor) if args.cursor else None
     wanted = (
@@ -69,7 +69,7 @@ def list_(store: Store, args: argparse.Namespace) -> int:
     return ExitCode.OK
 
 
-def show(store: Store, args: argparse.Namespace) -> int:
+def show(store: DeadLetters, args: argparse.Namespace) -> int:
     """Every record of the ids, in the order of the store: the last of an id counts."""
     left = set(args.ids)
     for record in _seen(store, "reading"):
@@ -82,7 +82,7 @@ def show(store: Store, args: argparse.Namespace) -> int:
     return _missing(left)
 
 
-def count(store: Store, args: argparse.Namespace) -> int:
+def count(store: DeadLetters, args: argparse.Namespace) -> int:
     """How many records, all together or by class."""
     by: Counter[str] = Counter()
     for record in _seen(store, "counting"):
@@ -100,7 +100,7 @@ def count(store: Store, args: argparse.Namespace) -> int:
     return ExitCode.OK
 
 
-def verify(store: Store, args: argparse.Namespace) -> int:
+def verify(store: DeadLetters, args: argparse.Namespace) -> int:
     """Every record: its checksum and its content. Never writes."""
     found = []
     with Progress("verifying", unit="findings") as progress:
@@ -119,7 +119,7 @@ def verify(store: Store, args: argparse.Namespace) -> int:
 # --- changing ---------------------------------------------------------------------------------
 
 
-def retry(store: Store, args: argparse.Namespace) -> int:
+def retry(store: DeadLetters, args: argparse.Namespace) -> int:
     """Requeue a snapshot."""
     chosen = groups(store, args.filter, frozenset(args.ids))
     left = set(args.ids) - {group.task_id for group in chosen}
@@ -152,7 +152,7 @@ def retry(store: Store, args: argparse.Namespace) -> int:
     return _missing(left) or (ExitCode.SHORT if tally.not_retriable else ExitCode.OK)
 
 
-def remove(store: Store, args: argparse.Namespace) -> int:
+def remove(store: DeadLetters, args: argparse.Namespace) -> int:
     """Every record of the ids."""
     ids = frozenset(args.ids)
     found = [_named(it) for it in _seen(store, "reading") if it.dead.task_id in ids]
@@ -160,17 +160,17 @@ def remove(store: Store, args: argparse.Namespace) -> int:
     return _drop(store, found, args) or _missing(left)
 
 
-def purge(store: Store, args: argparse.Namespace) -> int:
+def purge(store: DeadLetters, args: argparse.Namespace) -> int:
     """Every record that the filters name."""
     found = [_named(it) for it in _seen(store, "reading") if args.all or args.filter(it.dead)]
     return _drop(store, found, args)
 
 
-def _named(record: Record) -> tuple[str, Ref]:
+def _named(record: DeadRecord) -> tuple[str, Ref]:
     return record.dead.task_id, record.ref  # not the whole of it: there may be millions
 
 
-def _drop(store: Store, found: list[tuple[str, Ref]], args: argparse.Namespace) -> int:
+def _drop(store: DeadLetters, found: list[tuple[str, Ref]], args: argparse.Namespace) -> int:
     if args.dry_run:
         return _would("remove", [task_id for task_id, _ in found], args)
     removed = store.remove([ref for _, ref in found])
@@ -193,7 +193,7 @@ def _would(what: str, ids: list[str], args: argparse.Namespace) -> int:
 # --- moving -----------------------------------------------------------------------------------
 
 
-def export(store: Store, args: argparse.Namespace) -> int:
+def export(store: DeadLetters, args: argparse.Namespace) -> int:
     """All that the filters name, in the order of the store."""
     number = 0
     with _output(args.output) as out:
@@ -229,7 +229,7 @@ def _output(name: str | None) -> Iterator[TextIO]:
         raise UserError(f"cannot write {name}: {error.strerror}; name another --output") from error
 
 
-def import_(store: Store, args: argparse.Namespace) -> int:
+def import_(store: DeadLetters, args: argparse.Namespace) -> int:
     """What an export holds and the store has not: doing it again changes nothing."""
     present = Counter(mark_of_dead(record.dead) for record in _seen(store, "reading"))
     batch: list[DeadTask] = []
@@ -323,14 +323,14 @@ def _missing(ids: set[str]) -> int:
     return ExitCode.SHORT if ids else ExitCode.OK
 
 
-def _warn_damaged(store: Store) -> int:
+def _warn_damaged(store: DeadLetters) -> int:
     if store.damaged:
         _say(f"{store.damaged} damaged records left out; this says where they are:")
         print(f"lychgate dead verify {store.pasted}", file=sys.stderr)  # whole, to be copied
     return store.damaged
 
 
-def _seen(store: Store, doing: str) -> Iterator[Record]:
+def _seen(store: DeadLetters, doing: str) -> Iterator[DeadRecord]:
     """The records, with progress."""
     with Progress(doing, unit="records") as progress:
         for number, record in enumerate(store.records(), start=1):

@@ -19,9 +19,9 @@ from lychgate.disk.backend import PREFIX
 from lychgate.records import JSON, public_name
 from lychgate_tools.operate.dead import actions
 from lychgate_tools.operate.dead.app import load_codec
-from lychgate_tools.operate.dead.database import SqlStore
-from lychgate_tools.operate.dead.disk import DiskStore
-from lychgate_tools.operate.dead.records import Filter, Store, parse_time
+from lychgate_tools.operate.dead.database import SqlDeadLetters
+from lychgate_tools.operate.dead.disk import DiskDeadLetters
+from lychgate_tools.operate.dead.records import DeadLetters, Filter, parse_time
 from lychgate_tools.ui import ExitCode, UserError, add_command
 
 EXAMPLE = """lychgate dead list storage --class 'shop.*' --since 7d
@@ -32,7 +32,7 @@ EXAMPLE = """lychgate dead list storage --class 'shop.*' --since 7d
 Times are ages (90m, 36h, 7d), dates (2026-11-30T12:00, UTC unless it says otherwise) or seconds
 since the epoch. --class and --error are patterns (*, ?), and may be given several times."""
 
-_ACTIONS: dict[str, tuple[Callable[[Store, argparse.Namespace], int], str, str]] = {
+_ACTIONS: dict[str, tuple[Callable[[DeadLetters, argparse.Namespace], int], str, str]] = {
     "list": (actions.list_, "list dead tasks, oldest first", "list storage --limit 20"),
     "show": (actions.show, "show everything about these tasks", "show storage ID"),
     "find": (actions.list_, "list dead tasks that contain a text", "find storage timeout"),
@@ -113,9 +113,8 @@ def run(args: argparse.Namespace) -> int:
         args.filter = _filter(args)
     _check(args)
     try:
-        store: Store = (
-            SqlStore(args.store) if "://" in args.store else DiskStore(args.store, args.prefix)
-        )
+        where = args.store
+        store = SqlDeadLetters(where) if "://" in where else DiskDeadLetters(where, args.prefix)
         with closing(store):
             return action(store, args)
     except ConfigError as error:

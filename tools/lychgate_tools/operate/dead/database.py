@@ -20,7 +20,14 @@ from lychgate.sql.options import driver_of
 from lychgate.sql.pool import Pool
 from lychgate.sql.rows import dead_task, stored, stored_id
 from lychgate.sql.schema import check, version_of
-from lychgate_tools.operate.dead.records import AS_STORED, Finding, Record, Ref, fault, mark_of_dead
+from lychgate_tools.operate.dead.records import (
+    AS_STORED,
+    BadRecord,
+    DeadRecord,
+    Ref,
+    fault,
+    mark_of_dead,
+)
 
 _PAGE = 200
 """Rows in one transaction, and values in one IN list."""
@@ -33,7 +40,7 @@ _TABLE = "lychgate_dead_tasks"
 _INT_MAX = 2**63 - 1
 
 
-class SqlStore:
+class SqlDeadLetters:
     """The dead-task table of one database."""
 
     afterwards = "workers take them up with their next claims"
@@ -60,7 +67,7 @@ class SqlStore:
             yield from rows
             after = rows[-1][0]
 
-    def records(self) -> Iterator[Record]:
+    def records(self) -> Iterator[DeadRecord]:
         self.damaged = 0
         for row in self._all():
             record = _record(row)
@@ -69,16 +76,16 @@ class SqlStore:
             else:
                 yield record
 
-    def load(self, ref: Ref) -> Record | None:
+    def load(self, ref: Ref) -> DeadRecord | None:
         rows = self._rows(f"SELECT {_COLUMNS} FROM {_TABLE} WHERE id = :id", {"id": ref.place})
         return _record(rows[0]) if rows else None
 
-    def verify(self) -> Iterator[Finding]:
+    def verify(self) -> Iterator[BadRecord]:
         for row in self._all():
             record = _record(row)
             what = "no dead task of this version" if record is None else fault(record.dead)
             if what is not None:
-                yield Finding(f"{self.shown} {_TABLE}", row[0], len(bytes(row[4])), what)
+                yield BadRecord(f"{self.shown} {_TABLE}", row[0], len(bytes(row[4])), what)
 
     # --- changes ------------------------------------------------------------------------------
 
@@ -128,10 +135,10 @@ class SqlStore:
         self._pool.close()
 
 
-def _record(row: Row) -> Record | None:
+def _record(row: Row) -> DeadRecord | None:
     try:
         dead = dead_task(AS_STORED, row[1:])
-        return Record(dead, Ref(mark_of_dead(dead), int(row[0]), 0))
+        return DeadRecord(dead, Ref(mark_of_dead(dead), int(row[0]), 0))
     except (Refused, TypeError, ValueError):
         return None  # somebody else wrote it
 

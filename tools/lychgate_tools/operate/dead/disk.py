@@ -4,7 +4,7 @@ Rules of this file
   * Records are read from a snapshot, as the engine reads them (`DeadStore.open_snapshot`): a list
     of a million records keeps no worker waiting.
   * Changes go through the engine's own programs (`DeadStore.add`, `DeadStore.drop`, `Wal`), with
-    their steps and promises.
+    their steps and guarantees.
   * The WAL files of dead workers are left to the next start of a worker: a command that took them
     over would have them in its hands while that worker starts.
   * Nothing is made or written by a command that only reads, but for an empty lock file where there
@@ -30,7 +30,14 @@ from lychgate.disk.lines import Line, LineScanner, unseal
 from lychgate.disk.names import check_prefix, dead_data_name, dead_lock_name
 from lychgate.disk.wal import Wal
 from lychgate.records import checked_time
-from lychgate_tools.operate.dead.records import AS_STORED, Finding, Record, Ref, fault, mark_of
+from lychgate_tools.operate.dead.records import (
+    AS_STORED,
+    BadRecord,
+    DeadRecord,
+    Ref,
+    fault,
+    mark_of,
+)
 from lychgate_tools.ui import ExitCode, UserError
 
 _SYNC_S = 3600.0  # `sync` says when; a batch must not wait for a clock
@@ -39,7 +46,7 @@ _NO_LOCK = frozenset({errno.EROFS, errno.EACCES, errno.EPERM})
 """What a lock file says that this user may only read."""
 
 
-class DiskStore:
+class DiskDeadLetters:
     """The dead-task store of one path and prefix."""
 
     afterwards = "a worker takes them up when it next starts on this directory"
@@ -75,7 +82,7 @@ class DiskStore:
                 raise
             run(self._dead.open_snapshot(self._snapshot, locks=False), self._fs)
 
-    def records(self) -> Iterator[Record]:
+    def records(self) -> Iterator[DeadRecord]:
         self.damaged = 0
         self._open(lock=True)
         for line in _lines(self._snapshot):
@@ -84,23 +91,23 @@ class DiskStore:
                 self.damaged += 1
                 continue
             self._ids.observe(dead.task_id)
-            yield Record(dead, Ref(mark_of(line.body), line.offset, line.length))
+            yield DeadRecord(dead, Ref(mark_of(line.body), line.offset, line.length))
 
-    def load(self, ref: Ref) -> Record | None:
+    def load(self, ref: Ref) -> DeadRecord | None:
         assert self._snapshot.fd is not None, "load follows records"
         body = unseal(os.pread(self._snapshot.fd, ref.size - 1, ref.place))
         dead = None if body is None else parse_dead(AS_STORED, body)
-        return None if dead is None else Record(dead, ref)
+        return None if dead is None else DeadRecord(dead, ref)
 
-    def verify(self) -> Iterator[Finding]:
+    def verify(self) -> Iterator[BadRecord]:
         self._open(lock=os.path.exists(self._lock_path))
         for line in _lines(self._snapshot):
             if what := _wrong(line.body):
-                yield Finding(self._live, line.offset, line.length, what)
+                yield BadRecord(self._live, line.offset, line.length, what)
         end, size = self._snapshot.end, self._snapshot.size
         if end < size:
             what = "torn line: no newline; the next add cuts it"
-            yield Finding(self._live, end, size - end, what)
+            yield BadRecord(self._live, end, size - end, what)
 
     # --- changes ------------------------------------------------------------------------------
 

@@ -63,14 +63,14 @@ class Ref(NamedTuple):
     size: int
 
 
-class Record(NamedTuple):
+class DeadRecord(NamedTuple):
     """A dead task and which record it is."""
 
     dead: DeadTask
     ref: Ref
 
 
-class Finding(NamedTuple):
+class BadRecord(NamedTuple):
     """What `verify` found wrong: where, in a file or table, and what."""
 
     where: str
@@ -79,7 +79,7 @@ class Finding(NamedTuple):
     what: str
 
 
-class Store(Protocol):
+class DeadLetters(Protocol):
     """The dead tasks of one backend, for commands that run next to its workers."""
 
     shown: str
@@ -90,10 +90,10 @@ class Store(Protocol):
     damaged: int
     """Lines or rows that the last `records` passed over."""
 
-    def records(self) -> Iterator[Record]:
+    def records(self) -> Iterator[DeadRecord]:
         """The records of this moment, in the order of the store."""
 
-    def load(self, ref: Ref) -> Record | None:
+    def load(self, ref: Ref) -> DeadRecord | None:
         """A record of the last `records` again; None when it is gone."""
 
     def remove(self, refs: Sequence[Ref]) -> int:
@@ -111,7 +111,7 @@ class Store(Protocol):
     def sync(self) -> None:
         """Make what `add_task` has stored durable."""
 
-    def verify(self) -> Iterator[Finding]:
+    def verify(self) -> Iterator[BadRecord]:
         """What is wrong with the records of this moment; changes nothing."""
 
     def close(self) -> None: ...
@@ -144,13 +144,13 @@ def fault(dead: DeadTask) -> str | None:
 Key = tuple[float, bytes]
 
 
-def key_of(record: Record) -> Key:
+def key_of(record: DeadRecord) -> Key:
     """The place of a record in the order of all lists."""
     time = record.dead.failed_at
     return (time if math.isfinite(time) else 0.0, record.ref.mark)
 
 
-def cursor_of(record: Record) -> str:
+def cursor_of(record: DeadRecord) -> str:
     """The key as text, for `--cursor`."""
     time, mark = key_of(record)
     return f"{time!r}-{mark.hex()}"

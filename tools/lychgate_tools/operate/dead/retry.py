@@ -23,7 +23,7 @@ from lychgate.queue.driver import Effect, drive
 from lychgate.queue.job import Job, again, from_json, to_json
 from lychgate.queue.requeue import requeue
 from lychgate.records import decode_value
-from lychgate_tools.operate.dead.records import Filter, Json, Ref, Store
+from lychgate_tools.operate.dead.records import DeadLetters, Filter, Json, Ref
 
 BATCH_MIN = 500
 """Tasks between two removals at least; each removal on disk copies what is left of the store."""
@@ -33,7 +33,7 @@ BATCH_S = 2.0
 
 
 @dataclass(slots=True)
-class Group:
+class TaskRecords:
     """One dead task: its newest record, which is the one that counts (D26), and all of them."""
 
     newest: Ref
@@ -42,13 +42,13 @@ class Group:
     refs: list[Ref] = field(default_factory=list)
 
 
-def groups(store: Store, wanted: Filter, ids: frozenset[str]) -> list[Group]:
+def groups(store: DeadLetters, wanted: Filter, ids: frozenset[str]) -> list[TaskRecords]:
     """The dead tasks of this moment whose newest record is wanted, oldest first."""
-    found: dict[str, Group] = {}
+    found: dict[str, TaskRecords] = {}
     for record in store.records():
         dead = record.dead
         chosen = dead.task_id in ids if ids else wanted(dead)
-        group = found.pop(dead.task_id, None) or Group(record.ref, dead.task_id, chosen)
+        group = found.pop(dead.task_id, None) or TaskRecords(record.ref, dead.task_id, chosen)
         group.newest, group.chosen = record.ref, chosen
         group.refs.append(record.ref)
         found[dead.task_id] = group
@@ -56,14 +56,14 @@ def groups(store: Store, wanted: Filter, ids: frozenset[str]) -> list[Group]:
 
 
 @dataclass(slots=True)
-class Tally:
+class RetryCounts:
     """What became of the chosen dead tasks."""
 
     requeued: int = 0
     not_retriable: int = 0
     gone: int = 0  # somebody else removed them first
     twice: int = 0  # the same, after they were added: they may run twice
-    left: int = 0  # added, and not removed from the dead ones, because that failed
+    left: int = 0  # added, and not removed from the dead tasks, because that failed
 
 
 def job_of(dead: DeadTask, codec: Codec, now: float) -> Job:
@@ -88,7 +88,7 @@ class Retry:
 
     def __init__(
         self,
-        store: Store,
+        store: DeadLetters,
         codec: Codec,
         rate: float | None,
         told: Callable[[str, str | None, str], None],
@@ -97,13 +97,13 @@ class Retry:
         self._codec = codec
         self._rate = rate
         self._told = told
-        self._chosen: dict[str, Group] = {}
+        self._chosen: dict[str, TaskRecords] = {}
         self._done = 0
         self._outcome: tuple[str | None, str] = None, ""
         self._start = 0.0
-        self.tally = Tally()
+        self.tally = RetryCounts()
 
-    def run(self, chosen: list[Group]) -> None:
+    def run(self, chosen: list[TaskRecords]) -> None:
         """Requeue them, one after the other."""
         self._chosen = {group.task_id: group for group in chosen}
         self._start = time.monotonic()

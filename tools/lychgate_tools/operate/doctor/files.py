@@ -1,6 +1,6 @@
 """Checks the files in a store's directory: stores by prefix, leftovers, files of other programs.
 
-Reads names, sizes and the mark; takes no lock, since a start that meets one would leave the file to
+Reads names, sizes and the dirty flag. Takes no lock: a start that meets one leaves the file to
 the next start. Who holds which lock is read from /proc/locks, as far as this process may see it.
 """
 
@@ -128,7 +128,7 @@ def _mark(path: str) -> str:
         with open("/proc/sys/kernel/random/boot_id", encoding="ascii") as file:
             boot = file.read().strip()
     except OSError:
-        return "its mark cannot be read"
+        return "its dirty flag cannot be read"
     if mark.split() == [b"clean", boot.encode("ascii")]:
         return "finished and durable"
     if mark.startswith(b"clean "):

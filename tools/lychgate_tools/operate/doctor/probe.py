@@ -1,7 +1,7 @@
 """Trying the assumptions (F1) in a directory of our own, made next to the store and removed again.
 
-Each probe is a function of that directory that gives a sentence, or raises `Broken` with one. What
-the system refuses (`OSError`) is broken as well: the engine would meet the same refusal.
+Each probe is a function of that directory that returns a sentence, or raises `ProbeFailed`. What
+the system rejects (`OSError`) is broken as well: the engine would meet the same refusal.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from lychgate_tools.operate.doctor.check import FAILS, OK, UNKNOWN, Check
-from lychgate_tools.operate.doctor.system import Place
+from lychgate_tools.operate.doctor.system import StorePlace
 
 _FIX = "keep the store on a local file system such as ext4, XFS or Btrfs"
 _PREFIX = ".lychgate-doctor-"
@@ -28,7 +28,7 @@ _FSYNCS = 7
 _F_FULLFSYNC = 51  # <sys/fcntl.h> of macOS
 
 
-class Broken(Exception):
+class ProbeFailed(Exception):
     """An assumption does not hold."""
 
 
@@ -36,7 +36,7 @@ class NotTried(Exception):
     """It could not be tried."""
 
 
-def probe(place: Place) -> list[Check]:
+def probe(place: StorePlace) -> list[Check]:
     """The checks that need to write. Nothing stays behind."""
     directory = os.path.join(place.directory, f"{_PREFIX}{os.getpid()}-{secrets.token_hex(4)}")
     try:
@@ -53,7 +53,7 @@ def probe(place: Place) -> list[Check]:
 def _try(name: str, attempt: Callable[[str], str], directory: str) -> Check:
     try:
         return Check(name, OK, attempt(directory))
-    except Broken as error:
+    except ProbeFailed as error:
         return Check(name, FAILS, str(error), _FIX)
     except NotTried as error:
         return Check(name, UNKNOWN, str(error), "run the command again")
@@ -93,12 +93,12 @@ def _flock_here(directory: str) -> str:
     path = os.path.join(directory, "lock")
     with _opened(path) as one, _opened(path) as other:
         if not _takes(one):
-            raise Broken("a lock on a new file was refused")
+            raise ProbeFailed("a lock on a new file was rejected")
         if _takes(other):
-            raise Broken("two descriptions of one file hold the same lock at once")
+            raise ProbeFailed("two descriptions of one file hold the same lock at once")
         fcntl.flock(one, fcntl.LOCK_UN)
         if not _takes(other):
-            raise Broken("a lock that was given back cannot be taken")
+            raise ProbeFailed("a lock that was given back cannot be taken")
     return "excludes a second description of the file"
 
 
@@ -147,16 +147,16 @@ def _ask_child(fd: int, child: subprocess.Popen[str]) -> str:
     if "" in answers:
         raise NotTried("the second process ended early")
     if answers[0] == "held":
-        raise Broken("two processes hold the same lock at once")
+        raise ProbeFailed("two processes hold the same lock at once")
     if answers[1] == "busy" or _takes(fd):
-        raise Broken("a lock that one process gave back cannot be taken by another")
+        raise ProbeFailed("a lock that one process gave back cannot be taken by another")
     child.kill()
     child.wait(timeout=_CHILD_TIMEOUT_S)
     for _ in range(100):
         if _takes(fd):
             return "excludes a second process, and is free when that process is killed"
         time.sleep(0.01)
-    raise Broken("the lock of a killed process stays taken")
+    raise ProbeFailed("the lock of a killed process stays taken")
 
 
 # --- files and names --------------------------------------------------------------------------
@@ -169,9 +169,9 @@ def _exclusive(directory: str) -> str:
         pass
     try:
         with _opened(path, flags):
-            raise Broken("O_EXCL opened a file that existed")
+            raise ProbeFailed("O_EXCL opened a file that existed")
     except FileExistsError:
-        return "O_EXCL refuses a name that exists"
+        return "O_EXCL rejects a name that exists"
 
 
 def _append(directory: str) -> str:
@@ -181,7 +181,7 @@ def _append(directory: str) -> str:
         os.ftruncate(fd, 8)
         os.write(fd, b"new\n")
         if os.pread(fd, 100, 0) != b"one\ntwo\nnew\n":
-            raise Broken("what was appended after a truncation reads back differently")
+            raise ProbeFailed("what was appended after a truncation reads back differently")
     return "write to the end, truncate, read back"
 
 
@@ -193,11 +193,11 @@ def _rename(directory: str) -> str:
     with _opened(new, os.O_RDONLY) as before, _opened(old, os.O_RDONLY) as after:
         os.rename(old, new)
         if not os.path.samestat(os.stat(new), os.fstat(after)):
-            raise Broken("after a rename the name does not lead to the renamed file")
+            raise ProbeFailed("after a rename the name does not lead to the renamed file")
         if os.path.exists(old):
-            raise Broken("after a rename the old name is still there")
+            raise ProbeFailed("after a rename the old name is still there")
         if os.pread(before, 100, 0) != b"before":
-            raise Broken("a file that was replaced lost its bytes for those who had it open")
+            raise ProbeFailed("a file that was replaced lost its bytes for those who had it open")
     return "replaces a file; processes that had the old one open keep it"
 
 

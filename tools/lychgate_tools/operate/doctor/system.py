@@ -38,14 +38,14 @@ _BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class StorePlace:
     """The directory, or the nearest one above it that exists."""
 
     directory: str
     exists: bool
 
 
-def find_place(path: str) -> tuple[Place | None, list[Check]]:
+def find_place(path: str) -> tuple[StorePlace | None, list[Check]]:
     """Where to look; None and a failed check where no store can be made."""
     if not path or "\0" in path:
         return None, [Check("path", FAILS, "a path is not empty and holds no NUL", _NAME)]
@@ -65,12 +65,12 @@ def find_place(path: str) -> tuple[Place | None, list[Check]]:
         return None, [Check("path", FAILS, f"{here} is not a directory", _NAME)]
     if not missing:
         text = real if real == os.path.abspath(path) else f"{real} (through a symlink)"
-        return Place(here, True), [Check("path", OK, text)]
+        return StorePlace(here, True), [Check("path", OK, text)]
     text = f"{real} does not exist; {len(missing)} to be made below {here}, mode 0700"
-    return Place(here, False), [Check("path", OK, text)]
+    return StorePlace(here, False), [Check("path", OK, text)]
 
 
-def look(place: Place) -> list[Check]:
+def look(place: StorePlace) -> list[Check]:
     """Everything that can be known without writing."""
     return [
         *_file_system(place.directory),
@@ -98,7 +98,7 @@ def _file_system(directory: str) -> list[Check]:
 
 
 def judge_mount(mount: Mount) -> Check:
-    """What a kind of file system and its options mean for the promises."""
+    """What a kind of file system and its options mean for the guarantees."""
     state, text, fix = _judge_kind(mount)
     return Check("file system", state, f"{mount.kind} on {mount.point}: {text}", fix)
 
@@ -160,7 +160,7 @@ def _others_may_write(found: os.stat_result) -> bool:
     return bool(members - {user.pw_name for user in users if user.pw_uid in (0, found.st_uid)})
 
 
-def _permissions(place: Place) -> list[Check]:
+def _permissions(place: StorePlace) -> list[Check]:
     try:
         found = os.stat(place.directory)
     except OSError as error:

@@ -42,7 +42,7 @@ NEXT = "next program"
 
 
 @dataclass(frozen=True)
-class Line:
+class SmallLine:
     """One call. `mark` is "+" for a missing one, "-" for a wrong one."""
 
     mark: str
@@ -70,12 +70,13 @@ class Small:
     answers: tuple[Answer, ...]
     cut: str = "end"
 
-    def lines(self) -> list[Line]:
+    def lines(self) -> list[SmallLine]:
         found = []
         for line in self.text.strip("\n").splitlines():
             call, _, why = line[4:].partition(" | ")
             who, colon, rest = call.partition(": ")
-            found.append(Line(line[2].strip(), who if colon else "", rest or call, why.strip()))
+            who = who if colon else ""
+            found.append(SmallLine(line[2].strip(), who, rest or call, why.strip()))
         return found
 
     def possible(self, is_fixed: bool) -> dict[str, list[str]]:

@@ -48,7 +48,7 @@ class Page:
     body: str
     sections: Sequence[Section]
     group: str = ""
-    """What the search writes beside a hit, where that is not the title."""
+    """What the search writes next to a hit, where that is not the title."""
 
 
 # --- lessons ----------------------------------------------------------------------------------

@@ -45,7 +45,7 @@ PATIENCE_S = 120.0
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class SoakPlan:
     """What to do: `tasks` tasks, half of them delayed, a hundredth of them failing."""
 
     tasks: int = 10_000
@@ -60,7 +60,7 @@ class Plan:
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class SoakOutcome:
     """What came of it. `runs` are of tasks that do not fail."""
 
     tasks: int
@@ -141,7 +141,7 @@ class Fleet:
             worker.communicate()
 
 
-def soak(url: str, plan: Plan, log: Path, show: Callable[[float, str], None]) -> Outcome:
+def soak(url: str, plan: SoakPlan, log: Path, show: Callable[[float, str], None]) -> SoakOutcome:
     """Run the plan on a database with empty tables. Raises SqlError and UserError."""
     if _left(url):
         raise UserError("there are tasks in this database: name one that is empty")
@@ -193,7 +193,7 @@ def _ask(url: str, statement: str) -> list[tuple[Any, ...]]:
         return connection.rows(statement)
 
 
-def outcome(url: str, plan: Plan, fleet: Fleet, log: str, seconds: float) -> Outcome:
+def outcome(url: str, plan: SoakPlan, fleet: Fleet, log: str, seconds: float) -> SoakOutcome:
     """What the tables and the log of runs say once all workers have ended."""
     runs: defaultdict[int, list[int]] = defaultdict(list)
     early = 0
@@ -204,7 +204,7 @@ def outcome(url: str, plan: Plan, fleet: Fleet, log: str, seconds: float) -> Out
     by_kill = sum(pid in fleet.killed for pids in runs.values() for pid in pids[:-1])
     further = sum(len(pids) - 1 for pids in runs.values()) - by_kill
     dead = _ask(url, "SELECT task_id FROM lychgate_dead_tasks")
-    return Outcome(
+    return SoakOutcome(
         tasks=plan.tasks,
         runs=sum(map(len, runs.values())),
         lost=plan.tasks - len(runs) - len(set(dead)),
@@ -236,13 +236,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         ("seed", "for what is left to chance"),
     ):
         parser.add_argument(
-            f"--{name}", type=int, default=getattr(Plan(), name), metavar="N",
+            f"--{name}", type=int, default=getattr(SoakPlan(), name), metavar="N",
             help=f"{what} (default: %(default)s)",
         )  # fmt: skip
 
 
 def run(args: argparse.Namespace) -> int:
-    plan = Plan(args.tasks, args.workers, args.replacements, args.seed)
+    plan = SoakPlan(args.tasks, args.workers, args.replacements, args.seed)
     if plan.tasks < 100 or plan.workers < 1 or plan.replacements < 0:
         raise UserError("at least 100 tasks, a worker, no replacement", ExitCode.USAGE)
     try:
@@ -285,7 +285,7 @@ def _place(args: argparse.Namespace, directory: str) -> Iterator[str]:
         yield url
 
 
-def _show(name: str, it: Outcome, where: dict[str, str]) -> None:
+def _show(name: str, it: SoakOutcome, where: dict[str, str]) -> None:
     for what, text in where.items():
         print(f"{what + ':':13}{text}")
     print(
