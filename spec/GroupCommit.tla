@@ -87,14 +87,18 @@ HandOver ==
   /\ UNCHANGED <<told, cache, disk, waits, faults>>
 
 (***************************************************************************)
-(* A failed write has written nothing that stays (the tail is repaired); a *)
-(* failed fsync leaves the question open.  Either is the answer to all.    *)
+(* A write that fails may have completed all items but one.  So it is      *)
+(* definite only for a caller that is alone.  A failed fsync leaves the    *)
+(* question open.  All callers of the group get the same answer.           *)
 (***************************************************************************)
+IsDefinite == pc = "write" /\ group = {Leader}
 Fail ==
   /\ pc \in {"write", "sync"} /\ faults < FaultMax /\ faults' = faults + 1
-  /\ Tell(group, IF pc = "write" THEN "failed" ELSE "open")
+  /\ Tell(group, IF IsDefinite THEN "failed" ELSE "open")
+  /\ \E whole \in (SUBSET group) \ {group} :
+       cache' = [c \in Callers |-> IF c \in whole THEN 1 ELSE cache[c]]
   /\ pc' = "told"
-  /\ UNCHANGED <<queue, group, cache, disk, waits>>
+  /\ UNCHANGED <<queue, group, disk, waits>>
 
 (***************************************************************************)
 (* An interrupt is the leader's alone.  Before the write the others go     *)
@@ -148,7 +152,7 @@ Fair == \A c \in Callers : waits[c] <= 1
 EveryoneIsTold == \A c \in Callers : c \in Waiting ~> told[c] # "nothing"
 
 \* Every caller can join the queue.  None leaves it without an answer, and an answer is final.  If a
-\* write fails, it is definite: only what was written may be open.
+\* write for one caller fails, it is definite.
 Joins ==
   \A c \in Callers : told[c] = "nothing" /\ c \notin Waiting \cup group =>
                         ENABLED (Arrive(c) /\ c \in Waiting')
@@ -156,7 +160,7 @@ Answers ==
   [][\A c \in Callers :
        IF told[c] # "nothing" THEN told'[c] = told[c]
        ELSE /\ c \in Waiting \cup group /\ c \notin Waiting' \cup group' => told'[c] # "nothing"
-            /\ told'[c] = "open" /\ pc' = "told" => cache[c] = 1]_vars
+            /\ told'[c] = "open" /\ pc' = "told" => cache[c] = 1 \/ group # {c}]_vars
 
 THEOREM Spec => [](TypeOK /\ AcknowledgedIsDurable /\ FailedIsAbsent /\ WrittenOnce)
 THEOREM Spec => [](Fair /\ Joins) /\ Answers /\ EveryoneIsTold

@@ -28,6 +28,9 @@ InterruptForgets ==
   /\ queue' = Tail(queue)
   /\ pc' = "none" /\ UNCHANGED <<group, cache, disk, waits>>
 
+\* A failed write counts as definite, however many items it had.
+AnyWriteIsDefinite == pc = "write"
+
 \* Nobody takes anybody along: a queue without group commit, where the last one waits for all.
 LeadAlone ==
   /\ pc = "none" /\ queue # << >>

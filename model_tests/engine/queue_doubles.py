@@ -259,7 +259,12 @@ class Rig:
             queue = Queue(backend, bounds, registry=registry, clock=clock)
         else:
             queue = AioQueue(wrapped, bounds, registry=registry, clock=clock)
-        clock.busy = lambda: bool(queue._core.running())
+
+        def busy() -> bool:
+            core = queue._core  # a worker's thread may be slow to take a task that is due
+            return bool(core.running() or (core.taking and (core._ready or core._suspects)))
+
+        clock.busy = busy
         return cls(runner, queue)
 
     def __getattr__(self, name: str) -> Any:

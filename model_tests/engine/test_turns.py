@@ -300,3 +300,26 @@ def test_removals_share_an_fsync_with_adds(tmp_path: Path) -> None:
     assert b"unknown" not in next(tmp_path.glob("deferred-0-*")).read_bytes()
     with Disk(tmp_path) as disk:
         assert disk.pending_tasks() == [("new", 1, None)]
+
+
+def test_a_shared_write_that_fails_half_way_is_not_definite(tmp_path: Path) -> None:
+    """D41, D17, F2: the disk is full after the first record, which is complete."""
+
+    async def work() -> None:
+        async with await aio.Disk.open(tmp_path) as store:
+            append = store._fs.append
+
+            def one_line(fd: int, data: bytes) -> int:
+                line = data[: data.index(b"\n") + 1]
+                if b'"c"' in line:
+                    raise OSError(errno.ENOSPC, "full")
+                return append(fd, line)
+
+            with mock.patch.object(store._fs, "append", one_line):
+                adds = [store.add_dead_task(key, {}, "", "", 1) for key in "abc"]
+                batch = store.add_tasks([("b", None), ("c", None)])
+                _, *errors = await asyncio.gather(*adds, batch, return_exceptions=True)
+            assert await store.find_dead_task("b") is not None
+            assert all(isinstance(error, StorageError) and not error.definite for error in errors)
+
+    asyncio.run(work())

@@ -254,6 +254,7 @@ class DeadStore:
         if end < size:
             await TruncateTail(fd, end)
             self._stats.count("dead_tails_truncated")
+        attempt.definite = line.count(b"\n") == 1  # a failed write may complete the first lines
         await append_all(AppendRecord, fd, line)
         attempt.definite = False
         try:

@@ -218,7 +218,10 @@ class Wal:
 
     async def _append(self, own: Own, file: WalFile, changes: Sequence[Change]) -> None:
         lines = [line or wal_remove_line(task_id) for task_id, line in changes]
-        await write_wal(file, AppendWal, b"".join(lines), self._stats)
+        try:
+            await write_wal(file, AppendWal, b"".join(lines), self._stats)
+        except StepError as error:  # a crash may show the complete lines that were cut off
+            raise self._error(error, definite=len(lines) == 1) from error.cause
         for (task_id, added), line in zip(changes, lines):
             file.appended(task_id, len(line), added)
         now = self._facts.now()
