@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import errno
 import fcntl
 import gc
@@ -430,3 +431,14 @@ def test_the_boot_id_is_never_empty(monkeypatch: pytest.MonkeyPatch, tmp_path: P
         )
         one, other = os_fs._read_boot(), os_fs._read_boot()
         assert one and other and one != other
+
+
+def test_random_bytes_never_come_twice(monkeypatch: pytest.MonkeyPatch) -> None:
+    """W4: not at the end of the stock, and not after a fork that ran none of Python's hooks."""
+    parent, child = OsFs(), OsFs()
+    drawn = {parent.random(7) for _ in range(2000)}
+    assert len(drawn) == 2000 and {len(data) for data in drawn} == {7}
+    child._random = copy.deepcopy(parent._random)
+    of_parent = parent.random(8)
+    monkeypatch.setattr(child, "pid", lambda: -1)
+    assert child.random(8) != of_parent

@@ -45,7 +45,7 @@ JOBS = st.builds(
     retry_of=st.none() | TEXT,
 )
 ANYTHING = VALUES | st.dictionaries(
-    st.sampled_from([field.name for field in dataclasses.fields(Job)]), VALUES
+    st.sampled_from(Job._fields), VALUES
 )
 
 

@@ -6,7 +6,6 @@ Small models of TLC; the quick ones are walked by `lychgate walk`.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Any
 from unittest import mock
 
@@ -90,7 +89,7 @@ async def _uncounted(core: Core, item: Item) -> bool:
 
 
 async def _counted_twice(core: Core, item: Item) -> bool:
-    item.job = replace(item.job, attempts=item.job.attempts + 1)
+    item.job = item.job._replace(attempts=item.job.attempts + 1)
     await add_task(to_json(item.job), item.publish_at, item.task_id)
     return True
 
@@ -101,12 +100,12 @@ async def _unsynced() -> None:
 
 def _forgiving(job: Job) -> Job:
     """A run that nobody saw end is no death."""
-    return replace(job, running=False)
+    return job._replace(running=False)
 
 
 def _ended(job: Job) -> Job:
     """A run that was seen to end leaves the count of deaths as it was."""
-    return replace(job, running=False)
+    return job._replace(running=False)
 
 
 async def _unscheduled(core: Core, *rest: Any) -> str:

@@ -8,7 +8,6 @@ from lychgate.core.io import is_missing
 from lychgate.core.op import StepError
 from lychgate.core.steps import FsyncParent, MakeDir
 
-
 _NOT_OURS = (errno.EACCES, errno.EPERM, errno.EROFS, errno.EINVAL, errno.ENOTSUP)
 """Errors by which a directory that we have not made cannot be synced, and need not be: it is
 somebody else's, or on a file system that does not change or has no such call."""
@@ -36,19 +35,14 @@ async def make_directory(path: str) -> None:
         path = parent
 
 
-async def _make(path: str) -> set[str]:
-    """The directories that had to be made, the deepest last."""
-    missing = [path]
-    made: set[str] = set()
-    while missing:
-        try:
-            await MakeDir(missing[-1])
-            made.add(missing[-1])
-        except StepError as error:
-            if is_missing(error) and missing[-1] != "/":
-                missing.append(_parent(missing[-1]))
-                continue
-            if error.cause.errno not in (errno.EEXIST, errno.EISDIR):
-                raise
-        missing.pop()
-    return made
+async def _make(path: str, parents: bool = True) -> set[str]:
+    """The directories that had to be made."""
+    try:
+        await MakeDir(path)
+        return {path}
+    except StepError as error:
+        if error.cause.errno in (errno.EEXIST, errno.EISDIR):
+            return set()
+        if not (is_missing(error) and parents and path != "/"):
+            raise
+    return await _make(_parent(path)) | await _make(path, parents=False)

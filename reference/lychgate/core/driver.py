@@ -26,8 +26,6 @@ R = TypeVar("R")
 class Execution(Generic[S, R]):
     """A program that somebody drives. It stands before `step`, or has returned `result`."""
 
-    __slots__ = ("program", "step", "result")
-
     step: S
     result: R
 

@@ -15,8 +15,7 @@ below.
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from lychgate.core.mutex import Bell
 
@@ -30,8 +29,7 @@ class OpenMode(enum.Enum):
     LOCK = "lock"  # created if missing, reading and writing in place; mode 0600
 
 
-@dataclass(frozen=True, slots=True)
-class Status:
+class Status(NamedTuple):
     """What `fstat` says of an open file: size in bytes, permission bits, numeric owner, group."""
 
     size: int

@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cache, partial
 from typing import TypeVar
 
@@ -149,20 +150,16 @@ class StoreLock:
 
     async def _unlock(self, held: Held) -> None:
         assert held.fd is not None
-        try:
+        with suppress(StepError):  # closing the only descriptor has freed the lock as well
             await with_undo(Unlock(held.fd), partial(self._drop, held))
-        except StepError:
-            pass  # closing the only descriptor has freed the lock as well
         held.locked = False
 
     async def _drop(self, held: Held) -> None:
         """Close the descriptor, and the lock with it; the next attempt opens the path again."""
         assert held.fd is not None
         fd, held.fd, held.locked = held.fd, None, False
-        try:
+        with suppress(StepError):  # a failed close(2) has closed the descriptor (Linux, BSD)
             await CloseLock(fd)
-        except StepError:
-            pass  # a failed close(2) has closed the descriptor all the same (Linux, BSD)
 
     async def is_clean(self, held: Held) -> bool:
         """Whether everything before this operation is finished and durable."""

@@ -9,21 +9,20 @@ that wait.
             flag.remove(fiber)
 
 It is the list of those who want it, and the first one has it. So a caller may give it
-back, however he was interrupted, and frees nothing that another holds; and giving back is a single
+back, however it was interrupted, and frees nothing that another holds; and giving back is a single
 call of the interpreter, with nowhere inside for a signal to come between.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from queue import Empty, SimpleQueue
 
 
 class Flag(list[object]):
     """At most one fiber has it. A fiber is any object that stands for one call."""
-
-    __slots__ = ()
 
     def take(self, fiber: object) -> bool:
         """Whether `fiber` has the flag now; never waits."""
@@ -40,8 +39,6 @@ class Flag(list[object]):
 
 class Bell:
     """Ends the sleep of one fiber early. It may ring before the sleep and repeatedly."""
-
-    __slots__ = ("rung", "has_blocked", "_call")
 
     def __init__(self) -> None:
         self.rung = False
@@ -70,8 +67,6 @@ class Bell:
         self.has_blocked = True
         box: SimpleQueue[None] = SimpleQueue()
         if self.connect(partial(box.put, None)):
-            try:
+            with suppress(Empty):
                 box.get(timeout=seconds)
-            except Empty:
-                pass
         self.rung = False

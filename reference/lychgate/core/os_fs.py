@@ -23,7 +23,8 @@ import threading
 import time
 import weakref
 from collections.abc import Callable
-from typing import NamedTuple
+from contextlib import suppress
+from io import BytesIO
 
 from lychgate.core.fs import FileCut, OpenMode, Status
 from lychgate.core.mutex import Bell
@@ -51,24 +52,17 @@ _LINKS_MAX = 40  # as in the kernel; a longer chain is left as it is, and fails 
 _F_FULLFSYNC = 51  # <sys/fcntl.h> of macOS
 
 
-class _Place(NamedTuple):
-    """Where an open file belongs: its path, and the inode that the path must lead to."""
-
-    path: str
-    device: int
-    inode: int
-
-
 class OsFs:
     """The real file system, as one process sees it. `clock` tells wall-clock time in seconds."""
 
     def __init__(self, clock: Callable[[], float] | None = None) -> None:
         self._clock = clock or time.time
         self._fds: set[int] = set()
-        self._places: dict[int, _Place] = {}
+        self._places: dict[int, tuple[str, os.stat_result]] = {}  # as each file was opened
         self._sizes: dict[int, int] = {}  # bytes that a file has at least
         self._pid = os.getpid()
         self._ancestors: list[int] = []
+        self._random = self._pid, BytesIO()
         _forked.add(self)
 
     def open(self, path: str, mode: OpenMode) -> int:
@@ -78,7 +72,7 @@ class OsFs:
         try:
             found = os.fstat(fd)
             _check_file(path, found, writes=mode is not OpenMode.READ)
-            self._places[fd] = _Place(path, found.st_dev, found.st_ino)
+            self._places[fd] = path, found
             self._sizes[fd] = found.st_size
         except BaseException:
             self.close(fd)
@@ -112,15 +106,15 @@ class OsFs:
 
     def _check_place(self, fd: int) -> None:
         """Raise unless the file is still where it was opened, with all that was written (D37)."""
-        place = self._places[fd]
+        path, opened = self._places[fd]
         try:
-            found = os.lstat(place.path)
+            found = os.lstat(path)
         except (FileNotFoundError, NotADirectoryError):
-            raise OSError(errno.ESTALE, "the file was deleted or renamed", place.path) from None
-        if (found.st_dev, found.st_ino) != place[1:]:
-            raise OSError(errno.ESTALE, "another file was put in the file's place", place.path)
+            raise OSError(errno.ESTALE, "the file was deleted or renamed", path) from None
+        if not os.path.samestat(found, opened):
+            raise OSError(errno.ESTALE, "another file was put in the file's place", path)
         if found.st_size < self._sizes[fd]:
-            raise FileCut(errno.ESTALE, "the file was cut by somebody else", place.path)
+            raise FileCut(errno.ESTALE, "the file was cut by somebody else", path)
 
     def status(self, fd: int) -> Status:
         found = os.fstat(fd)
@@ -142,10 +136,9 @@ class OsFs:
 
     def is_named(self, fd: int, path: str) -> bool:
         try:
-            named = os.lstat(path)
+            return os.path.samestat(os.lstat(path), self._places[fd][1])
         except FileNotFoundError:
             return False
-        return (named.st_dev, named.st_ino) == self._places[fd][1:]
 
     def try_lock(self, fd: int) -> bool:
         try:
@@ -186,7 +179,28 @@ class OsFs:
             bell.wait(seconds)
 
     def resolve(self, path: str) -> str:
-        return _resolve(path)
+        """`os.path.realpath`, except that a link of somebody else is an error and not followed.
+
+        A link to a file can make a store overwrite that file: root or this user must own it.
+        """
+        done, todo = "/", os.path.join(os.getcwd(), path).split("/")[::-1]
+        links = 0
+        while todo:
+            part = todo.pop()
+            here = os.path.dirname(done) if part == ".." else os.path.join(done, part)
+            if part in ("", ".") or not os.path.islink(here) or links == _LINKS_MAX:
+                done = here if part not in ("", ".") else done
+                continue
+            links += 1
+            owner = os.lstat(here).st_uid
+            is_ours = owner in (0, os.geteuid())
+            if not (is_ours or (os.path.isdir(here) and _is_trusted(owner, here))):
+                cause = OSError(errno.ELOOP, f"the link belongs to user {owner}")
+                raise StorageError("resolve", cause, here, definite=True)
+            target = os.readlink(here)
+            done = "/" if target.startswith("/") else done
+            todo += target.split("/")[::-1]
+        return done
 
     def now(self) -> float:
         return self._clock()
@@ -196,6 +210,11 @@ class OsFs:
         return time.monotonic()
 
     def random(self, size: int) -> bytes:
+        # From a stock: each system call hands the interpreter to another thread, which is slow.
+        pid, stock = self._random
+        if pid == self.pid() and len(data := stock.read(size)) == size:
+            return data
+        self._random = self.pid(), BytesIO(os.urandom(4096))
         return os.urandom(size)
 
     def pid(self) -> int:
@@ -216,10 +235,8 @@ class OsFs:
     def close_all(self) -> None:
         """Let everything go, as the kernel does when a process dies."""
         while self._fds:
-            try:
+            with suppress(OSError):  # a descriptor that is gone cannot hold a lock
                 os.close(self._fds.pop())
-            except OSError:
-                pass  # a descriptor that is gone cannot hold a lock
 
     def __del__(self) -> None:
         self.close_all()  # a backend that nobody can reach must not keep its locks
@@ -232,15 +249,15 @@ def _fsync(fd: int) -> None:
         os.fsync(fd)
 
 
-def _is_trusted(owner: int, directory: str) -> bool:
-    """Whether a file, or a link to a directory, may be used that `owner` put into `directory`.
+def _is_trusted(owner: int, path: str) -> bool:
+    """Whether a file, or a link to a directory, may be used that `owner` put at `path`.
 
-    Root may, and this user, and the owner of `directory`, who decides about everything in it.
-    Where nobody else may write into `directory`, one of these three has given the file away.
+    Root may, and this user, and the owner of the directory, who decides about everything in it.
+    Where nobody else may write into the directory, one of these three has given the file away.
     """
     if owner in (0, os.geteuid()):
         return True
-    found = os.stat(directory)
+    found = os.stat(os.path.dirname(path) or ".")
     return owner == found.st_uid or not found.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
 
 
@@ -250,34 +267,10 @@ def _check_file(path: str, found: os.stat_result, writes: bool) -> None:
         raise OSError(errno.EISDIR, "a directory", path)
     if not stat.S_ISREG(found.st_mode):
         raise OSError(errno.ENXIO, "not a regular file", path)
-    if not _is_trusted(found.st_uid, os.path.dirname(path) or "."):
+    if not _is_trusted(found.st_uid, path):
         raise OSError(errno.EPERM, f"the file belongs to user {found.st_uid}", path)
     if writes and found.st_nlink > 1:
         raise OSError(errno.EMLINK, "the file has a second name (a hard link)", path)
-
-
-def _resolve(path: str) -> str:
-    """`os.path.realpath`, except that a link of somebody else is an error and not followed.
-
-    A link to a file can make a store overwrite that file: it must belong to root or to this user.
-    """
-    done, todo = "/", os.path.join(os.getcwd(), path).split("/")[::-1]
-    links = 0
-    while todo:
-        part = todo.pop()
-        here = os.path.dirname(done) if part == ".." else os.path.join(done, part)
-        if part in ("", ".") or not os.path.islink(here) or links == _LINKS_MAX:
-            done = here if part not in ("", ".") else done
-            continue
-        links += 1
-        owner = os.lstat(here).st_uid
-        if not (_is_trusted(owner, done) if os.path.isdir(here) else owner in (0, os.geteuid())):
-            cause = OSError(errno.ELOOP, f"the link belongs to user {owner}")
-            raise StorageError("resolve", cause, here, definite=True)
-        target = os.readlink(here)
-        done = "/" if target.startswith("/") else done
-        todo += target.split("/")[::-1]
-    return done
 
 
 def _above_streams(fd: int) -> int:

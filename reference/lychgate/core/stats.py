@@ -14,9 +14,6 @@ class Stats:
     def count(self, name: str, amount: int = 1) -> None:
         self._counts[name] += amount
 
-    def __getitem__(self, name: str) -> int:
-        return self._counts[name]
-
     def snapshot(self) -> dict[str, int]:
         """The counters that are not zero, by name."""
         return {name: self._counts[name] for name in sorted(self._counts) if self._counts[name]}

@@ -66,9 +66,6 @@ InTurn = Callable[[Callable[[], Program[None]]], Program[None]]
 """Runs a program when it is this caller's turn (`disk/turns.py`)."""
 
 
-def _nothing() -> None: ...
-
-
 def _at_once(body: Callable[[], Program[None]]) -> Program[None]:
     return body()
 
@@ -90,7 +87,7 @@ class Attempt:
     def __init__(self, held: Held) -> None:
         self.held = held
         self.definite = True
-        self.durable: Callable[[], None] = _nothing
+        self.durable: Callable[[], None] = lambda: None
         """Called as soon as what was added is durable."""
 
 
@@ -122,7 +119,7 @@ class DeadStore:
 
         await self._locked(body)
 
-    async def add(self, line: bytes, durable: Callable[[], None] = _nothing) -> None:
+    async def add(self, line: bytes, durable: Callable[[], None] = lambda: None) -> None:
         """Append a sealed line, or several; durable when this returns (D10, D17), and when it calls
         `durable`: other callers need not wait for the end (D41)."""
 
@@ -221,17 +218,15 @@ class DeadStore:
         try:
             return await self._lock.hold(begin)
         except StepError as error:
-            raise self._error(error, attempt is None or attempt.definite) from error.cause
+            definite = attempt is None or attempt.definite
+            raise StorageError(error.action, error.cause, self._live, definite) from error.cause
 
     async def _unlocked(self, body: Program[R]) -> R:
         """Run what only reads."""
         try:
             return await body
         except StepError as error:
-            raise self._error(error, definite=True) from error.cause
-
-    def _error(self, error: StepError, definite: bool) -> StorageError:
-        return StorageError(error.action, error.cause, self._live, definite)
+            raise StorageError(error.action, error.cause, self._live, True) from error.cause
 
     async def _finish(self, attempt: Attempt) -> None:
         """Everything is durable. If clearing the dirty flag fails, the next holder makes a copy."""

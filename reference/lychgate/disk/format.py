@@ -92,15 +92,10 @@ class WalRemove(NamedTuple):
     task_id: str
 
 
-def _time_text(publish_at: float | None) -> bytes:
-    number = checked_time(publish_at)
-    return b"0" if number is None else repr(number).encode("ascii")
-
-
 def wal_add_line(codec: Codec, task_id: str, task: object, publish_at: float | None) -> bytes:
     """The line of an added task. Raises Refused."""
-    fields = (quote_id(task_id), _time_text(publish_at), _payload(codec, task))
-    return _fits(seal(b"add:%b:%b:%b" % fields))
+    due = 0 if publish_at is None else checked_time(publish_at)
+    return _fits(seal(b"add:%b:%a:%b" % (quote_id(task_id), due, _payload(codec, task))))
 
 
 def wal_remove_line(task_id: str) -> bytes:

@@ -12,6 +12,7 @@ it streams by, so that 200 MB of NULs cost no more than one chunk (D28, F3).
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from struct import pack
 from typing import NamedTuple
@@ -25,7 +26,7 @@ LINE_BYTES_MAX = RECORD_BYTES_MAX
 HEADER_BYTES = 9
 """The CRC and its colon."""
 
-_HEX = frozenset(b"0123456789abcdef")
+_MAY_BE_VALID = re.compile(rb"[0-9a-f]{8}:|[0-9a-f]{0,8}\Z")  # the start of a line
 
 
 def seal(body: bytes) -> bytes:
@@ -84,30 +85,18 @@ class Line(NamedTuple):
     body: bytes | None
 
 
-def _may_be_valid(start: bytes) -> bool:
-    """Whether a line that begins like this can still turn out valid."""
-    return all(byte in _HEX for byte in start[: HEADER_BYTES - 1]) and (
-        start[HEADER_BYTES - 1 : HEADER_BYTES] in (b"", b":")
-    )
-
-
 class LineScanner:
     """Splits a stream of chunks into lines, holding at most one line that may be valid."""
 
     def __init__(self, offset: int = 0) -> None:
         self._start = offset  # where the line in hand begins in the file
-        self._length = 0  # its bytes so far
+        self.torn_bytes = 0  # its bytes so far
         self._parts: list[bytes] = []  # the same bytes, unless the line cannot be valid
         self._hopeless = False
 
-    @property
-    def torn_bytes(self) -> int:
-        """Bytes after the last newline so far."""
-        return self._length
-
     def feed(self, chunk: bytes) -> Iterator[Line]:
         """The lines that `chunk` completes, in order."""
-        first = self._length + chunk.find(b"\n") + 1  # its length, with the bytes in hand
+        first = self.torn_bytes + chunk.find(b"\n") + 1  # its length, with the bytes in hand
         for text in self.texts(chunk):
             length, first = first or len(text) + 1, 0
             yield Line(self._start, length, unseal(text))
@@ -117,10 +106,10 @@ class LineScanner:
         """The same as bare texts without newlines, unchecked; one that was not held is empty."""
         texts = chunk.split(b"\n")
         last = texts.pop()
-        if texts and self._length:
+        if texts and self.torn_bytes:
             self._hold(texts[0])
             texts[0] = b"".join(self._parts)
-            self._parts, self._length, self._hopeless = [], 0, False
+            self._parts, self.torn_bytes, self._hopeless = [], 0, False
         self._hold(last)
         return texts
 
@@ -137,11 +126,11 @@ class LineScanner:
         return found
 
     def _hold(self, piece: bytes) -> None:
-        self._length += len(piece)
+        self.torn_bytes += len(piece)
         if self._hopeless or not piece:
             return
         self._parts.append(piece)
         if len(self._parts[0]) < HEADER_BYTES:
             self._parts = [b"".join(self._parts)]
-        if self._length > LINE_BYTES_MAX or not _may_be_valid(self._parts[0]):
+        if self.torn_bytes > LINE_BYTES_MAX or not _MAY_BE_VALID.match(self._parts[0]):
             self._parts, self._hopeless = [], True

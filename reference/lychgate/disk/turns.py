@@ -11,8 +11,8 @@ Rules of this file
   * A caller is acknowledged after its own item is durable, never before.
   * An error of `write` is the error of each item in it. An interrupt or a time-out is the leader's
     alone: the others keep their places in the queue, and the next one leads.
-  * Who takes `claim` from a turn decides about its item: the leader, who writes it, or its
-    caller, who gives up. Taking it is a single call of the interpreter, so only one succeeds.
+  * The leader takes `claim` from a turn to write its item, and its caller takes it to give up.
+    Taking it is a single call of the interpreter, so only one succeeds.
   * An interrupt may come at any instruction. What must be undone is therefore undone in `finally`
     by single calls, and a caller that nobody woke looks for itself after `NAP_S`.
   * A signal handler that calls the store which it has interrupted would wait for ever. It gets an
@@ -58,9 +58,9 @@ class Turn(Generic[T]):
         """What it shares: one item or a batch, none for a caller that needs the turn for itself."""
         self.bell = Bell()
         self.thread = get_ident()
-        self.claim = [None]
+        self.claim = {"free": True}
         self.leader: Turn[T] | None = None
-        """Who writes the item, if that is another caller."""
+        """The caller that writes the item, if that is another one."""
         self.group: list[Turn[T]] = []
         self.is_done = False
         self.error: LychgateError | None = None
@@ -80,16 +80,12 @@ class Turn(Generic[T]):
         return self.take_claim()
 
     def take_claim(self) -> bool:
-        try:
-            self.claim.pop()
-        except IndexError:
-            return False
-        return True
+        return self.claim.pop("free", False)
 
     def check_leader(self) -> None:
         """Claim the item again if the leader has left without writing it."""
         if self.leader is not None and self.leader.has_left and not self.is_done:
-            self.leader, self.claim = None, [None]
+            self.leader, self.claim = None, {"free": True}
 
 
 class Turns(Generic[T]):
@@ -117,13 +113,15 @@ class Turns(Generic[T]):
         queue = self._by_process.setdefault(self._facts.pid(), [])
         try:
             queue.append(turn)
-            await self._wait(queue, turn)
+            if queue[0] is not turn:
+                await self._wait(queue, turn)
             return await body(queue)
         finally:
             turn.has_left = True
             if turn in queue:
                 queue.remove(turn)
-            _wake(queue, turn)
+            if queue and turn.leader is None:
+                _wake(queue, turn)
 
     async def _wait(self, queue: list[Turn[T]], turn: Turn[T]) -> None:
         """Until it is first in the queue, or its item is written."""
@@ -135,14 +133,16 @@ class Turns(Generic[T]):
                 )
             await Sleep(NAP_S, turn.bell)
             turn.check_leader()
-            _check_thread(queue, turn)
+            if turn.bell.has_blocked and not turn.is_done:
+                _check_thread(queue, turn)
             naps += 1
 
     async def _lead(self, queue: list[Turn[T]], turn: Turn[T]) -> None:
         if turn.is_done:
             return
-        others = [other for other in queue[:SHARED_MAX] if other is not turn]
-        turn.group = [turn, *(other for other in others if other.take_along(turn))]
+        turn.leader = None  # an earlier one may have left just now
+        turn.group = [it for it in queue[:SHARED_MAX] if it is not turn and it.take_along(turn)]
+        turn.group.insert(0, turn)
 
         def durable() -> None:
             for member in turn.group:
@@ -159,7 +159,7 @@ class Turns(Generic[T]):
 
 
 def _first(queue: list[Turn[T]]) -> Turn[T] | None:
-    """Who has the turn. Callers whose items another one has written only have to leave."""
+    """The caller that has the turn. Those whose items another one has written only have to leave."""
     for turn in list(queue):
         if not turn.is_done or turn.leader is None:
             return turn
@@ -169,19 +169,15 @@ def _first(queue: list[Turn[T]]) -> Turn[T] | None:
 def _check_thread(queue: list[Turn[T]], turn: Turn[T]) -> None:
     """Raises StorageError if this caller blocks the thread of the one that it waits for."""
     first = _first(queue)
-    if turn.bell.has_blocked and not turn.is_done and first is not None and first is not turn:
-        if first.thread == turn.thread:
-            cause = OSError(errno.EDEADLK, "this thread is in another call on the same store")
-            raise StorageError("Sleep", cause, "", definite=turn.take_claim())
+    if first is not None and first is not turn and first.thread == turn.thread:
+        cause = OSError(errno.EDEADLK, "this thread is in another call on the same store")
+        raise StorageError("Sleep", cause, "", definite=turn.take_claim())
 
 
 def _wake(queue: list[Turn[T]], turn: Turn[T]) -> None:
     """After a caller has left: wake the next one, and all for whom it was to write and did not."""
-    if turn.leader is not None:
-        return
     for other in turn.group:
         if not other.is_done:
             other.bell.ring()
-    first = _first(queue)
-    if first is not None:
+    if first := _first(queue):
         first.bell.ring()

@@ -23,7 +23,7 @@ from lychgate.queue.task import Current, running_as
 R = TypeVar("R")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Run:
     """Run a task. Its result is what the task raised, None if it ended well; never an error."""
 

@@ -15,8 +15,8 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
-from typing import TypeGuard
+from dataclasses import dataclass
+from typing import NamedTuple, TypeGuard
 
 from lychgate.errors import Refused
 from lychgate.queue.errors import Unloadable
@@ -24,9 +24,8 @@ from lychgate.queue.task import TaskSpec
 from lychgate.records import JSON, Codec, Undecodable, decode_value, encode_value
 
 
-@dataclass(frozen=True, slots=True)
-class Job:
-    """One task as it is stored."""
+class Job(NamedTuple):
+    """One task as it is stored: the names of these fields are part of the file format."""
 
     task: str
     args: tuple[object, ...]
@@ -63,7 +62,7 @@ def begun(job: Job) -> Job:
 
     post: __return__.attempts == job.attempts + 1 and __return__.running
     """
-    return replace(job, attempts=job.attempts + 1, running=True)
+    return job._replace(attempts=job.attempts + 1, running=True)
 
 
 def ended(job: Job) -> Job:
@@ -71,7 +70,7 @@ def ended(job: Job) -> Job:
 
     post: __return__.crashes == 0 and not __return__.running
     """
-    return replace(job, crashes=0, running=False)
+    return job._replace(crashes=0, running=False)
 
 
 def given_back(job: Job) -> Job:
@@ -81,7 +80,7 @@ def given_back(job: Job) -> Job:
     post: begun(__return__) == job
     """
     assert job.running and job.attempts > 0, "only a run that began can be given back"
-    return replace(job, attempts=job.attempts - 1, running=False)
+    return job._replace(attempts=job.attempts - 1, running=False)
 
 
 def found(job: Job) -> Job:
@@ -89,7 +88,7 @@ def found(job: Job) -> Job:
 
     post: __return__.crashes == job.crashes + job.running and not __return__.running
     """
-    return replace(job, crashes=job.crashes + 1, running=False) if job.running else job
+    return job._replace(crashes=job.crashes + 1, running=False) if job.running else job
 
 
 def again(job: Job, dead_id: str, now: float) -> Job:
@@ -99,16 +98,7 @@ def again(job: Job, dead_id: str, now: float) -> Job:
 
 def to_json(job: Job) -> dict[str, object]:
     """The stored form."""
-    return {
-        "task": job.task,
-        "args": list(job.args),
-        "kwargs": dict(job.kwargs),
-        "enqueued_at": job.enqueued_at,
-        "attempts": job.attempts,
-        "crashes": job.crashes,
-        "running": job.running,
-        "retry_of": job.retry_of,
-    }
+    return job._asdict() | {"args": list(job.args), "kwargs": dict(job.kwargs)}
 
 
 def from_json(value: object) -> Job:

@@ -9,9 +9,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Generic, ParamSpec, TypeVar, overload
+from typing import Any, Generic, NamedTuple, ParamSpec, TypeVar, overload
 
 from lychgate.backend import Abilities, Call
 from lychgate.errors import ConfigError
@@ -22,8 +21,7 @@ P = ParamSpec("P")
 R_co = TypeVar("R_co", covariant=True)
 
 
-@dataclass(frozen=True, slots=True)
-class Options:
+class Options(NamedTuple):
     """What `queue.options` takes."""
 
     delay: float | timedelta | None = None
@@ -61,9 +59,7 @@ async def enqueue_within(
     return await stored
 
 
-def split_options(
-    spec: TaskSpec, given: Mapping[str, Any]
-) -> tuple[Options, dict[str, object]]:
+def split_options(spec: TaskSpec, given: Mapping[str, Any]) -> tuple[Options, dict[str, object]]:
     """Options among the arguments of a task, and the rest. Raises TypeError where the task has
     a parameter of that name: nobody could tell which of the two is meant."""
     found = {name: given[name] for name in _NAMES if name in given}

@@ -7,13 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from lychgate.backend import (
-    add_task,
-    find_dead_task,
-    list_dead_tasks,
-    remove_dead_tasks,
-    sync,
-)
+from lychgate.backend import add_task, find_dead_task, list_dead_tasks, remove_dead_tasks, sync
 from lychgate.errors import Refused
 from lychgate.queue.driver import Program
 from lychgate.queue.errors import NotRetriable, Unloadable

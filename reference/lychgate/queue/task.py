@@ -161,10 +161,7 @@ class Registry:
 
 
 def _instantiate(cls: type[Task]) -> Callable[..., object]:
-    def call(*args: object, **kwargs: object) -> object:
-        return cls().run(*args, **kwargs)
-
-    return call
+    return lambda *args, **kwargs: cls().run(*args, **kwargs)
 
 
 registry = Registry()
