@@ -162,6 +162,9 @@ Answers ==
        ELSE /\ c \in Waiting \cup group /\ c \notin Waiting' \cup group' => told'[c] # "nothing"
             /\ told'[c] = "open" /\ pc' = "told" => cache[c] = 1 \/ group # {c}]_vars
 
+\* Only a write changes what is in the file, and a crash.
+OnlyWrites == [][cache' # cache => pc = "write" \/ cache' = disk']_vars
+
 THEOREM Spec => [](TypeOK /\ AcknowledgedIsDurable /\ FailedIsAbsent /\ WrittenOnce)
-THEOREM Spec => [](Fair /\ Joins) /\ Answers /\ EveryoneIsTold
+THEOREM Spec => [](Fair /\ Joins) /\ Answers /\ OnlyWrites /\ EveryoneIsTold
 =============================================================================

@@ -323,3 +323,14 @@ def test_a_shared_write_that_fails_half_way_is_not_definite(tmp_path: Path) -> N
             assert all(isinstance(error, StorageError) and not error.definite for error in errors)
 
     asyncio.run(work())
+
+
+@pytest.mark.parametrize("running", [True, False])
+def test_a_tick_that_waited_for_its_turn_is_not_early(tmp_path: Path, running: bool) -> None:
+    """W3, U11: its time is from before the batch began, although nobody has set the clock back."""
+    steps: list[str] = []
+    with Disk(tmp_path, observe=lambda op, *_: steps.append(op.action)) as disk:
+        disk._fs._clock = lambda: 1000.0
+        disk.set_running(running)
+        disk.add_task(1)
+        assert disk.tick(999.875) == 1000.5 and "FsyncWal" not in steps

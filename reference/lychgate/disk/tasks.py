@@ -41,6 +41,8 @@ ADOPT_INTERVAL_S = 1.0
 FILES_MAX = 50
 """WAL files in the store from which on a producer merges those that nobody owns."""
 
+_TURN_S_MAX = 1.0  # a caller whose time is further behind has another clock
+
 Request = tuple[Change, float]
 """A change of the WAL, and when its task is due; never, if it is removed."""
 
@@ -126,6 +128,8 @@ class Tasks:
 
     async def tick(self, now: float) -> float | None:
         """fsync the batch, or hand over the file, if it is time; when to call again (D1)."""
+        if 0 < (waited_s := self._facts.now() - now) < _TURN_S_MAX:
+            now += waited_s  # else a batch that began meanwhile would look like a clock set back
         due = await self._wal.tick(now)
         wait_s = self._wait_s(now)
         if wait_s == 0:
