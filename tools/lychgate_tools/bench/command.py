@@ -11,6 +11,7 @@ import shlex
 import shutil
 import tempfile
 from collections.abc import Callable
+from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 
@@ -111,14 +112,14 @@ def _check_space(directory: str, names: list[str], size: int) -> None:
 
 def _measure(directory: Path, names: list[str], args: argparse.Namespace) -> int:
     where = surroundings(str(directory), [shlex.quote(word) for word in _words(args)])
-    results: list[Result] = []
+    results: list[tuple[str, Result]] = []
     missing: dict[str, str] = {}
     with Progress("bench", total=len(names), unit="benches") as progress:
         for done, name in enumerate(names):
             note = partial(_note, progress, done, name)
             plan = Plan(directory, args.size, args.count, note, args.before)
             try:
-                results.extend(BENCHES[name](plan))
+                results += [(name, result) for result in BENCHES[name](plan)]
             except peers.PeerMissing as error:
                 missing[name] = str(error)
     mount = mount_of(str(directory))
@@ -126,9 +127,8 @@ def _measure(directory: Path, names: list[str], args: argparse.Namespace) -> int
     if mount is not None and mount.kind in ("tmpfs", "ramfs"):
         notes.append(f"{mount.kind} is memory, an fsync costs nothing: name a disk with --path")
     if args.json:
-        print_json(
-            {"where": where, "results": [r.as_json() for r in results], "notes": notes}
-        )
+        rows = [{"bench": name, **asdict(result)} for name, result in results]
+        print_json({"where": where, "results": rows, "notes": notes})
     else:
         _show(where, results, notes)
     return ExitCode.INCONCLUSIVE if missing and args.names else ExitCode.OK
@@ -144,14 +144,14 @@ def _words(args: argparse.Namespace) -> list[str]:
     return [*args.names, *place, "--size", str(args.size), "--count", str(args.count)]
 
 
-def _show(where: dict[str, str], results: list[Result], notes: list[str]) -> None:
+def _show(where: dict[str, str], results: list[tuple[str, Result]], notes: list[str]) -> None:
     for name, text in where.items():
         print(f"{name + ':':13}{text}")
     if results:
         headers = ("bench", "measured", "median", "compared with", "its median", "ratio", "goal")
         print()
-        print(table(headers, [_row(result) for result in results]))
-        notes = [f"{r.bench}: {r.what}: {r.note}" for r in results if r.note] + notes
+        print(table(headers, [(name, *_row(result)) for name, result in results]))
+        notes = [f"{name}: {r.what}: {r.note}" for name, r in results if r.note] + notes
     if notes:
         print()
     for note in notes:
@@ -163,7 +163,6 @@ def _row(result: Result) -> tuple[object, ...]:
     if result.goal is not None:
         goal = f"{result.goal:g} {'met' if result.ratio <= result.goal else 'missed'}"
     return (
-        result.bench,
         result.what,
         _amount(result.value, result.unit),
         result.reference,

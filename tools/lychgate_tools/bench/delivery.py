@@ -34,10 +34,9 @@ from lychgate.delivery.limits import Limits
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, parse_segment_name, segment_name
 from lychgate_tools.bench.child import SEGMENTS_MAX
 from lychgate_tools.bench.measure import Result, Side, compare, in_child, timed
-from lychgate_tools.bench.store import Plan, scratch, small_result
+from lychgate_tools.bench.store import Plan, read_files, scratch
 
 PAYLOAD = b"x" * 100
-_CHUNK_BYTES = 1024 * 1024
 _ROUNDS = 3
 _WAITING = 1000
 _GOAL = 1.2  # the design's: enqueue within so many times write and fsync
@@ -68,7 +67,7 @@ def _enqueue(plan: Plan, base: Path) -> Result:
             )
     finally:
         os.close(fd)
-    return small_result("delivery", "enqueue", "write, fsync", found, _GOAL)
+    return found.row("enqueue", "write, fsync", _GOAL)
 
 
 def _body() -> bytes:
@@ -117,20 +116,14 @@ def _recovery(plan: Plan, base: Path) -> list[Result]:
     few = write_queue(base / "few", waiting)
     paths = _segments(big)
     amount = f"{sum(path.stat().st_size for path in paths) / 1e6:.0f} MB"
-
-    def read() -> None:
-        for path in paths:
-            with open(path, "rb", buffering=0) as file:
-                while file.read(_CHUNK_BYTES):
-                    pass
-
-    found = compare(timed(lambda: open_queue(big).close()), timed(read), _ROUNDS)
+    read = timed(lambda: read_files(*paths))
+    found = compare(timed(lambda: open_queue(big).close()), read, _ROUNDS)
     plan.note("peak memory of a recovery")
     peak, least = (in_child("open-delivery", str(queue)).peak_bytes for queue in (big, few))
     return [
-        small_result("delivery", f"recovery, {records}, {amount}", "reading the files", found),
+        found.row(f"recovery, {records}, {amount}", "reading the files"),
         Result(
-            "delivery", f"peak memory of it, {records}", peak, f"the same {waiting:,} items alone",
+            f"peak memory of it, {records}", peak, f"the same {waiting:,} items alone",
             least, peak / least, "bytes",
             note=f"{(peak - least) / 1e6:.1f} MB more; a segment, which is read as a whole, "
             f"has {Limits().segment_bytes / 1e6:.1f} MB at most",
@@ -152,7 +145,7 @@ def _compaction(plan: Plan, base: Path) -> Result:
         copies = _copier(source.read_bytes(), base / "copy")
         found = compare(compacts, copies, _ROUNDS)
     amount = f"{count:,} items"
-    return small_result("delivery", f"compaction, {amount}", "reading, writing, fsync", found)
+    return found.row(f"compaction, {amount}", "reading, writing, fsync")
 
 
 def _copier(data: bytes, path: Path) -> Side:
@@ -162,9 +155,7 @@ def _copier(data: bytes, path: Path) -> Side:
 
     def copy() -> None:
         target = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        with open(source, "rb", buffering=0) as file:
-            while chunk := file.read(_CHUNK_BYTES):
-                os.write(target, chunk)
+        read_files(source, into=target)
         os.fsync(target)
         os.close(target)
         path.unlink()

@@ -4,19 +4,24 @@
     compaction   journal and overwrite in place, next to copy and rename      (D21, decision 10)
     add          a second fsync, between truncation and append, next to one   (D29, decision 9)
     add          an fsync of the directory as well                           (D32, decision 1)
+    add          eight writers with a second lock for the fsync              (spec/SharedFsync.tla)
 
 Only the calls that reach the disk are made: what the designs share is left out.
 """
 
 from __future__ import annotations
 
+import fcntl
 import os
+import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
-from lychgate_tools.bench.measure import Result, Side, compare, timed
-from lychgate_tools.bench.store import Plan, scratch, small_result, write_dead
+from lychgate.core.lock import LOCK_SLEEP_S
+from lychgate_tools.bench.measure import Result, Side, compare, timed, together
+from lychgate_tools.bench.store import Plan, read_files, scratch, write_dead
 
-_CHUNK_BYTES = 1024 * 1024
 _LINE = b"x" * 299 + b"\n"
 _ROUNDS = 3
 
@@ -35,17 +40,14 @@ def designs(plan: Plan) -> list[Result]:
         twice = compare(_adder(base, truncate=True), _adder(base), plan.rounds, plan.each)
         plan.note("directory fsync in every add")
         named = compare(_adder(base, directory=True), _adder(base), plan.rounds, plan.each)
+        plan.note("a second lock for the fsync")
+        shared = compare(partial(_writers, plan, True), partial(_writers, plan, False), _ROUNDS)
     return [
-        small_result("designs", f"compaction by journal, {big}", "compaction by rename", compacted),
-        small_result("designs", "append with truncate and fsync before it", "append, fsync", twice),
-        small_result("designs", "append, fsync, fsync of the directory", "append, fsync", named),
+        shared.row("8 writers share fsyncs under a second lock", "fsync under the lock"),
+        compacted.row(f"compaction by journal, {big}", "compaction by rename"),
+        twice.row("append with truncate and fsync before it", "append, fsync"),
+        named.row("append, fsync, fsync of the directory", "append, fsync"),
     ]
-
-
-def _copy(source: Path, target: int) -> None:
-    with open(source, "rb", buffering=0) as file:
-        while chunk := file.read(_CHUNK_BYTES):
-            os.write(target, chunk)
 
 
 def _sync_directory(path: Path) -> None:
@@ -57,7 +59,7 @@ def _sync_directory(path: Path) -> None:
 def _by_rename(base: Path, source: Path) -> None:
     """What DeadTasks does: staging, fsync, rename, fsync of the directory."""
     fd = os.open(base / "staging", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    _copy(source, fd)
+    read_files(source, into=fd)
     os.fsync(fd)
     os.close(fd)
     os.rename(base / "staging", base / "live")
@@ -68,11 +70,11 @@ def _by_journal(base: Path, source: Path) -> None:
     """What Journal does: journal and its name durable, overwrite, make the journal void, unlink."""
     journal = os.open(base / "journal", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     live = os.open(base / "live", os.O_WRONLY | os.O_CREAT, 0o600)
-    _copy(source, journal)
+    read_files(source, into=journal)
     os.fsync(journal)
     _sync_directory(base)
     os.ftruncate(live, 0)
-    _copy(source, live)
+    read_files(source, into=live)
     os.fsync(live)
     os.ftruncate(journal, 0)
     os.fsync(journal)
@@ -96,3 +98,32 @@ def _adder(base: Path, truncate: bool = False, directory: bool = False) -> Side:
             _sync_directory(base)
 
     return timed(add)
+
+
+def _writers(plan: Plan, second_lock: bool) -> float:
+    """Seconds for each add of eight writers, which poll for locks as processes do (D14)."""
+    synced = 0
+
+    def add() -> None:
+        nonlocal synced
+        with open(base / "live", "ab", buffering=0) as file, open(base / "lock", "ab") as second:
+            _lock(file.fileno())
+            file.write(_LINE)
+            if second_lock:
+                fcntl.flock(file, fcntl.LOCK_UN)
+                _lock(second.fileno(), lambda: file.tell() > synced)
+            if file.tell() > synced:
+                size = os.fstat(file.fileno()).st_size
+                os.fsync(file)
+                synced = size
+
+    with scratch(plan, "writers") as base:
+        return together(add, 8, plan.count)[0]
+
+
+def _lock(fd: int, is_needed: Callable[[], bool] = lambda: True) -> None:
+    while is_needed():
+        try:
+            return fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            time.sleep(LOCK_SLEEP_S)

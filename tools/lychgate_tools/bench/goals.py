@@ -11,26 +11,20 @@ from __future__ import annotations
 
 import os
 import statistics
-import subprocess
-import sys
-import threading
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 import lychgate
-from lychgate import DeadTask, Disk, JsonCodec, Queue, Registry
+from lychgate import DeadTask, Disk, JsonCodec, Limits, Queue, Registry
 from lychgate.disk.format import dead_line
 from lychgate.disk.names import dead_data_name, wal_name
-from lychgate_tools.bench.measure import Result, compare, timed
+from lychgate_tools.bench.measure import Result, at_once, compare, timed, together
 from lychgate_tools.bench.peers import PEERS, run_huey, run_litequeue
 from lychgate_tools.bench.store import (
-    PREFIX, TASK, Plan, compaction, dead_add, dead_adder, scratch, small_result, task_id,
-    write_dead, write_wal,
+    PREFIX, TASK, Plan, compaction, dead_add, dead_adder, scratch, task_id, write_dead, write_wal,
 )  # fmt: skip
 
 CALLERS = (1, 8, 64)
@@ -39,26 +33,27 @@ _ROUNDS = 5
 _BIG_ROUNDS = 3
 
 _ADDER = """
-import sys
+import json, sys, time
 from lychgate import DeadTasksLockTimeout, Disk
 disk = Disk(sys.argv[1])
-print("ready", flush=True)
-sys.stdin.readline()
-left = int(sys.argv[2])
+input("ready\\n")
+start, left = time.monotonic(), int(sys.argv[2])
 while left:
     try:
         disk.add_dead_task(f"task-{left}", {}, ValueError("no"), "work", 1)
         left -= 1
     except DeadTasksLockTimeout:
         pass
+print(json.dumps({"start": start, "end": time.monotonic()}))
 """
 _OPENER = """
-import os, sys, time
+import json, os, sys, time
 from lychgate import Disk
+input("ready\\n")
 start = time.process_time()
 disk = Disk(sys.argv[1])
 getattr(disk, "set_running", bool)(True)  # version 0.1.0 took tasks over when it was constructed
-print(time.process_time() - start, flush=True)
+print(json.dumps({"start": start, "end": time.process_time()}), flush=True)
 os._exit(0)
 """
 
@@ -77,8 +72,7 @@ def goals(plan: Plan) -> list[Result]:
         if plan.before is not None:
             plan.note("next to version 0.1.0")
             found += _next_to_before(plan, base, plan.before)
-    found += [replace(dead_add(plan)[0], goal=1.3), compaction(plan)[0]]
-    return [replace(row, bench="goals") for row in found]
+    return [*found, replace(dead_add(plan)[0], goal=1.3), compaction(plan)[0]]
 
 
 # --- callers at the same time -------------------------------------------------------------------
@@ -93,23 +87,7 @@ def callers(plan: Plan) -> list[Result]:
             found.append(_next_to_peers(plan, base / str(number), number, goal))
         plan.note("64 threads next to one")
         found += _threads(plan, base / "threads")
-    return [replace(row, bench="callers") for row in found]
-
-
-def together(action: Callable[[], object], callers: int, calls: int) -> tuple[float, list[float]]:
-    """Seconds for each of the calls of so many threads, and how long each caller waited."""
-    ready = threading.Barrier(callers + 1)
-
-    def work(_: int) -> list[float]:
-        ready.wait()
-        return [timed(action)() for _ in range(max(1, calls // callers))]
-
-    with ThreadPoolExecutor(callers) as pool:
-        running = pool.map(work, range(callers))
-        ready.wait()
-        start = time.perf_counter()
-        waits = [seconds for some in running for seconds in some]
-        return (time.perf_counter() - start) / len(waits), waits
+    return found
 
 
 def _next_to_peers(plan: Plan, base: Path, callers: int, goal: float | None) -> Result:
@@ -130,9 +108,9 @@ def _next_to_peers(plan: Plan, base: Path, callers: int, goal: float | None) -> 
             lambda: side("lychgate"), lambda: min(side(name) for name in PEERS), _rounds(plan)
         )
     rates = (f"{name} {1 / statistics.median(some):,.0f}" for name, some in seconds.items())
-    return small_result(
-        "goals", f"add_task, durable, callers: {callers}", "the fastest of the peers", times,
-        goal=goal, note=f"calls a second: {', '.join(rates)}",
+    return times.row(
+        f"add_task, durable, callers: {callers}", "the fastest of the peers", goal=goal,
+        note=f"calls a second: {', '.join(rates)}",
     )  # fmt: skip
 
 
@@ -148,9 +126,9 @@ def _threads(plan: Plan, place: Path) -> Iterator[Result]:
             return seconds
 
         times = compare(many, lambda: together(add, 1, plan.count)[0], _rounds(plan))
-    yield small_result("goals", "add_dead_task of 64 threads", "of one thread", times, goal=1.0)
+    yield times.row("add_dead_task of 64 threads", "of one thread", goal=1.0)
     worst, median = max(waits), statistics.median(waits)
-    yield Result("goals", "the longest wait of the 64", worst, "their median wait", median,
+    yield Result("the longest wait of the 64", worst, "their median wait", median,
                  worst / median, goal=10.0)  # fmt: skip
 
 
@@ -163,15 +141,13 @@ def _large_stores(plan: Plan, base: Path) -> Iterator[Result]:
     with Disk(base / "find") as disk:
         find = timed(lambda: disk.find_dead_task(task_id(plan.size // 2)))
         seconds = statistics.median(find() for _ in range(_rounds(plan)))
-    yield Result("goals", f"find_dead_task, {plan.size:,} dead tasks", seconds, "0.1 s", 0.1,
+    yield Result(f"find_dead_task, {plan.size:,} dead tasks", seconds, "0.1 s", 0.1,
                  seconds / 0.1, goal=1.0)  # fmt: skip
     many, few = max(2, plan.size * 64 // 1000), max(1, plan.size * 4 // 1000)
     plan.note(f"retrying {many:,} dead tasks")
     rounds = _rounds(plan, _BIG_ROUNDS)
     times = compare(partial(_retry, base, many), partial(_retry, base, few), rounds)
-    yield small_result(
-        "goals", f"retry_all_dead of {many:,}, each", f"of {few:,}, each", times, goal=1.5
-    )
+    yield times.row(f"retry_all_dead of {many:,}, each", f"of {few:,}, each", goal=1.5)
 
 
 def _retry(base: Path, size: int) -> float:
@@ -200,22 +176,24 @@ def _work() -> None:
 
 
 def _lives(plan: Plan, base: Path) -> Iterator[Result]:
-    """Enqueue, run and finish, with the fsyncs that each makes when it need not be durable."""
+    """Enqueue, run and finish, with the fsyncs that each makes when it need not be durable. The
+    peers run their tasks in one thread."""
     tasks = Registry()
     tasks.task(name="work")(_work)
-    with closing(Queue(Disk(base / "life"), registry=tasks)) as queue:
 
-        def own() -> None:
-            for _ in range(plan.count):
-                queue.enqueue(_work)
-            queue.run(until_idle=True, signals=False)
+    def own(queue: Queue) -> None:
+        for _ in range(plan.count):
+            queue.enqueue(_work)
+        queue.run(until_idle=True, signals=False)
 
+    for limits in (Limits(concurrency=1), Limits()):
         for name, make in {"huey": run_huey, "litequeue": run_litequeue}.items():
-            (base / f"life-{name}").mkdir()
-            peer = make(base / f"life-{name}", _work, plan.count)
-            times = compare(timed(own), timed(peer), _rounds(plan))
-            what = f"enqueue, run and finish {plan.count:,} tasks, not durable"
-            yield small_result("goals", what, name, times, goal=1.0)
+            place = base / f"life-{name}-{limits.concurrency}"
+            with Queue(Disk(place), limits, registry=tasks) as queue:
+                peer = make(place, _work, plan.count)
+                times = compare(timed(partial(own, queue)), timed(peer), _rounds(plan))
+            what = f"enqueue, run and finish {plan.count:,}, threads: {limits.concurrency}"
+            yield times.row(what, name, goal=1.0)
 
 
 # --- version 0.1.0 ------------------------------------------------------------------------------
@@ -228,40 +206,23 @@ def _next_to_before(plan: Plan, base: Path, before: Path) -> Iterator[Result]:
         partial(_processes, now, base / "now", adds),
         partial(_processes, before / "reference", base / "before", adds), _rounds(plan),
     )  # fmt: skip
-    yield small_result(
-        "goals", f"add_dead_task of {PROCESSES} processes", "version 0.1.0", times, goal=1 / 3
-    )
+    yield times.row(f"add_dead_task of {PROCESSES} processes", "version 0.1.0", goal=1 / 3)
     orphan = base / "orphan"
     write_wal(orphan, plan.size)
     times = compare(
         partial(_open, now, orphan), partial(_open, before / "reference", orphan),
         _rounds(plan, _BIG_ROUNDS),
     )  # fmt: skip
-    yield small_result(
-        "goals", f"opening over {plan.size:,} waiting tasks", "version 0.1.0", times, goal=0.2,
+    yield times.row(
+        f"opening over {plan.size:,} waiting tasks", "version 0.1.0", goal=0.2,
         note="processor time",
-    )  # fmt: skip
-
-
-def _child(program: str, version: Path, *arguments: object) -> subprocess.Popen[str]:
-    """A program on the package in the folder `version`."""
-    command = [sys.executable, "-c", program, *map(str, arguments)]
-    return subprocess.Popen(
-        command, env={**os.environ, "PYTHONPATH": str(version)}, text=True,
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE,
     )  # fmt: skip
 
 
 def _processes(version: Path, place: Path, adds: int) -> float:
     """Seconds for each dead task that several processes add at the same time."""
-    children = [_child(_ADDER, version, place, adds) for _ in range(PROCESSES)]
-    for child in children:
-        assert child.stdout is not None and child.stdout.readline() == "ready\n"
-    start = time.perf_counter()
-    for child in children:
-        child.communicate("\n")
-    assert all(child.returncode == 0 for child in children)
-    return (time.perf_counter() - start) / (adds * PROCESSES)
+    seconds, _ = at_once(PROCESSES, "-c", _ADDER, str(place), str(adds), PYTHONPATH=str(version))
+    return seconds / (adds * PROCESSES)
 
 
 def _open(version: Path, orphan: Path) -> float:
@@ -269,5 +230,4 @@ def _open(version: Path, orphan: Path) -> float:
     place = orphan.with_name(f"open-{len(list(orphan.parent.iterdir()))}")
     place.mkdir()
     os.link(orphan, place / wal_name(PREFIX, "20260101", 1, bytes(8)))
-    said, _ = _child(_OPENER, version, place).communicate()
-    return float(said)
+    return at_once(1, "-c", _OPENER, str(place), PYTHONPATH=str(version))[0]

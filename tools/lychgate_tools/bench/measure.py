@@ -16,10 +16,15 @@ import resource
 import statistics
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import dataclass
 from importlib.metadata import PackageNotFoundError, version
+from subprocess import PIPE, Popen
+from typing import Any
 
 from lychgate_tools.operate.doctor.mounts import mount_of
 from lychgate_tools.ui import UserError
@@ -33,7 +38,6 @@ CHILD_TIMEOUT_S = 900.0
 class Result:
     """One line of the table: `value` and `reference_value`, both in `unit` (seconds or bytes)."""
 
-    bench: str
     what: str
     value: float
     reference: str
@@ -43,9 +47,6 @@ class Result:
     goal: float | None = None
     note: str = ""
 
-    def as_json(self) -> dict[str, object]:
-        return asdict(self)
-
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
@@ -54,6 +55,9 @@ class Comparison:
     first: float
     second: float
     ratio: float
+
+    def row(self, what: str, reference: str, goal: float | None = None, note: str = "") -> Result:
+        return Result(what, self.first, reference, self.second, self.ratio, "s", goal, note)
 
 
 def timed(action: Callable[[], object]) -> Side:
@@ -85,6 +89,20 @@ def compare(first: Side, second: Side, rounds: int, each: int = 1) -> Comparison
     )
 
 
+def together(action: Callable[[], object], callers: int, calls: int) -> tuple[float, list[float]]:
+    """Seconds for each of the calls of so many threads, and how long each caller waited."""
+    start: list[float] = []
+    ready = threading.Barrier(callers, lambda: start.append(time.perf_counter()))
+
+    def work(_: int) -> list[float]:
+        ready.wait()
+        return [timed(action)() for _ in range(max(1, calls // callers))]
+
+    with ThreadPoolExecutor(callers) as pool:
+        waits = [seconds for some in pool.map(work, range(callers)) for seconds in some]
+        return (time.perf_counter() - start[0]) / len(waits), waits
+
+
 # --- children ---------------------------------------------------------------------------------
 
 
@@ -105,6 +123,27 @@ def in_child(job: str, *arguments: str) -> ChildRun:
         raise UserError(f"the measuring child for {job!r} failed: {last[0]}")
     said = json.loads(done.stdout)
     return ChildRun(float(said["seconds"]), int(said["peak_bytes"]))
+
+
+def at_once(processes: int, *arguments: str, **env: str) -> tuple[float, list[Any]]:
+    """Run Python so many times: seconds from the first start to the last end, and what each said.
+
+    A child prints a line when it is ready, and waits for one. Then it works, and prints a JSON
+    object with `start` and `end`.
+    """
+    with ExitStack() as stack:
+        command, children = [sys.executable, *arguments], []
+        for _ in range(processes):
+            child = Popen(command, stdin=PIPE, stdout=PIPE, env=os.environ | env)
+            children.append(stack.enter_context(child))
+            stack.callback(child.kill)
+            assert child.stdout is not None
+            child.stdout.readline()
+        for child in children:
+            assert child.stdin is not None
+            os.write(child.stdin.fileno(), b"\n")
+        said = [json.loads(it.communicate(timeout=CHILD_TIMEOUT_S)[0]) for it in children]
+    return max(it["end"] for it in said) - min(it["start"] for it in said), said
 
 
 def peak_bytes() -> int:

@@ -18,14 +18,7 @@ from typing import Any
 
 from lychgate import Disk
 from lychgate_tools.bench.measure import Result, Side, compare, timed, version_of
-from lychgate_tools.bench.store import (
-    PREFIX,
-    TASK,
-    Plan,
-    dead_adder,
-    scratch,
-    small_result,
-)
+from lychgate_tools.bench.store import PREFIX, TASK, Plan, dead_adder, scratch
 
 INSTALL = 'not installed: pip install "lychgate[bench]"'
 
@@ -120,7 +113,7 @@ def peers(plan: Plan) -> list[Result]:
                     ("add_task, fsync_frequency=0", add_task),
                 ):
                     times = compare(side, put, plan.rounds, plan.each)
-                    results.append(small_result("peers", what, label, times, goal=1.0))
+                    results.append(times.row(what, label, goal=1.0))
     if not results:
         raise PeerMissing(INSTALL)
     if missing:

@@ -83,7 +83,7 @@ def _first(rounds: int) -> Result:
     taken = compare(timed(find), lambda: _FIRST_S, rounds)
     note = f"{(_cpu_s() - before) / rounds:.1f} s of processor time"
     return Result(
-        "crash", "the first finding", taken.first, "the goal", _FIRST_S, taken.ratio, goal=1,
+        "the first finding", taken.first, "the goal", _FIRST_S, taken.ratio, goal=1,
         note=note,
     )  # fmt: skip
 
@@ -113,7 +113,7 @@ def _checked(
         f"processor time; the goal is {goal:,}"
     )
     return Result(
-        "crash", f"a crash state, a checker {name}", found.first, "a bare start of sh",
+        f"a crash state, a checker {name}", found.first, "a bare start of sh",
         found.second, found.ratio, note=note,
     )  # fmt: skip
 
@@ -127,7 +127,7 @@ def _recorded(files: Path, rounds: int) -> Result:
         rounds,
     )
     return Result(
-        "crash", "50 commits of SQLite recorded", found.first, "plain strace", found.second,
+        "50 commits of SQLite recorded", found.first, "plain strace", found.second,
         found.ratio, goal=2,
     )  # fmt: skip
 

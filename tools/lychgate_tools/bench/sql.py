@@ -12,19 +12,17 @@ On SQLite, and on PostgreSQL and MariaDB where a server can be started here.
 from __future__ import annotations
 
 import json
-import subprocess
 import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from itertools import repeat
-from pathlib import Path
+from itertools import count as counter
 
 from lychgate import Sql
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
-from lychgate_tools.bench.measure import CHILD_TIMEOUT_S, Result, Side, compare
-from lychgate_tools.bench.store import Plan
+from lychgate_tools.bench.measure import Result, Side, at_once, compare
+from lychgate_tools.bench.store import Plan, scratch
 from lychgate_tools.sql_server import SERVERS
 from lychgate_tools.ui import UserError
 
@@ -66,21 +64,10 @@ def _places(engine: str, plan: Plan) -> Iterator[Iterator[str]]:
     """URLs of fresh databases with their tables."""
     if engine in SERVERS:
         with SERVERS[engine]() as server:
-            yield (_made(server.new_schema()) for _ in repeat(None))
-        return
-    paths: list[Path] = []
-
-    def fresh() -> Iterator[str]:
-        while True:
-            paths.append(plan.directory / f"bench-{len(paths)}.db")
-            yield _made(f"sqlite:///{paths[-1]}")
-
-    try:
-        yield fresh()
-    finally:
-        for path in paths:
-            for end in ("", "-wal", "-shm"):
-                path.with_name(path.name + end).unlink(missing_ok=True)
+            yield (_made(server.new_schema()) for _ in counter())
+    else:
+        with scratch(plan, "sql") as base:
+            yield (_made(f"sqlite:///{base}/{number}.db") for number in counter())
 
 
 def _made(url: str) -> str:
@@ -106,10 +93,8 @@ def _backlog(engine: str, plan: Plan, places: Iterator[str]) -> Result:
     small = min(SMALL, plan.size)
     with Sql(filled(next(places), plan.size)) as big, Sql(filled(next(places), small)) as few:
         found = compare(_claimer(big), _claimer(few), _ROUNDS)
-    return Result(
-        "sql", f"{engine}: claim of a batch, {plan.size:,} tasks", found.first,
-        f"the same, {small:,} tasks", found.second, found.ratio,
-    )  # fmt: skip
+    what = f"{engine}: claim of a batch, {plan.size:,} tasks"
+    return found.row(what, f"the same, {small:,} tasks")
 
 
 def _claimer(worker: Sql) -> Side:
@@ -134,7 +119,7 @@ def _processes(engine: str, plan: Plan, places: Iterator[str]) -> list[Result]:
         seconds[processes] = _drained(filled(next(places), count), processes, count)
     return [
         Result(
-            "sql", f"{engine}: {count:,} tasks by {processes} processes", seconds[processes],
+            f"{engine}: {count:,} tasks by {processes} processes", seconds[processes],
             "by one", seconds[1], seconds[processes] / seconds[1],
             note=f"batches were disjoint: each of {count:,} tasks was claimed once",
         )
@@ -144,29 +129,11 @@ def _processes(engine: str, plan: Plan, places: Iterator[str]) -> list[Result]:
 
 def _drained(url: str, processes: int, count: int) -> float:
     """Seconds from the first claim to the last; raises unless each task was claimed once."""
-    command = [sys.executable, "-m", "lychgate_tools.bench.sql", url]
-    children = [
-        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        for _ in range(processes)
-    ]
-    said = []
-    try:
-        for child in children:
-            assert child.stdout is not None
-            child.stdout.readline()  # it is ready
-        for child in children:
-            assert child.stdin is not None
-            child.stdin.write("go\n")
-            child.stdin.flush()
-        said = [json.loads(it.communicate(timeout=CHILD_TIMEOUT_S)[0]) for it in children]
-    finally:
-        for child in children:
-            child.kill()
-            child.wait()
+    seconds, said = at_once(processes, "-m", __name__, url)
     ids = [task_id for it in said for task_id in it["ids"]]
     if len(ids) != count or len(set(ids)) != count:
         raise UserError(f"{count} tasks, {len(ids)} claims of {len(set(ids))} tasks: not disjoint")
-    return float(max(it["end"] for it in said) - min(it["start"] for it in said))
+    return seconds
 
 
 def main(url: str) -> None:

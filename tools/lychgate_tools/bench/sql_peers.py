@@ -77,10 +77,7 @@ def _beside(server: SqlServer, runner: asyncio.Runner, peer: Peer) -> list[Resul
             theirs = _peers(runner, peer, batch, is_ended)
             times = compare(_own(engine, is_ended), theirs, _ROUNDS)
             label = f"{peer.name} {version_of(peer.name)}"
-            results.append(Result(
-                "sql-peers", f"{_TASKS} tasks: {what}", times.first, label, times.second,
-                times.ratio, goal=1.0,
-            ))  # fmt: skip
+            results.append(times.row(f"{_TASKS} tasks: {what}", label, goal=1.0))
     return results
 
 

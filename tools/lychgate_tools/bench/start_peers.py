@@ -104,7 +104,7 @@ def peers(plan: Plan) -> list[Result]:
             ours = _starts("lychgate", place)
             first, second = statistics.median(ours), statistics.median(theirs)
             results.append(Result(
-                "start-peers", f"start of a task, {what}", first, f"{peer} {version_of(peer)}",
+                f"start of a task, {what}", first, f"{peer} {version_of(peer)}",
                 second, first / second, note=f"longest {max(ours):.2f} s, {max(theirs):.2f} s",
             ))  # fmt: skip
     if not results:

@@ -25,14 +25,7 @@ from lychgate.core.lock import LOCK_ATTEMPTS_MAX, LOCK_SLEEP_S
 from lychgate.disk.lines import seal
 from lychgate.disk.names import dead_data_name, wal_name
 from lychgate_tools.bench.child import PAGE
-from lychgate_tools.bench.measure import (
-    Comparison,
-    Result,
-    Side,
-    compare,
-    in_child,
-    timed,
-)
+from lychgate_tools.bench.measure import Comparison, Result, Side, compare, in_child, timed
 
 PREFIX = "deferred-"
 CONTEXT = {"args": ["ada@example.org", 3], "kwargs": {}, "enqueued_at": 1767225600.25}
@@ -147,15 +140,14 @@ def dead_add(plan: Plan) -> list[Result]:
     over = with_bare.first - with_bare.second
     reach = over / 0.15  # the reference time from which on the same overhead is within 15 %
     return [
-        small_result(
-            "dead-add", "add_dead_task", "open, flock, write, fsync, close of the same bytes",
-            with_bare, goal=1.15,
+        with_bare.row(
+            "add_dead_task", "open, flock, write, fsync, close of the same bytes", goal=1.15,
             note=f"{over * 1e6:.0f} µs above it; within 1.15 where the bare calls take "
             f"{reach * 1e3:.2f} ms or more",
         ),
-        small_result(
-            "dead-add", f"add_dead_task, {big_size:,} records", "add_dead_task, small store",
-            with_small, goal=1.05, note="cost independent of the store's size",
+        with_small.row(
+            f"add_dead_task, {big_size:,} records", "add_dead_task, small store", goal=1.05,
+            note="cost independent of the store's size",
         ),
     ]  # fmt: skip
 
@@ -190,11 +182,14 @@ def _wal_add(plan: Plan, base: Path, batched: Disk, each: Disk, bare_fd: int) ->
     add_durable = timed(lambda: each.add_task(TASK))
     beside_sync = compare(add_durable, timed(write_and_sync), plan.rounds, plan.each)
     return [
-        small_result("wal-add", "add_task, batched fsync", "write to an open file", beside_write,
-                note="a process crash loses nothing, a host crash at most fsync_frequency"),
-        small_result("wal-add", "add_task, batched fsync", "open, flock, write, fsync, close",
-                beside_durable, goal=1.15),
-        small_result("wal-add", "add_task, fsync_frequency=0", "write, fsync", beside_sync),
+        beside_write.row(
+            "add_task, batched fsync", "write to an open file",
+            note="a process crash loses nothing, a host crash at most fsync_frequency",
+        ),
+        beside_durable.row(
+            "add_task, batched fsync", "open, flock, write, fsync, close", goal=1.15,
+        ),
+        beside_sync.row("add_task, fsync_frequency=0", "write, fsync"),
     ]  # fmt: skip
 
 
@@ -243,9 +238,11 @@ def compaction(plan: Plan) -> list[Result]:
         with_copy, peak = _compare_compaction(base, data, plan.size)
         small_peak = in_child("remove", str(small.parent), task_id(1)).peak_bytes
     return [
-        small_result("compaction", f"remove_dead_tasks, {plan.size:,} records",
-                f"cp, fsync of the same {size_bytes / 1e6:.0f} MB", with_copy, goal=3.0),
-        Result("compaction", f"peak memory, {plan.size:,} records", peak,
+        with_copy.row(
+            f"remove_dead_tasks, {plan.size:,} records",
+            f"cp, fsync of the same {size_bytes / 1e6:.0f} MB", goal=3.0,
+        ),
+        Result(f"peak memory, {plan.size:,} records", peak,
                f"peak memory, {small_size:,} records", small_peak, peak / small_peak,
                unit="bytes", goal=1.1, note="the whole process, interpreter included"),
     ]  # fmt: skip
@@ -264,7 +261,7 @@ def lock_timeout(plan: Plan) -> list[Result]:
     rate = size_bytes / seconds
     records = int(plan.size * patience / seconds)
     return [
-        Result("lock-timeout", "bytes of a store whose compaction lasts as long as an add waits",
+        Result("bytes of a store whose compaction lasts as long as an add waits",
                rate * patience, "bytes compacted in this run", size_bytes,
                patience / seconds, unit="bytes",
                note=f"extrapolated: {records:,} records like these, from {rate / 1e6:.0f} MB/s; "
@@ -288,9 +285,11 @@ def first_page(plan: Plan) -> list[Result]:
         peak = in_child("page", str(base / "big")).peak_bytes
         small_peak = in_child("page", str(base / "small")).peak_bytes
     return [
-        small_result("first-page", f"list_dead_tasks(limit={PAGE}), {plan.size:,} records",
-                f"the same, {small_size:,} records", times),
-        Result("first-page", f"peak memory, {plan.size:,} records", peak,
+        times.row(
+            f"list_dead_tasks(limit={PAGE}), {plan.size:,} records",
+            f"the same, {small_size:,} records",
+        ),
+        Result(f"peak memory, {plan.size:,} records", peak,
                f"peak memory, {small_size:,} records", small_peak, peak / small_peak,
                unit="bytes", goal=1.1, note="the whole process, interpreter included"),
     ]  # fmt: skip
@@ -316,20 +315,25 @@ def reads(plan: Plan) -> list[Result]:
         with Disk(base / "big") as disk:
             plan.note("find_dead_task next to reading the file")
             find = timed(lambda: disk.find_dead_task(task_id(plan.size // 2)))
-            times = compare(find, timed(lambda: _read(data)), 2 * _BIG_ROUNDS + 1)
+            times = compare(find, timed(lambda: read_files(data)), 2 * _BIG_ROUNDS + 1)
     slowest, seconds = max(adds), listing.result().seconds
     return [
-        Result("reads", "slowest add_dead_task during a list", slowest,
+        Result("slowest add_dead_task during a list", slowest,
                f"the list, {listed:,} records", seconds, slowest / seconds),
-        small_result("reads", f"find_dead_task, {plan.size:,} records",
-                f"reading its {size_bytes / 1e6:.0f} MB (in the page cache)", times),
+        times.row(
+            f"find_dead_task, {plan.size:,} records",
+            f"reading its {size_bytes / 1e6:.0f} MB (in the page cache)",
+        ),
     ]  # fmt: skip
 
 
-def _read(path: Path) -> None:
-    with open(path, "rb", buffering=0) as file:
-        while file.read(_CHUNK_BYTES):
-            pass
+def read_files(*paths: Path, into: int | None = None) -> None:
+    """Read files, and write their bytes to the descriptor `into`, if there is one."""
+    for path in paths:
+        with open(path, "rb", buffering=0) as file:
+            while chunk := file.read(_CHUNK_BYTES):
+                if into is not None:
+                    os.write(into, chunk)
 
 
 def recovery(plan: Plan) -> list[Result]:
@@ -350,17 +354,12 @@ def recovery(plan: Plan) -> list[Result]:
             return seconds
 
         plan.note(f"recovering {size_bytes / 1e6:.0f} MB next to reading it")
-        times = compare(recover, timed(lambda: _read(orphan)), _BIG_ROUNDS)
+        times = compare(recover, timed(lambda: read_files(orphan)), _BIG_ROUNDS)
     per_byte = times.first / size_bytes * 1e9
     return [
-        small_result("recovery", f"opening over an orphan WAL of {plan.size:,} tasks",
-                f"reading its {size_bytes / 1e6:.0f} MB (in the page cache)", times,
-                note=f"{per_byte:.1f} ns per byte, the durable copy into the own file included"),
+        times.row(
+            f"opening over an orphan WAL of {plan.size:,} tasks",
+            f"reading its {size_bytes / 1e6:.0f} MB (in the page cache)",
+            note=f"{per_byte:.1f} ns per byte, the durable copy into the own file included",
+        ),
     ]  # fmt: skip
-
-
-def small_result(
-    bench: str, what: str, reference: str, times: Comparison,
-    goal: float | None = None, note: str = "",
-) -> Result:  # fmt: skip
-    return Result(bench, what, times.first, reference, times.second, times.ratio, "s", goal, note)

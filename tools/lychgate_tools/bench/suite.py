@@ -90,7 +90,7 @@ def _kill(name: str, target: Target, pool: Pool, rounds: int, stack: ExitStack) 
     note = f"{1 / found.first:,.0f} kills a second"
     goal = 1.5 if target.command is None else None
     return Result(
-        "suite", f"{name}: a kill and a look", found.first, "start, the words, SIGKILL",
+        f"{name}: a kill and a look", found.first, "start, the words, SIGKILL",
         found.second, found.ratio, goal=goal, note=note,
     )  # fmt: skip
 
@@ -126,7 +126,7 @@ def _record(name: str, target: Target, explorer: Explorer, rounds: int, director
     for trace in directory.glob("world-*"):
         trace.unlink()
     return Result(
-        "suite", f"{name}: a script recorded", found.first, "the same without strace",
+        f"{name}: a script recorded", found.first, "the same without strace",
         found.second, found.ratio,
     )  # fmt: skip
 
@@ -169,7 +169,7 @@ def _look(name: str, target: Target, explorer: Explorer, rounds: int, stack: Exi
     core = rounds * _IMAGES / max(busy, 0.01)
     note = f"{1 / found.first:,.0f} images a second, {core:,.0f} a second of processor time"
     return Result(
-        "suite", f"{name}: an image looked at", found.first, "an empty store",
+        f"{name}: an image looked at", found.first, "an empty store",
         found.second, found.ratio, note=note,
     )  # fmt: skip
 
@@ -199,6 +199,6 @@ def _stop(name: str, target: Target, pool: Pool, rounds: int, stack: ExitStack) 
     found = compare(first, second, rounds)
     note = f"{1 / found.first:,.0f} schedules a second"
     return Result(
-        "suite", f"{name}: a schedule", found.first, "the words in order",
+        f"{name}: a schedule", found.first, "the words in order",
         found.second, found.ratio, note=note,
     )  # fmt: skip
