@@ -412,7 +412,7 @@ def test_a_deleted_data_file_is_made_anew(store: Store) -> None:
         *TAKE, "ReadMark", "SetMark", "OpenData", "CreateStaging", "OpenData", *PUBLISH,
         "OpenData", "StatData", *APPEND,
     ]
-    assert store.dead() == ["b"]
+    assert store.dead() == ["b"] and store.programs.stats()["dead_files_missing"] == 1
 
 
 def test_files_of_other_versions_are_left_alone(store: Store) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,7 +11,7 @@ from engine.queue_doubles import FakeClock, Recorder
 from engine.queue_rig import JOB, MakeRig, backend, clock, make_rig, quiet, run_until_idle, tasks
 
 from lychgate import Disk, Registry
-from lychgate.backend import UNREAD
+from lychgate.backend import UNREAD, probe
 from lychgate.queue import scheduler
 
 HOUR = 3600.0
@@ -87,3 +88,52 @@ def test_a_read_that_fails_is_repeated(
     rig = make_rig(store, concurrency=1)
     rig.run(signals=False)
     assert sorted(runs) == list(range(10)) and store.calls.count("read_tasks") >= 2
+
+
+def test_a_cut_file_costs_only_what_was_cut_off(
+    make_rig: MakeRig, tasks: Registry, store: Recorder, clock: FakeClock, tmp_path: Path
+) -> None:
+    """W16, D37: the worker is idle, so that no fsync notices the cut before the read does."""
+    runs: list[int] = []
+
+    @tasks.task(name="later")
+    def later(number: int) -> None:
+        runs.append(number)
+        if len(runs) == 9:
+            rig.stop()
+
+    def cut() -> None:
+        del store.before["read_tasks"]
+        (file,) = tmp_path.glob("deferred-0-*")
+        os.truncate(file, file.read_bytes().index(b":add:t9:"))
+
+    store.remove_task(store.pending_tasks()[0][0])
+    store.sync()
+    store.before = {"read_tasks": cut, "tick": lambda: setattr(clock, "wrong", 3 * HOUR)}
+    rig = make_rig(store, concurrency=1)
+    rig.run(signals=False)
+    assert sorted(runs) == list(range(9)) and store.stats()["wal_tasks_lost"] == 1
+    assert not rig.queue._core.knows("t9")
+
+
+def test_a_task_that_was_replaced_waits_for_its_new_time(
+    make_rig: MakeRig, tasks: Registry, store: Recorder, clock: FakeClock
+) -> None:
+    """W16, U1: another process has stored a task under the same id."""
+    runs: list[int] = []
+    tasks.task(name="later")(lambda number: runs.append(number))
+
+    @tasks.task(name="first")
+    def first() -> None:
+        store.add_task({**JOB, "task": "later", "args": [99]}, clock.time + 99 * HOUR, "t9")
+        clock.time += HOUR + 10
+
+    run_until_idle(make_rig(store, concurrency=1))
+    assert runs == list(range(9))
+
+
+def test_a_reader_that_takes_no_time_is_given_none(store: Recorder) -> None:
+    """D2: a wrapper or a subclass may have the plain `pending_tasks` of the facade."""
+    assert probe(store).read_tasks
+    store.inner.pending_tasks = lambda: []
+    assert not probe(store.inner).read_tasks

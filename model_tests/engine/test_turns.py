@@ -293,7 +293,8 @@ def test_removals_share_an_fsync_with_adds(tmp_path: Path) -> None:
             old = await store.add_tasks([(n, None) for n in range(20)])
             steps.clear()
             removals = map(store.remove_task, [*old, old[-1], "unknown"])
-            await asyncio.gather(*removals, store.add_task(1, task_id="new"))
+            adds = [store.add_task(1, task_id=key) for key in ("new", "brief")]
+            await asyncio.gather(*removals, *adds, store.remove_task("brief"))
             assert steps.count("FsyncWal") == 2
 
     asyncio.run(work())
@@ -334,3 +335,28 @@ def test_a_tick_that_waited_for_its_turn_is_not_early(tmp_path: Path, running: b
         disk.set_running(running)
         disk.add_task(1)
         assert disk.tick(999.875) == 1000.5 and "FsyncWal" not in steps
+
+
+def test_no_error_is_definite_after_an_interrupted_leader(writes: Writes) -> None:
+    """D41, D17: that leader may have written the item, whatever becomes of the second attempt."""
+    callers = [writes.share("a")]
+    writes.begun.acquire()
+    callers += [writes.share(item) for item in "bc"]
+    for end in (KeyboardInterrupt(), DeadTasksLockTimeout("busy")):
+        writes.go.release()
+        writes.begun.acquire()
+        writes.error = end
+    writes.go.release()
+    error = _join(callers)[2]
+    assert isinstance(error, StorageError) and not error.definite
+
+
+def test_an_add_to_a_deleted_file_is_not_definite_if_no_new_one_can_be_made(tmp_path: Path) -> None:
+    """D37, D17: the next call stores it."""
+    with Disk(tmp_path, fsync_frequency=0) as disk:
+        disk.add_task(1)
+        next(tmp_path.glob("deferred-0-*")).unlink()
+        with mock.patch.object(disk._fs, "open", side_effect=OSError(errno.EMFILE, "many")):
+            with pytest.raises(StorageError) as raised:
+                disk.add_task(2)
+        assert not raised.value.definite and len(disk.pending_tasks()) == 2

@@ -25,6 +25,7 @@ from __future__ import annotations
 
 from collections.abc import Generator, Iterable
 from dataclasses import dataclass
+from inspect import signature
 from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 from lychgate.errors import ConfigError, LychgateError
@@ -206,6 +207,10 @@ def probe(backend: object) -> Abilities:
         raise ConfigError(f"pending_scope is 'owned_all' or 'due_unclaimed', not {scope!r}")
     optional = {name: callable(getattr(backend, name, None)) for name in _OPTIONAL}
     optional["adopt_tasks"] &= scope == "owned_all"
+    readers = [getattr(backend, name, None) for name in ("pending_tasks", "adopt_tasks")]
+    # a subclass may inherit `read_tasks`, and have a reader of its own that takes no time
+    if optional["read_tasks"] and not all(signature(it).parameters for it in readers if it):
+        optional["read_tasks"] = False
     interval = float(getattr(backend, "claim_interval", CLAIM_INTERVAL_S))
     codec = getattr(backend, "codec", None)
     claims = scope == "due_unclaimed"

@@ -121,7 +121,7 @@ async def run_in_loop(item: Item) -> BaseException | None:
         try:
             args, kwargs = arguments(item.job.args, item.job.kwargs)
             result = item.spec.call(*args, **kwargs)
-            assert inspect.isawaitable(result), "an async def gives an awaitable"
+            assert inspect.isawaitable(result), "an async def returns an awaitable"
             await result
         except GeneratorExit:
             raise

@@ -56,8 +56,7 @@ class Queue:
     ) -> None:
         self._backend = backend
         self._abilities = probe(backend)
-        self._limits = limits
-        self._registry = registry
+        self._new_core = partial(Core, self._abilities, registry, limits, clock)
         self._clock = clock
         self._start()
 
@@ -70,9 +69,7 @@ class Queue:
         self._runs: dict[asyncio.Task[None], Item] = {}
         self._keeper: asyncio.Task[None] | None = None
         wakeups = Wakeups(self._turn.set, self._room.set, self._turn.set)
-        self._core = Core(
-            self._abilities, self._registry, self._limits, self._clock, threading.RLock(), wakeups
-        )
+        self._core = self._new_core(threading.RLock(), wakeups)
 
     def _mine(self) -> Core:
         if self._pid != self._clock.pid():
@@ -285,6 +282,8 @@ class Queue:
             return False
         if (seconds := core.seconds_to_turn()) > 0:
             await self._clock.pause(self._turn, seconds)
+        else:
+            await asyncio.sleep(0)  # a turn that only reads lets no other task run
         return True
 
     async def _give_grace(self, core: Core) -> None:

@@ -32,8 +32,7 @@ class TaskIds:
 
     def observe(self, task_id: str) -> None:
         """Note an id found in a file; ids that the caller chose say nothing about time."""
-        match = _FORM.fullmatch(task_id)
-        if match:
+        if match := _FORM.fullmatch(task_id):
             self._last = max(self._last, int(match.group(1)))
 
 

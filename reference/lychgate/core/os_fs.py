@@ -286,12 +286,10 @@ def _above_streams(fd: int) -> int:
 def _read_boot() -> str:
     """The kernel's id of this boot. Without one, an id of this process: every process then takes
     the store for unfinished after another one's change, which is slower and no less safe."""
-    try:
-        with open("/proc/sys/kernel/random/boot_id", encoding="ascii") as file:
-            boot = file.read().strip()
-    except OSError:
-        boot = ""
-    return boot or os.urandom(16).hex()
+    with suppress(OSError), open("/proc/sys/kernel/random/boot_id", encoding="ascii") as file:
+        if boot := file.read().strip():
+            return boot
+    return os.urandom(16).hex()
 
 
 _BOOT = _read_boot()

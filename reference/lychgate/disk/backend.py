@@ -384,8 +384,6 @@ def _check_path(path: str | PurePath) -> str:
 
 
 def _check_frequency(seconds: float) -> float:
-    if (number := as_number(seconds)) is None:
-        raise ConfigError("fsync_frequency must be a number of seconds")
-    if not (math.isfinite(number) and number >= 0):
-        raise ConfigError("fsync_frequency must be finite and not negative")
+    if (number := as_number(seconds)) is None or not 0 <= number < math.inf:
+        raise ConfigError("fsync_frequency must be a number of seconds, finite and not negative")
     return number

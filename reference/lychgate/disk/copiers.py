@@ -1,4 +1,4 @@
-"""What a compaction of the dead-letter file keeps: all valid lines except some (D12)."""
+"""A compaction of the dead-letter file keeps all valid lines except some (D12)."""
 
 from __future__ import annotations
 

@@ -57,7 +57,7 @@ TAIL_WINDOW_BYTES = 4096
 """What one ReadTail reads."""
 
 CHUNK_BYTES = 256 * 1024
-"""What one ReadLive reads. It fits the processor's cache: a megabyte takes 1.4 times as long."""
+"""Bytes of one ReadLive. With a megabyte, a compaction takes 1.4 times the processor time."""
 
 Visit = Callable[[bytes], bool]
 """Called with the body of every valid line in file order; False ends the scan."""
@@ -131,6 +131,7 @@ class DeadStore:
                 await self._republish()
             fd = await self._open_live()
             if fd is None:  # deleted while the flag was clean: make it again
+                self._stats.count("dead_files_missing")
                 await self._republish()
                 fd = await OpenData(self._live)
             await with_release(self._append(fd, line, attempt), partial(CloseData, fd))

@@ -31,6 +31,7 @@ from lychgate.records import (
     checked_time,
     decode_value,
     encode,
+    encode_value,
     public_name,
 )
 from lychgate.values import json_text
@@ -184,12 +185,9 @@ def dead_line(codec: Codec, dead: DeadTask) -> bytes:
 
 
 def _context_fields(codec: Codec, context: object) -> bytes:
-    if isinstance(context, Undecodable):  # as it was stored: nobody could read it (U6)
-        name, data = context.codec, context.data
-    elif codec.name == JSON.name:
-        return _CONTEXT_LAST + encode(codec, context)
-    else:
-        name, data = codec.name, encode(codec, context)
+    name, data = encode_value(codec, context)  # Undecodable stays as it was stored (U6)
+    if name == JSON.name and not isinstance(context, Undecodable):
+        return _CONTEXT_LAST + data
     return b',"codec":%b,"data":"%b"' % (json_text(name).encode("ascii"), b64encode(data))
 
 
@@ -236,9 +234,8 @@ def parse_dead(codec: Codec, body: bytes) -> DeadTask | None:
 def failed_at(body: bytes) -> float | None:
     """The time of death in a dead-task line, None for foreign lines. What `parse_dead` would give,
     at a tenth of the cost: inside a JSON string these quotes would be escaped."""
-    _, found, rest = body.partition(b',"failed_at":')
     try:
-        time = float(rest.partition(b",")[0]) if found and body.startswith(_ID_FIRST) else math.nan
+        time = float(body.partition(b',"failed_at":')[2].partition(b",")[0])
     except ValueError:
         return None
-    return time if math.isfinite(time) else None
+    return time if math.isfinite(time) and body.startswith(_ID_FIRST) else None

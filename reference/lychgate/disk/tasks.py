@@ -21,7 +21,6 @@ from collections.abc import Callable, Collection
 
 from lychgate.backend import UNREAD, Depth, PendingTask
 from lychgate.core.fs import Facts
-from lychgate.core.ids import added_at
 from lychgate.core.op import Program
 from lychgate.core.stats import Stats
 from lychgate.disk.format import WalAdd, decode_payload, parse_wal, wal_add_line
@@ -71,7 +70,7 @@ class Tasks:
             self._started = True
 
     def added(self, task_id: str, task: object, publish_at: float | None) -> Request:
-        """What stores a task, if it is given to `turns.share` (D41). Raises Refused."""
+        """The request for `turns.share` that stores a task (D41). Raises Refused."""
         return (task_id, wal_add_line(self._codec, task_id, task, publish_at)), publish_at or 0.0
 
     async def _write(self, requests: list[Request], durable: Callable[[], None]) -> None:
@@ -158,8 +157,7 @@ class Tasks:
 
     async def depth(self) -> Depth:
         """What all processes have, read without their locks (U17)."""
-        now, tasks = self._facts.now(), await self._decoded(self._wal.visit_all, -math.inf)
-        times = {task_id: due or added_at(task_id) for task_id, _, due in tasks}
+        now, times = self._facts.now(), await self._wal.due_times()
         ages = [now - at for at in times.values() if at <= now]
         return Depth(len(times), len(ages), max(ages, default=None))
 

@@ -65,6 +65,7 @@ class Turn(Generic[T]):
         self.is_done = False
         self.error: LychgateError | None = None
         self.has_left = False
+        self.may_be_written = False  # by a leader that was interrupted
 
     def finish(self, error: LychgateError | None = None) -> None:
         """Tell the caller what became of its item, unless it knows."""
@@ -105,9 +106,15 @@ class Turns(Generic[T]):
         """Have items written together, by this caller or another. Raises what `write` raises."""
         assert items, "a caller without items would write nothing in its turn"
         turn = Turn(list(items))
-        await self._in_turn(turn, lambda queue: self._lead(queue, turn))
-        if turn.error is not None:
-            raise turn.error
+        try:
+            await self._in_turn(turn, lambda queue: self._lead(queue, turn))
+            if turn.error is not None:
+                raise turn.error
+        except LychgateError as error:
+            if not (error.definite and turn.may_be_written):
+                raise
+            cause = OSError(getattr(error, "errno", 0), "an interrupted write was not repeated")
+            raise StorageError("Sleep", cause, "", definite=False) from error
 
     async def _in_turn(self, turn: Turn[T], body: Callable[[list[Turn[T]]], Program[R]]) -> R:
         queue = self._by_process.setdefault(self._facts.pid(), [])
@@ -156,14 +163,15 @@ class Turns(Generic[T]):
         except LychgateError as error:
             for member in turn.group:
                 member.finish(error if member is turn else copy(error))
+        except BaseException:
+            for member in turn.group:
+                member.may_be_written = True
+            raise
 
 
 def _first(queue: list[Turn[T]]) -> Turn[T] | None:
-    """The caller that has the turn. Those whose items another one has written only have to leave."""
-    for turn in list(queue):
-        if not turn.is_done or turn.leader is None:
-            return turn
-    return None
+    """The caller that has the turn. Those whose items another one wrote only have to leave."""
+    return next((turn for turn in list(queue) if not turn.is_done or turn.leader is None), None)
 
 
 def _check_thread(queue: list[Turn[T]], turn: Turn[T]) -> None:

@@ -50,8 +50,8 @@ from lychgate.disk.wal_file import (
     copy_live,
     discard_wal,
     new_name,
+    read_due_times,
     replay_wal,
-    visit_file,
     visit_live,
     write_wal,
 )
@@ -104,17 +104,20 @@ class Wal:
             raise self._error(error, definite=True) from error.cause
         return [name for name in names if is_wal_name(self._prefix, name)]
 
-    async def visit_all(self, visit: Visit) -> None:
-        """Show the live records of all processes, read without their locks (U17)."""
+    async def due_times(self) -> dict[str, float]:
+        """When the live tasks of all processes are due, read without their locks (U17)."""
+        times: dict[str, float] = {}
         for name in await self.files():
             with suppress(StepError):  # a file that is gone or unreadable has none (W14)
-                await visit_file(f"{self._directory}/{name}", visit)
+                times |= await read_due_times(f"{self._directory}/{name}")
+        return times
 
     async def read(self, visit: Visit, task_ids: Collection[str]) -> None:
         """Show the live records of these ids."""
         with self._own() as own:
-            if own.file is not None:
-                await visit_live(own.file, visit, task_ids)
+            if own.file is not None:  # if the file was cut, an fsync saves what is left (D37)
+                repair = partial(self._make_durable, own)
+                await with_undo(visit_live(own.file, visit, task_ids), repair)
 
     async def let_go(self) -> str | None:
         """Make everything durable, and leave the file to the processes that run tasks (U10); its
@@ -130,7 +133,8 @@ class Wal:
         removal of a task that is not live here changes nothing (W10)."""
         with self._own() as own:
             live = own.file.live if own.file else {}
-            if needed := [(key, line) for key, line in changes if line or key in live]:
+            added = {key for key, line in changes if line}
+            if needed := [(key, line) for key, line in changes if key in added or key in live]:
                 await self._append(own, await self._writable(own), needed)
             elif own.file is not None and (own.file.suspect or own.unsettled):
                 await self._writable(own)  # this may repeat a remove whose fsync failed (W9)
@@ -255,10 +259,13 @@ class Wal:
         """Write the live tasks to a new file, since somebody else touched the own one (D37)."""
         self._stats.count("wal_files_displaced")
         is_cut = isinstance(error.cause, FileCut)
-        lost = file.keep((await replay_wal(file.fd)).live) if is_cut else 0
-        self._stats.count("wal_tasks_lost", lost)
-        await self._rotate(own)
-        await self._settle(own)
+        try:
+            lost = file.keep((await replay_wal(file.fd)).live) if is_cut else 0
+            self._stats.count("wal_tasks_lost", lost)
+            await self._rotate(own)
+            await self._settle(own)
+        except StepError as failure:  # memory has this call's change, and the next one writes it
+            raise self._error(failure, definite=False) from failure.cause
         if lost:
             raise self._error(error, definite=False) from error.cause
 
@@ -351,7 +358,8 @@ class Wal:
             except GeneratorExit:
                 raise
             except BaseException:
-                target.give_back(replay.live)
+                target.forget(replay.live)  # the other file still has them
+                target.suspect = True  # a rotation drops what was copied
                 raise
 
     async def _settle(self, own: Own) -> None:

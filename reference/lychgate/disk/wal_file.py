@@ -13,7 +13,7 @@ from functools import partial
 from itertools import accumulate
 
 from lychgate.core.fs import Facts
-from lychgate.core.ids import newest_id
+from lychgate.core.ids import added_at, newest_id
 from lychgate.core.io import append_all, is_missing, read_all
 from lychgate.core.op import StepError, with_release, with_undo
 from lychgate.core.stats import Stats
@@ -62,29 +62,17 @@ class WalFile:
 
     def appended(self, task_id: str, length: int, line: bytes | None) -> None:
         """Note a record that the kernel has taken: the line of an add, or None for a removal."""
-        self._forget(task_id)
+        self.forget([task_id])
         if line is not None:
             self.live[task_id] = (self.size, length)
             self.unsynced[task_id] = line
         self.size += length
         self.dirty = True
 
-    def copied(self, records: Mapping[str, Slot]) -> None:
-        """Note records that were copied from another file into these slots."""
-        for task_id in self.live.keys() & records.keys():
-            self._forget(task_id)
-        self.live.update(records)
-
-    def _forget(self, task_id: str) -> None:
-        self.live.pop(task_id, None)
-        self.unsynced.pop(task_id, None)
-
-    def give_back(self, task_ids: Iterable[str]) -> None:
-        """Forget tasks that could not be taken over: the file that they are in still has them, and
-        what came of them into this one goes with the next rotation."""
+    def forget(self, task_ids: Iterable[str]) -> None:
         for task_id in task_ids:
-            self._forget(task_id)
-        self.suspect = True
+            self.live.pop(task_id, None)
+            self.unsynced.pop(task_id, None)
 
     def keep(self, there: dict[str, Slot]) -> int:
         """Forget the live tasks that neither the file (`there`) nor memory has; how many."""
@@ -224,7 +212,7 @@ async def replay_wal(fd: int) -> Replay:
     return replay
 
 
-async def visit_live(file: WalFile, visit: Visit, only: Collection[str] | None = None) -> None:
+async def visit_live(file: WalFile, visit: Visit, only: Collection[str] | None) -> None:
     """Show the live records in file order; all of them, or those of some ids."""
     wanted = file.live.keys() if only is None else file.live.keys() & only
     for run in runs(sorted(file.live[key] for key in wanted if key not in file.unsynced)):
@@ -236,14 +224,22 @@ async def visit_live(file: WalFile, visit: Visit, only: Collection[str] | None =
             visit(line)
 
 
-async def visit_file(path: str, visit: Visit) -> None:
-    """Show the live records of a file that another process may own."""
+async def read_due_times(path: str) -> dict[str, float]:
+    """When each live task of a file is due, and for one that is due at once when it was added."""
     fd = await ClaimOpen(path)
 
-    async def read() -> None:
-        await visit_live(WalFile(path, fd, live=(await replay_wal(fd)).live), visit)
+    async def read() -> dict[str, float]:
+        found, scanner, offset = dict[str, float](), LineScanner(), 0
+        while chunk := await ReadWal(fd, offset, BATCH_BYTES):
+            offset += len(chunk)
+            for line in scanner.feed(chunk):
+                if isinstance(record := parse_wal(line.body or b""), WalAdd):
+                    found[record.task_id] = record.publish_at or added_at(record.task_id)
+                elif record is not None:
+                    found.pop(record.task_id, None)
+        return found
 
-    await with_release(read(), partial(close_wal, fd))
+    return await with_release(read(), partial(close_wal, fd))
 
 
 async def read_run(fd: int, run: list[Slot]) -> bytes:
@@ -295,4 +291,5 @@ async def copy_live(
     if is_moved:
         lengths = [length for _, length in records.values()]
         records = dict(zip(records, zip(accumulate(lengths, initial=start), lengths)))
-    target.copied(records)
+    target.forget(target.live.keys() & records.keys())
+    target.live.update(records)

@@ -80,12 +80,10 @@ async def enqueue(
     try:
         await say_role(core)
         task_id = await add_task(to_json(job), publish_at, own_id)
-    except ClaimLost:  # another worker runs it
+    except BaseException as error:
         core.admitted()
-        assert own_id is not None, "a new id is nobody else's"
-        return own_id
-    except BaseException:
-        core.admitted()
+        if isinstance(error, ClaimLost) and own_id is not None:
+            return own_id  # another worker runs it
         raise
     with core.lock:
         core.admitted()

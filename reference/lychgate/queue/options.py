@@ -53,10 +53,8 @@ async def enqueue_within(
     for workers, they might wait for what the transaction has locked."""
     if not abilities.add_task_within:
         raise ConfigError("only an SQL backend can enqueue in a transaction of yours")
-    stored: Call[str] = Call(
-        "add_task_within", (options.transaction, to_json(job), publish_at, options.task_id)
-    )
-    return await stored
+    args = (options.transaction, to_json(job), publish_at, options.task_id)
+    return await Call("add_task_within", args)
 
 
 def split_options(spec: TaskSpec, given: Mapping[str, Any]) -> tuple[Options, dict[str, object]]:

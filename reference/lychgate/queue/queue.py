@@ -59,8 +59,7 @@ class Queue:
     ) -> None:
         self._backend = backend
         self._abilities = probe(backend)
-        self._limits = limits
-        self._registry = registry
+        self._new_core = partial(Core, self._abilities, registry, limits, clock)
         self._clock = clock
         self._start()
 
@@ -72,9 +71,7 @@ class Queue:
         self._room = threading.Condition(lock)
         self._turn = threading.Condition(lock)
         wakeups = Wakeups(self._work.notify, self._room.notify_all, self._turn.notify_all)
-        self._core = Core(
-            self._abilities, self._registry, self._limits, self._clock, lock, wakeups
-        )
+        self._core = self._new_core(lock, wakeups)
         self._is_run = threading.Lock()
         self._is_kept = False  # a thread makes the ticks of a producer
 
@@ -89,9 +86,7 @@ class Queue:
     def enqueue(self, task: type[Task], /, *args: object, **kwargs: object) -> str: ...
 
     @overload
-    def enqueue(
-        self, task: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs
-    ) -> str: ...
+    def enqueue(self, task: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> str: ...
 
     @overload
     def enqueue(
@@ -167,8 +162,7 @@ class Queue:
             core, task, args, kwargs, options.delay, options.delay_until
         )
         if options.transaction is not None:
-            within = enqueue_within(self._abilities, options, job, publish_at)
-            return self._drive(within)
+            return self._drive(enqueue_within(self._abilities, options, job, publish_at))
         self._admit(core)
         task_id = self._drive(lifecycle.enqueue(core, spec, job, publish_at, options.task_id))
         self._keep(core)
@@ -366,8 +360,7 @@ class Queue:
         if isinstance(effect, Run):
             return run_here(effect.item)
         try:
-            result: object = getattr(self._backend, effect.method)(*effect.args)
-            return result
+            return getattr(self._backend, effect.method)(*effect.args)
         finally:
             if effect.method in CHANGES:
                 self._core.touched()

@@ -63,9 +63,11 @@ async def take_in(core: Core) -> None:
     pending.reverse()
     while pending:  # each is freed as soon as it is taken in
         task_id, value, publish_at = pending.pop()
+        if core.knows(task_id):
+            continue
         if value is UNREAD and publish_at is not None:
-            core.read_later(task_id, publish_at)
-        elif not core.knows(task_id):
+            core.read_later(task_id, publish_at, publish_at)
+        else:
             await _revive(core, task_id, value, publish_at)
     if core.abilities.claims or core.abilities.adopt_tasks:
         core.claim_at = core.time.now() + (0.0 if found else core.abilities.claim_interval)
@@ -76,11 +78,14 @@ async def _read(core: Core, task_ids: list[str]) -> None:
     try:
         for task_id, value, publish_at in await read_tasks(task_ids):
             await _revive(core, task_id, value, publish_at)
-        core.unread.difference_update(task_ids)
+            core.unread.pop(task_id, None)
+        for task_id in core.unread.keys() & task_ids:
+            _log.error("task %s is lost: somebody damaged its record in the store", task_id)
+            del core.unread[task_id]
     except Exception:
         store_failed(core, "tasks that are due could not be read; trying again")
-        for task_id in task_ids:
-            core.read_later(task_id, core.clock.now() + STORE_RETRY_S, again=True)
+        for task_id in core.unread.keys() & task_ids:
+            core.read_later(task_id, core.unread[task_id], core.clock.now() + STORE_RETRY_S)
 
 
 async def _revive(core: Core, task_id: str, value: object, publish_at: float | None) -> None:
@@ -168,9 +173,9 @@ async def _pay(core: Core) -> None:
 async def _tick(core: Core) -> None:
     changes = core.changes
     try:
-        now = core.clock.now()
+        now, began = core.clock.now(), core.clock.elapsed()  # the clock may be set meanwhile
         due = await tick(now)
-        seconds = None if due is None else due - now  # the clock may be set while this waits
+        seconds = None if due is None else due - now - (core.clock.elapsed() - began)
     except Exception:
         if core.closed:
             return

@@ -93,7 +93,7 @@ class Core:
         self._ready: deque[Item] = deque()
         self._suspects: deque[Item] = deque()
         self._delayed = Timetable[Item](self.clock)
-        self.unread: set[str] = set()  # tasks of which memory has only id and time (W16)
+        self.unread: dict[str, float] = {}  # tasks of which memory has only id and time (W16)
         self._to_read = Timetable[str](self.clock)
         self.unloadable = Unloadables(self.limits.unloadable_timeout, self.clock, self.time)
         self.to_dead_letter: dict[str, tuple[object, BaseException]] = {}  # a move has failed
@@ -207,12 +207,11 @@ class Core:
         is_left = not self.abilities.claims and task_id in self.unloadable.since
         return is_left or task_id in self.unread or task_id in self._items
 
-    def read_later(self, task_id: str, due: float, again: bool = False) -> None:
+    def read_later(self, task_id: str, publish_at: float, due: float) -> None:
         """Note a task whose value stays in the store until it is due."""
         with self.lock:
-            if task_id in self.unread if again else not self.knows(task_id):
-                self.unread.add(task_id)
-                self._to_read.add(due, task_id)
+            self.unread[task_id] = publish_at
+            self._to_read.add(due, task_id)
 
     def due_unread(self) -> list[str]:
         with self.lock:
@@ -223,8 +222,7 @@ class Core:
         with self.lock:
             assert task_id not in self._items, "a store gives an id once, and a start asks `knows`"
             item = self._items[task_id] = Item(task_id, spec, job, publish_at)
-            is_due = self.abilities.claims or task_id in self.unread
-            self.unread.discard(task_id)
+            is_due = self.abilities.claims or self.unread.pop(task_id, None) == publish_at
             self._wait(item, None if is_due else publish_at)
 
     def reschedule(self, item: Item, job: Job, publish_at: float | None, due: float) -> None:
