@@ -65,10 +65,10 @@ def test_no_import_cycles() -> None:
 BUDGET = {
     "lychgate": 1_200,  # testing.py: a store in memory, and a clock (U16)
     "lychgate/aio": 1_050,  # the drivers for asyncio came from core and queue
-    "lychgate/core": 1_700,  # whom a file belongs to, and turns of callers (D38, D14)
+    "lychgate/core": 1_450,  # whom a file belongs to, and turns of callers (D38, D14)
     "lychgate/delivery": 2_200,
-    "lychgate/disk": 2_420,  # files that somebody else changes (D37), and snapshots
-    "lychgate/queue": 2_450,
+    "lychgate/disk": 2_280,  # files that somebody else changes (D37), and snapshots
+    "lychgate/queue": 2_330,
     "lychgate/sql": 3_100,
     "lychgate_conformance": 550,
     "lychgate_conformance/adapters": 1_260,  # the SQLite example passes level 0, too
@@ -120,13 +120,9 @@ def test_each_folder_keeps_its_size() -> None:
 
 
 def test_the_engine_can_be_read_in_an_afternoon() -> None:
-    """At most 14 files and folders at its top, and a part that one reads first.
-
-    Its goal is 6,000 lines. It was 4,900 before two roles (U10), two clocks (U11), two releases
-    (U12), other people's hands on the files (D37, D38) and batches of tasks (D41) came in.
-    """
+    """At most 14 files and folders at its top, and a part that one reads first."""
     engine = PACKAGES["lychgate"]
     rooms = {it.name for it in engine.iterdir()} - {"__init__.py", "__pycache__", "py.typed"}
     assert len(rooms) <= 14, sorted(rooms)
     core = [path for name in ("core", "disk", "queue") for path in (engine / name).rglob("*.py")]
-    assert sum(len(path.read_text(encoding="utf-8").splitlines()) for path in core) <= 6_500
+    assert sum(len(path.read_text(encoding="utf-8").splitlines()) for path in core) <= 6_000
