@@ -77,3 +77,16 @@ def test_no_sync_no_removal(make_rig: MakeRig, backend: Recorder, tasks: Registr
     with pytest.raises(Broken):
         rig.retry_dead(dead_id)
     assert backend.find_dead_task(dead_id) is not None
+
+
+def test_retry_of_all_copies_the_store_once(
+    make_rig: MakeRig, backend: Recorder, tasks: Registry
+) -> None:
+    """D40: each removal reads what is left, and all of them together at most twice the store."""
+    tasks.task(name="work")(lambda: None)
+    for number in range(1600):
+        backend.add_dead_task(f"d{number}", {**JOB, "task": "work"}, ValueError(), "work", 1)
+    sizes: list[int] = []
+    backend.before["remove_dead_tasks"] = lambda: sizes.append(len(backend.inner.dead))
+    assert len(make_rig().retry_all_dead()) == 1600
+    assert sum(sizes) <= 2 * 1600

@@ -20,7 +20,7 @@ from lychgate.records import DeadTask
 
 _REQUEUE_BATCH = 100
 """Dead tasks between two removals at least. Each removal on disk copies what is left of the store,
-so a batch is also half of what is left at least: all copies together are as large as it was."""
+so a batch is also half of what is left at least: all copies together are as large as it (D40)."""
 
 
 async def retry_dead(core: Core, dead_id: str) -> str:
