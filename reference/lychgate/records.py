@@ -29,7 +29,7 @@ _CODEC_NAME = re.compile(r"[A-Za-z0-9_.+-]{1,64}", re.ASCII)
 
 
 class Codec(Protocol):
-    """Turns values into bytes and back. `name` is stored beside the bytes of all but JSON."""
+    """Turns values into bytes and back. `name` is stored with the bytes of all but JSON."""
 
     name: str
 

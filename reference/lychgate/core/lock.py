@@ -3,7 +3,7 @@ ReadMark … ClearMark).
 
 The lock is `flock` on a file that is never renamed, unlinked or replaced by us (D13). It excludes
 processes, and it excludes objects of one process, because each object has a description of its
-own. It does not exclude the fibers of one object, which share a description: a flag in memory does
+own. It does not exclude the callers of one object, which share a description: a flag in memory does
 that, taken in the same loop (D15).
 
 The dirty flag is the content of the lock file. It is clean if that is `clean <boot>`, which an
@@ -12,7 +12,7 @@ died or failed, and after a host crash, because the boot id is another then. A p
 dirty writes the data file anew before it changes anything (D32). The dirty flag is never fsynced:
 after a host crash it does not count, and before one the cache tells the truth.
 
-One fiber's release never frees another's lock: the flag knows its holder, and what a process holds
+A caller's release never frees another's lock: the flag knows its holder, and what a process holds
 is found by its process id, so a forked child starts with nothing (D23).
 """
 
@@ -66,12 +66,12 @@ UNFINISHED_MARK = b"unfinished".ljust(_MARK_BYTES - 1) + b"\n"
 
 
 class Held:
-    """What one process has of one lock: the flag of its fibers and the shared descriptor."""
+    """What one process has of one lock: the flag of its callers and the shared descriptor."""
 
     def __init__(self) -> None:
         self.flag = Flag()
         self.fd: int | None = None
-        self.locked = False  # by the fiber that has the flag; true before it is known
+        self.locked = False  # by the caller that has the flag; true before it is known
         self.closed = False
 
 
@@ -93,14 +93,14 @@ class StoreLock:
 
         Whatever ends it, but for a crash: what this call took is free again, nothing else (D10).
         """
-        held, fiber = self._mine(), object()
+        held, caller = self._mine(), object()
 
         async def release() -> None:
-            if held.flag.holder() is fiber and held.locked:
+            if held.flag.holder() is caller and held.locked:
                 await self._unlock(held)
 
         async def inside() -> R:
-            await self._acquire(held, fiber)
+            await self._acquire(held, caller)
             result = await body(held)
             await release()
             return result
@@ -108,17 +108,17 @@ class StoreLock:
         try:
             return await with_undo(inside(), release)
         finally:
-            if fiber in held.flag:
-                held.flag.remove(fiber)  # memory, so it cannot fail
+            if caller in held.flag:
+                held.flag.remove(caller)  # memory, so it cannot fail
 
-    async def _acquire(self, held: Held, fiber: object) -> None:
+    async def _acquire(self, held: Held, caller: object) -> None:
         for _ in range(LOCK_ATTEMPTS_MAX):
-            if held.flag.take(fiber):
+            if held.flag.take(caller):
                 if held.closed:
                     raise ClosedError("this backend was closed; open a new one")
                 if await self._attempt(held):
                     return
-                held.flag.remove(fiber)
+                held.flag.remove(caller)
             await Sleep(LOCK_SLEEP_S)
         self._stats.count("lock_timeouts")
         raise DeadTasksLockTimeout(
@@ -181,16 +181,16 @@ class StoreLock:
 
         Operations that still wait for the flag find that they came too late.
         """
-        held, fiber = self._mine(), object()
+        held, caller = self._mine(), object()
         try:
-            while not held.flag.take(fiber):
+            while not held.flag.take(caller):
                 await Sleep(LOCK_SLEEP_S)
             held.closed = True
             if held.fd is not None:
                 await self._drop(held)
         finally:
-            if fiber in held.flag:
-                held.flag.remove(fiber)
+            if caller in held.flag:
+                held.flag.remove(caller)
 
 
 async def _write_mark(op: SetMark | ClearMark) -> None:

@@ -2,11 +2,11 @@
 that wait.
 
     try:
-        if flag.take(fiber):
+        if flag.take(caller):
             ...
     finally:
-        if fiber in flag:
-            flag.remove(fiber)
+        if caller in flag:
+            flag.remove(caller)
 
 It is the list of those who want it, and the first one has it. So a caller may give it
 back, however it was interrupted, and frees nothing that another holds; and giving back is a single
@@ -22,23 +22,23 @@ from queue import Empty, SimpleQueue
 
 
 class Flag(list[object]):
-    """At most one fiber has it. A fiber is any object that stands for one call."""
+    """At most one caller has it. A caller is any object that stands for one call."""
 
-    def take(self, fiber: object) -> bool:
-        """Whether `fiber` has the flag now; never waits."""
-        self.append(fiber)
-        if self.holder() is fiber:
+    def take(self, caller: object) -> bool:
+        """Whether `caller` has the flag now; never waits."""
+        self.append(caller)
+        if self.holder() is caller:
             return True
-        self.remove(fiber)
+        self.remove(caller)
         return False
 
     def holder(self) -> object:
-        """The fiber that has it, or None."""
+        """The caller that has it, or None."""
         return next(iter(self), None)
 
 
 class Bell:
-    """Ends the sleep of one fiber early. It may ring before the sleep and repeatedly."""
+    """Ends the sleep of one caller early. It may ring before the sleep and repeatedly."""
 
     def __init__(self) -> None:
         self.rung = False
@@ -47,7 +47,7 @@ class Bell:
         self._call: Callable[[], None] | None = None
 
     def ring(self) -> None:
-        """Wake the fiber; from any thread."""
+        """Wake the caller; from any thread."""
         self.rung = True
         if self._call is not None:
             self._call()

@@ -9,7 +9,7 @@ Rules of this file
   * A store never writes where somebody else points it (D38). `open` rejects links, special files,
     files of another user and, for writing, files that have a second name. `resolve` follows a link
     only when its owner may decide where the store lies (D27). `_is_trusted` has the rule.
-  * macOS: durable means F_FULLFSYNC. Windows is refused: it has no flock, and its directories
+  * macOS: durable means F_FULLFSYNC. Windows is rejected: it has no flock, and its directories
     cannot be synced (F1).
 """
 

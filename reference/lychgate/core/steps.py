@@ -131,7 +131,7 @@ class _Overwrite(Op[int]):
 @step
 class Sleep(Op[None]):
     """Wait between two attempts on a lock, or for a turn; the only step that yields to other
-    fibers (D14). A bell ends it early."""
+    callers (D14). A bell ends it early."""
 
     seconds: float
     bell: Bell | None = None
@@ -160,7 +160,7 @@ class OpenLock(_Open):
 
 
 class LockTry(_TryLock):
-    """One attempt on the dead-task lock. The fiber flag is already held (D15)."""
+    """One attempt on the dead-task lock. The flag in memory is already held (D15)."""
 
 
 class CheckLock(_IsNamed): ...

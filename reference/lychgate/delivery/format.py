@@ -41,9 +41,9 @@ _CRC_AT = 28
 HEADER_BYTES = _HEADER.size
 OVERHEAD_BYTES = _HEADER.size + _FOOTER.size
 ITEM_BYTES = OVERHEAD_BYTES + _ITEM.size
-"""An item's record beside reason and payload."""
+"""An item's record without reason and payload."""
 CLAIM_BYTES = OVERHEAD_BYTES + _CLAIM.size
-"""The longest control record beside a quarantine's reason."""
+"""The longest control record without a quarantine's reason."""
 MANIFEST_BYTES = _MANIFEST.size
 MANIFEST_MAGIC = b"LGDM"
 _MANIFEST_END = b"MDGL"

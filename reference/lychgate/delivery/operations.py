@@ -192,9 +192,9 @@ class DeliveryPrograms:
 
     async def _in_turn(self, body: Callable[[], Program[R]], unopened: bool = False) -> R:
         """Run a call alone; `unopened` also where the queue is not open."""
-        fiber = object()
+        caller = object()
         try:
-            if not self._flag.take(fiber):
+            if not self._flag.take(caller):
                 raise DeliveryBusy(
                     "another call of this queue is under way; make them take turns"
                 )
@@ -206,8 +206,8 @@ class DeliveryPrograms:
             definite = not self._poisoned
             raise StorageError(error.action, error.cause, path, definite) from error.cause
         finally:
-            if fiber in self._flag:
-                self._flag.remove(fiber)
+            if caller in self._flag:
+                self._flag.remove(caller)
 
     def _check_open(self) -> None:
         if self._pid != self._facts.pid():

@@ -5,7 +5,7 @@
     {prefix}dead_tasks.lock     lock and dirty flag (core/lock.py)
 
 Rules of this file
-  * Every change stands between SetMark and ClearMark. An unclean mark is answered by `_republish`:
+  * Every change stands between SetMark and ClearMark. A dirty flag is answered by `_republish`:
     the live bytes, verbatim up to the last newline, go into a new inode that is fsynced, renamed
     and made durable by name. That is also how the store is made (D9), and how a failed fsync, a
     dead holder and a host crash are healed (D18, D19, D28, D29, D32).
@@ -99,7 +99,7 @@ class DeadStore:
 
     def __init__(self, directory: str, prefix: str, facts: Facts, stats: Stats) -> None:
         lock_path = facts.resolve(f"{directory}/{dead_lock_name(prefix)}")
-        # D27: beside the target of a symlink
+        # D27: next to the target of a symlink
         self._live = facts.resolve(f"{directory}/{dead_data_name(prefix)}")
         self._staging = staging_name(self._live)
         self._directory = self._live.rpartition("/")[0] or "/"

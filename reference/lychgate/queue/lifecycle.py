@@ -7,7 +7,7 @@ Rules of this file
       enqueue      add_task, then memory; a batch: add_tasks, then memory  (U1)
       run          add_task (counted), the run, remove_task                (U7)
       retry        add_task under the same id                              (U2)
-      give up      add_dead_task, then remove_task                         (U3)
+      dead-letter  add_dead_task, then remove_task                         (U3)
   * A backend that fails stops nothing. What the store still has is tried again now or at the next
     start; what was raised is logged and counted.
   * Nothing is awaited on the way out of a BaseException: GeneratorExit is how a crash looks.
@@ -183,12 +183,12 @@ async def _count(core: Core, item: Item) -> bool:
 
 
 async def _failed(core: Core, item: Item, error: BaseException) -> None:
-    """Retry, or give up (U2)."""
+    """Retry, or dead-letter (U2)."""
     job = ended(item.job)
     delay = item.spec.policy.delay(job.attempts, error, core.clock.draw())
     core.count("failed")
     if delay is None:
-        _log.error("task %s (%s) gave up", item.task_id, job.task, exc_info=error)
+        _log.error("task %s (%s) has no retry left", item.task_id, job.task, exc_info=error)
         await dead_letter(core, item.task_id, to_json(job), error)
         core.forget(item)
         return

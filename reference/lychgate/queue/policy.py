@@ -1,4 +1,4 @@
-"""When to retry, when to give up, when a task is due, when producers wait (U1, U2, U5).
+"""When to retry, when to dead-letter, when a task is due, when producers wait (U1, U2, U5).
 
 Rules of this file
   * Plain functions of plain values: no clock, no chance. The random part of a backoff is an
@@ -57,7 +57,7 @@ class RetryPolicy:
                 raise ConfigError(f"retry_in maps exception classes to seconds; {kind!r} is none")
 
     def delay(self, attempt: int, error: BaseException, draw: int) -> float | None:
-        """Seconds until the next run, not negative, or None: give up."""
+        """Seconds until the next run, not negative, or None: dead-letter."""
         if attempt > self.max_retries:
             return None
         for kind in type(error).__mro__:

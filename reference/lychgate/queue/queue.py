@@ -215,7 +215,7 @@ class Queue:
             self._keep(core)
 
     def stats(self) -> dict[str, int]:
-        """Counters and sizes of the queue, and the backend's counters beside them (D33)."""
+        """Counters and sizes of the queue, and the backend's counters (D33)."""
         own = self._mine().snapshot()
         stored = getattr(self._backend, "stats")() if self._abilities.stats else {}
         return {**stored, **own}

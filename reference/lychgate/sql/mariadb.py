@@ -13,7 +13,7 @@ Rules of this file
     the table works out by itself. FORCE INDEX, since a plan must not hang on statistics.
   * Ids are VARBINARY: compared byte by byte, where text would forgive blanks at the end.
   * The clock is UTC_TIMESTAMP, which stands still all through a statement and knows no time zone.
-  * What the server would refuse for its size is refused before it is sent: it hangs up on it, and a
+  * A statement that is too large is rejected before it is sent: the server would hang up, and a
     lost connection looks like something else.
 """
 

@@ -9,7 +9,7 @@ Rules of this file
   * The backend never runs DDL: `lychgate sql apply` does, with a role that may. A version that was
     ever shipped is never changed; a change of the tables is another entry at the end.
   * Text is kept as the inside of a JSON string in ASCII, so that every engine takes NUL and lone
-    surrogates; payloads are bytes beside the name of their codec.
+    surrogates; payloads are bytes with the name of their codec.
   * Times are seconds since the Unix epoch by the database's clock, but `publish_at` and `due_at`
     of a delayed task, which its producer set. `due_at` is never NULL: the index covers the order.
 """
