@@ -86,7 +86,7 @@ BUDGET = {
     "lychgate_conformance/runner": 2_250,  # several cases at a time; adapters under pytest
     "lychgate_tools": 1_600,  # replays and file systems of `lychgate crash`
     "lychgate_tools/bench": 2_250,  # starts of `lychgate crash` and of tasks; all goals in one run
-    "lychgate_tools/check": 2_450,
+    "lychgate_tools/check": 2_580,  # mutants behind switches, swapped steps
     "lychgate_tools/conform": 1_000,
     "lychgate_tools/litmus": 2_500,
     "lychgate_tools/operate": 450,
@@ -100,7 +100,7 @@ BUDGET = {
     "lychgate_tools/project/site": 650,  # lessons, and what file systems guarantee
     "lychgate_tools/project/soak": 450,
     "lychgate_tools/simulator": 4_700,
-    "lychgate_tools/tlc": 1_600,
+    "lychgate_tools/tlc": 1_610,
     "lychgate_tools/trace": 3_650,
     "lychgate_tools/walk": 5_100,
 }

@@ -158,9 +158,10 @@ def test_a_series_answers_like_separate_processes() -> None:
     assert series == alone
 
 
-def test_series_class_is_made_from_its_source() -> None:
-    source = Path(archive.__file__).with_name("Series.java").read_text(encoding="utf-8")
+@pytest.mark.parametrize("name", ["Series", "LychgateSwitch"])
+def test_each_class_is_made_from_its_source(name: str) -> None:
+    source = Path(archive.__file__).with_name(f"{name}.java").read_text(encoding="utf-8")
     rest = "".join(line for line in source.splitlines(True) if "String SOURCE" not in line)
     digest = hashlib.sha256(rest.encode()).hexdigest()[:32]
-    assert f'SOURCE = "{digest}"' in source, "compile Series.java again and write this digest"
-    assert digest.encode() in Path(archive.__file__).with_name("Series.class").read_bytes()
+    assert f'SOURCE = "{digest}"' in source, f"compile {name}.java again and write this digest"
+    assert digest.encode() in Path(archive.__file__).with_name(f"{name}.class").read_bytes()

@@ -9,12 +9,13 @@ from pathlib import Path
 import pytest
 from tools import tiny
 
-from lychgate_tools.check import mutants
+from lychgate_tools.check import mutants, switches
 from lychgate_tools.check.mutants import Mutant, replaced
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.cli import main
 from lychgate_tools.main_job import MANY_MUTANTS
 from lychgate_tools.tlc import sany, toolchain
+from lychgate_tools.tlc.runner import Runner, Task
 from lychgate_tools.tlc.sany import Parsed, Place
 from lychgate_tools.ui import ExitCode, UserError
 
@@ -222,6 +223,65 @@ def test_survivors_are_what_no_property_notices(
     assert (code, found[lost]) == (ExitCode.OK, "noticed")
     assert found["guard Done: n = 3 -> TRUE"] == "equivalent", "it adds steps that change nothing"
     assert found["some Count: \\A -> \\E"] == "equivalent", "two ways to the same state"
+
+
+@pytest.mark.slow
+def test_a_run_resumes_and_an_endless_mutant_is_undecided(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Without `Small` nothing stops the counter. An earlier report is believed."""
+    wider = {"mutant": "bound Ask: n < 3 -> n <= 3", "outcome": "noticed", "noticed_by": "Small"}
+    (tmp_path / "earlier.json").write_text(json.dumps({"mutants": [wider]}))
+    words = ["--resume", str(tmp_path / "earlier.json"), "--states", "50", "--no-deadlock"]
+    _, found = _mutate(capsys, tmp_path, "Answered", *words)
+    assert found[wider["mutant"]] == "noticed"
+    assert found["guard Ask: n < 3 -> TRUE"] == "undecided"
+
+
+SAVE = r"""---- MODULE Save ----
+EXTENDS Naturals
+VARIABLES pc, file
+Parts == {1, 2, 3} \ {3}
+Program(step) == CASE step = "tell" -> [ok |-> "rest"] [] step = "rest" -> [ok |-> "write"]
+Init == pc = "write" /\ file = [cache |-> {}, disk |-> {}, dirty |-> FALSE]
+Write == /\ pc = "write" /\ pc' = "sync"
+         /\ file' = [file EXCEPT !.cache = @ \cup Parts, !.dirty = TRUE]
+Sync == /\ pc = "sync"
+        /\ \A k \in Parts : \/ k \in file.cache
+                            \/ k > 0
+        /\ pc' = "tell"
+        /\ file' = [file EXCEPT !.disk = file.cache, !.dirty = @ /\ FALSE]
+Tell == (pc = "tell" \/ pc = "rest") /\ pc' = Program(pc).ok /\ UNCHANGED file
+Next == Write \/ Sync \/ Tell
+Saved == pc = "tell" => file.disk = {1, 2} /\ ENABLED Tell
+Rests == [][pc = "tell" => pc' = "rest"]_pc
+====
+"""
+
+
+@pytest.mark.slow
+def test_switches_agree_with_plain_tlc() -> None:
+    """Each mutant behind its switch, and the same one written out for a run of its own."""
+    modules, tools = {"Save": SAVE}, toolchain.find()
+    config = "INIT Init\nNEXT Next\nINVARIANT Saved\nPROPERTY Rests\n"
+    made = mutants.mutants(sany.parse(tools, modules, "Save"), modules, ("Next",), ("Saved",))
+    found = [mutant for mutant in made if mutant.operator != "garbage"]
+    with Runner(tools) as runner:
+        said = switches.outcomes(runner, Task(modules, "Save", config), dict.fromkeys(found, 100))
+        outcomes = {mutant: outcome for mutant, outcome, _ in said}
+        tasks = (Task(it.applied(modules), "Save", config, coverage=False) for it in found)
+        verdicts = [run.verdict for run in runner.run_series(tasks)]
+    for mutant, verdict in zip(found, verdicts, strict=True):
+        assert verdict.kind != "parse", mutant.name
+        assert (outcomes[mutant] == "noticed") == (verdict.outcome != "ok"), mutant.name
+    assert {
+        ("swaps", "Write", "noticed"),
+        ("skips", "Program", "noticed"),
+        ("kept", "Parts", "noticed"),  # a constant, which TLC evaluates once
+        ("stays", "Sync", "differs"),
+        ("some", "Sync", "same"),
+        ("bound", "Sync", "same"),
+    } <= {(mutant.operator, mutant.definition, outcomes[mutant]) for mutant in found}
 
 
 ABSTRACT = """---- MODULE Abstract ----

@@ -14,6 +14,7 @@ lists stay what they are:
     stays        one part of `[f EXCEPT !.x = e]` stays as it is
     some         `\\A` becomes `\\E`: one element where all are meant
     skips        a step is followed by the one after the next
+    swaps        two steps that follow each other are taken in the other order
     garbage      what an update assigns becomes a model value that belongs to no type
 
 Only what the behaviour is made of is mutated. A definition that a property uses as well is left
@@ -23,7 +24,7 @@ alone, unless it is an action: otherwise the yardstick would change with what it
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from lychgate_tools.tlc.sany import ACTION, STATE, TEMPORAL, Definition, Node, Parsed, Place
@@ -32,8 +33,8 @@ GARBAGE = "LychgateGarbage"
 _CONJUNCTIONS = ("$ConjList", "\\land")
 _FAIR = ("$WF", "$SF")
 _WIDER = {"<": "<=", ">": ">="}
-_HEADER = re.compile(r"^-{4,}\s*MODULE\s+\w+\s*-{4,}", re.M)
-_EXTENDS = re.compile(r"^EXTENDS\s+\w+(?:\s*,\s*\w+)*", re.M)
+HEADER = re.compile(r"^-{4,}\s*MODULE\s+\w+\s*-{4,}", re.M)
+EXTENDS = re.compile(r"^EXTENDS\s+\w+(?:\s*,\s*\w+)*", re.M)
 
 
 @dataclass(frozen=True)
@@ -44,6 +45,14 @@ class Mutant:
     definition: str
     place: Place
     text: str
+    within: Place | None = None  # the expression that begins with `place`, if that is none itself
+    also: tuple[tuple[Place, str], ...] = ()  # further replacements in the same module
+
+    @property
+    def edits(self) -> list[tuple[Place, str]]:
+        """All replacements, the last one first."""
+        found = [(self.place, self.text), *self.also]
+        return sorted(found, key=lambda edit: (edit[0].line, edit[0].column), reverse=True)
 
     @property
     def name(self) -> str:
@@ -51,7 +60,9 @@ class Mutant:
 
     def applied(self, modules: Mapping[str, str]) -> dict[str, str]:
         """The modules with this fault in them."""
-        source = replaced(modules[self.place.module], self.place, self.text)
+        source = modules[self.place.module]
+        for place, text in self.edits:
+            source = replaced(source, place, text)
         if self.operator == "garbage":
             source = _declared(source)
         return {**modules, self.place.module: source}
@@ -64,7 +75,7 @@ class Mutant:
 
 def _declared(source: str) -> str:
     """The source with the model value declared; done last, since it moves the lines below."""
-    head = _EXTENDS.search(source) or _HEADER.search(source)
+    head = EXTENDS.search(source) or HEADER.search(source)
     assert head is not None, "a module has a header"
     return f"{source[: head.end()]}\nCONSTANT {GARBAGE}\n{source[head.end() :]}"
 
@@ -77,9 +88,10 @@ def mutants(
 ) -> list[Mutant]:
     """All mutants of the behaviours, in an order that visits every definition early."""
     used = parsed.reachable(*behaviours)
-    yardstick = parsed.reachable(*properties)
+    actions = {uid for uid in used if parsed.definitions[uid].level == ACTION}
+    yardstick = parsed.reachable(*properties, without=actions)  # not what ENABLED looks into
     per_definition: list[list[Mutant]] = []
-    seen: set[tuple[Place, str]] = set()
+    seen: set[tuple[tuple[Place, str], ...]] = set()
     ordered = sorted(
         (parsed.definitions[uid] for uid in used),
         key=lambda one: (-one.level, one.place.module, one.place.line, one.place.column),
@@ -92,9 +104,9 @@ def mutants(
         if definition.place in shared and definition.level < ACTION:
             continue
         found = []
-        for mutant in _of(definition, modules, steps):
-            if (mutant.place, mutant.text) not in seen and _changes(mutant, modules):
-                seen.add((mutant.place, mutant.text))
+        for mutant in (*_of(definition, modules, steps), *_swapped(definition, ordered, steps)):
+            if tuple(mutant.edits) not in seen and _changes(mutant, modules):
+                seen.add(tuple(mutant.edits))
                 found.append(mutant)
         if found:
             per_definition.append(found)
@@ -178,15 +190,24 @@ def _quantified(
 ) -> Iterator[Mutant]:
     if node.name == "$BoundedForall" and text_at(modules, node.place).startswith("\\A"):
         sign = replace(node.place, end_line=node.place.line, end_column=node.place.column + 1)
-        yield _mutant("some", definition, sign, "\\E")
+        yield Mutant("some", definition.name, sign, "\\E", within=node.place)
 
 
 def _skipped(definition: Definition, node: Node, steps: Mapping[str, set[str]]) -> Iterator[Mutant]:
     """`steps` says which labels the action at a label leads to."""
-    if definition.level == ACTION and node.kind == "StringNode" and node.name in steps:
+    if definition.level == ACTION and _is_string(node) and node.name in steps:
         if node.name not in _guarded(definition):
             for after in sorted(steps[node.name] - {node.name})[:1]:
                 yield _mutant("skips", definition, node.place, f'"{after}"')
+    for target in _row(node)[1:]:
+        for after in sorted(steps.get(target.name, set()) - {target.name})[:1]:
+            yield _mutant("skips", definition, target.place, f'"{after}"')
+
+
+def _row(node: Node) -> list[Node]:
+    """In a program table, `step = "label" -> [ok |-> "next", …]`: the label, then the others."""
+    is_row = [part.name for part in node.operands] == ["=", "$RcdConstructor"]
+    return [part for part in node.walk() if _is_string(part)] if is_row else []
 
 
 def _guarded(definition: Definition) -> set[str]:
@@ -200,7 +221,7 @@ def _guarded(definition: Definition) -> set[str]:
     }
 
 
-def _steps(definitions: Iterable[Definition]) -> dict[str, set[str]]:
+def _steps(definitions: Sequence[Definition]) -> dict[str, set[str]]:
     """Label -> labels that its action mentions besides: where the program goes from there."""
     found: dict[str, set[str]] = {}
     for definition in definitions:
@@ -208,15 +229,59 @@ def _steps(definitions: Iterable[Definition]) -> dict[str, set[str]]:
             said = {node.name for node in definition.body.walk() if node.kind == "StringNode"}
             for label in here:
                 found.setdefault(label, set()).update(said - here)
+    rows = (_row(node) for definition in definitions for node in definition.body.walk())
+    found |= {row[0].name: {node.name for node in row[1:]} for row in rows if row}
     return {label: after & found.keys() for label, after in found.items()}
 
 
+def _is_string(node: Node) -> bool:
+    """SANY calls the name of a record's field a string, too. That one has no quotes."""
+    return node.kind == "StringNode" and node.place.end_column - node.place.column > len(node.name)
+
+
+def _swapped(
+    first: Definition, definitions: Iterable[Definition], steps: Mapping[str, set[str]]
+) -> Iterator[Mutant]:
+    """`first` leads from label a to b, and another action from b to c. They change places."""
+    a = _label(first)
+    if a is None:
+        return
+    for second in definitions:
+        b = _label(second)
+        if b is None or second.place.module != first.place.module:
+            continue
+        if any(node.name == b.name for node in _onward(first, steps)):
+            for c in [node for node in _onward(second, steps) if node.name != a.name][:1]:
+                edits = [(b, a)]
+                edits += [(node, c) for node in _onward(first, steps) if node.name == b.name]
+                edits += [(node, b) for node in _onward(second, steps) if node.name == c.name]
+                also = tuple((old.place, f'"{new.name}"') for old, new in edits)
+                yield Mutant("swaps", first.name, a.place, f'"{b.name}"', also=also)
+
+
+def _onward(definition: Definition, steps: Mapping[str, set[str]]) -> list[Node]:
+    """The labels that an action may go to."""
+    labels = steps.keys() - _guarded(definition)
+    return [node for node in definition.body.walk() if _is_string(node) and node.name in labels]
+
+
+def _label(definition: Definition) -> Node | None:
+    """The string of an action that begins with `pc = "label"`."""
+    guard = definition.body
+    while guard.kind == "LetInNode" or guard.name in _CONJUNCTIONS:
+        guard = guard.operands[0]
+    if definition.level == ACTION and (guard.name, guard.level) == ("=", STATE):
+        return guard.operands[1] if _is_string(guard.operands[1]) else None
+    return None
+
+
 def _disabled(definition: Definition) -> Iterator[Mutant]:
-    if definition.level == ACTION and definition.body.name in _CONJUNCTIONS:
-        for part in definition.body.operands:
-            if part.level == STATE:
-                yield _mutant("never", definition, part.place, "FALSE")
-                return
+    body = definition.body
+    while body.kind == "LetInNode":
+        body = body.operands[0]
+    if body.level == ACTION and body.name in _CONJUNCTIONS:
+        for guard in [part for part in body.operands if part.level == STATE][:1]:
+            yield _mutant("never", definition, guard.place, "FALSE")
 
 
 def _mutant(operator: str, definition: Definition, place: Place, text: str) -> Mutant:
@@ -224,11 +289,12 @@ def _mutant(operator: str, definition: Definition, place: Place, text: str) -> M
 
 
 def _changes(mutant: Mutant, modules: Mapping[str, str]) -> bool:
-    """Whether the text differs at all; `x' = x` frozen is no fault."""
+    """Whether the text differs at all; `x' = x` frozen is no fault. For an `@`, SANY gives the
+    place of its whole `!.x = e`, which cannot be replaced."""
     if mutant.place.module not in modules:
         return False
     before = " ".join(text_at(modules, mutant.place).split())
-    return before != mutant.text
+    return before != mutant.text and not before.startswith("!")
 
 
 def text_at(modules: Mapping[str, str], place: Place) -> str:

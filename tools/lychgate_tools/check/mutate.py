@@ -14,10 +14,13 @@ written reason why it makes no difference:
     [models]                                      # what to try if no configuration is named
     Lock = "Lock.cfg models/LockLive.cfg"
 
+    [given]                                       # modules that it extends and that stay whole
+    Lock = "FileSystem"
+
 A mutant with the very state graph of the specification is equivalent, and no survivor: no property
 could tell the two apart. That holds for the configuration that was run. So name several
 (`My.tla A.cfg B.cfg`), which together take every action. A mutant is tried with each one until a
-property notices it or a reason explains it. What none of them takes is printed as `never`.
+property notices it or a reason explains it. A mutant that none of them reaches is a survivor.
 
 An abstract module says what others may do, so most of its survivors are steps that nobody misses
 there. The modules that refine it do: `Abstract.tla Abstract.cfg Concrete.tla Concrete.cfg` tries a
@@ -29,23 +32,23 @@ The control run comes first: the specification as it is must pass.
 from __future__ import annotations
 
 import argparse
-import contextlib
-import hashlib
+import json
 import re
-import tempfile
 import time
 import tomllib
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from contextlib import closing
+from dataclasses import dataclass, field
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
+from lychgate_tools.check import switches
 from lychgate_tools.check.models import Limits, default_jobs, in_parallel
 from lychgate_tools.check.mutants import Mutant, mutants, text_at
 from lychgate_tools.check.options import duration, memory, positive
 from lychgate_tools.check.spec_dir import read
 from lychgate_tools.tlc import cfg, sany, toolchain
-from lychgate_tools.tlc.output import Verdict
 from lychgate_tools.tlc.runner import Runner, Task
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, seconds, table
 
@@ -54,8 +57,8 @@ EXAMPLE = """lychgate mutate My.tla My.cfg Live.cfg
 REASONS = "survivors.toml"
 _LIVE = ("$WF", "$SF", "<>", "~>", "\\leadsto")
 _PATIENCE, _PATIENCE_MIN_S = 5.0, 30.0  # a mutant may take so many times as long as the control
-_LOOP = re.compile(rb"(-?\d+) -> \1\b")
-_SETTLED = ("noticed", "explained")
+_ALIKE = ("same", "unreached")
+_GLANCE = 100  # states of its own, after which the written reason of a mutant is believed
 _SHOWN = 90  # columns of a mutant's name
 
 
@@ -71,47 +74,49 @@ class Pass:
     deadlock: bool
     limits: Limits
 
-    def task(self, graph: str, mutant: Mutant | None = None) -> Task:
-        """Without liveness TLC writes the state graph to `graph`."""
+    def task(self, timeout_s: float | None, mutant: Mutant | None = None) -> Task:
+        """Without symmetry and view: they merge states, and a mutant need not respect that."""
         return Task(
             modules=mutant.applied(self.modules) if mutant else self.modules,
             root=self.root,
-            config=self.config.checking(frozenset(self.names)),
+            config=self.config.without("SYMMETRY", "VIEW").checking(frozenset(self.names)),
             liveness=self.live,
             deadlock=self.deadlock,
             coverage=False,
             memory=self.limits.memory,
-            timeout_s=self.limits.timeout_s,
+            timeout_s=timeout_s,
             lenient=True,
-            extra=() if self.live else ("-dump", "dot,actionlabels", graph),
         )
 
 
-@dataclass(frozen=True)
+@dataclass
 class Tried:
+    """One mutant, and what each pass has made of it."""
+
     name: str
     place: str
-    verdict: Verdict
-    same: bool  # the state graph is that of the control
     reason: str
+    outcomes: set[str] = field(default_factory=set)  # as in `switches.outcomes`
+    noticed_by: str = ""
+    alike: set[cfg.Config] = field(default_factory=set)  # same graph and fairness: equally live
+    late: bool = False  # some pass has ended before its turn
 
     @property
     def said(self) -> str:
         """What became of it: `noticed`, `equivalent`, `explained`, `survived`, `undecided`."""
-        if self.verdict.outcome == "violates" or self.verdict.kind == "evaluation":
+        if "noticed" in self.outcomes:
             return "noticed"
-        if self.verdict.outcome != "ok":
+        if self.late:
             return "undecided"
-        if self.same and not self.name.startswith("never"):
+        if self.outcomes - {"unreached"} == {"same"} and not self.name.startswith("never"):
             return "equivalent"
-        return "explained" if self.reason else "survived"
+        if self.reason:
+            return "explained"
+        return "undecided" if "endless" in self.outcomes else "survived"
 
-    def after(self, earlier: Tried | None) -> Tried:
-        """This result together with those of the passes before it."""
-        if earlier is None or self.said == "noticed":
-            return self
-        verdict = self.verdict if earlier.verdict.outcome == "ok" else earlier.verdict
-        return replace(self, verdict=verdict, same=self.same and earlier.same)
+    @property
+    def settled(self) -> bool:
+        return self.said in ("noticed", "explained") and bool(self.outcomes - {*_ALIKE})
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -124,6 +129,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--only", action="append", metavar="NAME", help="break this definition only (repeatable)"
+    )
+    parser.add_argument(
+        "--resume", metavar="FILE", help="skip the mutants that this --json report calls noticed"
+    )
+    parser.add_argument(
+        "--states",
+        type=positive,
+        default=20_000,
+        metavar="N",
+        help="leave a mutant undecided after so many new states (default: 20000)",
     )
     parser.add_argument("--no-deadlock", action="store_true", help="a deadlock is no error")
     parser.add_argument(
@@ -139,6 +154,7 @@ def run(args: argparse.Namespace) -> int:
     notes = _notes(path.parent)
     usual = [str(path.parent / word) for word in notes.get("models", {}).get(path.stem, "").split()]
     models = _models(path, args.config or usual)
+    earlier = _noticed_in(Path(args.resume)) if args.resume else {}
     started = time.monotonic()
     with Runner(toolchain.find()) as runner, Progress("mutants", unit="mutants") as progress:
         parsed = {root: sany.parse(runner.tools, modules, root) for root in dict(models)}
@@ -149,6 +165,7 @@ def run(args: argparse.Namespace) -> int:
             mutant
             for mutant in mutants(parsed[path.stem], modules, behaviours, checked)
             if mutant.operator != "garbage" and (not args.only or mutant.definition in args.only)
+            if mutant.place.module not in notes.get("given", {}).get(path.stem, "").split()
         ]
         if not found:
             raise UserError(f"{path}: nothing to break there", ExitCode.USAGE)
@@ -160,13 +177,14 @@ def run(args: argparse.Namespace) -> int:
             for names in [tuple(it for it in config.checked if _is_live(parsed[root], it) == live)]
             if names or not live
         ]
-        trial = Trial(runner, passes, _reasons(notes), started + args.budget, progress)
-        tried, late = trial.all(found)
-    report = _report(tried, late, time.monotonic() - started)
+        tried = _untried(found, modules, notes, earlier)
+        for one in passes:  # those with liveness last, since they cost most
+            Trial(runner, tried, args.states, started + args.budget, progress).run(one)
+    report = _report(list(tried.values()), time.monotonic() - started)
     if args.json:
         print_json(report)
     else:
-        _print(tried, report)
+        _print(list(tried.values()), report)
     return int(report["exit_code"])
 
 
@@ -195,78 +213,93 @@ class Trial:
     """Passes one after another, each with the mutants that nothing has noticed or explained yet."""
 
     runner: Runner
-    passes: Sequence[Pass]  # those with liveness last, since they cost most
-    reasons: Sequence[tuple[re.Pattern[str], str]]
+    tried: dict[Mutant, Tried]
+    states: int  # that a mutant may have and the specification has not
     deadline: float
     progress: Progress
 
-    def all(self, found: Sequence[Mutant]) -> tuple[list[Tried], int]:
-        """What became of each mutant, and how many the deadline kept from some pass."""
-        tried: dict[Mutant, Tried] = {}
-        late: set[Mutant] = set()
-        alike: dict[cfg.Config, set[Mutant]] = {}  # same graph and fairness: equally live
-        for one in self.passes:
-            left = [it for it in found if it not in tried or tried[it].said not in _SETTLED]
-            todo = [it for it in left if not (one.live and it in alike.get(one.config, ()))]
-            now = self._try(one, todo) if time.monotonic() < self.deadline else {}
-            late |= set(todo) - now.keys()
-            tried |= {mutant: result.after(tried.get(mutant)) for mutant, result in now.items()}
-            if not one.live:
-                alike[one.config] = {mutant for mutant, result in now.items() if result.same}
-        return [tried[mutant] for mutant in found if mutant in tried], len(late)
-
-    def _try(self, one: Pass, todo: Sequence[Mutant]) -> dict[Mutant, Tried]:
-        """Each of these mutants in one pass, a share of them in each Java process."""
-        results: dict[Mutant, Tried] = {}
-        one, control = self._control(one)
+    def run(self, one: Pass) -> None:
+        """One pass, a share of the mutants in each Java process."""
+        todo = [
+            mutant
+            for mutant, it in self.tried.items()
+            if not it.settled
+            and (one.config not in it.alike if one.live else mutant.operator != "unfair")
+        ]
+        left = set(todo)
 
         def share(mine: Sequence[Mutant]) -> None:
-            with _place() as graph:
-                tasks = (one.task(graph, it) for it in mine if time.monotonic() < self.deadline)
-                for mutant, run in zip(mine, self.runner.run_series(tasks), strict=False):
-                    fair = mutant.operator != "unfair"
-                    same = fair and run.verdict.outcome == "ok" and _digest(graph) == control
-                    name = _name(mutant, one.modules)
-                    known = f"{mutant.place.module} {name}"
-                    fit = (why for pattern, why in self.reasons if pattern.fullmatch(known))
-                    place, reason = str(mutant.place), next(fit, "")
-                    results[mutant] = Tried(name, place, run.verdict, same, reason)
+            for mutant, outcome, by in (self._liveness if one.live else self._safety)(one, mine):
+                left.remove(mutant)
+                self.tried[mutant].outcomes.add(outcome)
+                self.tried[mutant].noticed_by = by
+                if outcome in _ALIKE:
+                    self.tried[mutant].alike.add(one.config)
 
-        jobs = one.limits.jobs
-        shares = [todo[start::jobs] for start in range(jobs)]
-        self.progress.total = len(todo)
-        in_parallel(
-            share, shares, jobs, self.runner, lambda: self.progress.update(len(results), "")
-        )
-        return results
+        def tick() -> None:
+            self.progress.update(len(todo) - len(left), "")
 
-    def _control(self, one: Pass) -> tuple[Pass, str]:
-        """The specification as it is: how long its mutants may take, and its state graph."""
-        with _place() as graph:
-            run = self.runner.run(one.task(graph))
-            if run.verdict.outcome != "ok":
-                said = f"{run.verdict.said} ({run.verdict.detail})"
-                raise UserError(f"{one.root} as it is: {said}: fix that first", ExitCode.SHORT)
-            patience = max(_PATIENCE_MIN_S, _PATIENCE * run.seconds)
-            return replace(one, limits=replace(one.limits, timeout_s=patience)), _digest(graph)
+        if todo and time.monotonic() < self.deadline:
+            jobs = min(one.limits.jobs, len(todo))
+            self.progress.total = len(todo)
+            in_parallel(share, [todo[at::jobs] for at in range(jobs)], jobs, self.runner, tick)
+        for mutant in left:
+            self.tried[mutant].late = True
+
+    def _safety(self, one: Pass, mine: Sequence[Mutant]) -> Iterator[tuple[Mutant, str, str]]:
+        task = one.task(self.deadline - time.monotonic())
+        states = {it: _GLANCE if self.tried[it].reason else self.states for it in mine}
+        with closing(switches.outcomes(self.runner, task, states)) as results:
+            if next(results, None) == (None, "same", ""):
+                yield from ((mutant, outcome, by) for mutant, outcome, by in results if mutant)
+            elif time.monotonic() < self.deadline:
+                self._control(one)
+                raise UserError(
+                    f"{one.root} holds, but TLC fails with the mutants in it: "
+                    "give it more --memory, or choose definitions with --only"
+                )
+
+    def _liveness(self, one: Pass, mine: Sequence[Mutant]) -> Iterator[tuple[Mutant, str, str]]:
+        patience_s = max(_PATIENCE_MIN_S, _PATIENCE * self._control(one))
+        for mutant in takewhile(lambda _: time.monotonic() < self.deadline, mine):
+            verdict = self.runner.run(one.task(patience_s, mutant)).verdict
+            if verdict.outcome == "violates" or verdict.kind == "evaluation":
+                yield mutant, "noticed", verdict.violated or verdict.kind or " or ".join(one.names)
+            else:
+                yield mutant, "differs" if verdict.outcome == "ok" else "endless", ""
+
+    def _control(self, one: Pass) -> float:
+        """Plain TLC on the specification as it is. Returns the seconds that it took."""
+        run = self.runner.run(one.task(None))
+        if run.verdict.outcome != "ok":
+            said = f"{run.verdict.said} ({run.verdict.detail})"
+            raise UserError(f"{one.root} as it is: {said}: fix that first", ExitCode.SHORT)
+        return run.seconds
 
 
-@contextlib.contextmanager
-def _place() -> Iterator[str]:
-    """Where TLC may write a state graph."""
-    with tempfile.TemporaryDirectory(prefix="lychgate-mutate-") as place:
-        yield f"{place}/graph"
+def _untried(
+    found: Sequence[Mutant], modules: dict[str, str], notes: dict[str, Any], earlier: dict[str, str]
+) -> dict[Mutant, Tried]:
+    """Each mutant with its written reason, and with what has noticed it in an earlier run."""
+    reasons = _reasons(notes)
+    tried = {}
+    for mutant in found:
+        name = _name(mutant, modules)
+        fit = (why for known, why in reasons if known.fullmatch(f"{mutant.place.module} {name}"))
+        outcomes = {"noticed"} if name in earlier else set()
+        place, reason = str(mutant.place), next(fit, "")
+        tried[mutant] = Tried(name, place, reason, outcomes, earlier.get(name, ""))
+    return tried
 
 
-def _digest(graph: str) -> str:
-    """Tells state graphs apart: TLC writes equal ones in the same order. Neither steps that change
-    nothing nor second ways to a state count. A pass with liveness writes no graph."""
-    digest = hashlib.sha256()
-    with contextlib.suppress(FileNotFoundError), Path(f"{graph}.dot").open("rb") as lines:
-        for line in dict.fromkeys(lines):
-            if _LOOP.match(line) is None:
-                digest.update(line)
-    return digest.hexdigest()
+def _noticed_in(report: Path) -> dict[str, str]:
+    """By name, what has noticed the mutants of a report. All mutants of that name must be."""
+    try:
+        rows = json.loads(read(report))["mutants"]
+        others = {row["mutant"] for row in rows if row["outcome"] != "noticed"}
+        return {row["mutant"]: row["noticed_by"] for row in rows if row["mutant"] not in others}
+    except (ValueError, KeyError, TypeError) as error:
+        raise UserError(f"{report} is no report of mutate --json", ExitCode.USAGE) from error
 
 
 def _name(mutant: Mutant, modules: dict[str, str]) -> str:
@@ -296,22 +329,23 @@ def _reasons(notes: dict[str, Any]) -> list[tuple[re.Pattern[str], str]]:
     return found
 
 
-def _report(tried: Sequence[Tried], left: int, took_s: float) -> dict[str, Any]:
+def _report(tried: Sequence[Tried], took_s: float) -> dict[str, Any]:
     said = {one.said for one in tried}
-    code = ExitCode.INCONCLUSIVE if left or "undecided" in said else ExitCode.OK
+    code = ExitCode.INCONCLUSIVE if "undecided" in said else ExitCode.OK
     if "survived" in said:
         code = ExitCode.SHORT
     return {
         "schema": "lychgate-mutate-1",
         "exit_code": int(code),
         "seconds": round(took_s, 1),
-        "not_tried": left,
+        "not_tried": sum(one.late and one.said == "undecided" for one in tried),
         "mutants": [
             {
                 "mutant": one.name,
                 "place": one.place,
                 "outcome": one.said,
-                "noticed_by": one.verdict.violated,
+                "noticed_by": one.noticed_by,
+                "reached": one.outcomes != {"unreached"},
                 "reason": one.reason,
             }
             for one in tried
@@ -332,7 +366,7 @@ def _print(tried: Sequence[Tried], report: dict[str, Any]) -> None:
     print(f"{len(tried)} mutants in {seconds(report['seconds'])}: {told}")
     if report["not_tried"]:
         late = report["not_tried"]
-        why = "the budget ended first"
+        why = "the budget or the memory ended first"
         print(colour(f"{late} were not tried with every configuration: {why}", "note"))
     if survivors:
         print(f"for each survivor: a property that notices it, or a reason in {REASONS}")

@@ -72,6 +72,9 @@ class Config:
             lines.append(f"{head}\n{text}")
         return "\n".join(lines) + "\n"
 
+    def without(self, *heads: str) -> Config:
+        return Config(tuple(section for section in self.sections if section[0] not in heads))
+
     def unsound(self, liveness: bool) -> str:
         """Why the answer of TLC could be wrong, or nothing. Measured, see the spec tour."""
         if not liveness:

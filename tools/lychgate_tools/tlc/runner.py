@@ -32,7 +32,7 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
@@ -134,6 +134,16 @@ class Runner:
             if java is not None:
                 self._close(java)
 
+    def lines(self, task: Task, program: Sequence[str]) -> Generator[str, None, None]:
+        """What another Java class of this folder prints, until it ends or the time is over."""
+        java = self._open(task, program)
+        timer = _timer(java.child, task.timeout_s, threading.Event())
+        try:
+            yield from java.child.stdout or ()
+        finally:
+            timer.cancel()
+            self._close(java)
+
     def _run_in(
         self, java: _Java, task: Task, on_progress: Callable[[int], None] | None
     ) -> Run:
@@ -164,10 +174,10 @@ class Runner:
         liveness = None if task.lenient else task.liveness
         return judge(output, code, stderr, liveness, only)
 
-    def _open(self, task: Task) -> _Java:
+    def _open(self, task: Task, program: Sequence[str] = ("Series",)) -> _Java:
         """Start Java with a private directory for its files."""
         private = Path(tempfile.mkdtemp(prefix="lychgate-tlc-"))
-        (private / "spec").mkdir()
+        _lay_out(private, task)
         command = [
             str(self.tools.java),
             "-Xss8m",
@@ -182,7 +192,7 @@ class Runner:
             f"-Duser.home={private}",
             "-cp",
             f"{self.tools.jar}{os.pathsep}{Path(__file__).parent}",
-            "Series",
+            *program,
         ]
         stderr = (private / "stderr").open("w+", encoding="utf-8", errors="replace")
         with self._guard:
@@ -240,8 +250,8 @@ class _Java:
 
     def begin(self, task: Task) -> None:
         self.idle = False
-        place(self.private / "spec", task.modules)
-        (self.private / "spec" / "MODEL.cfg").write_text(task.config, encoding="utf-8")
+        if self.runs:
+            _lay_out(self.private, task)
         self.runs += 1
         meta = str(self.private / f"meta{self.runs}")
         words = ["-tool", "-metadir", meta, "-fp", "0", "-workers", "1", "-checkpoint", "0"]
@@ -279,6 +289,11 @@ class _Java:
         """What Java has written to stderr."""
         self.stderr.seek(0)
         return self.stderr.read()
+
+
+def _lay_out(private: Path, task: Task) -> None:
+    place(private / "spec", task.modules)
+    (private / "spec" / "MODEL.cfg").write_text(task.config, encoding="utf-8")
 
 
 def place(directory: Path, modules: Mapping[str, str]) -> None:

@@ -11,7 +11,7 @@ import shutil
 import subprocess
 import tempfile
 import xml.etree.ElementTree as ElementTree
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -89,13 +89,14 @@ class Parsed:
                 return uid
         return None
 
-    def reachable(self, *names: str) -> set[str]:
-        """The ids of all definitions that `names` use, themselves included."""
+    def reachable(self, *names: str, without: Collection[str] = ()) -> set[str]:
+        """The ids of all definitions that `names` use, themselves included. The search stops at
+        the ids of `without`."""
         seen: set[str] = set()
         todo = [uid for uid in map(self._uid, names) if uid is not None]
         while todo:
             uid = todo.pop()
-            if uid in seen or uid not in self.definitions:
+            if uid in seen or uid in without or uid not in self.definitions:
                 continue
             seen.add(uid)
             todo.extend(node.uid for node in self.definitions[uid].body.walk() if node.uid)
