@@ -46,7 +46,8 @@
 (***************************************************************************)
 EXTENDS Lock
 
-CONSTANT Store   \* "new": nothing exists; "ready": one record, all durable; "torn": and a fragment
+CONSTANT Store   \* "new": nothing exists; "ready": one record, all durable; "torn": and a fragment;
+                 \* "gone": the mark is clean, and somebody has deleted the live file
 
 Data(w, f) == DataFd[w][f]
 Staging(w, f) == StagingFd[w][f]
@@ -73,8 +74,8 @@ Unwind(w, f, dataOpen, stagingOpen) ==
 (* any mark untrusted, whatever it says.  So without a Remount in the      *)
 (* budget its durable value is not tracked.                                *)
 (***************************************************************************)
-Clean == <<"clean">>
-Dirty == <<"dirty">>
+Clean == <<Id(<<"clean">>)>>
+Dirty == <<Id(<<"dirty">>)>>
 WriteMark(w, mark) ==
   LET i == fs.fd[lock[w]]
       m == <<mark, << >> >>
@@ -357,8 +358,8 @@ AllGone ==
   /\ pc' = [w \in Workers |-> [f \in Fibers |-> "down"]]
   /\ job' = [w \in Workers |-> [f \in Fibers |-> NoJob]]
   /\ flag' = [w \in Workers |-> ""]
-  /\ lock' = [w \in Workers |-> ""]
-  /\ inherited' = [w \in Workers |-> ""]
+  /\ lock' = [w \in Workers |-> None]
+  /\ inherited' = [w \in Workers |-> None]
   /\ UNCHANGED known
 
 HostCrash == /\ AllGone
@@ -373,7 +374,7 @@ Remount == /\ AllGone
 InitialFs ==
   LET lines == Line("a") \o (IF Store = "torn" THEN <<Front["b"]>> ELSE << >>)
       file(c) == [mem |-> c, want |-> <<c, << >> >>, disk |-> {<<c, << >> >>}]
-      dir == [live |-> 1, tmp |-> 0, lock |-> 2]
+      dir == [live |-> IF Store = "gone" THEN 0 ELSE 1, tmp |-> 0, lock |-> 2]
   IN  IF Store = "new" THEN FsEmpty
       ELSE [FsEmpty EXCEPT !.ino[1] = file(lines), !.ino[2] = file(Clean),
                            !.dir = dir, !.dirs = {dir}, !.dwant = dir]
@@ -465,9 +466,66 @@ ListingIsComplete ==
          /\ Inside(w, f) /\ flag'[w] = "" => Abstract!Lists(SetOf(job'[w][f].there))
          /\ pc[w][f] = "CloseData" => job[w][f].buf = job[w][f].there]_vars
 
+-----------------------------------------------------------------------------
+(***************************************************************************)
+(* What must happen, and not only what must not.                           *)
+(***************************************************************************)
+\* The live file changes only under a mark that is set (D32).
+ChangesAreMarked ==
+  \A w \in Workers, f \in Fibers :
+    pc[w][f] \in {"TruncateTail", "AppendRecord", "FsyncData", "RenameStaging", "FsyncDir"} =>
+      FsContent(fs, lock[w]) # Clean
+
+\* A clean mark spares the next call its copy, unless the host has crashed since (D32).
+Leaves(w, f, l) == pc[w][f] = l /\ pc'[w][f] # l /\ UNCHANGED left
+MarkIsBelieved ==
+  [][/\ left'.crashes < left.crashes => FsSeen(fs', "lock") # Clean
+     /\ \A w \in Workers, f \in Fibers : Leaves(w, f, "ReadMark") =>
+          (FsContent(fs, lock[w]) = Clean <=> pc'[w][f] = "Unlock" \/ job'[w][f].clean)]_vars
+
+\* No system call is made in vain, and a call that gives the lock back has used up its locals.
+StepsHaveWork ==
+  \A w \in Workers, f \in Fibers :
+    LET j == job[w][f]
+        l == pc[w][f]
+    IN  /\ l = "CloseData" => IsOpen(Data(w, f))
+        /\ l = "CloseStaging" => IsOpen(Staging(w, f))
+        /\ l = "CreateStaging" => ~IsOpen(Staging(w, f)) /\ j.mode # ""
+        /\ l = "UnlinkStaging" => FsExists(fs, "tmp")
+        /\ l = "WriteStaging" => j.buf # << >>
+        /\ l = "TruncateTail" => Torn(FsContent(fs, Data(w, f)))
+        /\ l \in {"ReadTail", "ReadLive"} => FsContent(fs, Data(w, f)) # << >>
+        /\ l = "Unlock" => /\ j.size = 0 /\ j.buf = << >> /\ ~j.clean /\ ~j.found
+                           /\ j.op # "list" => j.end = 0
+
+\* A copy begins in a new file, and is published or unlinked once it is closed (D12, D29).
+StagingIsTidy ==
+  [][\A w \in Workers, f \in Fibers :
+       /\ ~IsOpen(Staging(w, f)) /\ IsOpen(Staging(w, f))' => ~FsExists(fs, "tmp")
+       /\ IsOpen(Staging(w, f)) /\ ~IsOpen(Staging(w, f))' =>
+            pc'[w][f] \in {"RenameStaging", "UnlinkStaging", "down"}
+       /\ Leaves(w, f, "UnlinkStaging") => ~FsExists(fs', "tmp")]_vars
+
+\* A call that ends well settles what its caller knows: of its record, or of failed adds (D17, D29).
+CallsAreAnswered ==
+  [][\A w \in Workers, f \in Fibers : Leaves(w, f, "Unlock") /\ ~job[w][f].err =>
+       /\ job[w][f].op = "add" => known'[job[w][f].rec] = "present"
+       /\ job[w][f].op = "remove" => known'[job[w][f].rec] = "absent"
+       /\ job[w][f].op = "list" => Abstract!Looked]_vars
+
+\* Inside, the next step can be taken, and the only way out is Unlock (D10).
+CanGoOn ==
+  \A w \in Workers, f \in Fibers :
+    Inside(w, f) => ENABLED ((DeadStep(w, f) \/ Unlock(w, f)) /\ pc'[w][f] # pc[w][f])
+LeavesByUnlock ==
+  [][\A w \in Workers, f \in Fibers :
+       Inside(w, f) /\ ~Inside(w, f)' => pc[w][f] = "Unlock" \/ pc'[w][f] = "down"]_vars
+
 THEOREM DeadSpec => [](DeadTypeOK /\ MutualExclusion /\ HolderKeepsLock)
 THEOREM DeadSpec => [](AcknowledgedSurvives /\ AbsentStaysAbsent /\ NoGhostWrite)
 THEOREM DeadSpec => TimeoutHarmless /\ EarlierIntact /\ AbstractSpec
 THEOREM DeadSpec => ListingIsComplete /\ MarkIsCleared
 THEOREM FairDeadSpec => CallEnds /\ LockFreed
+THEOREM DeadSpec => [](ChangesAreMarked /\ StepsHaveWork /\ CanGoOn)
+THEOREM DeadSpec => MarkIsBelieved /\ StagingIsTidy /\ LeavesByUnlock /\ CallsAreAnswered
 =============================================================================

@@ -77,11 +77,14 @@ vars == <<fs, pc, mark, me, left, may, given, hurt>>
 
 Seqs == 1..SeqMax
 GenMax == OpenMax + CompactMax
-D(n) == <<"0", "1", "2", "3", "4", "5", "6", "7", "8", "9">>[n + 1]
 
-SegName(g, n) == "g" \o D(g) \o "s" \o D(n)
 Places == (0..GenMax) \X (1..SegMax)
-Metas == {"manifest", "manifest.tmp", "format", "format.tmp"}
+SegNames == [g \in 0..GenMax |-> [n \in 1..SegMax |-> Id(<<"g", g, "s", n>>)]]
+SegName(g, n) == SegNames[g][n]
+ManifestFile == Id(<<"manifest">>)
+FormatFile == Id(<<"format">>)
+Tmp(name) == Id(<<name, ".tmp">>)
+Metas == {ManifestFile, Tmp(ManifestFile), FormatFile, Tmp(FormatFile)}
 AllNames == Metas \cup {SegName(p[1], p[2]) : p \in Places}
 AllFds == {"seg", "new", "meta"}
 
@@ -89,14 +92,15 @@ AllFds == {"seg", "new", "meta"}
 Live == {"p", "c", "x", "y"}
 States == Live \cup {"-"}   \* "-": not accepted yet, or acked
 
-ItemRec(s, t) == "i" \o D(s) \o t     \* enqueue, and every record of a snapshot
-EventRec(s, t) == "e" \o D(s) \o t    \* claim, retry, ack, quarantine
-ManRec(g, b, h) == "m" \o D(g) \o D(b) \o D(h)   \* generation, cells, high-water mark
+ItemRec(s, t) == Id(<<"i", s, t>>)     \* enqueue, and every record of a snapshot
+EventRec(s, t) == Id(<<"e", s, t>>)    \* claim, retry, ack, quarantine
+ManRec(g, b, h) == Id(<<"m", g, b, h>>)   \* generation, cells, high-water mark
+Marker == Id(<<"F">>)
 
 LogRecords == UNION {{ItemRec(s, t), EventRec(s, t)} : s \in Seqs, t \in States}
 Numbers == (0..GenMax) \X (0..(2 * Room * SegMax)) \X (0..SeqMax)
 ManRecords == {ManRec(m[1], m[2], m[3]) : m \in Numbers}
-AllRecords == LogRecords \cup ManRecords \cup {"F"}
+AllRecords == LogRecords \cup ManRecords \cup {Marker}
 
 Meaning == [r \in LogRecords |-> CHOOSE m \in Seqs \X States :
                                    r \in {ItemRec(m[1], m[2]), EventRec(m[1], m[2])}]
@@ -143,7 +147,7 @@ Content(f, n) == f.ino[f.dir[n]].mem
 Present(f) == {p \in Places : f.dir[SegName(p[1], p[2])] # 0}
 
 LogView(f, m) ==
-  LET present == {n \in 1..SegMax : <<m[1], n>> \in Present(f)}
+  LET present == {n \in 1..SegMax : f.dir[SegName(m[1], n)] # 0}
       k == Cardinality(present)
       cs == [n \in present |-> Content(f, SegName(m[1], n))]
       rs == Joined(cs, k)
@@ -161,14 +165,14 @@ LogView(f, m) ==
 
 \* The record of the manifest, if that is what the file holds.
 ManifestOf(f) ==
-  LET c == IF f.dir["manifest"] = 0 THEN << >> ELSE Content(f, "manifest")
+  LET c == IF f.dir[ManifestFile] = 0 THEN << >> ELSE Content(f, ManifestFile)
   IN  IF Len(c) = 2 /\ IsRec(c, 2) /\ RecordOf[c[2]] \in ManRecords
       THEN {Manifest[RecordOf[c[2]]]} ELSE {}
 
 \* What an open would make of the directory.  No segment exists before the marker is durable.
 Found(f) ==
-  IF f.dir["format"] = 0 THEN Nothing(IF Present(f) = {} THEN "fresh" ELSE "corrupt")
-  ELSE IF Content(f, "format") # Line("F") \/ ManifestOf(f) = {} THEN Nothing("corrupt")
+  IF f.dir[FormatFile] = 0 THEN Nothing(IF Present(f) = {} THEN "fresh" ELSE "corrupt")
+  ELSE IF Content(f, FormatFile) # Line(Marker) \/ ManifestOf(f) = {} THEN Nothing("corrupt")
   ELSE LogView(f, CHOOSE m \in ManifestOf(f) : TRUE)
 
 -----------------------------------------------------------------------------
@@ -180,7 +184,7 @@ Found(f) ==
 (* for; man, the manifest that is confirmed; ev, the event being written.  *)
 (***************************************************************************)
 NoMemory == [gen |-> 0, segs |-> 0, last |-> 0, st |-> Absent, high |-> 0, trusted |-> FALSE,
-             new |-> 0, n |-> 0, why |-> "", man |-> "", ev |-> <<1, "-">>]
+             new |-> 0, n |-> 0, why |-> "", man |-> None, ev |-> <<1, "-">>]
 Load(v, m) == [m EXCEPT !.gen = v.gen, !.segs = v.segs, !.last = v.last, !.st = v.st,
                         !.high = v.high]
 
@@ -246,7 +250,7 @@ ListQueue ==
      \/ /\ pc = "poisoned" /\ Spend("opens")
         /\ me' = [NoMemory EXCEPT !.why = "open"]
   /\ fs' = FsCloseAll(fs, AllFds)
-  /\ Goto(IF fs.dir["format"] # 0 THEN "ReadMeta"
+  /\ Goto(IF fs.dir[FormatFile] # 0 THEN "ReadMeta"
           ELSE IF Present(fs) = {} /\ ~(pc = "ListQueue" /\ me.trusted) THEN "man.CreateMeta"
           ELSE "corrupt")
   /\ UNCHANGED <<mark, History>>
@@ -254,14 +258,14 @@ ListQueue ==
 \* The marker says that a manifest must be there (L10).
 ReadMeta ==
   /\ pc = "ReadMeta"
-  /\ Goto(IF Content(fs, "format") # Line("F") \/ ManifestOf(fs) = {} THEN "corrupt"
+  /\ Goto(IF Content(fs, FormatFile) # Line(Marker) \/ ManifestOf(fs) = {} THEN "corrupt"
           ELSE "ReadSegment")
   /\ UNCHANGED <<fs, mark, me, left, History>>
 
 \* All of the selected generation is validated before anything is cleaned.
 NewNumber(m) == [m EXCEPT !.new = 1 + Top({m.gen} \cup {p[1] : p \in Present(fs)})]
 Confirming(m) == [m EXCEPT !.why = "confirm", !.new = m.gen,
-                           !.man = RecordOf[Content(fs, "manifest")[2]]]
+                           !.man = RecordOf[Content(fs, ManifestFile)[2]]]
 ReadSegment ==
   /\ pc = "ReadSegment"
   /\ \E v \in {Found(fs)} :  \* bound, not defined: TLC's coverage repeats a definition at every use
@@ -326,10 +330,14 @@ IsEndKnown == \E m \in ManifestOf(fs) : m[2] \in {2 * Total - 1, 2 * Total}
 \* The manifest, then, at the end of an open that was not clean, the format marker: each in a new
 \* inode, put in place by a rename.
 Making == IF pc \in {"idle", "man.CreateMeta", "man.WriteMeta", "man.FsyncMeta", "man.RenameMeta"}
-          THEN "manifest" ELSE "format"
-Tmp(name) == name \o ".tmp"
-At(step) == pc \in {"man." \o step, "fmt." \o step}
-Onward(step) == Goto((IF Making = "manifest" THEN "man." ELSE "fmt.") \o step)
+          THEN ManifestFile ELSE FormatFile
+Labels == [CreateMeta |-> <<"man.CreateMeta", "fmt.CreateMeta">>,
+           WriteMeta |-> <<"man.WriteMeta", "fmt.WriteMeta">>,
+           FsyncMeta |-> <<"man.FsyncMeta", "fmt.FsyncMeta">>,
+           RenameMeta |-> <<"man.RenameMeta", "fmt.RenameMeta">>,
+           FsyncQueueDir |-> <<"man.FsyncQueueDir", "fmt.FsyncQueueDir">>]
+At(step) == pc = Labels[step][1] \/ pc = Labels[step][2]
+Onward(step) == Goto(Labels[step][IF Making = ManifestFile THEN 1 ELSE 2])
 Then(step) == Onward(step) /\ UNCHANGED me
 
 UnlinkMeta(out) ==
@@ -340,7 +348,7 @@ UnlinkMeta(out) ==
 
 CreateMeta(out) ==
   /\ \/ At("CreateMeta") /\ Outcome(out)
-     \/ ~IsEndKnown /\ Begins("closes", out)
+     \/ Begins("closes", out) /\ ~IsEndKnown
   /\ ~FsExists(fs, Tmp(Making))
   /\ IF out = "ok" THEN /\ fs' = FsCreate(fs, "meta", Tmp(Making)) /\ Onward("WriteMeta")
                         /\ me' = IF pc = "idle" THEN [me EXCEPT !.why = "end"] ELSE me
@@ -348,7 +356,7 @@ CreateMeta(out) ==
   /\ UNCHANGED <<mark, History>>
 
 MetaRecord ==
-  IF Making = "format" THEN "F" ELSE IF me.why = "confirm" THEN me.man
+  IF Making = FormatFile THEN Marker ELSE IF me.why = "confirm" THEN me.man
   ELSE IF me.why = "end" THEN ManRec(me.gen, 2 * Total - 1, me.high)
   ELSE ManRec(me.new, 2 * Len(Items(me.st)), me.high)
 
@@ -383,7 +391,7 @@ SyncsDir(out) ==
   IN  /\ \/ pc \in {"names.FsyncQueueDir", "grow.FsyncQueueDir", "man.FsyncQueueDir",
                    "fmt.FsyncQueueDir"} /\ Outcome(out)
          \/ pc = "clean" /\ Inactive(fs, me.gen) = {} /\ Outcome(out)
-         \/ Inactive(fs, me.gen) = {} /\ Compacts(out)
+         \/ Compacts(out) /\ Inactive(fs, me.gen) = {}
       /\ IF out # "ok" THEN fs' \in FsSyncDirFails(fs) /\ Poison /\ UNCHANGED History
          ELSE CASE pc \in {"clean", "idle"} ->
                      /\ fs' = f /\ Goto(Staging) /\ UNCHANGED History
@@ -488,7 +496,7 @@ Foreign(h) ==
            /\ h = "segment" => v.last > 0
            /\ h = "middle" => v.segs > 1
            /\ Spend("hurts")
-           /\ fs' = IF h = "manifest" THEN FsSyncDir(FsUnlink(fs, "manifest"))
+           /\ fs' = IF h = "manifest" THEN FsSyncDir(FsUnlink(fs, ManifestFile))
                     ELSE IF h = "segment" THEN FsSyncDir(FsUnlink(fs, SegName(v.gen, v.segs)))
                     ELSE IF h = "all" THEN FsEmpty
                     ELSE [fs EXCEPT !.ino[i] =
@@ -521,6 +529,7 @@ TypeOK ==
   /\ FsTypeOK(fs)
   /\ mark \in {"new", "unfinished", "clean", "lost"}
   /\ DOMAIN me = DOMAIN NoMemory
+  /\ \A what \in DOMAIN left : left[what] >= 0
   /\ may \in [Seqs -> SUBSET States \ {{}}]
 
 \* Nothing accepted is lost, comes back or changes but as its events say; no crash makes corruption.
@@ -549,6 +558,102 @@ Sum(dir, ps) == IF ps = {} THEN 0
                      IN  (IF i = 0 THEN 0 ELSE Longest(i)) + Sum(dir, ps \ {p})
 DiskBound == \A d \in fs.dirs \cup {fs.dir} : Sum(d, Places) <= 2 * (2 * SegMax * Room)
 
+-----------------------------------------------------------------------------
+(***************************************************************************)
+(* What must happen, and not only what must not.                           *)
+(***************************************************************************)
+IsDurable(n) == FsDurable(fs, n) = {FsSeen(fs, n)}
+SegmentsOf(g) == {SegName(g, n) : n \in 1..SegMax}
+Spent(what) == left'[what] < left[what]
+
+\* Only damage is called corruption: every other directory can be opened (L4).
+CorruptionHasCause == pc = "corrupt" => hurt \notin {"no", "tail"}
+
+\* Between calls, memory and callers know exactly what the files say, and no file is left over.
+IdleIsExact ==
+  pc = "idle" =>
+    /\ \E v \in {Found(fs)} :
+         <<me.gen, me.segs, me.last, me.high, FALSE>> = <<v.gen, v.segs, v.last, v.high, v.cut>>
+    /\ may = [s \in Seqs |-> {me.st[s]}] /\ given = 1..me.high
+    /\ \A n \in Names : FsExists(fs, n) /\ left.fails = FailMax =>
+         n \in {ManifestFile, FormatFile} \cup SegmentsOf(me.gen)
+
+\* A file is durable before a caller, a manifest or a clean-up relies on it (L2, L10).
+DurableInTime ==
+  /\ pc \in {"idle", "ClearMark"} =>
+       \A n \in {ManifestFile, FormatFile} \cup SegmentsOf(me.gen) : IsDurable(n)
+  /\ pc = "man.RenameMeta" /\ me.why \in {"open", "compact"} =>
+       \A n \in SegmentsOf(me.new) : IsDurable(n)
+  /\ pc = "clean" /\ (\E p \in Present(fs) : p[1] # me.gen) => IsDurable(ManifestFile)
+
+\* An instance that has ended, or that recovers, keeps nothing of before.
+NothingStaysBehind ==
+  /\ pc = "down" => me = NoMemory
+  /\ pc = "ReadMeta" => me = [NoMemory EXCEPT !.why = "open", !.trusted = me.trusted]
+  /\ pc = "ReadMeta" \/ (pc = "down" /\ left.fails = FailMax) => \A d \in AllFds : fs.fd[d] = 0
+
+\* A queue that is down or poisoned can be opened (L11).  An open one takes a new item while it has
+\* room, and can be compacted and closed.  A program that writes can take its next step.
+Writing == \/ UnlinkSegment("ok") \/ CreateSegment("ok") \/ CopyItems("ok") \/ FsyncSegment("ok")
+           \/ UnlinkMeta("ok") \/ CreateMeta("ok") \/ WriteMeta("ok") \/ FsyncMeta("ok")
+           \/ RenameMeta("ok") \/ FsyncQueueDir("ok") \/ ClearMark
+CanGoOn ==
+  CASE pc \in {"down", "poisoned"} ->
+         left.opens > 0 => ENABLED ((ReadMark \/ ListQueue) /\ pc' # pc)
+    [] pc = "idle" ->
+         /\ \A what \in {"compactions", "closes"} :
+              left[what] > 0 => ENABLED (Writing /\ Spent(what))
+         /\ me.high < SeqMax /\ (me.segs < SegMax \/ me.last < Room) =>
+              ENABLED (AppendEvent(me.high + 1, "p", "ok") \/ CreateSegment("ok"))
+    [] OTHER -> pc \notin {"SetMark", "ListQueue", "ReadMeta", "ReadSegment", "corrupt"} =>
+                  ENABLED (Writing /\ (pc' # pc \/ fs'.dir # fs.dir))
+
+\* A failed step poisons the instance, and nothing else does.  A close ends all the same, and an
+\* old generation that cannot be removed is left to the next publication (L11).
+FailuresPoison ==
+  [][IF Spent("fails")
+     THEN /\ fs'.dir = fs.dir
+          /\ pc' = IF me.why = "end" \/ Spent("closes") THEN "down"
+                   ELSE IF pc = "retire.UnlinkSegment" THEN "idle" ELSE "poisoned"
+     ELSE pc' # "poisoned"]_vars
+
+\* The mark is clean from the end of a close until the next open or host crash, and only then.
+MarkTellsTheEnd ==
+  [][/\ pc' \notin {"down", "SetMark"} \/ Spent("crashes") => mark' # "clean"
+     /\ Spent("kills") => pc # "down"
+     /\ pc' = "SetMark" \/ Spent("opens") => pc \in {"down", "poisoned"}
+     /\ pc # "down" /\ pc' = "down" /\ ~Spent("kills") /\ ~Spent("crashes") /\ ~Spent("fails") =>
+          /\ mark' = "clean"
+          /\ IF pc = "idle" THEN Spent("closes") ELSE pc = "ClearMark" /\ me.why = "end"
+          /\ \E m \in ManifestOf(fs) : m[2] + 1 >= 2 * ((me.segs - 1) * Room + me.last)]_vars
+
+\* An open copies the items, unless the last instance ended cleanly and no record is torn (D32).
+CopiesIfInDoubt ==
+  [][pc = "ReadSegment" /\ pc' \notin {"down", "corrupt"} =>
+       (pc' \in {"idle", "retire.UnlinkSegment"} <=> me.trusted /\ ~Found(fs).cut)]_vars
+
+\* A staging file is always a new one.  A manifest is followed by what it was written for: the
+\* clean-up, the end, the format marker of an open, or the end of a compaction.
+PublishesInOrder ==
+  [][/\ fs.fd["meta"] = 0 /\ fs'.fd["meta"] # 0 => Named(fs.dir) \subseteq Named(fs'.dir) \cup {0}
+     /\ pc' \in {"man.CreateMeta", "fmt.CreateMeta"} /\ pc' # pc => fs'.dir = fs.dir
+     /\ pc = "fmt.CreateMeta" => pc' \in {pc, "fmt.WriteMeta", "poisoned", "down"}
+     /\ pc = "clean" /\ UNCHANGED left => pc' \in {pc, "stage.CreateSegment", "man.CreateMeta"}
+     /\ pc' = "clean" /\ pc = "man.FsyncQueueDir" => me.why = "confirm"
+     /\ Spent("compactions") /\ ~Spent("fails") => me'.why = "compact"
+     /\ pc' = "fmt.CreateMeta" => me.why = "open" /\ pc \in {pc', "man.FsyncQueueDir"}
+     /\ pc = "ReadSegment" /\ pc' = "man.CreateMeta" =>
+          me'.why = "confirm" /\ \E p \in Present(fs) : p[1] # me'.gen
+     /\ me.why = "confirm" /\ UNCHANGED left => ManifestOf(fs') = ManifestOf(fs)]_vars
+
+\* A new item is pending, and only a claim leads on from there (L1).
+ClaimComesFirst ==
+  pc = "FsyncSegment" =>
+    <<me.st[me.ev[1]], me.ev[2]>> \in {<<"-", "p">>, <<"p", "c">>} \cup ({"c"} \X States)
+
 THEOREM DeliverySystem => [](TypeOK /\ Promise /\ DamageIsTold /\ FreshNumbers)
 THEOREM DeliverySystem => [](MemoryIsBacked /\ DiskBound)
+THEOREM DeliverySystem => [](CorruptionHasCause /\ IdleIsExact /\ DurableInTime)
+THEOREM DeliverySystem => [](NothingStaysBehind /\ CanGoOn /\ ClaimComesFirst)
+THEOREM DeliverySystem => FailuresPoison /\ MarkTellsTheEnd /\ CopiesIfInDoubt /\ PublishesInOrder
 =============================================================================

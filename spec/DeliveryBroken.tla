@@ -70,7 +70,7 @@ AppendEventUnsynced(s, t, out) ==
   /\ UNCHANGED <<pc, mark, left, hurt>>
 
 \* The next number follows the highest one left in the log; the manifest's mark is not looked at.
-ManRecZero(g, b, h) == "m" \o D(g) \o D(b) \o D(0)
+ManRecZero(g, b, h) == Id(<<"m", g, b, 0>>)
 NumbersZero == (0..GenMax) \X (0..(2 * Room * SegMax)) \X {0}
 
 \* A torn record is cut off in whatever segment it stands, and the rest is read on.

@@ -26,7 +26,7 @@
 EXTENDS Integers, Sequences, FiniteSets
 
 CONSTANTS
-  Names,          \* the names that the directory may hold (strings)
+  Names,          \* the names that the directory may hold
   Inodes,         \* 1..N; 0 stands for "no inode"
   Fds,            \* open file descriptions that may exist at one time
   \* F1, each assumption a switch:
@@ -46,11 +46,15 @@ ASSUME /\ \A s \in {AtomicRename, HonestFsync, TornWrites, NulTails, StaleTails}
 
 -----------------------------------------------------------------------------
 \* A file is a sequence of cells: strings or model values of your choice, as fine as you need them.
-\* Nul is the cell that a crash may show where a byte never arrived.
+\* Nul is the cell that a crash may show where a byte never arrived.  If your cells are tuples or
+\* records, replace it by one of them in the configuration: TLC cannot compare those with a string.
 Nul == "0"
 
 LOCAL Min(a, b) == IF a < b THEN a ELSE b
 LOCAL Max(a, b) == IF a > b THEN a ELSE b
+
+\* The same as Op(x).  Under ENABLED or a prime, TLC would evaluate x again at each use.
+LOCAL Once(x, Op(_)) == CHOOSE y \in {Op(v) : v \in {x}} : TRUE
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
@@ -69,14 +73,14 @@ LOCAL Pad(c, n) == [j \in 1..Max(n, Len(c)) |-> IF j <= Len(c) THEN c[j] ELSE Nu
 
 \* Blocks and a size make an image.
 LOCAL Image(blocks, n) ==
-  <<SubSeq(Pad(blocks, n), 1, n),
-    IF StaleTails THEN TrimNul(SubSeq(blocks, n + 1, Len(blocks))) ELSE << >> >>
+  Once(blocks, LAMBDA b :
+    <<SubSeq(Pad(b, n), 1, n), IF StaleTails THEN TrimNul(SubSeq(b, n + 1, Len(b))) ELSE << >> >>)
 
 \* Blocks with the cells xs[k], k \in ks, written behind the first o cells.
 LOCAL Overlay(blocks, o, xs, ks) ==
   LET top == IF ks = {} THEN 0 ELSE o + (CHOOSE k \in ks : \A l \in ks : l <= k)
-      base == Pad(blocks, top)
-  IN  [j \in 1..Len(base) |-> IF j - o \in ks THEN xs[j - o] ELSE base[j]]
+  IN  Once(Pad(blocks, top), LAMBDA base :
+        [j \in 1..Len(base) |-> IF j - o \in ks THEN xs[j - o] ELSE base[j]])
 
 (***************************************************************************)
 (* What a write of xs at offset o may have made of an image m, when the    *)
@@ -135,11 +139,11 @@ Reached(fs) ==
 
 \* An inode that nothing reaches is freed; freed inodes are all alike, which keeps states few.
 Collect(fs) ==
-  LET live == Reached(fs)
-  IN  [fs EXCEPT !.ino = [i \in Inodes |-> IF i \in live THEN fs.ino[i] ELSE EmptyInode]]
+  Once(fs, LAMBDA f : Once(Reached(f), LAMBDA live :
+    [f EXCEPT !.ino = [i \in Inodes |-> IF i \in live THEN f.ino[i] ELSE EmptyInode]]))
 
 FreeInodes(fs) == Inodes \ Reached(fs)
-FreeInode(fs) == CHOOSE i \in FreeInodes(fs) : \A j \in FreeInodes(fs) : i <= j
+FreeInode(fs) == Once(FreeInodes(fs), LAMBDA free : CHOOSE i \in free : \A j \in free : i <= j)
 
 \* What readers see: through a description, and by name.
 FsContent(fs, d) == fs.ino[fs.fd[d]].mem
@@ -158,8 +162,8 @@ Relink(fs, f(_)) ==
 FsOpen(fs, d, n) == [fs EXCEPT !.fd[d] = fs.dir[n]]
 
 FsCreate(fs, d, n) ==
-  LET i == FreeInode(fs)
-  IN  [Relink(fs, LAMBDA dir : [dir EXCEPT ![n] = i]) EXCEPT !.fd[d] = i, !.ino[i] = EmptyInode]
+  Once(FreeInode(fs), LAMBDA i :
+    [Relink(fs, LAMBDA dir : [dir EXCEPT ![n] = i]) EXCEPT !.fd[d] = i, !.ino[i] = EmptyInode])
 
 FsUnlink(fs, n) == Collect(Relink(fs, LAMBDA dir : [dir EXCEPT ![n] = 0]))
 
@@ -193,7 +197,8 @@ FsWrite(fs, d, o, xs) ==
          want |-> Image(grown, IF end > z THEN end ELSE Len(x.want[1])),
          disk |-> UNION {WriteImages(m, z, o, xs) : m \in x.disk}]]
 
-FsAppend(fs, d, xs) == FsWrite(fs, d, Len(FsContent(fs, d)), xs)
+FsAppend(fs, d, xs) ==
+  Once(xs, LAMBDA cells : Once(Len(FsContent(fs, d)), LAMBDA o : FsWrite(fs, d, o, cells)))
 
 FsTruncate(fs, d, n) ==
   LET i == fs.fd[d]

@@ -38,9 +38,7 @@ vars == <<fs, pc, job, left, known>>
 AllNames == {"live", "tmp"}
 AllFds == {"d", "s"}
 
-RECURSIVE Joined(_)
-Joined(rs) == IF rs = << >> THEN "" ELSE Head(rs) \o Joined(Tail(rs))
-Trailer(rs) == "=" \o Joined(rs)
+Trailer(rs) == Id(<<"=">> \o rs)
 Closed(rs) == Append(LinesOf(rs), Trailer(rs))
 Cells == {Nul} \cup Newlines \cup {Front[r] : r \in Records}
 Complete(c) == /\ c # << >>
@@ -173,7 +171,8 @@ Durable ==
   LET after(d) == {Word(p[1], p[2]) : p \in Texts(d.live) \X Texts(d.tmp)}
   IN  {SetOf(c) : c \in UNION {after(d) : d \in fs.dirs}}
 
-JTypeOK == FsTypeOK(fs) /\ known \in [Records -> {"absent", "adding", "present", "removing"}]
+JTypeOK == /\ FsTypeOK(fs) /\ \A what \in DOMAIN left : left[what] >= 0
+           /\ known \in [Records -> {"absent", "adding", "present", "removing"}]
 
 \* Inside, what a reader would see is nobody's business: the lock keeps readers out.
 AcknowledgedSurvives ==
@@ -184,6 +183,23 @@ AbsentStaysAbsent ==
 Abstract == INSTANCE DeadTasksSpec WITH seen <- Seen, durable <- Durable
 AbstractSpec == Abstract!Spec
 
+\* Between calls nothing is open.  An operation begins and ends without a journal.
+NothingStaysBehind ==
+  /\ pc = "idle" => job = NoJob /\ \A d \in AllFds : fs.fd[d] = 0
+  /\ pc \in {"start", "end"} => ~FsExists(fs, "tmp") /\ job.fill = << >> /\ ~job.recover
+  /\ pc = "JVoid" => FsExists(fs, "tmp")
+  /\ pc = "JUnlink" => FsDurable(fs, "tmp") = {<< >>}
+
+\* A call begins when the last one is over, and its caller learns what became of the record.
+CallsAreAnswered ==
+  [][/\ left'.calls < left.calls <=> pc = "idle" /\ pc' # "idle"
+     /\ left'.kills < left.kills => pc # "idle"
+     /\ pc = "JUnlink" /\ pc' = "start" => job.recover
+     /\ pc' = "idle" /\ UNCHANGED left =>
+          CASE job.op = "add" -> known'[job.rec] = "present"
+            [] job.op = "remove" -> known'[job.rec] = "absent"
+            [] OTHER -> pc = "start" /\ Abstract!Looked]_vars
+
 THEOREM JInit /\ [][JNext]_vars => [](JTypeOK /\ AcknowledgedSurvives /\ AbsentStaysAbsent)
 THEOREM JInit /\ [][JNext]_vars => AbstractSpec
 
@@ -193,4 +209,5 @@ Inodes4 == 1..4
 PlanTwo == <<{<<"add", "c">>, <<"remove", "a">>},
              {<<"add", "c">>, <<"remove", "a">>, <<"list", "">>}>>
 KillCrash == [kills |-> 1, crashes |-> 1]
+THEOREM JInit /\ [][JNext]_vars => []NothingStaysBehind /\ CallsAreAnswered
 =============================================================================

@@ -1,18 +1,20 @@
 ------------------------------- MODULE Lines -------------------------------
 (***************************************************************************)
 (* Lines in a file of FileSystem.tla.  A record r is a line of two         *)
-(* cells, its front "r<" and its back "r>", and the back carries the       *)
+(* cells, its front and its back, and the back carries the                 *)
 (* newline.  Two cells are enough to tell every case apart that bytes      *)
 (* can: absent, torn (front alone), whole, NULs in place of either half,   *)
 (* a fragment glued to the next line.  "A complete line without its        *)
 (* newline" is a front alone: the engine treats it so (D16).               *)
 (***************************************************************************)
-EXTENDS FileSystem
+EXTENDS FileSystem, Identifiers
 
-CONSTANT Records  \* record names (strings), e.g. {"a", "b"}
+CONSTANT Records  \* record names, e.g. {"a", "b"}
 
-Front == [r \in Records |-> r \o "<"]
-Back == [r \in Records |-> r \o ">"]
+None == Id(<< >>)       \* where an identifier may stand and none does
+NulCell == Id(<<"0">>)  \* each configuration says Nul <- NulCell
+Front == [r \in Records |-> Id(<<r, "<">>)]
+Back == [r \in Records |-> Id(<<r, ">">>)]
 Line(r) == <<Front[r], Back[r]>>
 Newlines == {Back[r] : r \in Records}
 RecordOf == [n \in Newlines |-> CHOOSE r \in Records : Back[r] = n]

@@ -29,9 +29,9 @@
 EXTENDS Lines
 
 CONSTANTS
-  Workers, Fibers,  \* strings
+  Workers, Fibers,  \* strings or model values
   MaxTries,         \* attempts on the lock before a time-out (D14)
-  LockFds,          \* lock descriptions, a sequence of strings
+  LockFds,          \* lock descriptions, a sequence: see LockFdsUpTo
   Plan,             \* a sequence of sets of <<call, record>>: the choices for the n-th call,
                     \* calls being "hold", "prepare", "add", "remove", "list"; any fiber makes it
   Budget            \* how often each kind of fault may happen, and all together (Spend)
@@ -41,15 +41,16 @@ VARIABLES
   pc,         \* next step of each fiber: an action's name, "idle", "down" or "forked"
   job,        \* the locals of each fiber's call
   flag,       \* the fiber that holds the worker's flag, or ""
-  lock,       \* the worker's own description of the lock file, or ""
-  inherited,  \* a description that a fork brought along and that is still open, or ""
+  lock,       \* the worker's own description of the lock file, or None
+  inherited,  \* a description that a fork brought along and that is still open, or None
   left,       \* what is left of Budget, and of the calls of Plan
   known       \* what callers may rely on, per record (DeadTasksSpec.tla)
 
 vars == <<fs, pc, job, flag, lock, inherited, left, known>>
 
-DataFd == [w \in Workers |-> [f \in Fibers |-> w \o f \o "d"]]
-StagingFd == [w \in Workers |-> [f \in Fibers |-> w \o f \o "s"]]
+DataFd == [w \in Workers |-> [f \in Fibers |-> Id(<<w, f, "d">>)]]
+StagingFd == [w \in Workers |-> [f \in Fibers |-> Id(<<w, f, "s">>)]]
+LockFdsUpTo(n) == [k \in 1..n |-> Id(<<"k", k>>)]
 AllNames == {"live", "tmp", "lock"}
 AllFds == Range(LockFds) \cup {DataFd[w][f] : w \in Workers, f \in Fibers}
                          \cup {StagingFd[w][f] : w \in Workers, f \in Fibers}
@@ -118,7 +119,7 @@ First(op) == CASE op = "hold" -> "Unlock" [] op = "list" -> "OpenData" [] OTHER 
 Attempt(w, f) ==
   IF flag[w] = ""
   THEN /\ flag' = [flag EXCEPT ![w] = f]
-       /\ Goto(w, f, IF lock[w] = "" THEN "OpenLock" ELSE "LockTry")
+       /\ Goto(w, f, IF lock[w] = None THEN "OpenLock" ELSE "LockTry")
   ELSE UNCHANGED flag /\ Goto(w, f, "Sleep")
 
 Call(w, f) ==
@@ -187,7 +188,7 @@ Copies(k, except) ==
 CloseLock(w, f) ==
   /\ pc[w][f] = "CloseLock"
   /\ fs' = IF Copies(lock[w], w) = {} THEN FsClose(fs, lock[w]) ELSE fs
-  /\ lock' = [lock EXCEPT ![w] = ""]
+  /\ lock' = [lock EXCEPT ![w] = None]
   /\ IF job[w][f].mode = "leaving"
      THEN Return(w, f, job[w][f])
      ELSE Goto(w, f, "OpenLock") /\ UNCHANGED <<job, flag, known>>
@@ -215,14 +216,14 @@ FailLock(w, f) ==
 Gone(w, f0) ==
   LET shared == {k \in {lock[w], inherited[w]} :
                    \E v \in Workers \ {w} : k \in {lock[v], inherited[v]}}
-      own == ({lock[w], inherited[w]} \ shared) \ {""}
+      own == ({lock[w], inherited[w]} \ shared) \ {None}
       mine == own \cup {DataFd[w][f] : f \in Fibers} \cup {StagingFd[w][f] : f \in Fibers}
   IN  /\ fs' = FsCloseAll(f0, mine)
       /\ pc' = [pc EXCEPT ![w] = [f \in Fibers |-> "down"]]
       /\ job' = [job EXCEPT ![w] = [f \in Fibers |-> NoJob]]
       /\ flag' = [flag EXCEPT ![w] = ""]
-      /\ lock' = [lock EXCEPT ![w] = ""]
-      /\ inherited' = [inherited EXCEPT ![w] = ""]
+      /\ lock' = [lock EXCEPT ![w] = None]
+      /\ inherited' = [inherited EXCEPT ![w] = None]
       /\ UNCHANGED known
 
 Rest == {"idle", "down"}
@@ -245,17 +246,17 @@ Restart(w) ==
 (* inode that stays open a little longer changes nothing that is read.     *)
 (***************************************************************************)
 Fork(w, v) ==
-  /\ w # v /\ lock[w] # "" /\ \A f \in Fibers : pc[v][f] = "down"
+  /\ w # v /\ lock[w] # None /\ \A f \in Fibers : pc[v][f] = "down"
   /\ Spend("forks")
   /\ pc' = [pc EXCEPT ![v] = [f \in Fibers |-> "forked"]]
   /\ inherited' = [inherited EXCEPT ![v] = lock[w]]
   /\ UNCHANGED <<fs, job, flag, lock, known>>
 
 DropInherited(v) ==
-  /\ inherited[v] # ""
+  /\ inherited[v] # None
   /\ LET last == \A u \in Workers : lock[u] # inherited[v] /\ (u # v => inherited[u] # inherited[v])
      IN  fs' = IF last THEN FsClose(fs, inherited[v]) ELSE fs
-  /\ inherited' = [inherited EXCEPT ![v] = ""]
+  /\ inherited' = [inherited EXCEPT ![v] = None]
   /\ pc' = [pc EXCEPT ![v] = [f \in Fibers |-> "idle"]]
   /\ UNCHANGED <<job, flag, lock, left, known>>
 
@@ -282,8 +283,8 @@ LockInit(fs0) ==
   /\ pc = [w \in Workers |-> [f \in Fibers |-> "down"]]
   /\ job = [w \in Workers |-> [f \in Fibers |-> NoJob]]
   /\ flag = [w \in Workers |-> ""]
-  /\ lock = [w \in Workers |-> ""]
-  /\ inherited = [w \in Workers |-> ""]
+  /\ lock = [w \in Workers |-> None]
+  /\ inherited = [w \in Workers |-> None]
   /\ left = [b \in DOMAIN Budget \cup {"calls"} |->
                IF b = "calls" THEN Len(Plan) ELSE Budget[b]]
   /\ known = [r \in Records |-> IF r \in SetOf(FsSeen(fs0, "live")) THEN "present"
@@ -317,11 +318,11 @@ Inside(w, f) == pc[w][f] \notin LockPcs /\ ~Reads(w, f)
 LockTypeOK ==
   /\ FsTypeOK(fs)
   /\ \A w \in Workers : /\ flag[w] \in Fibers \cup {""}
-                        /\ lock[w] \in Range(LockFds) \cup {""}
-                        /\ \A k \in {lock[w], inherited[w]} \ {""} : fs.fd[k] # 0
+                        /\ lock[w] \in Range(LockFds) \cup {None}
+                        /\ \A k \in {lock[w], inherited[w]} \ {None} : fs.fd[k] # 0
                         /\ \A f \in Fibers : /\ pc[w][f] \in Rest => job[w][f] = NoJob
                                              /\ job[w][f].tries < MaxTries
-                                             /\ pc[w][f] = "forked" <=> inherited[w] # ""
+                                             /\ pc[w][f] = "forked" <=> inherited[w] # None
   /\ \A k \in Range(LockFds) : fs.fd[k] # 0 => \E w \in Workers : k \in {lock[w], inherited[w]}
   /\ known \in [Records -> {"absent", "adding", "present", "removing"}]
 
@@ -359,13 +360,13 @@ FlagHasOwner ==
 
 \* Where no call runs, the lock is free.
 IdleHoldsNothing ==
-  \A w \in Workers : flag[w] = "" /\ lock[w] # "" => lock[w] \notin fs.lk
+  \A w \in Workers : flag[w] = "" /\ lock[w] # None => lock[w] \notin fs.lk
 
 \* A call waits only for another one: a free lock can be taken at once.
 WaitsForSomebody ==
   [][\A w \in Workers, f \in Fibers :
        pc[w][f] # "Sleep" /\ pc'[w][f] = "Sleep" =>
-         flag[w] \notin {"", f} \/ (lock[w] # "" /\ ~FsLockFree(fs, lock[w]))]_vars
+         flag[w] \notin {"", f} \/ (lock[w] # None /\ ~FsLockFree(fs, lock[w]))]_vars
 
 \* A call gives up after MaxTries sleeps and not before, since each sleep counts.
 WaitsLongEnough ==

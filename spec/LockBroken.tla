@@ -9,7 +9,7 @@ EXTENDS MCLock
 
 \* D15: fibers share a description, flock excludes descriptions, and there is no flag.
 AttemptWithoutFlag(w, f) ==
-  /\ Goto(w, f, IF lock[w] = "" THEN "OpenLock" ELSE "LockTry")
+  /\ Goto(w, f, IF lock[w] = None THEN "OpenLock" ELSE "LockTry")
   /\ UNCHANGED flag
 HolderHasLock == \A w \in Workers, f \in Fibers : Inside(w, f) => lock[w] \in fs.lk
 
@@ -19,7 +19,7 @@ SleepThenUnlock(w, f) ==
   /\ IF job[w][f].tries + 1 = MaxTries
      THEN /\ Goto(w, f, "idle")
           /\ job' = [job EXCEPT ![w][f] = NoJob]
-          /\ fs' = IF lock[w] = "" THEN fs ELSE FsUnlock(fs, lock[w])
+          /\ fs' = IF lock[w] = None THEN fs ELSE FsUnlock(fs, lock[w])
           /\ UNCHANGED flag
      ELSE /\ job' = [job EXCEPT ![w][f].tries = @ + 1]
           /\ Attempt(w, f)
@@ -36,7 +36,7 @@ UnlockThenUnlink(w, f) ==
 UnlinkAndClose(w, f) ==
   /\ pc[w][f] = "CloseLock"
   /\ fs' = FsClose(FsUnlink(fs, "lock"), lock[w])
-  /\ lock' = [lock EXCEPT ![w] = ""]
+  /\ lock' = [lock EXCEPT ![w] = None]
   /\ IF job[w][f].mode = "leaving"
      THEN Return(w, f, job[w][f])
      ELSE Goto(w, f, "OpenLock") /\ UNCHANGED <<job, flag, known>>
@@ -57,7 +57,7 @@ DeleteHeldLock ==
 
 \* D23: the child goes on with the parent's description; both hold what one of them locked.
 ForkSharing(w, v) ==
-  /\ w # v /\ lock[w] # "" /\ \A f \in Fibers : pc[v][f] = "down"
+  /\ w # v /\ lock[w] # None /\ \A f \in Fibers : pc[v][f] = "down"
   /\ Spend("forks")
   /\ pc' = [pc EXCEPT ![v] = [f \in Fibers |-> "idle"]]
   /\ lock' = [lock EXCEPT ![v] = lock[w]]
@@ -66,7 +66,7 @@ ForkSharing(w, v) ==
 \* D23: the child does not use the description, but never closes it either; when the parent dies
 \* inside, the lock lives on in the child.
 ForkLeaking(v) ==
-  /\ inherited[v] # "" /\ \E f \in Fibers : pc[v][f] = "forked"
+  /\ inherited[v] # None /\ \E f \in Fibers : pc[v][f] = "forked"
   /\ pc' = [pc EXCEPT ![v] = [f \in Fibers |-> "idle"]]
   /\ UNCHANGED <<fs, job, flag, lock, inherited, left, known>>
 
@@ -87,7 +87,7 @@ SleepForEver(w, f) ==
 \* A description is forgotten without being closed.
 ForgetLock(w, f) ==
   /\ pc[w][f] = "CloseLock"
-  /\ lock' = [lock EXCEPT ![w] = ""]
+  /\ lock' = [lock EXCEPT ![w] = None]
   /\ Goto(w, f, "OpenLock")
   /\ UNCHANGED <<fs, job, flag, inherited, left, known>>
 

@@ -7,9 +7,9 @@ EXTENDS DeadTasks
 Inodes4 == 1..4
 Inodes5 == 1..5
 Inodes6 == 1..6
-OneLockFd == <<"k1">>
-TwoLockFds == <<"k1", "k2">>
-ThreeLockFds == <<"k1", "k2", "k3">>
+OneLockFd == LockFdsUpTo(1)
+TwoLockFds == LockFdsUpTo(2)
+ThreeLockFds == LockFdsUpTo(3)
 
 Add(r) == <<"add", r>>
 Remove(r) == <<"remove", r>>
@@ -34,6 +34,7 @@ PlanPair3 == <<{Add("b"), Remove("a")}, {Add("c"), Remove("a"), Remove("b"), Lis
                {Add("c"), List}>>
 PlanEvery == <<{Add("b"), Remove("c")}, {Remove("a"), List}>>
 PlanStart == <<{Prepare, Add("a"), Remove("a")}, {Add("b"), Remove("a"), List}>>
+PlanTiny == <<{Add("b"), Remove("a"), Remove("b"), List}, {Add("b"), Remove("a"), List}>>
 PlanLive == <<{Add("b"), Remove("a")}, {List}>>
 
 NoFaults == [faults |-> 6, kills |-> 0, crashes |-> 0, remounts |-> 0, fails |-> 0, forks |-> 0,

@@ -2,7 +2,7 @@
 (***************************************************************************)
 (* Constants of the models of Lock.tla; the configurations choose.         *)
 (***************************************************************************)
-EXTENDS Lock
+EXTENDS Lock, TLC
 
 Holds(n) == [k \in 1..n |-> {<<"hold", "">>}]
 Plan2 == Holds(2)
@@ -10,8 +10,11 @@ Plan3 == Holds(3)
 Plan4 == Holds(4)
 Inodes2 == 1..2
 Inodes3 == 1..3
-TwoLockFds == <<"k1", "k2">>
-ThreeLockFds == <<"k1", "k2", "k3">>
+TwoLockFds == LockFdsUpTo(2)
+ThreeLockFds == LockFdsUpTo(3)
+
+\* No worker and no fiber is special.  For safety only: symmetry can hide a liveness fault.
+Alike == Permutations(Workers) \cup Permutations(Fibers)
 
 NoFaults == [faults |-> 4, kills |-> 0, fails |-> 0, forks |-> 0, meddles |-> 0]
 FailOnce == [NoFaults EXCEPT !.fails = 1]

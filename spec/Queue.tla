@@ -108,15 +108,23 @@ Idle(p) == p[1] \in up /\ pc[p] = "idle"
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* A worker starts and takes every task without an owner (W2): which one   *)
-(* of several starters gets which file is a matter of Wal; here it is all. *)
+(* A worker starts and takes the tasks without an owner (W2).  Wal proves  *)
+(* that a start which is alone takes all of them (StartRecovers).  Of      *)
+(* starts that overlap it proves less: they go file by file, and pass over *)
+(* only what another one has (NoOrphanIsPassedOver).  A model that sets    *)
+(* Piecemeal assumes no more than that: a start takes any share, and       *)
+(* workers adopt the rest in further steps.                                *)
 (***************************************************************************)
+Piecemeal == FALSE
+Orphans == {i \in Ids : task[i].now /\ at[i] = Nobody}
+Shares == IF Piecemeal THEN SUBSET Orphans ELSE {Orphans}
+
 Start(w) ==
   /\ w \notin up
   /\ up' = up \cup {w}
-  /\ LET mine == {i \in Ids : task[i].now /\ at[i] = Nobody}
-     IN  /\ at' = [i \in Ids |-> IF i \in mine THEN w ELSE at[i]]
-         /\ ready' = [ready EXCEPT ![w] = mine]
+  /\ \E mine \in Shares :
+       /\ at' = [i \in Ids |-> IF i \in mine THEN w ELSE at[i]]
+       /\ ready' = [ready EXCEPT ![w] = mine]
   /\ UNCHANGED <<task, dead, owed, count, used, pc, cur, jobs, over, kills, crashes, timeouts>>
 
 \* A task that this worker holds and no fiber or memory of its own knows: its give-up has failed.
@@ -156,12 +164,11 @@ EnqueueElsewhere(j) ==
 
 \* W15: what a producer or a dead worker has left need not wait for a start.
 Adopt(w) ==
-  LET mine == {i \in Ids : task[i].now /\ at[i] = Nobody}
-  IN  /\ Adopts /\ w \in up /\ mine # {}
-      /\ at' = [i \in Ids |-> IF i \in mine THEN w ELSE at[i]]
-      /\ ready' = [ready EXCEPT ![w] = @ \cup mine]
-      /\ UNCHANGED <<task, dead, owed, count, used, up, pc, cur, jobs, over,
-                     kills, crashes, timeouts>>
+  /\ Adopts /\ w \in up
+  /\ \E mine \in Shares \ {{}} :
+       /\ at' = [i \in Ids |-> IF i \in mine THEN w ELSE at[i]]
+       /\ ready' = [ready EXCEPT ![w] = @ \cup mine]
+  /\ UNCHANGED <<task, dead, owed, count, used, up, pc, cur, jobs, over, kills, crashes, timeouts>>
 
 \* tick or sync: all that this worker holds, or has removed, becomes durable (D2).
 Handled(w) == {i \in used : at[i] = w \/ (at[i] = Nobody /\ ~task[i].now)}
@@ -392,7 +399,7 @@ RunsOnce == \A p, q \in Procs : p # q /\ InHand(p) /\ InHand(q) => cur[p] # cur[
 \* A file belongs to a worker that runs, and when all workers run, no task is without an owner.
 OwnersRun ==
   /\ \A i \in Ids : at[i] # Nobody => at[i] \in up /\ task[i].now
-  /\ up = Workers /\ ~Producer => \A i \in Ids : task[i].now => at[i] # Nobody
+  /\ up = Workers /\ ~Producer /\ ~Piecemeal => \A i \in Ids : task[i].now => at[i] # Nobody
 
 \* A worker knows every task that it holds, unless the dead-task store has failed.
 HeldIsKnown == timeouts = 0 => \A w \in Workers : Parked(w) = {}
@@ -429,7 +436,7 @@ JobsEndWell ==
   [][\A j \in jobs \ jobs' : \/ \E p \in Procs : pc[p] = "run" /\ Job(cur[p]) = j
                              \/ \E i \in Ids : Job(i) = j /\ dead[i].now]_vars
 
-\* A start takes every task without an owner; Wal has the steps, and StartRecovers there.
+\* A start that is alone takes every task without an owner.
 StartTakesAll ==
   [][\A w \in up' \ up, i \in Ids : task[i].now /\ at[i] = Nobody => i \in ready'[w]]_vars
 
@@ -463,8 +470,9 @@ EveryTaskSettles == \A i \in Ids : task[i].now ~> ~task[i].now
 
 THEOREM Spec => [](TypeOK /\ NoGivenUpLoss /\ MemoryIsBacked /\ RunsOnce) /\ BackendIsKept
 THEOREM Spec => [](OwnersRun /\ HeldIsKnown /\ HistoryIsWhole /\ CanGoOn /\ CanBegin)
-THEOREM Spec => StartTakesAll /\ StopCountsNothing /\ AttemptsAreExact
+THEOREM ~Piecemeal /\ Spec => StartTakesAll
+THEOREM Spec => StopCountsNothing /\ AttemptsAreExact
 THEOREM Spec => IdsAreMadeOnce /\ JobsEndWell
 THEOREM Adopts /\ SurvivorSpec => EveryTaskSettles
-THEOREM FairSpec => EveryTaskSettles /\ GiveUpReachesDeadTasks
+THEOREM (Piecemeal => Adopts) /\ FairSpec => EveryTaskSettles /\ GiveUpReachesDeadTasks
 =============================================================================

@@ -105,6 +105,8 @@ TypeOK ==
                            victims : SUBSET Workers]]
   /\ limit \in 1..TryMax /\ off \in [Workers -> 0..1]
   /\ used \subseteq Ids /\ owed \subseteq used /\ done \subseteq used
+  /\ kills <= KillMax /\ losses <= LossMax
+  /\ drifts <= DriftMax /\ jumps <= JumpMax /\ changes <= ChangeMax
 
 Init ==
   /\ here = {} /\ dead = {}
@@ -499,8 +501,110 @@ IsStarted(i) == \E w \in Runners : want[w][i] # "none"
 EveryDueIsStarted == \A i \in Ids : (i \in here /\ wait[i] = 0) ~> (i \notin here \/ IsStarted(i))
 EveryTaskSettles == \A i \in Ids : i \in here ~> i \notin here
 
+-----------------------------------------------------------------------------
+(***************************************************************************)
+(* What must happen, and not only what must not.                           *)
+(***************************************************************************)
+\* Nothing stays of a task that has left the table, or in the memory of a worker that is down.
+NothingStaysBehind ==
+  /\ used = here \cup dead \cup done
+  /\ \A i \in Ids \ here : owner[i] = Nobody /\ n[i] = 0 /\ wait[i] = 0 /\ tries[i] = 0
+  /\ \A w \in Workers, i \in Ids : held[w][i] = 0 <=> want[w][i] = "none"
+  /\ \A w \in Workers \ up : w \notin unsure /\ open[w] = NoTx /\ \A i \in Ids : held[w][i] = 0
+
+\* A worker knows every task that it owns, or it knows that an answer was lost (Q5).
+OwnedIsKnown ==
+  /\ \A i \in here : owner[i] \in up \ unsure => held[owner[i]][i] = n[i]
+  /\ unsure # {} => losses > 0
+
+\* A transaction has rows to work on, has them alone, and what it read of them stays true.
+LocksHold ==
+  \A w \in Workers :
+    /\ open[w].kind = "claim" => Cardinality(open[w].ids) \in 1..Batch /\ w \notin unsure
+    /\ open[w].kind = "sweep" => open[w].victims # {}
+    /\ \A i \in open[w].ids : IsDue(i) /\ held[w][i] = 0
+    /\ \A v \in open[w].victims : v \in listed /\ (jumps = 0 => IsStale(v))
+    /\ \A v \in Workers \ {w} : open[v].victims \cap open[w].victims = {}
+
+\* While no row is locked, every call can be made and has its effect.  So a task whose worker has
+\* died can be claimed again: the heartbeat grows stale, a sweep takes the row, a claim the task.
+CallsWork ==
+  (\A w \in Workers : open[w] = NoTx) =>
+    /\ \A w \in Workers \ (up \cup listed) : ENABLED (Start(w) /\ w \in up')
+    /\ \A w \in listed : ~IsStale(w) => ENABLED (Advance /\ age'[w] > age[w])
+    /\ \A i \in here : wait[i] > 0 => ENABLED (Advance /\ wait'[i] = wait[i] - 1)
+    /\ \A w \in up :
+         /\ w \in listed /\ age[w] > 0 <=> ENABLED (Beat(w) /\ age'[w] = 0)
+         /\ w \in Runners \ listed => ENABLED (Rejoin(w) /\ w \in listed')
+         /\ w \in unsure => ENABLED (Reconcile(w) /\ w \notin unsure')
+         /\ w # Survivor /\ kills < KillMax =>
+              ENABLED (Stop(w) /\ w \notin up' \cup listed' /\ kills' > kills)
+         /\ \A v \in listed : IsStale(v) => ENABLED (SweepBegin(w) /\ v \in open'[w].victims)
+         /\ \A i \in Ids \ used :
+              /\ w \in listed <=> ENABLED EnqueueNow(w, i, TRUE)
+              /\ w \notin listed <=> ENABLED EnqueueUnowned(w, i)
+              /\ Delay > 0 <=> ENABLED (EnqueueLater(w, i) /\ wait'[i] >= Delay)
+         /\ \A i \in Ids :
+              /\ IsDue(i) /\ w \in listed \ unsure /\ held[w][i] = 0 =>
+                   (~IsStale(w) <=> ENABLED (Claim(w) /\ i \in open'[w].ids))
+              /\ want[w][i] = "run" /\ i \notin Killers =>
+                   /\ ENABLED (RunOk(w, i) /\ want'[w][i] = "finish")
+                   /\ ENABLED (RunFails(w, i) /\ want'[w][i] # "run")
+              /\ want[w][i] = "run" /\ i \in Killers /\ w # Survivor <=> ENABLED RunKills(w, i)
+              /\ want[w][i] = "retry" /\ owner[i] = w => ENABLED (Step(w) /\ tries'[i] > tries[i])
+              /\ want[w][i] \notin {"none", "run"} => ENABLED (Step(w) /\ want'[w][i] = "none")
+
+\* An open transaction can commit.  Until it has ended, its worker makes no other call.
+CanCommit == \A w \in Workers : open[w] # NoTx <=> ENABLED (Commit(w) /\ open'[w] = NoTx)
+OneCallAtATime ==
+  [][/\ used' # used => \E w \in up : open[w] = NoTx
+     /\ \A w \in Workers : open[w] # NoTx /\ open'[w] # NoTx =>
+          /\ open'[w] = open[w] /\ want'[w] = want[w] /\ (w \in unsure' <=> w \in unsure)
+          /\ age'[w] < age[w] => jumps' # jumps]_vars
+
+\* A worker that registers has a fresh heartbeat and nothing else.  A producer has no row (U10).
+BeginsAfresh ==
+  [][\A w \in (up' \ up) \cup (listed' \ listed) :
+       /\ w \in up' \ unsure' /\ age'[w] = 0 /\ (w \in listed' <=> w \in Runners)
+       /\ w \in listed => IsStale(w)
+       /\ \A i \in Ids : owner'[i] # w]_vars
+
+\* A graceful stop is no death: it takes its claims back (U7, Q10).
+StopCountsNothing ==
+  [][\A i \in here : owner[i] \in up \ (up' \cup listed') => n'[i] = n[i] - 1]_vars
+
+\* Only the owner ends a task, as its run has ended; else a claim does, of a task that is worn out.
+\* A retry uses up one attempt and waits for its delay (Q6, U2, U7).
+OwnerWants(i, how) == owner[i] # Nobody /\ want[owner[i]][i] = how
+EndsAreFenced ==
+  [][\A i \in here :
+       /\ i \in done' => OwnerWants(i, "finish")
+       /\ i \in dead' => OwnerWants(i, "dead-letter") \/ (i \in LockedIds /\ n[i] = ClaimMax)
+       /\ i \in here' /\ tries'[i] # tries[i] =>
+            /\ OwnerWants(i, "retry") /\ tries'[i] = tries[i] + 1
+            /\ wait'[i] = Delay /\ n'[i] = 0]_vars
+
+\* A worker runs what it was given, unless it cannot read it, and retries until the attempts are
+\* used up.  It lets go of a task that it owns only if it fails to dead-letter it (Q7, U3).
+AttemptsAreExact ==
+  [][\A w \in up', i \in Ids : want'[w][i] # want[w][i] =>
+       CASE want[w][i] = "none" ->
+              /\ want'[w][i] = IF i \in here \cap Bad THEN "dead-letter" ELSE "run"
+              /\ losses' = losses /\ w \notin Condemned
+         [] want[w][i] = "run" ->
+              \/ i \notin Killers /\ want'[w][i] \in
+                   {"finish", IF i \in here /\ tries[i] + 1 < limit THEN "retry" ELSE "dead-letter"}
+              \/ want'[w][i] = "none" /\ w \in listed' \ listed
+         [] OTHER ->
+              /\ want'[w][i] = "none"
+              /\ owner'[i] = w \/ losses' # losses =>
+                   OwnerWants(i, "dead-letter") /\ w \in unsure']_vars
+
 THEOREM Spec => [](TypeOK /\ NoTaskLost /\ OneEnd /\ DeadStayDead /\ NotEarly)
 THEOREM Spec => [](OwnersAreListed /\ RunnersOwn /\ NoTwoOwners)
 THEOREM Spec => BackendIsKept /\ OnlyStaleAreRobbed
 THEOREM FairSpec => EveryTaskSettles /\ EveryDueIsClaimed /\ EveryDueIsStarted
+THEOREM Spec => [](NothingStaysBehind /\ OwnedIsKnown /\ LocksHold /\ CallsWork /\ CanCommit)
+THEOREM Spec => OneCallAtATime /\ BeginsAfresh /\ StopCountsNothing
+THEOREM Spec => EndsAreFenced /\ AttemptsAreExact
 =============================================================================

@@ -39,6 +39,11 @@ CONSTANTS
   Nobody,   \* no worker; also no id and no fiber
   KillMax, CrashMax, FailMax, TimeoutMax
 
+\* A start that is alone takes all tasks without an owner (StartRecovers in Wal).  Starts that
+\* overlap go file by file: where a model sets Piecemeal, a worker takes any share at any time.
+Piecemeal == FALSE
+Shares(orphans) == IF Piecemeal THEN SUBSET orphans ELSE {orphans}
+
 VARIABLES
   task,    \* WAL entries: [now, disk] as in BackendSpec
   at,      \* the worker whose file holds a task, or Nobody
@@ -248,11 +253,11 @@ StoreFails(p) ==
 (* Starts, deaths, crashes.                                                *)
 (***************************************************************************)
 Take(w) ==
-  /\ w \notin up
+  /\ w \notin up \/ Piecemeal
   /\ up' = up \cup {w}
-  /\ LET found == {i \in Ids : task[i].now /\ at[i] = Nobody}
-     IN  /\ at' = [i \in Ids |-> IF i \in found THEN w ELSE at[i]]
-         /\ ready' = [ready EXCEPT ![w] = found]
+  /\ \E found \in Shares({i \in Ids : task[i].now /\ at[i] = Nobody}) :
+       /\ at' = [i \in Ids |-> IF i \in found THEN w ELSE at[i]]
+       /\ ready' = [ready EXCEPT ![w] = @ \cup found]
   /\ UNCHANGED <<task, used, pc, cur, dlq, promises, budgets>>
 
 \* The kernel keeps what it has, and frees the lock; the mark stays as it was.
@@ -324,7 +329,7 @@ MutualExclusion == \A p \in Procs : Working(p) <=> holder = p
 CleanMeansDurable == ~marked => inode = {live} /\ former = {}
 
 \* A process crash loses no task that memory knows (W8).
-MemoryIsBacked == \A w \in Workers : \A i \in ready[w] : task[i].now /\ at[i] = w
+MemoryIsBacked == \A w \in Workers : \A i \in ready[w] : task[i].now /\ at[i] = w /\ w \in up
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
@@ -333,7 +338,7 @@ MemoryIsBacked == \A w \in Workers : \A i \in ready[w] : task[i].now /\ at[i] = 
 \* When all workers run, somebody has every task, in memory or in hand.  A failed call leaves its
 \* task to the next start.
 EveryTaskHasAWorker ==
-  /\ up = Workers => \A i \in Ids : task[i].now => at[i] # Nobody
+  /\ up = Workers /\ ~Piecemeal => \A i \in Ids : task[i].now => at[i] # Nobody
   /\ fails = 0 /\ timeouts = 0 =>
        \A i \in Ids : task[i].now /\ at[i] \in up =>
          i \in ready[at[i]] \/ \E f \in Fibers : cur[<<at[i], f>>] = i

@@ -48,7 +48,7 @@
 EXTENDS Lines
 
 CONSTANTS
-  Workers, Tasks,  \* strings
+  Workers, Tasks,  \* strings or model values
   Eager,           \* TRUE: fsync_frequency 0, an fsync before each acknowledgement (W9)
   \* how often these may happen; in guards, not in a CONSTRAINT, so that nothing is hidden:
   StartMax, RotationMax, ForkMax, KillMax, CrashMax,
@@ -71,16 +71,16 @@ VARIABLES
 vars == <<fs, pc, me, left, word, twin>>
 
 \* A line is an addition or a removal of a task.
-Put == [t \in Tasks |-> "+" \o t]
-Rem == [t \in Tasks |-> "-" \o t]
+Put == [t \in Tasks |-> Id(<<"+", t>>)]
+Rem == [t \in Tasks |-> Id(<<"-", t>>)]
 AllRecords == {Put[t] : t \in Tasks} \cup {Rem[t] : t \in Tasks}
 TaskOf(r) == CHOOSE t \in Tasks : r \in {Put[t], Rem[t]}
 
 \* The three descriptions that a worker may have open: its own file, one that is being made, and
 \* one that is on its way out (claimed by a start, or replaced by a rotation).
-Own == [w \in Workers |-> w \o ".own"]
-New == [w \in Workers |-> w \o ".new"]
-Cur == [w \in Workers |-> w \o ".cur"]
+Own == [w \in Workers |-> Id(<<w, ".own">>)]
+New == [w \in Workers |-> Id(<<w, ".new">>)]
+Cur == [w \in Workers |-> Id(<<w, ".cur">>)]
 FdsOf(w) == {Own[w], New[w], Cur[w]}
 AllFds == UNION {FdsOf(w) : w \in Workers}
 
@@ -94,13 +94,14 @@ Unlink(d) == IF IsNamed(d) THEN FsUnlink(fs, NameOf(d)) ELSE fs
 (* to be copied from a file, and more, those to be copied from memory;     *)
 (* live, its tasks; tail, those whose line no fsync has covered, kept for  *)
 (* W9; out, removals that no fsync has covered; rec, the line being        *)
-(* written ("rest" when it is the end of a batch) and good, the length     *)
+(* written (BatchEnd when it is the end of a batch) and good, the length   *)
 (* before it; sus, the file is suspect and a rotation comes first; tidy, a *)
 (* start has unlinked something; one, this worker ran before, and takes    *)
 (* over one file with tasks, so that others have a share (Handover.tla).   *)
 (***************************************************************************)
+BatchEnd == Id(<<"rest">>)
 NoMemory == [todo |-> {}, got |-> {}, more |-> {}, live |-> {}, tail |-> {}, out |-> {},
-             rec |-> "", good |-> 0, sus |-> FALSE, tidy |-> FALSE, one |-> FALSE]
+             rec |-> None, good |-> 0, sus |-> FALSE, tidy |-> FALSE, one |-> FALSE]
 
 \* Something was written that no fsync has covered.
 Dirty(w) == me[w].tail # {} \/ me[w].out # {}
@@ -126,7 +127,67 @@ RECURSIVE Lines(_, _)
 Lines(c, ts) ==
   IF ts = {} THEN << >> ELSE LET t == FirstIn(c, ts) IN Line(Put[t]) \o Lines(c, ts \ {t})
 
+(***************************************************************************)
+(* The programs: for each step, how it may end and which step comes next.  *)
+(* The actions below say what a step does, and look up here where it       *)
+(* leads.  After skip.CloseWal and merge.CloseWal, and after a file that   *)
+(* cannot be opened, a start goes on with NextFile.                        *)
+(***************************************************************************)
+Program(step) ==
+    \* start: claim a file and read it
+  CASE step = "start.ClaimOpen"     -> [ok |-> "start.ClaimTry"]
+    [] step = "start.ClaimTry"      -> [ok |-> "start.ClaimCheck", fail |-> "skip.CloseWal"]
+    [] step = "start.ClaimCheck"    -> [ok |-> "start.ReadWal", fail |-> "skip.CloseWal"]
+    [] step = "start.ReadWal"       -> [ok |-> "merge.ReadWal", fail |-> "skip.CloseWal",
+                                        noOwnFile |-> "start.CreateWal",
+                                        empty |-> "merge.UnlinkWal"]
+    [] step = "start.FsyncWalDir"   -> [ok |-> "idle", fail |-> "quit"]
+    \* merge: its tasks go into the own file
+    [] step = "merge.ReadWal"       -> [ok |-> "merge.CopyWal", fail |-> "quit.CloseWal"]
+    [] step = "merge.CopyWal"       -> [ok |-> "merge.FsyncWal", fail |-> "undo.TruncateWal"]
+    [] step = "merge.FsyncWal"      -> [ok |-> "merge.UnlinkWal", fail |-> "quit.CloseWal"]
+    [] step = "merge.UnlinkWal"     -> [ok |-> "merge.CloseWal", fail |-> "quit"]
+    [] step = "quit.CloseWal"       -> [ok |-> "quit"]
+    \* create: for a start, for the first add, for a rotation
+    [] step = "start.CreateWal"     -> [ok |-> "new.OwnTry", fail |-> "quit.CloseWal"]
+    [] step = "new.OwnTry"          -> [ok |-> "new.OwnCheck", fail |-> "discard.UnlinkWal",
+                                        taken |-> "lost.CloseWal"]
+    [] step = "new.OwnCheck"        -> [ok |-> "new.FsyncWalDir", fail |-> "discard.UnlinkWal",
+                                        taken |-> "lost.CloseWal"]
+    [] step = "new.FsyncWalDir"     -> [ok |-> "idle", fail |-> "discard.UnlinkWal",
+                                        inStart |-> "merge.ReadWal", fromFile |-> "rotate.ReadWal",
+                                        fromMemory |-> "rotate.CopyWal",
+                                        empty |-> "rotate.FsyncWal"]
+    [] step = "lost.CloseWal"       -> [ok |-> "idle", inStart |-> "start.CreateWal"]
+    [] step = "discard.UnlinkWal"   -> [ok |-> "discard.CloseWal", fail |-> "discard.CloseWal"]
+    [] step = "discard.CloseWal"    -> [ok |-> "idle", inStart |-> "quit.CloseWal"]
+    \* add and remove
+    [] step = "add.AppendWal"       -> [ok |-> "idle", fail |-> "undo.TruncateWal",
+                                        short |-> "add.AppendWal", eager |-> "ack.FsyncWal"]
+    [] step = "ack.FsyncWal"        -> [ok |-> "idle"]
+    [] step = "undo.TruncateWal"    -> [ok |-> "idle", inStart |-> "quit.CloseWal",
+                                        inRotation |-> "drop.UnlinkWal"]
+    \* rotate: the live tasks go into the new file, then the old file goes
+    [] step = "rotate.ReadWal"      -> [ok |-> "rotate.CopyWal", fail |-> "drop.UnlinkWal",
+                                        empty |-> "rotate.FsyncWal"]
+    [] step = "rotate.CopyWal"      -> [ok |-> "rotate.FsyncWal", fail |-> "undo.TruncateWal"]
+    [] step = "rotate.FsyncWal"     -> [ok |-> "retire.UnlinkWal", fail |-> "drop.UnlinkWal"]
+    [] step = "retire.UnlinkWal"    -> [ok |-> "retire.CloseWal"]
+    [] step = "retire.CloseWal"     -> [ok |-> "settle.FsyncWalDir"]
+    [] step = "settle.FsyncWalDir"  -> [ok |-> "idle"]
+    \* a rotation that has failed: the new file goes
+    [] step = "drop.UnlinkWal"      -> [ok |-> "drop.CloseWal"]
+    [] step = "drop.CloseWal"       -> [ok |-> "dropped.FsyncWalDir", suspect |-> "idle"]
+    [] step = "dropped.FsyncWalDir" -> [ok |-> "idle"]
+    \* close
+    [] step = "close.FsyncWal"      -> [ok |-> "close.CloseWal", empty |-> "close.UnlinkWal"]
+    [] step = "close.UnlinkWal"     -> [ok |-> "close.CloseWal", fail |-> "close.CloseWal"]
+    [] step = "close.CloseWal"      -> [ok |-> "down", producer |-> "idle"]
+
 Goto(w, where) == pc' = [pc EXCEPT ![w] = where]
+From(w, step, how) == Goto(w, Program(step)[how])  \* an idle worker enters a program at this step
+Ends(w, how) == From(w, pc[w], how)
+OkOrInStart(w) == IF Open(Cur[w]) THEN "inStart" ELSE "ok"
 Set(w, m) == me' = [me EXCEPT ![w] = m]
 Spend(what) == left[what] > 0 /\ left' = [left EXCEPT ![what] = @ - 1]
 History == <<word, twin>>
@@ -137,6 +198,7 @@ Budget == [starts |-> StartMax, rotations |-> RotationMax, forks |-> ForkMax, ki
 
 TypeOK ==
   /\ FsTypeOK(fs)
+  /\ \A what \in DOMAIN left : left[what] >= 0
   /\ \A w \in Workers : DOMAIN me[w] = DOMAIN NoMemory
   /\ \A w \in Workers : me[w].tail \subseteq me[w].live
 
@@ -176,7 +238,7 @@ ClaimOpen(w, out) ==
       m == [me[w] EXCEPT !.todo = @ \ {n}]
   IN  /\ pc[w] = "start.ClaimOpen"
       /\ IF FsExists(fs, n) /\ out = "ok"
-         THEN /\ fs' = FsOpen(fs, Cur[w], n) /\ Goto(w, "start.ClaimTry") /\ Set(w, m)
+         THEN /\ fs' = FsOpen(fs, Cur[w], n) /\ Ends(w, "ok") /\ Set(w, m)
               /\ UNCHANGED word
          ELSE UNCHANGED fs /\ Onward(w, m)
       /\ Outcome(out) /\ UNCHANGED twin
@@ -184,14 +246,14 @@ ClaimOpen(w, out) ==
 ClaimTry(w, out) ==
   /\ pc[w] = "start.ClaimTry"
   /\ IF FsLockFree(fs, Cur[w]) /\ out = "ok"
-     THEN fs' = FsLock(fs, Cur[w]) /\ Goto(w, "start.ClaimCheck")
-     ELSE UNCHANGED fs /\ Goto(w, "skip.CloseWal")
+     THEN fs' = FsLock(fs, Cur[w]) /\ Ends(w, "ok")
+     ELSE UNCHANGED fs /\ Ends(w, "fail")
   /\ Outcome(out) /\ UNCHANGED <<me, History>>
 
 \* A lock won on an unlinked file is worth nothing (W11).
 ClaimCheck(w, out) ==
   /\ pc[w] = "start.ClaimCheck"
-  /\ Goto(w, IF IsNamed(Cur[w]) /\ out = "ok" THEN "start.ReadWal" ELSE "skip.CloseWal")
+  /\ Ends(w, IF IsNamed(Cur[w]) THEN out ELSE "fail")
   /\ Outcome(out) /\ UNCHANGED <<fs, me, History>>
 
 (***************************************************************************)
@@ -206,17 +268,14 @@ ReadWal(w, out) ==
      THEN CASE pc[w] = "start.ReadWal" ->
                  LET got == Replay(FsContent(fs, Cur[w]))
                  IN  /\ Set(w, [me[w] EXCEPT !.got = got])
-                     /\ Goto(w, IF got = {} THEN "merge.UnlinkWal"
-                                ELSE IF Open(Own[w]) THEN "merge.ReadWal" ELSE "start.CreateWal")
-            [] pc[w] = "merge.ReadWal" -> Goto(w, "merge.CopyWal") /\ UNCHANGED me
+                     /\ Ends(w, IF got = {} THEN "empty"
+                                ELSE IF Open(Own[w]) THEN "ok" ELSE "noOwnFile")
+            [] pc[w] = "merge.ReadWal" -> Ends(w, "ok") /\ UNCHANGED me
             [] pc[w] = "rotate.ReadWal" ->
                  LET got == me[w].got \cap Replay(FsContent(fs, Own[w]))
                  IN  /\ Set(w, [me[w] EXCEPT !.got = got])
-                     /\ Goto(w, IF got \cup me[w].more = {} THEN "rotate.FsyncWal"
-                                ELSE "rotate.CopyWal")
-     ELSE /\ Goto(w, CASE pc[w] = "start.ReadWal" -> "skip.CloseWal"
-                       [] pc[w] = "merge.ReadWal" -> "quit.CloseWal"
-                       [] pc[w] = "rotate.ReadWal" -> "drop.UnlinkWal")
+                     /\ Ends(w, IF got \cup me[w].more = {} THEN "empty" ELSE "ok")
+     ELSE /\ Ends(w, "fail")
           /\ Set(w, [me[w] EXCEPT !.got = {}, !.more = {}])
   /\ Outcome(out) /\ UNCHANGED <<fs, History>>
 
@@ -240,22 +299,20 @@ CreateWal(w, out) ==
         /\ IF Open(Own[w]) /\ ~me[w].sus THEN Spend("rotations") ELSE UNCHANGED left
   /\ IF out = "ok"
      THEN /\ Unused # {} /\ FreeInodes(fs) # {}
-          /\ fs' = FsCreate(fs, New[w], First(Unused)) /\ Goto(w, "new.OwnTry")
-     ELSE UNCHANGED fs /\ Goto(w, "quit.CloseWal")
-  /\ UNCHANGED <<me, History>>
+          /\ fs' = FsCreate(fs, New[w], First(Unused))
+     ELSE UNCHANGED fs
+  /\ From(w, "start.CreateWal", out) /\ UNCHANGED <<me, History>>
 
 OwnTry(w, out) ==
   /\ pc[w] = "new.OwnTry"
   /\ IF FsLockFree(fs, New[w]) /\ out = "ok"
-     THEN fs' = FsLock(fs, New[w]) /\ Goto(w, "new.OwnCheck")
-     ELSE UNCHANGED fs /\ Goto(w, IF out = "ok" THEN "lost.CloseWal" ELSE "discard.UnlinkWal")
+     THEN fs' = FsLock(fs, New[w]) /\ Ends(w, "ok")
+     ELSE UNCHANGED fs /\ Ends(w, IF out = "ok" THEN "taken" ELSE "fail")
   /\ Outcome(out) /\ UNCHANGED <<me, History>>
 
 OwnCheck(w, out) ==
   /\ pc[w] = "new.OwnCheck"
-  /\ Goto(w, CASE out # "ok" -> "discard.UnlinkWal"
-                [] IsNamed(New[w]) -> "new.FsyncWalDir"
-                [] OTHER -> "lost.CloseWal")
+  /\ Ends(w, IF out = "ok" /\ ~IsNamed(New[w]) THEN "taken" ELSE out)
   /\ Outcome(out) /\ UNCHANGED <<fs, me, History>>
 
 \* The new file becomes the own one, and the own one, if any, the one on its way out.
@@ -281,7 +338,7 @@ MayWrite(w, r) == \/ /\ r = Put[TaskOf(r)] /\ word[TaskOf(r)] = "new"
 \* The worker's memory once the line is written.
 Applied(w, r) ==
   LET t == TaskOf(r)
-      m == [me[w] EXCEPT !.rec = "", !.good = 0]
+      m == [me[w] EXCEPT !.rec = None, !.good = 0]
   IN  IF r = Put[t]
       THEN [m EXCEPT !.live = @ \cup {t}, !.tail = @ \cup {t}, !.out = @ \ {t}]
       ELSE [m EXCEPT !.live = @ \ {t}, !.tail = @ \ {t}, !.out = @ \cup {t}]
@@ -297,10 +354,11 @@ AppendWal(w, r, out) ==
              [] out = "fail" -> fs
   /\ IF out = "ok"
      THEN IF Eager
-          THEN /\ Goto(w, "ack.FsyncWal") /\ Set(w, [Applied(w, r) EXCEPT !.rec = r])
+          THEN /\ From(w, "add.AppendWal", "eager") /\ Set(w, [Applied(w, r) EXCEPT !.rec = r])
                /\ Say(r, "open", "open")
-          ELSE Goto(w, "idle") /\ Set(w, Applied(w, r)) /\ Say(r, "acked", "removed")
-     ELSE /\ Goto(w, IF out = "short" THEN "add.AppendWal" ELSE "undo.TruncateWal")
+          ELSE /\ From(w, "add.AppendWal", "ok") /\ Set(w, Applied(w, r))
+               /\ Say(r, "acked", "removed")
+     ELSE /\ From(w, "add.AppendWal", out)
           /\ Set(w, [me[w] EXCEPT !.rec = r, !.good = IF pc[w] = "idle"
                                                      THEN Len(FsContent(fs, Own[w])) ELSE @])
           /\ Say(r, "open", "open")
@@ -315,10 +373,9 @@ TruncateWal(w, out) ==
   LET fd == IF Open(New[w]) THEN New[w] ELSE Own[w]
   IN  /\ pc[w] = "undo.TruncateWal"
       /\ fs' = IF out = "ok" THEN FsTruncate(fs, fd, me[w].good) ELSE fs
-      /\ Set(w, [me[w] EXCEPT !.rec = "", !.good = 0, !.got = {}, !.more = {},
+      /\ Set(w, [me[w] EXCEPT !.rec = None, !.good = 0, !.got = {}, !.more = {},
                               !.sus = @ \/ (out # "ok" /\ fd = Own[w])])
-      /\ Goto(w, IF fd = New[w] THEN "drop.UnlinkWal"
-                 ELSE IF Open(Cur[w]) THEN "quit.CloseWal" ELSE "idle")
+      /\ Ends(w, IF fd = New[w] THEN "inRotation" ELSE OkOrInStart(w))
       /\ Outcome(out) /\ UNCHANGED History
 
 -----------------------------------------------------------------------------
@@ -337,8 +394,8 @@ CopyWal(w, out) ==
       fd == IF merging THEN Own[w] ELSE New[w]
       all == Batch(w)
       n == Len(all)
-      rest == me[w].rec = "rest"
-      m == [me[w] EXCEPT !.rec = "", !.good = 0]
+      rest == me[w].rec = BatchEnd
+      m == [me[w] EXCEPT !.rec = None, !.good = 0]
       done == IF merging THEN m
               ELSE IF m.got # {} THEN [m EXCEPT !.got = {}]
               ELSE [m EXCEPT !.more = @ \ {FirstIn(FsContent(fs, Own[w]), @)}]
@@ -349,17 +406,16 @@ CopyWal(w, out) ==
                  [] out = "fail" -> fs
       /\ IF out = "ok"
          THEN /\ Set(w, done)
-              /\ Goto(w, IF merging THEN "merge.FsyncWal"
-                         ELSE IF done.more # {} THEN pc[w] ELSE "rotate.FsyncWal")
-         ELSE /\ Set(w, [me[w] EXCEPT !.rec = "rest",
+              /\ IF done.more # {} THEN UNCHANGED pc ELSE Ends(w, "ok")
+         ELSE /\ Set(w, [me[w] EXCEPT !.rec = BatchEnd,
                                       !.good = IF rest THEN @ ELSE Len(FsContent(fs, fd))])
-              /\ Goto(w, IF out = "short" THEN pc[w] ELSE "undo.TruncateWal")
+              /\ IF out = "short" THEN UNCHANGED pc ELSE Ends(w, "fail")
       /\ Outcome(out) /\ UNCHANGED History
 
 -----------------------------------------------------------------------------
 \* All that the worker holds is durable now, and may be called so, also a task whose file somebody
 \* else had deleted.
-Covered(w) == [me[w] EXCEPT !.tail = {}, !.out = {}, !.rec = ""]
+Covered(w) == [me[w] EXCEPT !.tail = {}, !.out = {}, !.rec = None]
 Vouched(w) ==
   [t \in Tasks |-> IF t \in me[w].live /\ word[t] \in {"acked", "open"} THEN "synced"
                    ELSE IF word[t] = "removed" /\ {v \in Workers : t \in me[v].out} = {w}
@@ -385,20 +441,21 @@ FsyncWal(w, why, outcome) ==
          ELSE fs' = IF fd = New[w] THEN Adopt(FsSync(fs, fd), w) ELSE FsSync(fs, fd)
       /\ CASE pc[w] = "idle" /\ out = "ok" ->
                 /\ Set(w, Covered(w)) /\ word' = Vouched(w)
-                /\ Goto(w, IF why = "sync" THEN "idle"
-                           ELSE IF me[w].live = {} THEN "close.UnlinkWal" ELSE "close.CloseWal")
+                /\ IF why = "sync" THEN UNCHANGED pc
+                   ELSE From(w, "close.FsyncWal", IF me[w].live = {} THEN "empty" ELSE "ok")
            [] pc[w] = "ack.FsyncWal" /\ out = "ok" ->
-                Set(w, Covered(w)) /\ Say(me[w].rec, "synced", "gone") /\ Goto(w, "idle")
+                Set(w, Covered(w)) /\ Say(me[w].rec, "synced", "gone") /\ Ends(w, "ok")
            [] pc[w] \in {"idle", "ack.FsyncWal"} /\ out # "ok" ->
-                Set(w, [me[w] EXCEPT !.sus = TRUE, !.rec = ""]) /\ Goto(w, "idle") /\ UNCHANGED word
+                /\ Set(w, [me[w] EXCEPT !.sus = TRUE, !.rec = None])
+                /\ Goto(w, "idle") /\ UNCHANGED word
            [] pc[w] = "merge.FsyncWal" ->
                 /\ Set(w, [me[w] EXCEPT !.live = IF out = "ok" THEN @ \cup me[w].got ELSE @,
                                         !.got = {}, !.todo = IF me[w].one THEN {} ELSE @])
-                /\ Goto(w, IF out = "ok" THEN "merge.UnlinkWal" ELSE "quit.CloseWal")
+                /\ Ends(w, out)
                 /\ UNCHANGED word
            [] pc[w] = "rotate.FsyncWal" ->
                 /\ Set(w, IF out = "ok" THEN [me[w] EXCEPT !.tail = {}, !.sus = FALSE] ELSE me[w])
-                /\ Goto(w, IF out = "ok" THEN "retire.UnlinkWal" ELSE "drop.UnlinkWal")
+                /\ Ends(w, out)
                 /\ UNCHANGED word
       /\ Outcome(outcome) /\ UNCHANGED twin
 
@@ -416,21 +473,19 @@ FsyncWalDir(w, out) ==
            ELSE IF pc[w] = "new.FsyncWalDir" /\ ~Open(Own[w]) THEN Adopt(FsSyncDir(fs), w)
            ELSE FsSyncDir(fs)
   /\ CASE pc[w] = "new.FsyncWalDir" /\ ~Open(Own[w]) ->
-            /\ Goto(w, IF out # "ok" THEN "discard.UnlinkWal"
-                       ELSE IF Open(Cur[w]) THEN "merge.ReadWal" ELSE "idle")
+            /\ Ends(w, IF out = "ok" THEN OkOrInStart(w) ELSE "fail")
             /\ UNCHANGED <<me, word>>
        [] pc[w] = "new.FsyncWalDir" /\ Open(Own[w]) ->
             LET m == [me[w] EXCEPT !.got = me[w].live \ me[w].tail, !.more = me[w].tail]
-            IN  /\ Goto(w, IF out # "ok" THEN "discard.UnlinkWal"
-                           ELSE IF m.got # {} THEN "rotate.ReadWal"
-                           ELSE IF m.more # {} THEN "rotate.CopyWal" ELSE "rotate.FsyncWal")
+            IN  /\ Ends(w, IF out # "ok" THEN "fail" ELSE IF m.got # {} THEN "fromFile"
+                           ELSE IF m.more # {} THEN "fromMemory" ELSE "empty")
                 /\ Set(w, IF out = "ok" THEN m ELSE me[w])
                 /\ UNCHANGED word
        [] pc[w] = "settle.FsyncWalDir" ->
-            Set(w, Covered(w)) /\ word' = Vouched(w) /\ Goto(w, "idle")
-       [] pc[w] = "dropped.FsyncWalDir" -> Goto(w, "idle") /\ UNCHANGED <<me, word>>
+            Set(w, Covered(w)) /\ word' = Vouched(w) /\ Ends(w, "ok")
+       [] pc[w] = "dropped.FsyncWalDir" -> Ends(w, "ok") /\ UNCHANGED <<me, word>>
        [] pc[w] = "start.FsyncWalDir" ->
-            /\ Goto(w, IF out = "ok" THEN "idle" ELSE "quit")
+            /\ Ends(w, out)
             /\ Set(w, [me[w] EXCEPT !.tidy = FALSE, !.one = FALSE])
             /\ word' = IF out = "ok" THEN Held(me[w]) ELSE word
   /\ Outcome(out) /\ UNCHANGED twin
@@ -452,11 +507,7 @@ UnlinkWal(w, out) ==
            ELSE Unlink(CASE pc[w] \in {"merge.UnlinkWal", "retire.UnlinkWal"} -> Cur[w]
                          [] pc[w] \in {"drop.UnlinkWal", "discard.UnlinkWal"} -> New[w]
                          [] pc[w] \in {"close.UnlinkWal", "idle"} -> Own[w])
-  /\ Goto(w, CASE pc[w] = "merge.UnlinkWal" -> IF out = "ok" THEN "merge.CloseWal" ELSE "quit"
-                [] pc[w] = "retire.UnlinkWal" -> "retire.CloseWal"
-                [] pc[w] = "drop.UnlinkWal" -> "drop.CloseWal"
-                [] pc[w] = "discard.UnlinkWal" -> "discard.CloseWal"
-                [] pc[w] \in {"close.UnlinkWal", "idle"} -> "close.CloseWal")
+  /\ From(w, IF pc[w] = "idle" THEN "close.UnlinkWal" ELSE pc[w], out)
   /\ Set(w, [me[w] EXCEPT !.tidy = @ \/ (pc[w] = "merge.UnlinkWal" /\ out = "ok")])
   /\ Outcome(out) /\ UNCHANGED History
 
@@ -474,21 +525,21 @@ CloseOther(w) ==
   /\ UNCHANGED word
   /\ \/ /\ pc[w] = "lost.CloseWal"
         /\ fs' = FsClose(fs, New[w])
-        /\ Goto(w, IF Open(Cur[w]) THEN "start.CreateWal" ELSE "idle") /\ UNCHANGED <<me, twin>>
+        /\ Ends(w, OkOrInStart(w)) /\ UNCHANGED <<me, twin>>
      \/ /\ pc[w] = "retire.CloseWal"
-        /\ fs' = FsClose(fs, Cur[w]) /\ Goto(w, "settle.FsyncWalDir") /\ UNCHANGED <<me, twin>>
+        /\ fs' = FsClose(fs, Cur[w]) /\ Ends(w, "ok") /\ UNCHANGED <<me, twin>>
      \/ /\ pc[w] = "drop.CloseWal"
         /\ fs' = FsClose(fs, New[w])
-        /\ Goto(w, IF me[w].sus THEN "idle" ELSE "dropped.FsyncWalDir")
+        /\ Ends(w, IF me[w].sus THEN "suspect" ELSE "ok")
         /\ Set(w, [me[w] EXCEPT !.got = {}, !.more = {}]) /\ UNCHANGED twin
      \/ /\ pc[w] = "discard.CloseWal"
         /\ fs' = FsClose(fs, New[w])
-        /\ Goto(w, IF Open(Cur[w]) THEN "quit.CloseWal" ELSE "idle") /\ UNCHANGED <<me, twin>>
+        /\ Ends(w, OkOrInStart(w)) /\ UNCHANGED <<me, twin>>
      \/ /\ pc[w] = "close.CloseWal"
         /\ fs' = FsClose(fs, Own[w]) /\ Set(w, NoMemory) /\ UNCHANGED twin
-        /\ Goto(w, IF w \in Producers THEN "idle" ELSE "down")
+        /\ Ends(w, IF w \in Producers THEN "producer" ELSE "ok")
      \/ /\ pc[w] = "quit.CloseWal"
-        /\ fs' = FsClose(fs, Cur[w]) /\ Goto(w, "quit") /\ Set(w, NoMemory)
+        /\ fs' = FsClose(fs, Cur[w]) /\ Ends(w, "ok") /\ Set(w, NoMemory)
         /\ twin' = twin \cup Doubles(fs)
 
 CloseWal(w) == (CloseClaimed(w) \/ CloseOther(w)) /\ UNCHANGED left
@@ -640,8 +691,23 @@ StartRecovers ==
   [][\A w \in Workers : StartEnds(w) =>
        me'[w].live = Seen(fs') /\ \A t \in me'[w].live : word'[t] # "acked"]_vars
 
+\* Where starts overlap, each lists every file, and passes over one only if it is gone, or locked by
+\* a worker who then answers for it.  A worker that runs may stop after one file (W2, W15).
+Spent(what) == left'[what] < left[what]
+Ahead(w) ==
+  {fs.dir[n] : n \in me[w].todo} \cup (IF pc[w] = "skip.CloseWal" THEN {} ELSE {fs.fd[Cur[w]]})
+Orphans == Named(fs.dir) \ ({0} \cup {fs.fd[d] : d \in fs.lk})
+NoOrphanIsPassedOver ==
+  [][\A w \in Workers : Smooth' /\ pc'[w] \notin {pc[w], "down"} =>
+       /\ Spent("starts") \/ (pc[w] = "idle" /\ pc'[w] = "start.ClaimOpen") =>
+            Orphans \subseteq Ahead(w)'
+       /\ ~me[w].one => Ahead(w) \cap Orphans' \subseteq Ahead(w)']_vars
+
 \* A worker that is down can start, and an idle worker has its own file open and no other.
-CanStart == \A w \in Workers \ Producers : pc[w] = "down" /\ left.starts > 0 => ENABLED ListWals(w)
+CanStart ==
+  \A w \in Workers : pc[w] = "down" =>
+    IF w \in Producers THEN left.kills < KillMax \/ left.crashes < CrashMax  \* else it lives on
+    ELSE left.starts > 0 => ENABLED (ListWals(w) /\ pc'[w] # "down")
 NothingLeftOpen == \A w \in Workers : pc[w] = "idle" => ~Open(Cur[w]) /\ ~Open(New[w])
 
 \* After a clean close nothing is merely acknowledged: no host crash takes it (D2).
@@ -654,6 +720,94 @@ AddsAreAnswered ==
   Smooth /\ left.kills = KillMax /\ left.crashes = CrashMax =>
     \A w \in Workers, t \in Tasks :
       pc[w] = "idle" /\ t \in me[w].live /\ t \notin twin => word[t] \in {"acked", "synced"}
+
+\* Between calls a worker remembers its tasks and nothing else, and its file says the same.
+IdleIsExact ==
+  \A w \in Workers :
+    LET m == me[w]
+    IN  /\ pc[w] = "down" => m = NoMemory /\ \A d \in FdsOf(w) : ~Open(d)
+        /\ pc[w] = "idle" =>
+             /\ m = [NoMemory EXCEPT !.live = m.live, !.tail = m.tail, !.out = m.out, !.sus = m.sus]
+             /\ m.out \cap m.live = {}
+             /\ Open(Own[w]) /\ ~m.sus =>
+                  \E c \in {FsContent(fs, Own[w])} : c = LinesOf(RecordsOf(c)) /\ Replay(c) = m.live
+             /\ \A t \in m.live \ twin : Smooth => (t \in m.tail <=> word[t] = "acked")
+             /\ Eager /\ ~m.sus => m.tail \cup m.out = {}
+
+\* No system call is made in vain, and a file is unlinked only under its lock (W11).
+StepsHaveWork ==
+  \A w \in Workers :
+    /\ pc[w] \in {"merge.ReadWal", "rotate.ReadWal", "start.CreateWal"} => me[w].got # {}
+    /\ pc[w] \in {"start.ReadWal", "merge.UnlinkWal"} => Cur[w] \in fs.lk /\ IsNamed(Cur[w])
+    /\ pc[w] = "retire.UnlinkWal" => Cur[w] \in fs.lk /\ ~me[w].sus /\ me[w].tail = {}
+    /\ pc[w] = "rotate.ReadWal" => me[w].got \cap me[w].tail = {}
+    /\ pc[w] = "ack.FsyncWal" => Eager
+    /\ pc[w] = "new.OwnTry" => Open(New[w])
+    /\ pc[w] = "discard.CloseWal" /\ IsNamed(New[w]) => left.fails <= FailMax - 2
+    /\ pc[w] = "close.CloseWal" => ~me[w].sus
+    /\ pc[w] = "new.FsyncWalDir" => New[w] \in fs.lk /\ IsNamed(New[w])
+    /\ pc[w] = "quit.CloseWal" => Open(Cur[w])
+    /\ pc[w] = "lost.CloseWal" => Workers # {w}
+    /\ pc[w] = "drop.CloseWal" => ~IsNamed(New[w])
+    /\ pc[w] = "start.FsyncWalDir" => me[w].tidy
+    /\ pc[w] = "close.CloseWal" /\ Smooth => (IsNamed(Own[w]) <=> me[w].live # {})
+
+\* Only a failure makes a worker take something back, and only a fault or a re-use makes a twin.
+Undoing == {"undo.TruncateWal", "discard.UnlinkWal", "drop.UnlinkWal", "quit.CloseWal", "quit"}
+ErrorsHaveCauses ==
+  Smooth => /\ \A w \in Workers : pc[w] \notin Undoing /\ ~me[w].sus
+            /\ left.kills = KillMax /\ left.crashes = CrashMax /\ left.again = AgainMax => twin = {}
+
+\* Between calls, a task that was added once is in two files only if it is known as a twin.
+TwinsAreKnown ==
+  left.again = AgainMax /\ (\A w \in Workers : pc[w] \in {"idle", "down"}) =>
+    \A t \in Tasks \ twin : Cardinality({n \in Names : t \in In(fs, n)}) <= 1
+
+\* A worker goes down by a kill, a start that failed, or a close.  Its file becomes suspect only in
+\* a step that fails or that finds the file deleted.
+EndsAsTold ==
+  [][/\ Spent("kills") => \E w \in Workers : pc[w] # "down" /\ pc'[w] = "down"
+     /\ \A w \in Workers :
+          /\ pc[w] \in {"quit", "close.CloseWal"} /\ w \notin Producers =>
+               pc'[w] \in {pc[w], "down"}
+          /\ me'[w].sus /\ ~me[w].sus => Spent("fails") \/ ~IsNamed(Own[w])]_vars
+
+\* The loops of a start and of a rotation end: each turn leaves less to do.
+ToDo(w) == Cardinality(me[w].todo) + Cardinality(me[w].got \cup me[w].more)
+LoopsEnd ==
+  \A w \in Workers : pc[w] \in {"start.ClaimOpen", "rotate.CopyWal"} =>
+    ENABLED ((ClaimOpen(w, "ok") \/ CopyWal(w, "ok")) /\ ToDo(w)' < ToDo(w))
+
+\* As in WalSpec: nothing is promised of a task before it is added, and an id that is added again
+\* before its removal is durable makes a twin.
+WordsFollow ==
+  [][\A t \in Tasks : /\ word[t] = "new" => word'[t] \in {"new", "open", "acked"}
+                      /\ word[t] = "removed" /\ word'[t] = "acked" => t \in twin']_vars
+
+\* A step that fails has no effect on names and locks, and its program does not go on as if it had.
+FailuresAreHandled ==
+  [][\A w \in Workers : Spent("fails") /\ pc'[w] # pc[w] =>
+       /\ fs'.dir = fs.dir /\ fs'.dirs = fs.dirs /\ fs'.fd = fs.fd /\ fs'.lk = fs.lk
+       /\ me'[w].live = me[w].live /\ me'[w].tail = me[w].tail
+       /\ \/ pc'[w] \in Undoing \cup {"skip.CloseWal", "discard.CloseWal", "close.CloseWal"}
+          \/ pc'[w] = "add.AppendWal" \/ pc[w] = "start.ClaimOpen"
+          \/ pc'[w] = "idle" /\ me'[w].sus]_vars
+
+\* An idle worker can get a sound file, and then add, remove, sync, close and adopt.
+CallsWork ==
+  \A w \in Workers : pc[w] = "idle" =>
+    IF ~Open(Own[w]) \/ me[w].sus
+    THEN w \notin Producers /\ Unused # {} /\ FreeInodes(fs) # {} =>
+           ENABLED (CreateWal(w, "ok") /\ UNCHANGED left)
+    ELSE /\ \A t \in Tasks :
+              /\ word[t] = "new" /\ Producers \subseteq {w} =>
+                   ENABLED (AppendWal(w, Put[t], "ok") /\ t \in me'[w].live)
+              /\ t \in me[w].live <=> ENABLED (AppendWal(w, Rem[t], "ok") /\ t \in me'[w].out)
+         /\ IsNamed(Own[w]) /\ Dirty(w) =>
+              ENABLED (FsyncWal(w, "sync", "ok") /\ ~Dirty(w)' /\ pc'[w] = "idle")
+         /\ IsNamed(Own[w]) /\ w \notin Producers =>
+              ENABLED ((FsyncWal(w, "close", "ok") \/ UnlinkWal(w, "ok")) /\ pc'[w] # "idle")
+         /\ Adopts /\ w \notin Producers /\ ~Dirty(w) <=> ENABLED ListWals(w)
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
@@ -675,6 +829,13 @@ DiskMap ==
      (IF \E d \in fs.dirs : \A n \in Names :
            d[n] = 0 \/ \E m \in fs.ino[d[n]].disk : ~Alive(m[1], t) THEN {FALSE} ELSE {})]
 
+\* What callers were told holds in every state that a host crash may leave now (D2).  A removal
+\* that is not durable yet is one that a sync still has to cover.
+ToldIsDurable ==
+  \E may \in {DiskMap} : \A t \in Tasks :
+    /\ word[t] = "synced" => may[t] = {TRUE}
+    /\ word[t] = "gone" /\ t \notin twin => may[t] = {FALSE}
+    /\ word[t] = "removed" /\ Smooth /\ left.kills = KillMax => \E w \in Workers : t \in me[w].out
 
 (* WalRefines.tla checks that this is a behaviour of WalSpec. *)
 
@@ -682,4 +843,7 @@ THEOREM WalSystem => [](TypeOK /\ OneWriter /\ OneOwner /\ NoGhostWrite /\ Memor
 THEOREM WalSystem => [](CanStart /\ NothingLeftOpen /\ AddsAreAnswered)
 THEOREM WalSystem => StartRecovers /\ CloseIsDurable
 THEOREM WalSystem => [](NoAcknowledgedLoss /\ NoSyncedLoss /\ NothingComesBack)
+THEOREM WalSystem => [](IdleIsExact /\ StepsHaveWork /\ ErrorsHaveCauses /\ CallsWork)
+THEOREM WalSystem => [](TwinsAreKnown /\ LoopsEnd) /\ EndsAsTold /\ WordsFollow
+THEOREM WalSystem => []ToldIsDurable /\ NoOrphanIsPassedOver /\ FailuresAreHandled
 =============================================================================

@@ -122,7 +122,7 @@ AppendWalBuffered(w, r, out) ==
 \* A worker forgets that an append went wrong and leaves the fragment where it is (W6).
 TruncateWalNot(w, out) ==
   /\ pc[w] = "undo.TruncateWal"
-  /\ Set(w, [me[w] EXCEPT !.rec = "", !.good = 0])
+  /\ Set(w, [me[w] EXCEPT !.rec = None, !.good = 0])
   /\ Goto(w, "idle")
   /\ UNCHANGED <<fs, left, History>>
 

@@ -49,3 +49,9 @@ def test_each_claim_is_a_theorem() -> None:
         if not any(claim in theorems[module] for module in source.extended(model.module))
     }
     assert not missing, "add these to a THEOREM line of their module"
+
+
+def test_no_identifier_is_a_joined_string() -> None:
+    """A model value cannot be part of one, which would rule out symmetry. Use `Id`."""
+    joined = re.compile(r'"\s*\\o\b|\\o\s*"')
+    assert not [name for name, text in SPEC.modules().items() if joined.search(text)]

@@ -13,7 +13,7 @@ from lychgate.core.steps import OwnCheck, OwnTry
 from lychgate.disk import dead_tasks, wal
 from lychgate.disk.wal_file import WalFile
 from lychgate_tools.check.manifest import config_of
-from lychgate_tools.check.spec_dir import locate
+from lychgate_tools.check.spec_dir import in_words, locate
 from lychgate_tools.tlc import cfg
 from lychgate_tools.walk import bindings, graph as graphs
 from lychgate_tools.walk.graph import Graph
@@ -61,7 +61,7 @@ def changed(config: str, changes: dict[str, str]) -> str:
 def model(name: str) -> tuple[dict[str, str], str, str]:
     """Modules, root and model file of a model that TLC could search for days."""
     spec = locate()
-    modules = spec.modules()
+    modules = in_words(spec.modules())
     if name == "dead":
         config = changed(spec.config("models/DeadTasksFull.cfg"), LONG_DEAD)
         return {**modules, "MC_Long": LONG}, "MC_Long", config

@@ -48,7 +48,8 @@ _GRACE_S = 1.2  # what children get for their clean-up after Ctrl-C
 _MARK = "LYCHGATE_RUN"
 
 _MODEL_CPU = "2s"  # processor time of the largest model that is checked by default
-MANY_MUTANTS = ("MCLock", "Queue", "Store")  # modules whose mutants take minutes
+# Modules whose mutants take minutes.
+MANY_MUTANTS = ("Wal", "Sql", "Delivery", "MCDeadTasks", "MCLock", "Queue", "Store")
 _GRAPH_STATES = 2_000  # of the largest one whose state graph is tested on the engine by default
 
 

@@ -25,7 +25,7 @@ from lychgate_tools.check.models import (
     run_models,
 )
 from lychgate_tools.check.options import duration, memory, positive
-from lychgate_tools.check.spec_dir import Spec, locate, reports_dir
+from lychgate_tools.check.spec_dir import Spec, in_words, locate, reports_dir
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, table
@@ -110,12 +110,16 @@ def run(args: argparse.Namespace) -> int:
 
         return mutant_matrix.run(args, spec, [model for model in chosen if model.positive])
     tools = toolchain.find()
+    modules = in_words(spec.modules()) if args.trace and not chosen[0].positive else spec.modules()
     with Runner(tools) as runner, Progress("TLC", unit="states") as progress:
-        results = run_models(spec, chosen, runner, _limits(args, chosen), progress)
+        results = run_models(spec, modules, chosen, runner, _limits(args, chosen), progress)
     if args.trace:
-        if args.page and results[0].verdict.trace:
-            _write_page(spec, results[0], args.page)
-        return _print_trace(results[0], args.json)
+        [result] = results
+        if result.verdict.loop_to is not None and result.verdict.said == result.model.expect:
+            result = replace(result, problems=())  # in words, TLC may find a loop of another length
+        if args.page and result.verdict.trace:
+            _write_page(spec, result, args.page)
+        return _print_trace(result, args.json)
     if args.record:
         return _record(spec, results)
     whole = not args.models and args.time_class == "quick" and not args.cpu_max

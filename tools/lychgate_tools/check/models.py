@@ -85,10 +85,14 @@ def task_of(spec: Spec, modules: dict[str, str], model: Model, limits: Limits) -
 
 
 def run_models(
-    spec: Spec, models: Sequence[Model], runner: Runner, limits: Limits, progress: Progress
+    spec: Spec,
+    modules: dict[str, str],
+    models: Sequence[Model],
+    runner: Runner,
+    limits: Limits,
+    progress: Progress,
 ) -> list[Result]:
     """Run all models and return the results in the manifest's order."""
-    modules = spec.modules()
     source = Source(modules)
     tasks = {model.name: task_of(spec, modules, model, limits) for model in models}
     states = _StateCount(models, progress)

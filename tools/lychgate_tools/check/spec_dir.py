@@ -7,6 +7,7 @@ copy inside the installed package (`lychgate_tools/_spec`).
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -37,6 +38,13 @@ class Spec:
     def config(self, name: str) -> str:
         """The text of a model file, named as in the manifest."""
         return read(self.root / name)
+
+
+def in_words(modules: Mapping[str, str]) -> dict[str, str]:
+    """The same modules, with each identifier written as one word (Words.tla)."""
+    if "Words" not in modules:  # somebody else's specification
+        return dict(modules)
+    return {**modules, "Identifiers": modules["Words"].replace("Words", "Identifiers", 1)}
 
 
 def locate(named: str | None = None) -> Spec:

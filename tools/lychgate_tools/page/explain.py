@@ -19,7 +19,7 @@ from lychgate_conformance.crash.state import CrashState
 from lychgate_tools.check import manifest as manifests
 from lychgate_tools.check.command import limits_for
 from lychgate_tools.check.models import task_of
-from lychgate_tools.check.spec_dir import locate
+from lychgate_tools.check.spec_dir import in_words, locate
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.page import from_litmus, from_simulator, from_tlc, lessons, output, real_files
 from lychgate_tools.page.document import Builder, Document
@@ -189,7 +189,8 @@ def _from_tlc(source: lessons.FromModel) -> tuple[Builder, RealFiles]:
     """TLC's counter-example of the model, with the lesson's own definitions on top."""
     spec = locate()
     (model,) = manifests.load(spec.manifest).chosen([source.name], "quick")
-    task = task_of(spec, spec.modules(), model, limits_for("quick", 1, None, _TLC_LIMIT_S))
+    modules = in_words(spec.modules())
+    task = task_of(spec, modules, model, limits_for("quick", 1, None, _TLC_LIMIT_S))
     if source.extra:
         root, config = "Lesson", task.config
         for old, new in source.changes:

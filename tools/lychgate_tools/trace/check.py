@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from lychgate_tools.check.spec_dir import Spec
+from lychgate_tools.check.spec_dir import Spec, in_words
 from lychgate_tools.tlc import sany
 from lychgate_tools.tlc.runner import Run, Runner, Task
 from lychgate_tools.tlc.sany import Parsed
@@ -60,7 +60,7 @@ class TraceChecker:
 
     @cached_property
     def modules(self) -> dict[str, str]:
-        return self.spec.modules()
+        return in_words(self.spec.modules())
 
     def parsed(self, kind: TraceBinding) -> Parsed:
         if kind.root not in self.modules:

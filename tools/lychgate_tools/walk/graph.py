@@ -22,6 +22,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from lychgate_tools.check.spec_dir import in_words
 from lychgate_tools.tlc import cfg, toolchain
 from lychgate_tools.tlc.runner import Runner, Task
 from lychgate_tools.tlc.values import Value, parse
@@ -56,6 +57,7 @@ class Graph:
 
 def load(modules: Mapping[str, str], root: str, config: str) -> Graph:
     """The graph of a model, from the cache or from TLC."""
+    modules = in_words(modules)
     path = toolchain.cache_dir() / f"graph-{_digest(modules, root, config)}.json.gz"
     cached = _read(path)
     if cached is not None:
