@@ -6,6 +6,7 @@ import functools
 import os
 
 from lychgate_tools.page import lessons
+from lychgate_tools.page.document import BROKEN, Document
 from lychgate_tools.page.explain import Made, make
 from lychgate_tools.page.lessons import BY_NAME, LESSONS
 
@@ -24,3 +25,11 @@ NAMES = [
 def made(name: str) -> Made:
     """A lesson, found by TLC or by the simulator on the first call."""
     return make(BY_NAME[name])
+
+
+def first_broken(found: Document) -> int | None:
+    """The first step at which something that is judged is broken."""
+    for number, step in enumerate(found["steps"]):
+        if BROKEN in step.get("verdicts", ()):
+            return number
+    return None

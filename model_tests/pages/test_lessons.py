@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pages.lesson_traces import NAMES, made
+from pages.lesson_traces import NAMES, first_broken, made
 
 from lychgate_conformance.harness.case import all_cases
 from lychgate_tools.check import manifest as manifests
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.litmus.programs import LITMUS
-from lychgate_tools.page.document import BROKEN, checked, first_broken
+from lychgate_tools.page.document import BROKEN, checked
 from lychgate_tools.page.lessons import LESSONS
 from lychgate_tools.page.text import lines, plain
 from lychgate_tools.simulator.mutant import MUTANTS

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 from conformance.browser import Browser
-from pages.lesson_traces import made
+from pages.lesson_traces import first_broken, made
 
-from lychgate_tools.page.document import Builder, Document, Lanes, PageStep, first_broken, piece
+from lychgate_tools.page.document import Builder, Document, Lanes, PageStep, piece
 from lychgate_tools.page.file_contents import names_of
 from lychgate_tools.page.html import as_html
 

@@ -84,25 +84,25 @@ BUDGET = {
     "lychgate_conformance/program": 1_400,  # power cuts during a recovery, and replays (F1)
     "lychgate_conformance/protocol": 2_200,
     "lychgate_conformance/runner": 2_250,  # several cases at a time; adapters under pytest
-    "lychgate_tools": 1_600,  # replays and file systems of `lychgate crash`
+    "lychgate_tools": 1_550,  # replays and file systems of `lychgate crash`
     "lychgate_tools/bench": 2_250,  # starts of `lychgate crash` and of tasks; all goals in one run
     "lychgate_tools/check": 2_580,  # mutants behind switches, swapped steps
     "lychgate_tools/conform": 1_000,
-    "lychgate_tools/litmus": 2_500,
-    "lychgate_tools/operate": 450,
+    "lychgate_tools/litmus": 2_250,
+    "lychgate_tools/operate": 400,
     "lychgate_tools/operate/dead": 1_400,
     "lychgate_tools/operate/doctor": 800,
-    "lychgate_tools/page": 3_250,
+    "lychgate_tools/page": 3_000,
     "lychgate_tools/page/small": 450,  # the smallest program of each lesson, and recovery
-    "lychgate_tools/play": 750,  # levels: a game with a goal
-    "lychgate_tools/project": 550,
+    "lychgate_tools/play": 650,  # levels: a game with a goal
+    "lychgate_tools/project": 500,
     "lychgate_tools/project/results": 800,
     "lychgate_tools/project/site": 650,  # lessons, and what file systems guarantee
     "lychgate_tools/project/soak": 450,
-    "lychgate_tools/simulator": 4_700,
+    "lychgate_tools/simulator": 4_150,
     "lychgate_tools/tlc": 1_610,
-    "lychgate_tools/trace": 3_650,
-    "lychgate_tools/walk": 5_100,
+    "lychgate_tools/trace": 2_600,
+    "lychgate_tools/walk": 4_800,
 }
 """Lines of Python that lie in a folder at most, without those in the folders below it."""
 

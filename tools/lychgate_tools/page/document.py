@@ -263,14 +263,6 @@ def _cross_checked(found: Document, name: str) -> None:
                             ExitCode.USAGE)  # fmt: skip
 
 
-def first_broken(found: Document) -> int | None:
-    """The first step at which something that is judged is broken."""
-    for number, step in enumerate(found["steps"]):
-        if BROKEN in step.get("verdicts", ()):
-            return number
-    return None
-
-
 def apply(state: dict[str, dict[str, Any]], step: Mapping[str, Any]) -> None:
     """Carry a state (object, lane, content) over one step."""
     for change in step.get("changes", ()):

@@ -65,16 +65,14 @@ def _did(model: StoreOracle, change: Change, operation: suite.Operation) -> Did:
     return Did(0, operation, change.start, ended, fate, change.count)
 
 
-def possible(model: StoreOracle, binding: bool) -> frozenset[tuple[Record, ...]]:
-    """What the store may hold now, oldest record first; empty when the run contradicts itself."""
-    states = suite.outcomes(history(model, binding), _RULES, _initial(model))
+def possible(model: StoreOracle, binding: bool, *reads: Did) -> frozenset[tuple[Record, ...]]:
+    """What the store may hold now, oldest record first; empty when the run, with these further
+    reads, contradicts itself."""
+    first = State(tuple(map(_word, model.first)))
+    states = suite.outcomes([*history(model, binding), *reads], _RULES, (first,))
     if isinstance(states, Violation):
         return frozenset()
     return frozenset(tuple(map(_back, state.dead)) for state in states)
-
-
-def _initial(model: StoreOracle) -> tuple[State]:
-    return (State(tuple(map(_word, model.first))),)
 
 
 def state_contradiction(model: StoreOracle, shown: Sequence[Record], binding: bool) -> str:
@@ -89,14 +87,14 @@ def list_contradiction(
     model: StoreOracle, read: Did, shown: Sequence[Record], binding: bool
 ) -> str:
     """What is wrong with a list that has returned."""
-    if _explained(model, read, binding):
+    if possible(model, binding, read):
         return ""
     return _name(model, shown, possible(model, binding))
 
 
 def find_contradiction(model: StoreOracle, read: Did, record: Record | None, binding: bool) -> str:
     """What is wrong with a find that has returned."""
-    if _explained(model, read, binding):
+    if possible(model, binding, read):
         return ""
     assert isinstance(read.operation, suite.FindDead)
     key = read.operation.task_id
@@ -116,11 +114,6 @@ def count_contradiction(model: StoreOracle, change: Change, key: str, binding: b
     return f"wrong-count: {change.count} for {key}"
 
 
-def _explained(model: StoreOracle, read: Did, binding: bool) -> bool:
-    dids = [*history(model, binding), read]
-    return not isinstance(suite.outcomes(dids, _RULES, _initial(model)), Violation)
-
-
 # --- names --------------------------------------------------------------------------------------
 
 
@@ -134,7 +127,7 @@ def _name(
     for record in shown:
         if why := _why_hidden(model, record, allowed):
             return f"{why}: {record}"
-    for record in _records(model):
+    for record, _ in model.adds:
         if record not in shown and allowed and all(record in view for view in allowed):
             return f"acknowledged-add-lost: {record}"
     if any(set(view) == set(shown) for view in allowed):
@@ -144,18 +137,14 @@ def _name(
 
 def _why_hidden(model: StoreOracle, record: Record, allowed: frozenset[tuple[Record, ...]]) -> str:
     """Why a record must not be there; empty when it may."""
-    if record not in _records(model):
+    adds = [add for known, add in model.adds if known == record]
+    if not adds:
         return "alien-record"
     if any(record in view for view in allowed):
         return ""
-    adds = [add for known, add in model.adds if known == record]
     if all(add.status == NO for add in adds):
         return "definite-failure-visible"
     removals = model.removals.get(record[0], ())
     if any(it.status == ACKED and it.start > adds[-1].end for it in removals):
         return "removed-came-back"
     return "absent-came-back"
-
-
-def _records(model: StoreOracle) -> list[Record]:
-    return [record for record, _ in model.adds]

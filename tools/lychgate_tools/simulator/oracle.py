@@ -190,16 +190,9 @@ class StoreOracle:
 
     def must_hold(self, key: str) -> bool:
         """Whether a record of an id is there for sure, or has been handed on."""
-        for (task_id, _), add in self.adds:
-            if task_id == key and add.status == ACKED and not self._may_be_removed(key, add):
-                return True
-        return False
-
-    def _may_be_removed(self, key: str, add: Change) -> bool:
-        return any(
-            removal.status != NO and removal.end >= add.start and not removal.handoff
-            for removal in self.removals.get(key, ())
-        )
+        ends = [it.end for it in self.removals.get(key, ()) if it.status != NO and not it.handoff]
+        adds = [add for (task_id, _), add in self.adds if task_id == key and add.status == ACKED]
+        return any(all(end < add.start for end in ends) for add in adds)
 
     # --- the WAL ----------------------------------------------------------------------------------
 
@@ -213,7 +206,7 @@ class StoreOracle:
         """The live tasks (of all ids, or of the ids that the reader owns), read since some time."""
         keys = [key for key, _ in shown]
         if len(set(keys)) != len(keys):
-            return f"duplicate-task: {_twice(keys)}"
+            return f"duplicate-task: {max(keys, key=keys.count)}"
         for key, serial in shown:
             if serial not in self._task_states(key, host_crashed, since):
                 known = any(change.serial == serial for change in self.tasks.get(key, ()))
@@ -275,7 +268,3 @@ class StoreOracle:
             return True
         fresh = self.moved.get(key)
         return fresh is not None and self._is_kept(fresh, places)
-
-
-def _twice(items: Sequence[object]) -> object:
-    return next(item for position, item in enumerate(items) if item in items[:position])

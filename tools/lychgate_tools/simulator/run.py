@@ -111,12 +111,8 @@ class SimulatedRun:
             for thread in able:
                 thread.parked = False
             awake = able
-        if self.current in awake:
-            start = awake.index(self.current)
-        else:
-            last = self.threads.index(self.current) if self.current is not None else -1
-            order = [n for n, f in enumerate(awake) if self.threads.index(f) > last]
-            start = order[0] if order else 0
+        last = 0 if self.current is None else self.threads.index(self.current)
+        start = sum(self.threads.index(thread) < last for thread in awake)
         return awake[start:] + awake[:start] + [f for f in able if f.parked and self._gives_up(f)]
 
     def _gives_up(self, thread: SimulatedThread) -> bool:
@@ -360,18 +356,15 @@ class SimulatedRun:
         return (
             self.disk_key(),
             tuple(worker.history for worker in self.workers),
-            tuple((nodes[inode].label, self._holder(d)) for inode, d in self.machine.locks.items()),
+            tuple(
+                (nodes[inode].label, *(worker.fs.has(held) for worker in self.workers))
+                for inode, held in self.machine.locks.items()
+            ),
             None if self.current is None else self.threads.index(self.current),
             (self.machine.clock, self.machine.wrong),
             tuple((thread.turns, thread.parked, thread.naps) for thread in self.threads),
             self.oracle.signature(),
         )
-
-    def _holder(self, description: object) -> int:
-        for number, worker in enumerate(self.workers):
-            if worker.fs.has(description):
-                return number
-        return -1
 
 
 CHILD: ThreadSteps = (WorkloadStep("add", "c"), WorkloadStep("task", "k"), WorkloadStep("pending"))

@@ -25,22 +25,15 @@ def shrink(
     finding: EngineFinding, target: SimulatedEngine, bounds: ExplorerBounds
 ) -> EngineFinding:
     """A smaller finding of the same kind, as far as the seconds of the bounds go; else the same."""
-    best = finding
     tried: set[Workload] = set()
     deadline = time.monotonic() + bounds.seconds
-    progress = True
-    while progress:
-        progress = False
-        for workload in _smaller(best.plan.workload):
-            left = deadline - time.monotonic()
-            if workload in tried or left <= 0:
-                continue
-            tried.add(workload)
-            found = _explore(workload, best, target, replace(bounds, seconds=left))
-            if found is not None:
-                best, progress = found, True
-                break
-    return _calm(best, target)
+    while (left := deadline - time.monotonic()) > 0:
+        workload = next((it for it in _smaller(finding.plan.workload) if it not in tried), None)
+        if workload is None:
+            break
+        tried.add(workload)
+        finding = _explore(workload, finding, target, replace(bounds, seconds=left)) or finding
+    return _calm(finding, target)
 
 
 def _smaller(workload: Workload) -> Iterator[Workload]:

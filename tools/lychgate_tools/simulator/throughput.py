@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import random
 import time
+import timeit
 from dataclasses import dataclass
 
 from lychgate_conformance.crash.enumerate import Enumerator
@@ -57,18 +58,9 @@ def measure(workload: str = WORKLOAD) -> Rates:
         for state, oracle in pool[:_COLD]:
             assert not verdict(oracle, recovery.once(state), True), "the engine is sound here"
         cold = time.process_time() - began
-    began = time.process_time()
-    for _ in range(_LOOPS):
-        pass
-    loops = _LOOPS / 1e6 / (time.process_time() - began)
-    return Rates(
-        images,
-        recovery.done,
-        images / first,
-        images / second,
-        min(_COLD, len(pool)) / cold,
-        loops,
-    )
+    loops = _LOOPS / 1e6 / timeit.timeit(timer=time.process_time, number=_LOOPS)
+    cold_rate = min(_COLD, len(pool)) / cold
+    return Rates(images, recovery.done, images / first, images / second, cold_rate, loops)
 
 
 def _state_sets(target: SimulatedEngine, workload: str) -> list[tuple[CrashStates, StoreOracle]]:
