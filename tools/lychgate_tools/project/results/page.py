@@ -24,7 +24,7 @@ from lychgate_conformance.mutants import every_mutant
 from lychgate_conformance.runner.answer import effect_of
 from lychgate_tools.operate.doctor.mounts import mount_of
 from lychgate_tools.project.results.mutants import HEADERS, Score, control_rows
-from lychgate_tools.project.results.stores import SEED, Held, Observation, store_named
+from lychgate_tools.project.results.stores import CASES, SEED, Held, Observation, store_named
 
 Data = dict[str, Any]
 """The parts "stores" and "mutants", as plain values."""
@@ -43,6 +43,7 @@ Each package is judged by its own documentation. **Bold**: it breaks what is doc
 promised*: the documentation does not rule it out.
 """
 _READING = f"""- "Safe" means that a few cases found nothing. It is no proof.
+  The cases are {", ".join(CASES)}.
 - The suite calls each package through an [adapter]({_MAPPINGS}). A fault may lie in the adapter.
 - A power cut *may* leave what is shown, because the [model](crash-handbook.md) of any POSIX file
   system, `portable`, allows it. How likely it is depends on the file system.

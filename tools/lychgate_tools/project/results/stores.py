@@ -1,9 +1,8 @@
 """Other people's stores tested by the conformance suite: which cases, and what came of them.
 
-Levels 0 and 1 are run but for their large cases, of the costly levels a few cases each, so that a
-store takes about a minute; everything else is one `lychgate conform` away. A store that does not
-claim to survive a host crash is looked at under level 3 all the same, apart from its verdict: what
-may be lost there is what its users want to know.
+Only a few cases are run for each question of the page, so that a store takes less than a minute.
+`lychgate conform` runs the rest. A store that does not claim to survive a host crash is tried at
+level 3 all the same, up to its first failure: its users want to know what may be lost there.
 """
 
 from __future__ import annotations
@@ -21,21 +20,12 @@ from lychgate_conformance.harness.case import LEVELS, all_cases
 from lychgate_conformance.runner.result import Result
 
 SEED = 0
-LARGE = (
-    *("L0-ROT", "L0-TEXT-008", "L0-TEXT-009", "L0-TEXT-010", "L0-DEAD-018", "L0-DEAD-025"),
-    *("L0-ADD-003", "L0-REM-006", "L0-FILE-005", "L0-FILE-006", "L0-SEQ-002"),
-    *("L1-KILL-004", "L1-KILL-009", "L1-KILL-010", "L1-KILL-011", "L1-OPEN-008", "L1-MEM"),
-    *("L1-RACE-002", "L1-RACE-003", "L1-RACE-004", "L1-RACE-009", "L1-THR-002", "L1-THR-003"),
-)
-"""Beginnings of the ids that are left out at levels 0 and 1."""
-COSTLY = (
-    *("L2-CUT-001", "L2-CUT-003", "L2-KILL-001"),
-    *("L3-DLQ-001", "L3-HANDOFF-001", "L3-INIT-001", "L3-WAL-001"),
+CASES = (
+    *("L1-KILL-001", "L1-KILL-002", "L1-KILL-003", "L2-CUT-004"),
+    *("L3-DLQ-001", "L3-HANDOFF-001"),
     *("L4-DEAD-001", "L4-SHORT-001", "L4-TASK-001"),
-    *("L5-ADD-001", "L5-REM-001"),
 )
-"""What is run of the levels from 2 on."""
-BEYOND = tuple(it for it in COSTLY if it.startswith("L3-"))
+BEYOND = tuple(it for it in CASES if it.startswith("L3-"))
 """What is looked at where it is not claimed."""
 FEW = ("L0-ADD-001", "L0-DEAD-001", "L1-OPEN-003")
 """What is run where a store differs from another one in durability only, besides `BEYOND`."""
@@ -122,6 +112,7 @@ def _beyond(name: str, store: type[MappedStore]) -> Report:
         skip=_skipped(store, BEYOND),
         seed=SEED,
         replay_options=tuple(words),
+        fail_fast=True,
         budget_s=STORE_BUDGET_S,
     )
     return run(load_target(name, DURABLE), options)
@@ -130,7 +121,7 @@ def _beyond(name: str, store: type[MappedStore]) -> Report:
 def _is_chosen(case_id: str, store: type[MappedStore]) -> bool:
     if store.peer.like:
         return case_id in (*FEW, *(BEYOND if store.claims["survives_host_crash"] else ()))
-    return case_id in COSTLY if case_id[1] not in "01" else not case_id.startswith(LARGE)
+    return case_id in (*FEW, *CASES)
 
 
 def _skipped(store: type[MappedStore], chosen: tuple[str, ...]) -> dict[str, str]:
@@ -162,7 +153,8 @@ def _word(value: object) -> str:
 
 def _observations(report: Report) -> tuple[Observation, ...]:
     quiet = (Verdict.PASS, Verdict.NOT_CLAIMED, Verdict.SKIPPED)
-    return tuple(_observation(it) for it in report.results if it.verdict not in quiet)
+    tried = (it for it in report.results if not it.untried)
+    return tuple(_observation(it) for it in tried if it.verdict not in quiet)
 
 
 def _observation(result: Result) -> Observation:
