@@ -9,7 +9,7 @@ from dataclasses import replace
 from lychgate_conformance.blackbox.crash_states import Bounds
 from lychgate_conformance.blackbox.cure import advice
 from lychgate_conformance.blackbox.delivery_script import KINDS, QueueScript
-from lychgate_conformance.blackbox.distinct import by_loss, distinct_faults
+from lychgate_conformance.blackbox.distinct import distinct_faults
 from lychgate_conformance.blackbox.explain import NOT_ACKNOWLEDGED, effect, explain, signature
 from lychgate_conformance.blackbox.explorer import Explorer, Failure
 from lychgate_conformance.blackbox.failed_state import evidence
@@ -116,7 +116,6 @@ def smallest(explorer: Explorer, failure: Failure) -> Failure:
                 found = explorer.process_kills(shorter)
         except (Failed, Inconclusive, NotMeasured):
             continue
-        found = found and by_loss(found)[0]
         if found is not None and found.acked < best.acked and effect(found) == effect(failure):
             best = found
             current = [it.word for it in found.history.answered[: found.acked + 1]]
@@ -165,8 +164,10 @@ def _judge(context: Context, explorer: Explorer, killed: Killed) -> None:
 
 def _found(context: Context, explorer: Explorer, failure: Failure) -> Failed:
     """A failure as the end of a case, its crash state kept for the report."""
-    failure, *others = distinct_faults(explorer, failure)
-    faults = "\n".join(map(signature, (failure, *others)))
+    least, *others = distinct_faults(explorer, failure)
+    faults = "\n".join(map(signature, (least, *others)))
+    if effect(least) != effect(failure):  # else the smallest state: more file systems allow it
+        failure = least
     cure = ""
     if faults not in context.known_faults:
         whole, failure = failure, smallest(explorer, failure)
