@@ -1,6 +1,6 @@
 """Other people's stores tested by the conformance suite: which cases, and what came of them.
 
-Only a few cases are run for each question of the page, so that a store takes less than a minute.
+Only a few cases are run for each question of the page, so that a store takes a minute or two.
 `lychgate conform` runs the rest. A store that does not claim to survive a host crash is tried at
 level 3 all the same, up to its first failure: its users want to know what may be lost there.
 """
