@@ -168,11 +168,11 @@ def test_a_mapped_store_is_not_measured(tmp_path: Path, explorers: Explorers) ->
         explorers(target).host_crashes(Script.of("open dead:a"))
 
 
-def test_what_an_adapter_offers_is_asked_once(explorers: Explorers) -> None:
+def test_what_an_adapter_offers_is_asked_once() -> None:
     """A backend without `tick` is told from one with `sync`."""
     words = (sys.executable, str(HOME / "python_adapter.py"), f"{SQLITE}:Wal")
-    checker = explorers(load_command(Command(words))).checker(Script(()), 0)
-    assert ("sync" in checker._target.methods) and not ("tick" in checker._target.methods)
+    methods = load_command(Command(words)).methods
+    assert "sync" in methods and "tick" not in methods
 
 
 def test_a_call_that_raises_is_a_failure(explorers: Explorers) -> None:

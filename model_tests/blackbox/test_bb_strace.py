@@ -7,7 +7,6 @@ import pytest
 from lychgate_conformance.blackbox.strace import (
     Call,
     Gone,
-    Signal,
     TraceError,
     bytes_of,
     descriptor_of,
@@ -82,7 +81,7 @@ def test_failure_injection_and_signal() -> None:
     call = one(f"7  {T0} fsync(3<\\x2f\\x61>) = -1 EIO (Input/output error) (INJECTED) <0.1>")
     assert (call.result, call.error, call.injected, call.worked) == (-1, "EIO", True, False)
     found = list(parse([f"7  {T0} --- SIGCHLD {{si_signo=SIGCHLD, si_code=CLD_EXITED}} ---"]))
-    assert found == [Signal(7, "SIGCHLD", 1_700_000_000_000_000_000, 1)]
+    assert found == []
 
 
 def test_a_result_in_hexadecimal() -> None:

@@ -57,7 +57,6 @@ METHODS = {
 }
 """Method: its arguments, which are the fields of the request."""
 
-DEAD = "list_dead_tasks"
 OPTIONAL = ("tick", "sync", "stats", "clock", "recover")
 
 
@@ -106,18 +105,15 @@ class Adapter:
             "capabilities": [*offers, *fork, "chdir", "parallel", "times", "crash_check"],
         }
 
-    def do_open(self, message: Json) -> Json:
+    def do_open(self, message: Json) -> None:
         made = self.factory(path=message["path"], **message["options"])
         self.stores[message["store"]] = self.settle(made)
-        return None
 
-    def do_close(self, message: Json) -> Json:
+    def do_close(self, message: Json) -> None:
         self.close(self.stores.pop(message["store"]))
-        return None
 
-    def do_chdir(self, message: Json) -> Json:
+    def do_chdir(self, message: Json) -> None:
         os.chdir(message["path"])
-        return None
 
     def do_parallel(self, message: Json) -> Json:
         """Each plan on a thread, or in an asyncio task, all at once."""
@@ -192,11 +188,10 @@ class Adapter:
         finally:
             os._exit(0)
 
-    def do_spawn(self, message: Json) -> Json:
+    def do_spawn(self, message: Json) -> None:
         """An unrelated program, with whatever is inheritable."""
         quiet = subprocess.DEVNULL
         self.started.append(subprocess.Popen(message["words"], close_fds=False, stdout=quiet))
-        return None
 
     def do_crash_check(self, message: Json) -> Json:
         store = self.settle(self.factory(path=message["path"], **message["options"]))
@@ -245,8 +240,24 @@ class Adapter:
     def encode(self, value: Any) -> Json:
         return encode(value)
 
-    def describe(self, problem: Exception, verb: str) -> Json:
-        return describe(problem, verb)
+    def describe(self, problem: Exception, verb: str) -> dict[str, Json]:
+        """An exception in the protocol's words. What is not known to be definite is not."""
+        said = getattr(problem, "definite", None)
+        text = f"{type(problem).__name__}: {problem}"
+        code = getattr(problem, "code", None)
+        if isinstance(code, str):  # it says so itself
+            found = {**error(code, text, said is True), "errno": getattr(problem, "errno", None)}
+        elif isinstance(problem, KeyError) and verb != "open":
+            found = error("closed", f"no such store or record: {text}", True)
+        elif isinstance(problem, TimeoutError):
+            found = error("lock_timeout", text, True)
+        elif isinstance(problem, OSError):
+            found = {**error("storage", text, said is True), "errno": problem.errno}
+        elif isinstance(problem, (ValueError, TypeError)) and said is not False:
+            found = error("bad_option" if verb == "open" else "refused", text, True)
+        else:
+            found = error("internal", text, False)
+        return {**found, "detail": "".join(traceback.format_exception(problem))[-4000:]}
 
 
 def end_with_input() -> None:
@@ -295,19 +306,20 @@ def decode(value: Json) -> Any:
     return object()  # "opaque": what no codec can store
 
 
-def encode(value: Any) -> Json:
+def encode(value: Any, other: Callable[[Any], Json] = lambda it: it) -> Json:
+    """`other` gets each value that is no container and needs no tag."""
     if isinstance(value, (list, tuple)):
-        return [encode(item) for item in value]
+        return [encode(item, other) for item in value]
     if isinstance(value, (bytes, bytearray)):
         return {"$": "bytes", "data": base64.b64encode(value).decode("ascii")}
     if isinstance(value, dict):
         if "$" in value or not all(isinstance(key, str) for key in value):
-            return {"$": "pairs", "pairs": [[encode(k), encode(v)] for k, v in value.items()]}
-        return {key: encode(item) for key, item in value.items()}
-    if hasattr(value, "codec") and hasattr(value, "data"):
+            return {"$": "pairs", "pairs": encode(list(value.items()), other)}
+        return {key: encode(item, other) for key, item in value.items()}
+    if hasattr(value, "codec") and isinstance(getattr(value, "data", None), bytes):
         data = base64.b64encode(value.data).decode("ascii")
         return {"$": "undecodable", "codec": value.codec, "data": data}
-    return value
+    return other(value)
 
 
 def shape(name: str, result: Any, encode: Callable[[Any], Json]) -> Json:
@@ -333,26 +345,6 @@ def shape(name: str, result: Any, encode: Callable[[Any], Json]) -> Json:
 
 def error(code: str, message: str, definite: bool) -> dict[str, Json]:
     return {"code": code, "message": message, "definite": definite}
-
-
-def describe(problem: Exception, verb: str) -> dict[str, Json]:
-    """An exception in the protocol's words. What is not known to be definite is not."""
-    said = getattr(problem, "definite", None)
-    text = f"{type(problem).__name__}: {problem}"
-    code = getattr(problem, "code", None)
-    if isinstance(code, str):  # it says so itself
-        found = {**error(code, text, said is True), "errno": getattr(problem, "errno", None)}
-    elif isinstance(problem, KeyError) and verb != "open":
-        found = error("closed", f"no such store or record: {text}", True)
-    elif isinstance(problem, TimeoutError):
-        found = error("lock_timeout", text, True)
-    elif isinstance(problem, OSError):
-        found = {**error("storage", text, said is True), "errno": problem.errno}
-    elif isinstance(problem, (ValueError, TypeError)) and said is not False:
-        found = error("bad_option" if verb == "open" else "refused", text, True)
-    else:
-        found = error("internal", text, False)
-    return {**found, "detail": "".join(traceback.format_exception(problem))[-4000:]}
 
 
 # --- lines ------------------------------------------------------------------------------------

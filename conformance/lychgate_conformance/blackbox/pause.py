@@ -15,9 +15,6 @@ from __future__ import annotations
 import json
 import os
 import select
-import socket
-import subprocess
-import sys
 import time
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
@@ -26,6 +23,7 @@ from typing import Any
 
 from lychgate_conformance.blackbox import syscalls
 from lychgate_conformance.blackbox.ptrace import tree
+from lychgate_conformance.protocol.fork_server import start_helper
 from lychgate_conformance.protocol.host import KillableHost
 from lychgate_conformance.verdict import NotMeasured
 
@@ -54,15 +52,7 @@ class Tracer:
         self._calls = syscalls.numbers()
         if not self._calls:
             raise NotMeasured(f"the calls of this machine ({os.uname().machine}) have no numbers")
-        self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        with theirs:
-            self._process = subprocess.Popen(
-                [sys.executable, "-S", "-E", str(_PROGRAM), str(theirs.fileno())],
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                pass_fds=[theirs.fileno()],
-                start_new_session=True,
-            )
+        self._process, self._socket = start_helper("-S", "-E", str(_PROGRAM))
         self.holds = False
         """Whether a worker stands and waits for `go` or `kill`."""
         self._traces = False

@@ -118,8 +118,6 @@ def record(
         if isinstance(event, Gone):
             processes.gone(event.pid)
             continue
-        if not isinstance(event, Call):
-            continue
         if _speaks(event, stdouts):
             adapter = stdouts.index(descriptor_of(event.args[0]).path)
             _said(found, adapter, rests, event)

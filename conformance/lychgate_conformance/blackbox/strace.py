@@ -103,17 +103,7 @@ class Gone:
     line: int
 
 
-@dataclass(frozen=True, slots=True)
-class Signal:
-    """A signal reached a thread."""
-
-    pid: int
-    name: str
-    left: int
-    line: int
-
-
-Event = Call | Gone | Signal
+Event = Call | Gone
 
 _LINE = re.compile(r"(?:\[pid +)?(\d+)\]? +(\d+)\.(\d{9}) (.*)", re.DOTALL)
 _BEGIN = re.compile(r"(\w+)\((.*)", re.DOTALL)
@@ -121,7 +111,6 @@ _RESUMED = re.compile(r"<\.\.\. (\w+) resumed> ?(.*)", re.DOTALL)
 _SECONDS = re.compile(r" <(\d+)\.(\d{9})>$")
 _NUMBER = re.compile(r"0x[0-9a-f]+|-?\d+")
 _ERROR = re.compile(r"-1 (E\w+)")
-_SIGNAL = re.compile(r"--- (\w+) ")
 _UNFINISHED = ("<unfinished ...>", "<detached ...>")
 
 
@@ -141,8 +130,7 @@ def parse(lines: Iterable[str]) -> Iterator[Event]:
                 yield _call(pid, *begun_call, now)
             yield Gone(pid, rest.strip("+ "), now, number)
         elif rest.startswith("--- "):
-            signal = _SIGNAL.match(rest)
-            yield Signal(pid, signal[1] if signal else rest, now, number)
+            continue  # a signal changes no file
         elif (resumed := _RESUMED.fullmatch(rest)) is not None:
             found = begun.pop(pid, None)
             if found is None or found[0] != resumed[1]:

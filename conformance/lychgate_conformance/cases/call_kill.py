@@ -8,27 +8,27 @@ connection to a server included.
 from __future__ import annotations
 
 from lychgate_conformance.cases.support.crash import process_kills, real_kills
-from lychgate_conformance.harness.case import BATCH_S, script_case
+from lychgate_conformance.harness.case import BATCH_S, CaseGroup
 
-KILL = "stores, survives_process_kill, caller_ids"
-CUT = f"{KILL}, uses_path"
-TWO = f"{CUT}, multi_process"
+KILL = CaseGroup("stores, survives_process_kill, caller_ids", limit_s=240.0)
+CUT = KILL.needing("uses_path")
+TWO = CUT.needing("multi_process")
 
 # fmt: off
-script_case("L2-CUT-001", "cut at every call while dead tasks are added", "D10, D11, D17", CUT,
-            process_kills, "open dead:a dead:b dead:c")
-script_case("L2-CUT-002", "cut at every call while dead tasks are removed", "D12, D17, D18", CUT,
-            process_kills, "open dead:a dead:b dead:c drop:a+c dead:d drop:b")
-script_case("L2-CUT-003", "cut at every call while tasks are added and removed", "W1, W3, W8", CUT,
-            process_kills, "open task:a task:b done:a task:b task:c close", BATCH_S)
-script_case("L2-CUT-004", "cut at every call while a task moves to the dead ones", "U3", CUT,
-            process_kills, "open task:a task:b dead:a done:a", BATCH_S)
-script_case("L2-CUT-005", "cut at every call while a process takes over what another left",
-            "W2, W5, W11", f"{CUT}, survives_restart", process_kills,
-            "open task:a dead:a exit 2/open 2/task:b 2/done:a 2/close", BATCH_S)
-script_case("L2-CUT-006", "cut at every call of two processes", "D13, D24, D31", TWO, process_kills,
-            "open 2/open dead:a 2/dead:b drop:a 2/dead:c dead:d")
-script_case("L2-KILL-001", "killed at every call while dead tasks are written", "D10, D17", KILL,
-            real_kills, "open dead:a dead:b drop:a dead:c")
-script_case("L2-KILL-002", "killed at every call while tasks are written and given up",
-            "W3, W8, U3", KILL, real_kills, "open task:a task:b dead:a done:a close", BATCH_S)
+CUT.add("L2-CUT-001", "cut at every call while dead tasks are added", "D10, D11, D17",
+        process_kills, "open dead:a dead:b dead:c")
+CUT.add("L2-CUT-002", "cut at every call while dead tasks are removed", "D12, D17, D18",
+        process_kills, "open dead:a dead:b dead:c drop:a+c dead:d drop:b")
+CUT.add("L2-CUT-003", "cut at every call while tasks are added and removed", "W1, W3, W8",
+        process_kills, "open task:a task:b done:a task:b task:c close", BATCH_S)
+CUT.add("L2-CUT-004", "cut at every call while a task moves to the dead ones", "U3", process_kills,
+        "open task:a task:b dead:a done:a", BATCH_S)
+CUT.add("L2-CUT-005", "cut at every call while a process takes over what another left",
+        "W2, W5, W11", process_kills, "open task:a dead:a exit 2/open 2/task:b 2/done:a 2/close",
+        BATCH_S, needs="survives_restart")
+TWO.add("L2-CUT-006", "cut at every call of two processes", "D13, D24, D31", process_kills,
+        "open 2/open dead:a 2/dead:b drop:a 2/dead:c dead:d")
+KILL.add("L2-KILL-001", "killed at every call while dead tasks are written", "D10, D17", real_kills,
+         "open dead:a dead:b drop:a dead:c")
+KILL.add("L2-KILL-002", "killed at every call while tasks are written and given up", "W3, W8, U3",
+         real_kills, "open task:a task:b dead:a done:a close", BATCH_S)

@@ -7,7 +7,7 @@ that no valid neighbour is harmed, that nothing damaged is taken for valid, and 
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from lychgate_conformance.cases.support.disk_files import (
     data_file,
@@ -73,6 +73,13 @@ def repaired(context: Context, store: Store, before: str) -> None:
     expect_dead(again, before[1:] + "n")
 
 
+def tail_case(context: Context, damage: Callable[[bytes, bytes, bytes], bytes], left: str) -> None:
+    """The lines of three dead tasks are damaged. Those of `left` stay, and an add repairs it."""
+    store = context.open()
+    rewrite(context, damage(*three(context, store)))
+    repaired(context, store, left)
+
+
 @case("L0-DMG-001", "junk lines are skipped, the dead tasks around them are not", "D16, F3")
 def junk_is_skipped(context: Context, store: Store) -> None:
     a, b, c = three(context, store)
@@ -99,11 +106,18 @@ def torn_line_is_skipped(context: Context, store: Store) -> None:
         expect(store.find_dead_task("c") is None, "a torn record is found")
 
 
-@case("L0-DMG-004", "adding after a torn line harms neither the new record nor the old", "D11")
-def torn_tail_is_repaired(context: Context, store: Store) -> None:
-    a, b, c = three(context, store)
-    rewrite(context, a + b + c[: len(c) // 2])
-    repaired(context, store, "ab")
+# fmt: off
+case.add("L0-DMG-004", "adding after a torn line harms neither the new record nor the old", "D11",
+         tail_case, lambda a, b, c: a + b + c[: len(c) // 2], "ab")
+case.add("L0-DMG-006", "a whole line that lacks only its newline does not swallow the next",
+         "D11, D16", tail_case, lambda a, b, c: a + b + c[:-1], "ab")
+case.add("L0-DMG-007", "a tail of NULs is repaired", "D28", tail_case,
+         lambda a, b, c: a + b + b"\0" * len(c), "ab")
+case.add("L0-DMG-008", "NULs after part of a line, and NULs longer than a block, are repaired",
+         "D28", tail_case, lambda a, b, c: a + b + c[:20] + b"\0" * 10_000, "ab")
+case.add("L0-DMG-010", "NULs and then whole lines: the lines after them count", "D28, D16",
+         tail_case, lambda a, b, c: a + b"\0" * 300 + b"\n" + b + c, "abc")
+# fmt: on
 
 
 @case("L0-DMG-005", "a torn line in a file of nothing else is repaired", "D11")
@@ -115,41 +129,11 @@ def only_a_torn_line(context: Context, store: Store) -> None:
     expect_dead(store, "n")
 
 
-@case(
-    "L0-DMG-006", "a whole line that lacks only its newline does not swallow the next", "D11, D16"
-)
-def missing_newline(context: Context, store: Store) -> None:
-    a, b, c = three(context, store)
-    rewrite(context, a + b + c[:-1])
-    repaired(context, store, "ab")
-
-
-@case("L0-DMG-007", "a tail of NULs is repaired", "D28")
-def nul_tail(context: Context, store: Store) -> None:
-    a, b, c = three(context, store)
-    rewrite(context, a + b + b"\0" * len(c))
-    repaired(context, store, "ab")
-
-
-@case("L0-DMG-008", "NULs after part of a line, and NULs longer than a block, are repaired", "D28")
-def nul_after_fragment(context: Context, store: Store) -> None:
-    a, b, c = three(context, store)
-    rewrite(context, a + b + c[:20] + b"\0" * 10_000)
-    repaired(context, store, "ab")
-
-
 @case("L0-DMG-009", "a NUL tail of 32 MB is no more than a torn line", "D28, F3")
 def huge_nul_tail(context: Context, store: Store) -> None:
     three(context, store)
     with data_file(context).open("ab") as file:
         file.truncate(file.tell() + 32 * 1024 * 1024)
-    repaired(context, store, "abc")
-
-
-@case("L0-DMG-010", "NULs and then whole lines: the lines after them count", "D28, D16")
-def nul_in_the_middle(context: Context, store: Store) -> None:
-    a, b, c = three(context, store)
-    rewrite(context, a + b"\0" * 300 + b"\n" + b + c)
     repaired(context, store, "abc")
 
 

@@ -130,19 +130,14 @@ def apart(context: Context, prefixes: list[str]) -> None:
             store.close()
 
 
-@reopen_case("L0-FILE-005", "two prefixes, one the beginning of the other, keep apart", "D7")
-def prefixes_that_begin_alike(context: Context) -> None:
-    apart(context, ["a-", "a-0-", "a-0-20200101-", "a", "0-", "00-"])
-
-
-@reopen_case("L0-FILE-006", "prefixes with glob characters and spaces keep apart", "D7")
-def prefixes_with_glob_characters(context: Context) -> None:
-    apart(context, ["*-", "?-", "[ab]-", "a-", "b-", "a b-", ".*", "{x,y}-", "$HOME-", "~"])
-
-
-@reopen_case("L0-FILE-007", "prefixes of other scripts keep apart", "D7")
-def prefixes_of_other_scripts(context: Context) -> None:
-    apart(context, ["aufträge-", "auftra\u0308ge-", "任務-", "\U0001f980-"])
+# fmt: off
+reopen_case.add("L0-FILE-005", "two prefixes, one the beginning of the other, keep apart", "D7",
+                apart, ["a-", "a-0-", "a-0-20200101-", "a", "0-", "00-"])
+reopen_case.add("L0-FILE-006", "prefixes with glob characters and spaces keep apart", "D7", apart,
+                ["*-", "?-", "[ab]-", "a-", "b-", "a b-", ".*", "{x,y}-", "$HOME-", "~"])
+reopen_case.add("L0-FILE-007", "prefixes of other scripts keep apart", "D7", apart,
+                ["aufträge-", "auftra\u0308ge-", "任務-", "\U0001f980-"])
+# fmt: on
 
 
 @case("L0-FILE-008", "a prefix that cannot begin a file name is refused", "D7")

@@ -66,28 +66,11 @@ def run_sequence(context: Context, count: int, objects: int, reopen: float) -> N
     history.judge()
 
 
-@case(
-    "L0-SEQ-001", "a random sequence of calls gives what the contract says", "D2, D12, D16, D26, W7"
-)
-def one_object(context: Context) -> None:
-    run_sequence(context, 300, objects=1, reopen=0.0)
-
-
-@case(
-    "L0-SEQ-002",
-    "so it does when the store is closed and opened on the way",
-    "D2, D17, W2, W7",
-    "survives_restart",
-)
-def with_reopening(context: Context) -> None:
-    run_sequence(context, 250, objects=1, reopen=0.1)
-
-
-@case(
-    "L0-SEQ-003",
-    "so it does with several objects on one store",
-    "D31, D13, W2, W12",
-    "survives_restart, multi_thread",
-)
-def several_objects(context: Context) -> None:
-    run_sequence(context, 250, objects=3, reopen=0.05)
+# fmt: off
+case.add("L0-SEQ-001", "a random sequence of calls gives what the contract says",
+         "D2, D12, D16, D26, W7", run_sequence, 300, objects=1, reopen=0.0)
+case.add("L0-SEQ-002", "so it does when the store is closed and opened on the way",
+         "D2, D17, W2, W7", run_sequence, 250, objects=1, reopen=0.1, needs="survives_restart")
+case.add("L0-SEQ-003", "so it does with several objects on one store", "D31, D13, W2, W12",
+         run_sequence, 250, objects=3, reopen=0.05, needs="survives_restart, multi_thread")
+# fmt: on

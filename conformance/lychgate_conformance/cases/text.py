@@ -106,34 +106,22 @@ UNICODE = [
 SURROGATES = ["\ud83d", "\udc00", "a\udfffb", "\ud83d\ud83d", "\udc80"]
 
 
-@ids_case("L0-TEXT-001", "task ids may hold separators, newlines and NUL", "D25, W1")
-def separators_in_task_ids(context: Context) -> None:
-    keep_task_ids(context, SEPARATORS)
-
-
-@ids_case("L0-TEXT-002", "task ids of other scripts stay apart and are not normalised", "D25, W1")
-def unicode_in_task_ids(context: Context) -> None:
-    keep_task_ids(context, UNICODE)
-
-
-@ids_case("L0-TEXT-003", "task ids may hold lone surrogates", "D25, W1")
-def surrogates_in_task_ids(context: Context) -> None:
-    keep_task_ids(context, SURROGATES)
-
-
-@case("L0-TEXT-004", "dead task ids and class names may hold separators, newlines and NUL", "D25")
-def separators_in_dead_ids(context: Context) -> None:
-    keep_dead_ids(context, SEPARATORS)
-
-
-@case("L0-TEXT-005", "dead task ids and class names of other scripts stay apart", "D25")
-def unicode_in_dead_ids(context: Context) -> None:
-    keep_dead_ids(context, UNICODE)
-
-
-@case("L0-TEXT-006", "dead task ids and class names may hold lone surrogates", "D25")
-def surrogates_in_dead_ids(context: Context) -> None:
-    keep_dead_ids(context, SURROGATES)
+# fmt: off
+ids_case.add("L0-TEXT-001", "task ids may hold separators, newlines and NUL", "D25, W1",
+             keep_task_ids, SEPARATORS)
+ids_case.add("L0-TEXT-002", "task ids of other scripts stay apart and are not normalised",
+             "D25, W1", keep_task_ids, UNICODE)
+ids_case.add("L0-TEXT-003", "task ids may hold lone surrogates", "D25, W1", keep_task_ids,
+             SURROGATES)
+case.add("L0-TEXT-004", "dead task ids and class names may hold separators, newlines and NUL",
+         "D25", keep_dead_ids, SEPARATORS)
+case.add("L0-TEXT-005", "dead task ids and class names of other scripts stay apart", "D25",
+         keep_dead_ids, UNICODE)
+case.add("L0-TEXT-006", "dead task ids and class names may hold lone surrogates", "D25",
+         keep_dead_ids, SURROGATES)
+ids_case.add("L0-TEXT-010", "an id of thousands of characters stays whole", "D25, W1",
+             keep_task_ids, ["x" * 5000, "x" * 5000 + "y", "\n" * 3000, "日" * 4000])
+# fmt: on
 
 
 @case("L0-TEXT-007", "payloads may hold any text", "D25, W1")
@@ -174,9 +162,3 @@ def big_context(context: Context, store: Store) -> None:
     expect_ids("dead tasks", store.dead_ids(), ["small", "big", "last"])
     expect_equal("the count", store.remove_dead_tasks(["big"]), 1)
     expect_ids("dead tasks", store.dead_ids(), ["small", "last"])
-
-
-@ids_case("L0-TEXT-010", "an id of thousands of characters stays whole", "D25, W1")
-def long_ids(context: Context) -> None:
-    ids = ["x" * 5000, "x" * 5000 + "y", "\n" * 3000, "日" * 4000]
-    keep_task_ids(context, ids)

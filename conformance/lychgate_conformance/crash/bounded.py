@@ -14,7 +14,7 @@ from itertools import combinations
 
 from lychgate_conformance.crash.micro_ops import Recorder, WriteCall
 from lychgate_conformance.crash.models import NUL, Model
-from lychgate_conformance.crash.ordered import OrderedState, UnitKey, version_bounds
+from lychgate_conformance.crash.ordered import Counts, OrderedState, UnitKey, version_bounds
 from lychgate_conformance.crash.ordered_sets import raws, settle
 from lychgate_conformance.crash.state import Content
 from lychgate_conformance.crash.state_sets import (
@@ -103,7 +103,7 @@ def _build(
 ) -> Family | None:
     """The family of one selection, made legal; None when it cannot be."""
     chosen = set(state.forced)
-    counts: dict[UnitKey, int] = dict(state.floor)
+    counts: Counts = dict(state.floor)
     for item in included:
         if isinstance(item, int):
             chosen.add(item)
@@ -127,11 +127,7 @@ def _everything(disk: Recorder, state: OrderedState, model: Model) -> Family:
 
 
 def _family(
-    disk: Recorder,
-    state: OrderedState,
-    chosen: set[int],
-    counts: dict[UnitKey, int],
-    fills: tuple[bytes, ...],
+    disk: Recorder, state: OrderedState, chosen: set[int], counts: Counts, fills: tuple[bytes, ...]
 ) -> Family:
     entries, sizes = settle(disk, state, chosen)
     (tree,) = trees({number: [found] for number, found in entries.items()}, disk.nodes)

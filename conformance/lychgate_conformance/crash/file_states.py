@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import product
+from math import prod
 
 from lychgate_conformance.crash.micro_ops import (
     EntryAdd,
@@ -122,48 +123,42 @@ def assemble(state: FileState, chosen: dict[int, bytes], unit: int, fill: bytes 
     """`raw` from the chosen units over the forced ones."""
     if len(state.base) <= unit and set(chosen) | set(state.units) <= {0}:
         return chosen[0] if 0 in chosen else state.floor(0, unit)
-    units = dict(state.units)
-    units.update(chosen)
-    last = max([-(-len(state.base) // unit) - 1, *units])
+    return joined(state.base, state.units | chosen, len(state.base), unit, fill)
+
+
+def joined(base: bytes, units: dict[int, bytes], size: int, unit: int, fill: bytes) -> bytes:
+    """These units over those of `base`, at least all that `size` bytes take; gaps are filled."""
+    last = max([-(-size // unit) - 1, *units])
     parts = []
     for number in range(last + 1):
-        part = units[number] if number in units else state.floor(number, unit)
-        missing = 0 if number == last else unit - len(part)
-        start = number * unit + len(part)
-        parts.append(part + filling(fill, start, start + missing) if missing else part)
+        start, end = number * unit, (number + 1) * unit
+        part = units[number] if number in units else base[start:end]
+        is_short = number < last and len(part) < unit
+        parts.append(part + filling(fill, start + len(part), end) if is_short else part)
     return b"".join(parts)
 
 
 def free_variants(state: FileState, unit: int, model: Model, torn_max: int) -> Variants:
     """Every state of a file when nothing orders its micro-ops."""
     found = Variants({}, {})
+
+    def add_all(versions: dict[int, list[bytes]], sizes: list[int], torn: bool) -> None:
+        for fill in model.fills:
+            for contents in product(*versions.values()):
+                chosen = dict(zip(versions, contents, strict=True))
+                found.add(assemble(state, chosen, unit, fill), sizes, fill, torn)
+
     versions, sizes = _versions_and_sizes(state, unit)
     ordered = sorted(sizes)
-    _add_all(found, state, versions, ordered, unit, model, False)
+    add_all(versions, ordered, False)
     write = state.last_write
     if model.torn_prefixes and write is not None:
         growth = range(len(write.old) + 1, len(write.data))
         lengths = set(_sample(growth, torn_max, found, write)) - sizes
-        _add_all(found, state, versions, sorted(lengths), unit, model, True)
+        add_all(versions, sorted(lengths), True)
         for choices in _torn_overwrites(write, versions, unit, torn_max, found):
-            _add_all(found, state, choices, ordered, unit, model, True)
+            add_all(choices, ordered, True)
     return found
-
-
-def _add_all(
-    found: Variants,
-    state: FileState,
-    versions: dict[int, list[bytes]],
-    sizes: list[int],
-    unit: int,
-    model: Model,
-    torn: bool,
-) -> None:
-    numbers = list(versions)
-    for fill in model.fills:
-        for contents in product(*versions.values()):
-            chosen = dict(zip(numbers, contents, strict=True))
-            found.add(assemble(state, chosen, unit, fill), sizes, fill, torn)
 
 
 def count_free(state: FileState, unit: int, model: Model) -> int:
@@ -172,9 +167,7 @@ def count_free(state: FileState, unit: int, model: Model) -> int:
     total = len(sizes)
     if model.torn_prefixes and state.last_write is not None:
         total += len(state.last_write.data)
-    for contents in versions.values():
-        total *= len(contents)
-    return total * len(model.fills)
+    return total * prod(map(len, versions.values())) * len(model.fills)
 
 
 def _versions_and_sizes(state: FileState, unit: int) -> tuple[dict[int, list[bytes]], set[int]]:

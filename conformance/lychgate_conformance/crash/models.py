@@ -40,20 +40,14 @@ class Order(enum.Enum):
     PREFIX = "prefix"
 
 
-class Data(enum.Enum):
-    """What a size needs of the bytes under it."""
-
-    FREE = "free"
-    BEFORE_SIZE = "before-size"  # the bytes of a write before its size
-
-
 @dataclass(frozen=True, slots=True)
 class Model:
     """One persistence model. `crash-semantics` §3 is the source of every field."""
 
     name: str
     order: Order
-    data: Data = Data.FREE
+    data_before_size: bool = False
+    """Whether the bytes of a write are durable before its size."""
     torn_prefixes: bool = False
     """Every byte prefix of each file's last unsynced write, and the same length unwritten."""
     growth_in_floats: bool = False
@@ -109,16 +103,15 @@ MODELS: dict[str, Model] = {
         Model(
             "ext4-writeback",
             Order.JOURNAL,
-            Data.FREE,
             zero_before_cut=False,
             frees_early=True,
             fills=(NUL, GARBAGE),
         ),
-        Model("xfs", Order.DEPENDENCY, Data.BEFORE_SIZE, growth_in_floats=True),
+        Model("xfs", Order.DEPENDENCY, data_before_size=True, growth_in_floats=True),
         Model(
             "btrfs",
             Order.OBJECT,
-            Data.BEFORE_SIZE,
+            data_before_size=True,
             growth_in_floats=True,
             zero_before_cut=False,  # measured: a stretch after it shows the old tail again
             cut_is_whole=True,

@@ -3,8 +3,8 @@
 A persisted set P of micro-ops is legal when it contains what completed syncs forced and, for every
 metadata op in it, the metadata ops that this one needs. Bytes are free, except that
 
-  * a growth needs the bytes of its own write (`before-size`), or none, so that a tail may read as
-    zeros;
+  * a growth needs the bytes of its own write (`data_before_size`), or none, so that a tail may read
+    as zeros;
   * a cut needs the zeroed tail of the last kept unit (where the model says so), and units that it
     freed come back only without it;
   * sizes of growing files float: they enter the log at any time after their write, so later
@@ -35,10 +35,13 @@ from lychgate_conformance.crash.micro_ops import (
     entry_of,
     touched,
 )
-from lychgate_conformance.crash.models import Data, Model, Order
+from lychgate_conformance.crash.models import Model, Order
 
 UnitKey = tuple[int, int]
 """Inode and unit."""
+
+Counts = dict[UnitKey, int]
+"""A number of versions for each unit."""
 
 
 @dataclass(slots=True)
@@ -49,7 +52,7 @@ class OrderedState:
     needs: list[frozenset[int]] = field(default_factory=list)  # positions in `meta`
     forced: set[int] = field(default_factory=set)  # positions in `meta`
     writes: dict[UnitKey, list[UnitWrite]] = field(default_factory=dict)
-    floor: dict[UnitKey, int] = field(default_factory=dict)  # forced index in `writes[...]`, plus 1
+    floor: Counts = field(default_factory=dict)  # forced index in `writes[...]`, plus 1
     floating: set[int] = field(default_factory=set)  # positions in `meta`
     lost: set[int] = field(default_factory=set)  # positions in `meta`: in no persisted set
     durable_blocks: dict[int, int] = field(default_factory=dict)
@@ -210,9 +213,7 @@ def _lose(state: OrderedState, failed: SyncFailed) -> None:
 # --- what a persisted set asks of the bytes ----------------------------------------------------
 
 
-def version_bounds(
-    state: OrderedState, chosen: set[int], model: Model
-) -> tuple[dict[UnitKey, int], dict[UnitKey, int]]:
+def version_bounds(state: OrderedState, chosen: set[int], model: Model) -> tuple[Counts, Counts]:
     """Lowest and highest count of versions per unit that go with the chosen metadata ops."""
     low = dict(state.floor)
     high = {key: len(versions) for key, versions in state.writes.items()}
@@ -221,8 +222,8 @@ def version_bounds(
         if isinstance(op, SizeSet):
             if op.growth is Growth.CUT:
                 _bound_cut(state, op, included, model, low, high)
-            elif included and op.growth is not Growth.STRETCH:
-                _bound_growth(state, op, model, low)
+            elif included and model.data_before_size and op.growth is not Growth.STRETCH:
+                _bound_growth(state, op, low)
         elif included and isinstance(op, Rename) and op.replaced is not None:
             if model.replace_flushes:
                 for key, versions in state.writes.items():
@@ -231,25 +232,18 @@ def version_bounds(
     return low, high
 
 
-def _raise(low: dict[UnitKey, int], key: UnitKey, count: int) -> None:
+def _raise(low: Counts, key: UnitKey, count: int) -> None:
     low[key] = max(low.get(key, 0), count)
 
 
 def _bound_cut(
-    state: OrderedState,
-    cut: SizeSet,
-    included: bool,
-    model: Model,
-    low: dict[UnitKey, int],
-    high: dict[UnitKey, int],
+    state: OrderedState, cut: SizeSet, included: bool, model: Model, low: Counts, high: Counts
 ) -> None:
     for key, versions in state.writes.items():
         if key[0] != cut.inode:
             continue
         for count, write in enumerate(versions, 1):
-            if write.call != cut.call:
-                continue
-            if model.order is Order.FREE:
+            if write.call != cut.call or model.order is Order.FREE:
                 continue
             if included and (write.freed or model.zero_before_cut):
                 _raise(low, key, count)
@@ -257,11 +251,7 @@ def _bound_cut(
                 high[key] = min(high[key], count - 1)
 
 
-def _bound_growth(
-    state: OrderedState, grown: SizeSet, model: Model, low: dict[UnitKey, int]
-) -> None:
-    if model.data is Data.FREE:
-        return
+def _bound_growth(state: OrderedState, grown: SizeSet, low: Counts) -> None:
     for key, versions in state.writes.items():
         if key[0] == grown.inode:
             of_this_call = [n for n, write in enumerate(versions, 1) if write.call == grown.call]

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from itertools import product
 from math import prod
 
-from lychgate_conformance.crash.file_states import Variants, apply_entry, filling
+from lychgate_conformance.crash.file_states import Variants, apply_entry, joined
 from lychgate_conformance.crash.micro_ops import (
     BLOCK_BYTES,
     Growth,
@@ -161,21 +161,7 @@ def raws(
 ) -> Iterator[bytes]:
     """What stands in a file's blocks with so many versions of each unit written; twice where the
     mounted file hid bytes beyond its end, with them and without."""
-    node, unit = disk.nodes[inode], disk.unit
-    bases = [node.base_raw]
-    if len(node.base_raw) > node.base_size:
-        bases.append(node.base_raw[: node.base_size])
-    last = max([-(-len(node.base_raw) // unit) - 1, *(n for n, c in counts.items() if c)])
-    for base in bases:
-        parts = []
-        for number in range(last + 1):
-            count = counts.get(number, 0)
-            if count:
-                part = state.writes[inode, number][count - 1].data
-            else:
-                part = base[number * unit : (number + 1) * unit]
-            if number < last and len(part) < unit:
-                start = number * unit + len(part)
-                part += filling(fill, start, (number + 1) * unit)
-            parts.append(part)
-        yield b"".join(parts)
+    raw, size = disk.nodes[inode].base_raw, disk.nodes[inode].base_size
+    units = {n: state.writes[inode, n][count - 1].data for n, count in counts.items() if count}
+    for base in (raw, raw[:size]) if len(raw) > size else (raw,):
+        yield joined(base, units, len(raw), disk.unit, fill)

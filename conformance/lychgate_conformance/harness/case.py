@@ -13,7 +13,7 @@ import inspect
 import pkgutil
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from importlib import import_module
 from pathlib import Path
 
@@ -121,9 +121,10 @@ class CaseGroup:
 
     needs: str = "stores"
     profile: str = "tasks"
+    limit_s: float = 60.0
 
     def __call__(
-        self, case_id: str, title: str, requires: str, needs: str = "", limit_s: float = 60.0
+        self, case_id: str, title: str, requires: str, needs: str = "", limit_s: float = 0.0
     ) -> Callable[[Function], None]:
         """Registers a function as a case. `requires` and further `needs` are comma-separated.
 
@@ -132,6 +133,7 @@ class CaseGroup:
         match = _ID.fullmatch(case_id)
         assert match is not None, case_id
         assert case_id not in _registry, f"{case_id} is taken"
+        limit_s = limit_s or self.limit_s
         level = int(match.group(1))
         cited = tuple(word.strip() for word in requires.split(","))
         needed = tuple(word.strip() for word in f"{self.needs},{needs}".split(",") if word.strip())
@@ -150,17 +152,15 @@ class CaseGroup:
 
         return register
 
+    def add(
+        self, case_id: str, title: str, requires: str, play: Function, *args: object,
+        needs: str = "", **options: object,
+    ) -> None:  # fmt: skip
+        """Registers a case of one call: of `play`, with the context and these arguments."""
+        self(case_id, title, requires, needs)(lambda context: play(context, *args, **options))
 
-def script_case(
-    case_id: str, title: str, requires: str, needs: str, play: Callable[..., None], *args: object,
-    profile: str = "tasks", limit_s: float = 240.0, **options: object,
-) -> None:  # fmt: skip
-    """Registers a case of one call: of `play`, with the context and these arguments."""
-
-    def function(context: Context) -> None:
-        play(context, *args, **options)
-
-    CaseGroup(needs, profile)(case_id, title, requires, limit_s=limit_s)(function)
+    def needing(self, more: str) -> CaseGroup:
+        return replace(self, needs=f"{self.needs}, {more}")
 
 
 @functools.cache

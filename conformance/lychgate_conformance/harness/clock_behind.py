@@ -7,8 +7,6 @@ through `time.time` and `time.time_ns` is a day older; other processes keep the 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
-from functools import partial
 
 from lychgate_conformance.protocol.resolve import Factory, resolve
 
@@ -23,14 +21,7 @@ def behind(spec: str) -> str:
 def __getattr__(name: str) -> Factory:
     if name.startswith("__"):
         raise AttributeError(name)
-    time.time = partial(_earlier, time.time)
-    time.time_ns = partial(_earlier_ns, time.time_ns)
+    now_s, now_ns = time.time, time.time_ns
+    time.time = lambda: now_s() - _DAY_S
+    time.time_ns = lambda: now_ns() - _DAY_S * 10**9
     return resolve(name.replace("/", "."))
-
-
-def _earlier(clock: Callable[[], float]) -> float:
-    return clock() - _DAY_S
-
-
-def _earlier_ns(clock: Callable[[], int]) -> int:
-    return clock() - _DAY_S * 10**9

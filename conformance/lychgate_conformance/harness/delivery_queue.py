@@ -10,9 +10,11 @@ from __future__ import annotations
 
 import time
 from dataclasses import dataclass
+from functools import partial
+from types import NoneType
 
-from lychgate_conformance.harness.store import Asked, Call, OpenBackend, value_of
-from lychgate_conformance.protocol.wire import Json, decode, encode, short
+from lychgate_conformance.harness.store import Asked, Call, OpenBackend, field_of, value_of
+from lychgate_conformance.protocol.wire import Json, decode, short
 from lychgate_conformance.verdict import Failed
 
 BEGIN_MS = 1_800_000_000_000
@@ -156,19 +158,15 @@ def _word(method: str, value: Json, words: tuple[str, ...]) -> str:
 
 def _enqueued(value: Json) -> int | str:
     result = _word("enqueue", value, ("OK", "FULL", "TOO_LARGE"))
-    return _number("enqueue", value, "seq") if result == "OK" else result
+    return field_of("enqueue gave", value, "seq", int) if result == "OK" else result
 
 
 def _claimed(value: Json) -> Claimed | None:
     if _word("claim", value, ("OK", "EMPTY")) == "EMPTY":
         return None
-    receipt = value.get("receipt")
-    return Claimed(
-        _number("claim", value, "seq"),
-        _payload("claim", value),
-        None if receipt is None else _number("claim", value, "receipt"),
-        _number("claim", value, "lease_until_ms"),
-    )
+    field = partial(field_of, "claim gave", value)
+    receipt, until_ms = field("receipt", int, NoneType), field("lease_until_ms", int)
+    return Claimed(field("seq", int), field("payload", bytes), receipt, until_ms)
 
 
 def items_of(value: Json) -> list[Item]:
@@ -182,28 +180,7 @@ def _item(value: Json) -> Item:
     state = value.get("state") if isinstance(value, dict) else None
     if state not in STATES:
         raise Failed(f"items has {short(decode(value))}; a state is one of {', '.join(STATES)}")
-    reason = value.get("reason")
-    if not (reason is None or isinstance(reason, str)):
-        raise Failed(f"items has the reason {short(reason)}")
-    return Item(
-        _number("items", value, "seq"),
-        str(state),
-        _number("items", value, "attempts"),
-        _number("items", value, "until_ms"),
-        reason,
-        _payload("items", value),
-    )
-
-
-def _number(method: str, value: Json, name: str) -> int:
-    found = value.get(name)
-    if not isinstance(found, int) or isinstance(found, bool):
-        raise Failed(f"{method} gave the {name} {short(decode(found))}")
-    return found
-
-
-def _payload(method: str, value: Json) -> bytes:
-    found = decode(value.get("payload"))
-    if not isinstance(found, bytes):
-        raise Failed(f"{method} gave the payload {short(encode(found))} instead of bytes")
-    return found
+    field = partial(field_of, "items gave", value)
+    seq, attempts, until_ms = (field(it, int) for it in ("seq", "attempts", "until_ms"))
+    reason = field("reason", str, NoneType)
+    return Item(seq, str(state), attempts, until_ms, reason, field("payload", bytes))

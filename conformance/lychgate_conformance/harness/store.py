@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from functools import partial
+from types import NoneType
 from typing import Any, Protocol
 
-from lychgate_conformance.adapters.python_adapter import FIELDS as DEAD_FIELDS
 from lychgate_conformance.adapters.python_adapter import METHODS
 from lychgate_conformance.protocol.wire import ErrorText, Json, decode, encode, short
 from lychgate_conformance.verdict import Failed, NotClaimed
@@ -215,36 +216,34 @@ def _id(value: Json) -> str:
     return value
 
 
-def _pending(value: Json) -> list[Pending]:
-    tasks = []
-    for item in value:
-        task_id, publish_at = item["task_id"], item["publish_at"]
-        if not isinstance(task_id, str):
-            raise Failed(f"pending_tasks has the task id {short(decode(task_id))}")
-        if not (publish_at is None or _is_number(publish_at)):
-            raise Failed(f"pending_tasks has the publish_at {short(publish_at)}")
-        tasks.append(Pending(task_id, decode(item["task"]), _time(publish_at)))
-    return tasks
+def field_of(what: str, value: Json, name: str, *kinds: type) -> Any:
+    """A field of an answer. Failed when it has none of these types; a bool is no number."""
+    found = decode(value.get(name))
+    if not isinstance(found, kinds) or isinstance(found, bool):
+        raise Failed(f"{what} the {name} {short(found)}")
+    return found
+
+
+def _pending(value: Json) -> Pending:
+    field = partial(field_of, "pending_tasks has", value)
+    publish_at = _time(field("publish_at", int, float, NoneType))
+    return Pending(field("task_id", str), decode(value["task"]), publish_at)
 
 
 def _time(value: Any) -> Any:
     """A time as cases compare it: not every language tells 1 from 1.0."""
-    return float(value) if _is_number(value) else value
+    return float(value) if type(value) is int else value
 
 
 def _dead(value: Json) -> Dead:
-    fields: dict[str, Any] = {name: decode(value.get(name)) for name in DEAD_FIELDS}
-    kinds = {"task_id": str, "task_class": str, "error_class": str, "error_message": str}
-    for name, kind in kinds.items():
-        if not isinstance(fields[name], kind):
-            raise Failed(f"a dead task has the {name} {short(fields[name])}")
-    if not isinstance(fields["attempts"], int) or isinstance(fields["attempts"], bool):
-        raise Failed(f"a dead task has the attempts {short(fields['attempts'])}")
-    for name in ("failed_at", "enqueued_at"):
-        if not (_is_number(fields[name]) or (name == "enqueued_at" and fields[name] is None)):
-            raise Failed(f"a dead task has the {name} {short(fields[name])}")
-        fields[name] = _time(fields[name])
-    return Dead(**fields)
+    field = partial(field_of, "a dead task has", value)
+    return Dead(
+        **{it: field(it, str) for it in ("task_id", "task_class", "error_class", "error_message")},
+        attempts=field("attempts", int),
+        context=decode(value.get("context")),
+        failed_at=_time(field("failed_at", int, float)),
+        enqueued_at=_time(field("enqueued_at", int, float, NoneType)),
+    )
 
 
 def _count(value: Json) -> int:
@@ -253,13 +252,9 @@ def _count(value: Json) -> int:
     return value
 
 
-def _is_number(value: object) -> bool:
-    return isinstance(value, (int, float)) and not isinstance(value, bool)
-
-
 _SHAPES: dict[str, Callable[[Any], object]] = {
     "add_task": _id,
-    "pending_tasks": _pending,
+    "pending_tasks": lambda found: [_pending(it) for it in found],
     "list_dead_tasks": lambda found: [_dead(it) for it in found],
     "find_dead_task": lambda found: None if found is None else _dead(found),
     "remove_dead_tasks": _count,

@@ -19,6 +19,7 @@ from lychgate_conformance.harness.target import Target, load_command, load_targe
 from lychgate_conformance.mutants import CONTROLS
 from lychgate_conformance.mutants.registry import LANGUAGES, Mutant, every_mutant
 from lychgate_conformance.runner.options import Options
+from lychgate_conformance.runner.result import Result
 from lychgate_conformance.runner.run import run
 from lychgate_conformance.verdict import Verdict
 
@@ -77,11 +78,7 @@ def try_mutant(
         for seed in seeds:
             results = run(target, Options(case_ids=left, seed=seed)).results
             killed |= {it.case.id: seed for it in results if it.verdict is Verdict.FAIL}
-            odd += [
-                f"{it.case.id}: {it.verdict.value} {it.message}"
-                for it in results
-                if it.verdict not in (Verdict.FAIL, Verdict.PASS)
-            ]
+            odd += _odd(results)
             left = tuple(it.case.id for it in results if it.verdict is Verdict.PASS)
             if not left:
                 break
@@ -92,6 +89,11 @@ def _target(mutant: Mutant, place: Path) -> Target:
     if mutant.program:
         return load_command(mutant.command(place))
     return load_target(mutant.spec, in_process=True)
+
+
+def _odd(results: Iterable[Result]) -> tuple[str, ...]:
+    odd = [it for it in results if it.verdict not in (Verdict.FAIL, Verdict.PASS)]
+    return tuple(f"{it.case.id}: {it.verdict.value} {it.message}" for it in odd)
 
 
 def try_control(name: str, case_ids: tuple[str, ...]) -> Trial:
@@ -108,16 +110,11 @@ def try_control(name: str, case_ids: tuple[str, ...]) -> Trial:
         else:
             target = load_target(name, in_process=True)
         results = run(target, Options(case_ids=case_ids)).results
-    quiet = (Verdict.PASS, Verdict.NOT_CLAIMED)
     return Trial(
         name,
         {it.case.id: 0 for it in results if it.verdict is Verdict.FAIL},
         tuple(it.case.id for it in results if it.verdict is Verdict.PASS),
-        tuple(
-            f"{it.case.id}: {it.verdict.value} {it.message}"
-            for it in results
-            if it.verdict not in (*quiet, Verdict.FAIL)
-        ),
+        _odd(it for it in results if it.verdict is not Verdict.NOT_CLAIMED),
         "",
         time.monotonic() - begun,
     )

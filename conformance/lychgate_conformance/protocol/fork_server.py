@@ -37,17 +37,7 @@ class ForkServer:
 
     def __init__(self, prefix: Sequence[str] = ()) -> None:
         """`prefix`: words in front of its command."""
-        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        with theirs:
-            self._process = subprocess.Popen(
-                [*prefix, sys.executable, "-m", __name__, str(theirs.fileno())],
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                env={**os.environ, "PYTHONPATH": python_path()},
-                pass_fds=[theirs.fileno()],
-                start_new_session=True,
-            )
-        self._socket = ours
+        self._process, self._socket = start_helper("-m", __name__, prefix=prefix)
 
     def start(self, spec: str, stdin: int, stdout: int, stderr: int) -> ForkedProcess:
         """A process that serves `spec` on these descriptors."""
@@ -98,9 +88,26 @@ class ForkedProcess:
         return code
 
 
-def python_path() -> str:
-    """Where this process finds modules, for one that it starts."""
-    return os.pathsep.join(entry or os.getcwd() for entry in sys.path)
+def environment() -> dict[str, str]:
+    """For a new process, which then finds the same modules as this one."""
+    return {**os.environ, "PYTHONPATH": os.pathsep.join(it or os.getcwd() for it in sys.path)}
+
+
+def start_helper(
+    *words: str, kind: int = socket.SOCK_SEQPACKET, prefix: Sequence[str] = ()
+) -> tuple[subprocess.Popen[bytes], socket.socket]:
+    """Starts Python in a session of its own. Its last argument is the other end of the socket."""
+    ours, theirs = socket.socketpair(socket.AF_UNIX, kind)
+    with theirs:
+        process = subprocess.Popen(
+            [*prefix, sys.executable, *words, str(theirs.fileno())],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            env=environment(),
+            pass_fds=[theirs.fileno()],
+            start_new_session=True,
+        )
+    return process, ours
 
 
 # --- the fork server's side -----------------------------------------------------------------------

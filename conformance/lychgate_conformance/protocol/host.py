@@ -22,7 +22,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Protocol
 
-from lychgate_conformance.protocol.fork_server import ForkServer, python_path
+from lychgate_conformance.protocol.fork_server import ForkServer, environment
 from lychgate_conformance.protocol.pipes import Pipes, Process, Start
 from lychgate_conformance.protocol.resolve import Factory
 from lychgate_conformance.protocol.server import Server
@@ -234,6 +234,6 @@ def _start(
         stdin=stdin,
         stdout=stdout,
         stderr=stderr,
-        env={**os.environ, "PYTHONPATH": python_path()},
+        env=environment(),
         start_new_session=True,  # a Ctrl-C at the terminal is ours to pass on
     )

@@ -13,18 +13,29 @@ from __future__ import annotations
 import functools
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeAlias
 
 Json = Any
-Found: TypeAlias = "Problem | None"
+Found: TypeAlias = "Iterator[Problem]"
 
 SCHEMAS = Path(__file__).parents[1] / "schemas"
 
 NOTES = frozenset({"$schema", "$id", "$defs", "title", "description"})
 """Keywords that say nothing about an instance."""
+
+_BOUNDS: dict[str, tuple[tuple[type, ...], str]] = {
+    **dict.fromkeys(("minimum", "maximum"), ((int, float), "the value")),
+    **dict.fromkeys(("minLength", "maxLength"), ((str,), "the length")),
+    **dict.fromkeys(("minItems", "maxItems"), ((list,), "the number of items")),
+}
+"""Keyword: the types that it bounds, and what it measures."""
+
+_OF_OBJECTS = ("required", "properties", "additionalProperties")
+KEYWORDS = {"$ref", "oneOf", "type", "const", "enum", "items", "pattern", *_OF_OBJECTS, *_BOUNDS}
+_KINDS = {type(None): "null", bool: "boolean", int: "integer", str: "string", list: "array"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,69 +66,71 @@ class Schema:
     def problem(self, instance: Json, definition: str | None = None) -> Problem | None:
         """The first problem of an instance, by one definition or by the document as a whole."""
         schema = self.document if definition is None else self._defs[definition]
-        return self._first(instance, schema, "")
+        return next(self._problems(instance, schema, ""), None)
 
     def has(self, definition: str) -> bool:
         return definition in self._defs
 
-    def _first(self, instance: Json, schema: Json, at: str) -> Found:
-        for keyword, argument in schema.items():
-            if keyword not in NOTES:
-                if found := KEYWORDS[keyword](self, instance, argument, schema, at):
-                    return found
-        return None
+    def _problems(self, instance: Json, schema: Json, at: str) -> Found:
+        for keyword, wanted in schema.items():
+            match keyword:
+                case "type":
+                    allowed, kind = [wanted] if isinstance(wanted, str) else wanted, _kind(instance)
+                    if kind not in allowed and not (kind == "integer" and "number" in allowed):
+                        yield _at(at, f"is {_shown(instance)}, expected {' or '.join(allowed)}")
+                case _ if keyword in NOTES:
+                    continue
+                case "$ref":
+                    name = wanted.removeprefix("#/$defs/")
+                    yield from self._problems(instance, self._defs[name], at)
+                case "required" if isinstance(instance, dict):
+                    for name in wanted:
+                        if name not in instance:
+                            yield _at(_member(at, name), "is missing")
+                case "properties" if isinstance(instance, dict):
+                    # constants first: they say which form a message means to have
+                    for it in sorted(wanted, key=lambda it: "const" not in wanted[it]):
+                        if it in instance:
+                            yield from self._problems(instance[it], wanted[it], _member(at, it))
+                case "additionalProperties" if isinstance(instance, dict):
+                    yield from self._additional(instance, wanted, schema, at)
+                case "items" if isinstance(instance, list):
+                    for n, item in enumerate(instance):
+                        yield from self._problems(item, wanted, f"{at}[{n}]")
+                case "oneOf":
+                    yield from self._one_of(instance, wanted, at)
+                case "const" if not _same(instance, wanted):
+                    yield Problem(at, f"is {_shown(instance)}, expected {_shown(wanted)}", 0)
+                case "enum" if not any(_same(instance, word) for word in wanted):
+                    words = ", ".join(map(str, wanted))
+                    yield _at(at, f"is {_shown(instance)}, expected one of {words}")
+                case "pattern" if isinstance(instance, str) and not re.search(wanted, instance):
+                    yield _at(at, f"is {_shown(instance)}, which does not match {wanted}")
+                case _ if keyword in _BOUNDS and type(instance) in _BOUNDS[keyword][0]:
+                    size = len(instance) if isinstance(instance, (str, list)) else instance
+                    is_low, what = keyword.startswith("min"), _BOUNDS[keyword][1]
+                    if (size < wanted) if is_low else (size > wanted):
+                        bound = f"{'least' if is_low else 'most'} {wanted}"
+                        yield _at(at, f"{what} is {size}, expected at {bound}")
+                case _:
+                    assert keyword in KEYWORDS, keyword
 
-    # --- keywords: each gets the instance, its own argument, the schema around it, the place -----
-
-    def _ref(self, instance: Json, ref: str, schema: Json, at: str) -> Found:
-        start, _, name = ref.rpartition("/")
-        assert start == "#/$defs", ref
-        return self._first(instance, self._defs[name], at)
-
-    def _one_of(self, instance: Json, choices: Json, schema: Json, at: str) -> Found:
-        found: list[Problem] = []
-        matches = 0
-        for choice in choices:
-            problem = self._first(instance, choice, at)
-            matches += problem is None
-            found += [] if problem is None else [problem]
-        if matches == 0:
-            return max(found, key=lambda it: it.depth)
-        if matches > 1:
-            return _at(at, "fits more than one of the allowed forms")
-        return None
-
-    def _properties(self, instance: Json, named: Json, schema: Json, at: str) -> Found:
-        if not isinstance(instance, dict):
-            return None
-        first = None
-        for name, inner in named.items():
-            if name in instance and (it := self._first(instance[name], inner, _member(at, name))):
-                if "const" in inner:  # it says which form a message means to have
-                    return it
-                first = first or it
-        return first
+    def _one_of(self, instance: Json, choices: Json, at: str) -> Found:
+        found = [next(self._problems(instance, choice, at), None) for choice in choices]
+        if None not in found:
+            yield max(filter(None, found), key=lambda it: it.depth)
+        elif found.count(None) > 1:
+            yield _at(at, "fits more than one of the allowed forms")
 
     def _additional(self, instance: Json, rest: Json, schema: Json, at: str) -> Found:
-        if not isinstance(instance, dict):
-            return None
         for name in instance:
             if name in schema.get("properties", {}):
                 continue
             if rest is False:
                 known = ", ".join(schema.get("properties", {})) or "none"
-                return _at(_member(at, name), f"is not a field here; there are: {known}")
-            if rest is not True:
-                if found := self._first(instance[name], rest, _member(at, name)):
-                    return found
-        return None
-
-    def _items(self, instance: Json, items: Json, schema: Json, at: str) -> Found:
-        if isinstance(instance, list):
-            for n, item in enumerate(instance):
-                if found := self._first(item, items, f"{at}[{n}]"):
-                    return found
-        return None
+                yield _at(_member(at, name), f"is not a field here; there are: {known}")
+            elif rest is not True:
+                yield from self._problems(instance[name], rest, _member(at, name))
 
 
 def _member(at: str, name: str) -> str:
@@ -129,19 +142,9 @@ def _at(at: str, what: str) -> Problem:
     return Problem(at, what, at.count(".") + at.count("[") + bool(at))
 
 
-_KINDS = {
-    type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string",
-    list: "array",
-}  # fmt: skip
-"""1.0 is no integer here: stricter than the standard."""
-
-
-def _type(self: Schema, instance: Json, wanted: Json, schema: Json, at: str) -> Found:
-    allowed = [wanted] if isinstance(wanted, str) else wanted
-    kind = _KINDS.get(type(instance), "object")
-    if kind not in allowed and not (kind == "integer" and "number" in allowed):
-        return _at(at, f"is {_shown(instance)}, expected {' or '.join(allowed)}")
-    return None
+def _kind(value: Json) -> str:
+    """1.0 is no integer here: stricter than the standard."""
+    return "number" if isinstance(value, float) else _KINDS.get(type(value), "object")
 
 
 def _shown(value: Json) -> str:
@@ -149,69 +152,5 @@ def _shown(value: Json) -> str:
     return text if len(text) <= 60 else f"{text[:60]}…"
 
 
-def _required(self: Schema, instance: Json, names: Json, schema: Json, at: str) -> Found:
-    if isinstance(instance, dict):
-        for name in names:
-            if name not in instance:
-                return _at(_member(at, name), "is missing")
-    return None
-
-
-def _const(self: Schema, instance: Json, wanted: Json, schema: Json, at: str) -> Found:
-    if not _same(instance, wanted):
-        return Problem(at, f"is {_shown(instance)}, expected {_shown(wanted)}", 0)
-    return None
-
-
-def _enum(self: Schema, instance: Json, words: Json, schema: Json, at: str) -> Found:
-    if not any(_same(instance, word) for word in words):
-        return _at(at, f"is {_shown(instance)}, expected one of {', '.join(map(str, words))}")
-    return None
-
-
 def _same(a: Json, b: Json) -> bool:
     return bool(a == b) and isinstance(a, bool) == isinstance(b, bool)
-
-
-def _bound(
-    applies: tuple[type, ...], measure: Callable[[Json], float], low: bool, what: str
-) -> Callable[..., Found]:
-    """A keyword that bounds a size: `minLength` and its kin."""
-
-    def check(self: Schema, instance: Json, bound: Json, schema: Json, at: str) -> Found:
-        if not isinstance(instance, applies) or isinstance(instance, bool):
-            return None
-        size = measure(instance)
-        if (size < bound) if low else (size > bound):
-            return _at(at, f"{what} is {size}, expected at {'least' if low else 'most'} {bound}")
-        return None
-
-    return check
-
-
-def _pattern(self: Schema, instance: Json, pattern: str, schema: Json, at: str) -> Found:
-    if isinstance(instance, str) and not re.search(pattern, instance):
-        return _at(at, f"is {_shown(instance)}, which does not match {pattern}")
-    return None
-
-
-_NUMBER = (int, float)
-
-KEYWORDS: dict[str, Callable[..., Found]] = {
-    "$ref": Schema._ref,
-    "type": _type,
-    "const": _const,
-    "enum": _enum,
-    "required": _required,
-    "properties": Schema._properties,
-    "additionalProperties": Schema._additional,
-    "items": Schema._items,
-    "oneOf": Schema._one_of,
-    "minimum": _bound(_NUMBER, lambda it: it, True, "the value"),
-    "maximum": _bound(_NUMBER, lambda it: it, False, "the value"),
-    "minLength": _bound((str,), len, True, "the length"),
-    "maxLength": _bound((str,), len, False, "the length"),
-    "minItems": _bound((list,), len, True, "the number of items"),
-    "maxItems": _bound((list,), len, False, "the number of items"),
-    "pattern": _pattern,
-}

@@ -15,11 +15,12 @@ from __future__ import annotations
 import os
 import sys
 import traceback
+from contextlib import suppress
 from typing import Any
 
-from lychgate_conformance.adapters.python_adapter import METHODS, Adapter, argument
+from lychgate_conformance.adapters.python_adapter import Adapter, argument
 from lychgate_conformance.protocol.resolve import Factory
-from lychgate_conformance.protocol.shape import QUEUE, REQUIRED, describe_backend
+from lychgate_conformance.protocol.shape import describe_backend, parameters_of
 from lychgate_conformance.protocol.wire import Json, encode
 
 
@@ -39,7 +40,7 @@ class Server(Adapter):
         """Arguments are given by position or by name, as callers do. `spoil`: they are overwritten
         afterwards, and so is the result."""
         name = message["do"]
-        by_position, by_name = {**REQUIRED, **QUEUE}.get(name, (METHODS[name], ()))
+        by_position, by_name = parameters_of(name)
         args = [argument(field, message[field]) for field in by_position]
         kwargs = {field: argument(field, message[field]) for field in by_name}
         method = getattr(self.stores[message["store"]], name)
@@ -54,8 +55,8 @@ class Server(Adapter):
                     value.clear()
         return said
 
-    def do_close(self, message: Json) -> Json:
-        return self.call(message)
+    def do_close(self, message: Json) -> None:
+        self.call(message)
 
     def do_about(self, message: Json) -> Json:
         """The factory's profile, and whether the suite may set the clock of what it opens."""
@@ -66,21 +67,17 @@ class Server(Adapter):
         """What a store is: see `shape.describe_backend`."""
         return describe_backend(self.factory, self.stores[message["store"]], self.profile)
 
-    def do_forget(self, message: Json) -> Json:
+    def do_forget(self, message: Json) -> None:
         """Lets go of a store without closing it."""
         self.stores.pop(message["store"], None)
-        return None
 
-    def do_reset(self, message: Json) -> Json:
+    def do_reset(self, message: Json) -> None:
         """Closes every store, quietly, and goes back to the first working directory."""
         for store in self.stores.values():
-            try:
+            with suppress(Exception):  # the case that opened it has its verdict already
                 self.close(store)
-            except Exception:  # the case that opened it has its verdict already
-                continue
         self.stores.clear()
         os.chdir(self.home)
-        return None
 
     def do_exit(self, message: Json) -> Json:
         """The ordinary end of a program, which closes nothing."""

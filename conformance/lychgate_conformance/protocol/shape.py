@@ -11,27 +11,12 @@ from collections.abc import Mapping
 from dataclasses import asdict, is_dataclass
 from typing import Any
 
-REQUIRED: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
-    "add_task": (("task",), ("publish_at", "task_id")),
-    "remove_task": (("task_id",), ()),
-    "pending_tasks": ((), ()),
-    "add_dead_task": (("task_id", "context", "exception", "task_class", "attempts"), ()),
-    "list_dead_tasks": ((), ("limit", "offset")),
-    "find_dead_task": (("task_id",), ()),
-    "remove_dead_tasks": (("task_ids",), ()),
-}
-"""Method: what it is given by position, what it may be given by name."""
+from lychgate_conformance.adapters.python_adapter import METHODS
 
-QUEUE: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
-    "enqueue": (("payload",), ()),
-    "claim": (("lease_ms",), ()),
-    "ack": (("seq", "receipt"), ()),
-    "retry": (("seq", "receipt", "delay_ms"), ()),
-    "quarantine": (("seq", "receipt", "reason"), ()),
-    "items": ((), ()),
-    "close": ((), ()),
-}
-"""The same of a delivery queue, whose answers are the mappings of docs/protocol.md."""
+_DEAD = ("add_dead_task", "list_dead_tasks", "find_dead_task", "remove_dead_tasks")
+REQUIRED = ("add_task", "remove_task", "pending_tasks", *_DEAD)
+QUEUE = ("enqueue", "claim", "ack", "retry", "quarantine", "items", "close")
+"""The methods of a delivery queue, whose answers are the mappings of docs/protocol.md."""
 
 
 ESSENTIAL = ("add_task", "pending_tasks", "enqueue", "claim", "ack", "items", "close")
@@ -39,11 +24,18 @@ ESSENTIAL = ("add_task", "pending_tasks", "enqueue", "claim", "ack", "items", "c
 OPTIONAL = ("tick", "sync", "stats", "close", "clock", "recover")
 
 
-def shape_faults(backend: object, profile: str) -> list[str]:
+def parameters_of(method: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """The arguments that a method is given by position, and those that it is given by name."""
+    names = METHODS[method]
+    count = {"add_task": 1, "list_dead_tasks": 0}.get(method, len(names))
+    return names[:count], names[count:]
+
+
+def shape_faults(backend: object, required: tuple[str, ...]) -> list[str]:
     """What keeps an object from being a backend at all; nothing when it is one."""
     faults = []
-    required = QUEUE if profile == "delivery" else REQUIRED
-    for name, (by_position, by_name) in required.items():
+    for name in required:
+        by_position, by_name = parameters_of(name)
         method = getattr(backend, name, None)
         if not callable(method):
             if name in ESSENTIAL:
@@ -61,13 +53,6 @@ def shape_faults(backend: object, profile: str) -> list[str]:
     return faults
 
 
-def methods_of(backend: object, profile: str) -> list[str]:
-    """The methods that it has; `crash_check` is the suite's own, made of them."""
-    names = {*(QUEUE if profile == "delivery" else REQUIRED), *OPTIONAL}
-    found = {name for name in names if callable(getattr(backend, name, None))}
-    return sorted(found | {"crash_check"})
-
-
 def describe_backend(factory: object, backend: object, profile: str) -> dict[str, Any]:
     """Its type, its faults of shape, the claims that it declares, and which family it is of."""
     declared = getattr(backend, "claims", None)
@@ -76,10 +61,12 @@ def describe_backend(factory: object, backend: object, profile: str) -> dict[str
     if is_dataclass(declared) and not isinstance(declared, type):
         declared = asdict(declared)
     strange = None if declared is None or isinstance(declared, Mapping) else repr(declared)[:80]
+    required = QUEUE if profile == "delivery" else REQUIRED
+    methods = {it for it in (*required, *OPTIONAL) if callable(getattr(backend, it, None))}
     return {
         "type": type(backend).__qualname__,
-        "faults": shape_faults(backend, profile),
-        "methods": methods_of(backend, profile),
+        "faults": shape_faults(backend, required),
+        "methods": sorted(methods | {"crash_check"}),  # the suite makes that of the others
         "claims": dict(declared) if isinstance(declared, Mapping) else None,
         "strange_claims": strange,
         "family": _family(backend),

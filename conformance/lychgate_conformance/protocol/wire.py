@@ -14,9 +14,11 @@ from __future__ import annotations
 
 import json
 import math
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from dataclasses import dataclass
 from typing import Any
+
+from lychgate_conformance.adapters import python_adapter
 
 Json = Any
 """What `json` gives and takes; no static type says more about it."""
@@ -61,34 +63,19 @@ class ErrorText:
 
 def encode(value: object) -> Json:
     """`value` for `json.dumps`."""
-    if value is None or isinstance(value, (bool, str, int)):
+    return python_adapter.encode(value, _encode_other)
+
+
+def _encode_other(value: object) -> Json:
+    if value is None or isinstance(value, (str, int)):
         return value
-    if isinstance(value, float):
-        return value if math.isfinite(value) else _strange(value)
-    if isinstance(value, (list, tuple)):
-        return [encode(item) for item in value]
-    if isinstance(value, dict):
-        if "$" in value or not all(isinstance(key, str) for key in value):
-            return {"$": "pairs", "pairs": [[encode(k), encode(v)] for k, v in value.items()]}
-        return {key: encode(item) for key, item in value.items()}
-    return _encode_object(value)
-
-
-def _encode_object(value: object) -> Json:
-    if isinstance(value, (bytes, bytearray)):
-        return {"$": "bytes", "data": b64encode(value).decode("ascii")}
+    if isinstance(value, float) and math.isfinite(value):
+        return value
     if isinstance(value, Opaque):
         return {"$": "opaque"}
     if isinstance(value, ErrorText):
         message = None if value.kind == "mute" else value.message
         return {"class": value.class_name, "message": message}
-    codec, data = getattr(value, "codec", None), getattr(value, "data", None)
-    if isinstance(codec, str) and isinstance(data, bytes):
-        return {"$": "undecodable", "codec": codec, "data": b64encode(data).decode("ascii")}
-    return _strange(value)
-
-
-def _strange(value: object) -> Json:
     try:
         text = repr(value)[:200]
     except Exception as error:  # foreign code

@@ -12,23 +12,19 @@ Rules
 
 from __future__ import annotations
 
-import json
 import signal
 import socket
 import subprocess
-import sys
 from multiprocessing.connection import Connection, wait
 
 from lychgate_conformance.harness.case import Case
+from lychgate_conformance.protocol.fork_server import start_helper
 from lychgate_conformance.runner.case_runner import Runner
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.verdict import Verdict
 
 _END_LIMIT_S = 60.0
-_START = (
-    "import json, sys; sys.path[:] = json.loads(sys.argv[1]); "
-    f"from {__name__} import work; work(int(sys.argv[2]))"
-)
+_START = f"import sys; from {__name__} import work; work(int(sys.argv[1]))"
 
 
 class Parallel:
@@ -83,16 +79,7 @@ class Worker:
     """One worker process, as `run` sees it."""
 
     def __init__(self, runner: Runner) -> None:
-        ours, theirs = socket.socketpair()
-        with theirs:
-            words = json.dumps(sys.path), str(theirs.fileno())
-            self.process = subprocess.Popen(
-                [sys.executable, "-c", _START, *words],
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                pass_fds=[theirs.fileno()],
-                start_new_session=True,
-            )
+        self.process, ours = start_helper("-P", "-c", _START, kind=socket.SOCK_STREAM)
         self.connection = Connection(ours.detach())
         self.case: Case | None = None
         self.connection.send((runner.target, runner.options))

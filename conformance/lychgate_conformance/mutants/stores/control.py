@@ -12,11 +12,12 @@ import json
 import os
 import secrets
 import sqlite3
-import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
 from typing import Any, ClassVar
+
+from lychgate_conformance.adapters.sqlite_store import dead_record
+from lychgate_conformance.harness.store import Dead
 
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS tasks (id TEXT PRIMARY KEY, task TEXT NOT NULL, publish_at REAL);
@@ -25,20 +26,6 @@ CREATE TABLE IF NOT EXISTS dead (
 );
 CREATE INDEX IF NOT EXISTS dead_id ON dead (id);
 """
-
-
-@dataclass(frozen=True, slots=True)
-class DeadRecord:
-    """A dead task."""
-
-    task_id: str
-    task_class: str
-    attempts: int
-    context: object
-    error_class: str
-    error_message: str
-    failed_at: float
-    enqueued_at: float | None = None
 
 
 class Control:
@@ -100,29 +87,10 @@ class Control:
 
     # --- dead tasks ---------------------------------------------------------------------------
 
-    @staticmethod
-    def record(
-        task_id: str, context: object, exception: object, task_class: str, attempts: int
-    ) -> dict[str, object]:
-        """What is stored of a dead task."""
-        try:
-            message = str(exception)
-        except Exception:  # foreign code
-            message = "(no text)"
-        return {
-            "task_id": task_id,
-            "task_class": task_class,
-            "attempts": attempts,
-            "context": context,
-            "error_class": type(exception).__qualname__,
-            "error_message": message,
-            "failed_at": time.time(),
-        }
-
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
     ) -> None:
-        record = self.record(task_id, context, exception, task_class, attempts)
+        record = dead_record(task_id, context, exception, task_class, attempts)
         row = (self.key(task_id), json.dumps(record, allow_nan=False))
         with self.transaction() as db:
             db.execute("INSERT INTO dead (id, record) VALUES (?, ?)", row)
@@ -131,13 +99,13 @@ class Control:
         query = "SELECT record FROM dead ORDER BY place LIMIT ? OFFSET ?"
         with self.transaction() as db:
             rows = db.execute(query, (-1 if limit is None else limit, offset)).fetchall()
-        return [DeadRecord(**json.loads(record)) for (record,) in rows]
+        return [Dead(**json.loads(record)) for (record,) in rows]
 
     def find_dead_task(self, task_id: str) -> Any:
         query = "SELECT record FROM dead WHERE id = ? ORDER BY place DESC LIMIT 1"
         with self.transaction() as db:
             row = db.execute(query, (self.key(task_id),)).fetchone()
-        return None if row is None else DeadRecord(**json.loads(row[0]))
+        return None if row is None else Dead(**json.loads(row[0]))
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
         found = 0

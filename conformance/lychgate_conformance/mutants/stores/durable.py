@@ -20,20 +20,29 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, ClassVar
 
-from lychgate_conformance.mutants.stores.control import Control, DeadRecord
+from lychgate_conformance.adapters.sqlite_store import dead_record
+from lychgate_conformance.harness.store import Dead
 
 Row = dict[str, Any]
 
 
+@contextmanager
+def opened(path: str, flags: int) -> Iterator[int]:
+    fd = os.open(path, flags | os.O_CLOEXEC, 0o600)
+    try:
+        yield fd
+    finally:
+        os.close(fd)
+
+
 class DurableCalls:
-    """Whole writes and syncs."""
+    """Whole writes, syncs and lines with a checksum, in one directory."""
+
+    directory: str
 
     def sync_directory(self, directory: str) -> None:
-        fd = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
-        try:
+        with opened(directory, os.O_RDONLY) as fd:
             os.fsync(fd)
-        finally:
-            os.close(fd)
 
     def sync_file(self, fd: int) -> None:
         os.fsync(fd)
@@ -42,6 +51,20 @@ class DurableCalls:
         view = memoryview(data)
         while view:
             view = view[os.write(fd, view) :]
+
+    def make_directory(self) -> None:
+        """Every directory that is made is fsynced into its parent, and so is the last one where
+        somebody else made it: they may have died, or failed, before that."""
+        missing = [self.directory]
+        while not os.path.isdir(parent := os.path.dirname(missing[-1])):
+            missing.append(parent)
+        for directory in reversed(missing):
+            os.makedirs(directory, mode=0o700, exist_ok=True)
+            self.sync_directory(os.path.dirname(directory))
+
+    def line(self, row: object) -> bytes:
+        body = json.dumps(row, separators=(",", ":")).encode("ascii")
+        return b"%08x %b\n" % (zlib.crc32(body), body)
 
 
 class Durable(DurableCalls):
@@ -76,16 +99,6 @@ class Durable(DurableCalls):
 
     # --- files --------------------------------------------------------------------------------
 
-    def make_directory(self) -> None:
-        """Every directory that is made is fsynced into its parent, and so is the last one where
-        somebody else made it: they may have died, or failed, before that."""
-        missing = [self.directory]
-        while not os.path.isdir(parent := os.path.dirname(missing[-1])):
-            missing.append(parent)
-        for directory in reversed(missing):
-            os.makedirs(directory, mode=0o700, exist_ok=True)
-            self.sync_directory(os.path.dirname(directory))
-
     def recover(self, file: str) -> None:
         """What an earlier process left: a file that is not there, or a rewrite that was cut off."""
         if self.is_there(file):
@@ -106,10 +119,6 @@ class Durable(DurableCalls):
             return False
         return True
 
-    def line(self, row: Row) -> bytes:
-        body = json.dumps(row, separators=(",", ":")).encode("ascii")
-        return b"%08x %b\n" % (zlib.crc32(body), body)
-
     def row(self, line: bytes) -> Row | None:
         """The record of a line, None when there is none."""
         if line[8:9] != b" " or line[:8] != b"%08x" % zlib.crc32(line[9:].rstrip(b"\n")):
@@ -121,26 +130,20 @@ class Durable(DurableCalls):
         """Behind the last whole line; what is left of a torn one goes."""
         with open(file, "rb") as found:
             content = found.read()
-        fd = os.open(file, os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC)
-        try:
+        with opened(file, os.O_WRONLY | os.O_APPEND) as fd:
             whole = content.rfind(b"\n") + 1
             if whole < len(content):
                 os.ftruncate(fd, whole)
             self.write(fd, self.line(row))
             self.sync_file(fd)
-        finally:
-            os.close(fd)
         self.sync_directory(self.directory)  # its name may be somebody's who died before this
 
     def staged(self, file: str, rows: Iterable[Row]) -> str:
         """A file with these rows beside `file`, synced."""
         staging = f"{file}.new"
-        fd = os.open(staging, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-        try:
+        with opened(staging, os.O_WRONLY | os.O_CREAT | os.O_TRUNC) as fd:
             self.write(fd, b"".join(map(self.line, rows)))
             self.sync_file(fd)
-        finally:
-            os.close(fd)
         return staging
 
     def replace(self, file: str, rows: Iterable[Row]) -> None:
@@ -156,12 +159,9 @@ class Durable(DurableCalls):
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        fd = os.open(self.lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        try:
+        with opened(self.lock, os.O_RDWR | os.O_CREAT) as fd:
             fcntl.flock(fd, fcntl.LOCK_EX)
             yield
-        finally:
-            os.close(fd)
 
     @contextmanager
     def changing(self, file: str) -> Iterator[None]:
@@ -200,17 +200,17 @@ class Durable(DurableCalls):
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
     ) -> None:
-        record = Control.record(task_id, context, exception, task_class, attempts)
+        record = dead_record(task_id, context, exception, task_class, attempts)
         with self.changing(self.dead):
-            self.append(self.dead, {**record, "enqueued_at": None})
+            self.append(self.dead, record)
 
-    def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[DeadRecord]:
+    def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[Dead]:
         with self.locked():
             rows = self.rows(self.dead)
         last = None if limit is None else offset + limit
-        return [DeadRecord(**row) for row in rows[offset:last]]
+        return [Dead(**row) for row in rows[offset:last]]
 
-    def find_dead_task(self, task_id: str) -> DeadRecord | None:
+    def find_dead_task(self, task_id: str) -> Dead | None:
         found = [it for it in self.list_dead_tasks() if it.task_id == task_id]
         return found[-1] if found else None
 
@@ -240,10 +240,7 @@ class Mapped(Durable):
 
     def write(self, fd: int, data: bytes) -> None:
         size = os.fstat(fd).st_size
-        other = os.open(os.readlink(f"/proc/self/fd/{fd}"), os.O_RDWR | os.O_CLOEXEC)
-        try:
+        with opened(os.readlink(f"/proc/self/fd/{fd}"), os.O_RDWR) as other:
             os.ftruncate(other, size + len(data))
             with mmap.mmap(other, size + len(data)) as memory:
                 memory[size:] = data
-        finally:
-            os.close(other)

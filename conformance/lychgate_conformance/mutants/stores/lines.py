@@ -17,8 +17,8 @@ from typing import Any
 
 from lychgate import DeadTask, DeadTasksLockTimeout, Undecodable
 from lychgate_conformance.adapters.disk_worker import Disk
+from lychgate_conformance.adapters.sqlite_store import dead_record
 from lychgate_conformance.cases.support.disk_files import body_of_line, is_wal, seal
-from lychgate_conformance.mutants.stores.control import Control
 
 _WAIT_S = 5.0
 
@@ -137,8 +137,8 @@ class LineDisk(OpenedDisk):
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
     ) -> None:
-        record = Control.record(task_id, context, exception, task_class, attempts)
-        line = seal(json.dumps({**record, "enqueued_at": None}, separators=(",", ":")).encode())
+        record = dead_record(task_id, context, exception, task_class, attempts)
+        line = seal(json.dumps(record, separators=(",", ":")).encode())
         with self.locked():
             content = self.read()
             kept = self.repaired(content)

@@ -19,7 +19,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, ClassVar
 
 from lychgate_conformance.adapters.sqlite_queue import QueueError
-from lychgate_conformance.mutants.stores.durable import DurableCalls
+from lychgate_conformance.mutants.stores.durable import DurableCalls, opened
 
 Answer = dict[str, Any]
 Event = list[Any]
@@ -57,31 +57,17 @@ class LogQueue(DurableCalls):
 
     # --- the log ------------------------------------------------------------------------------
 
-    def make_directory(self) -> None:
-        """Every directory that is made is fsynced into its parent."""
-        missing = []
-        directory = self.directory
-        while not os.path.isdir(directory):
-            missing.append(directory)
-            directory = os.path.dirname(directory)
-        for directory in reversed(missing):
-            os.makedirs(directory, mode=0o700, exist_ok=True)
-            self.sync_directory(os.path.dirname(directory))
-
     def recover(self) -> None:
         """Replay the log, and drop what is torn at its end: what is shown is durable."""
         self.poisoned = True
         self.known, self.high = {}, 0
-        fd = os.open(self.log, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        try:
+        with opened(self.log, os.O_RDWR | os.O_CREAT) as fd:
             with open(self.log, "rb") as found:
                 data = found.read()
             size = self.replay(data)
             if size < len(data):
                 os.ftruncate(fd, size)
             self.sync_file(fd)
-        finally:
-            os.close(fd)
         self.sync_directory(self.directory)
         self.poisoned = False
 
@@ -96,10 +82,6 @@ class LogQueue(DurableCalls):
             size += len(line)
         return size
 
-    def line(self, event: Event) -> bytes:
-        body = json.dumps(event, separators=(",", ":")).encode("ascii")
-        return b"%08x %b\n" % (zlib.crc32(body), body)
-
     def event(self, line: bytes) -> Event | None:
         """The event of a line, None when there is none."""
         body = line[9:-1]
@@ -111,13 +93,10 @@ class LogQueue(DurableCalls):
     def append(self, event: Event) -> None:
         """One event, durable, and only then known. What ends it early leaves the queue poisoned."""
         self.poisoned = True
-        fd = os.open(self.log, os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC)
-        try:
+        with opened(self.log, os.O_WRONLY | os.O_APPEND) as fd:
             self.write(fd, self.line(event))
             self.sync_file(fd)
             size = os.fstat(fd).st_size
-        finally:
-            os.close(fd)
         self.apply(event)
         if size > self.size_max:
             self.replace(self.snapshot())
@@ -130,12 +109,9 @@ class LogQueue(DurableCalls):
     def replace(self, events: Iterable[Event]) -> None:
         """Another log under the same name."""
         staging = f"{self.log}.new"
-        fd = os.open(staging, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-        try:
+        with opened(staging, os.O_WRONLY | os.O_CREAT | os.O_TRUNC) as fd:
             self.write(fd, b"".join(map(self.line, events)))
             self.sync_file(fd)
-        finally:
-            os.close(fd)
         os.rename(staging, self.log)
         self.sync_directory(self.directory)
 

@@ -28,7 +28,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, ClassVar, TypeVar
 
-from lychgate_conformance.mutants.stores.control import Control, DeadRecord
+from lychgate_conformance.adapters.sqlite_store import dead_record
+from lychgate_conformance.harness.store import Dead
 
 _PLACE = "LYCHGATE_REMOTE"
 State = dict[str, Any]
@@ -181,13 +182,13 @@ class RemoteStore:
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
     ) -> None:
-        record = Control.record(task_id, context, exception, task_class, attempts)
+        record = dead_record(task_id, context, exception, task_class, attempts)
         self.transact(lambda state: state["dead"].append(record))
 
     def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[Any]:
         last = None if limit is None else offset + limit
         dead = self.transact(lambda state: state["dead"])
-        return [DeadRecord(**it) for it in dead[offset:last]]
+        return [Dead(**it) for it in dead[offset:last]]
 
     def find_dead_task(self, task_id: str) -> Any:
         return next((it for it in reversed(self.list_dead_tasks()) if it.task_id == task_id), None)
