@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from lychgate_conformance.claims import Claims
 from lychgate_conformance.harness.delivery_queue import Claimed, Item
 from lychgate_conformance.oracle.delivery import (
     Claim,
@@ -12,14 +13,13 @@ from lychgate_conformance.oracle.delivery import (
     Finish,
     Look,
     Operation,
-    Rules,
     State,
     Violation,
     outcomes,
 )
 from lychgate_conformance.oracle.tasks import Fate
 
-RULES = Rules()
+RULES = Claims()
 NOW = 1_000
 
 
@@ -125,7 +125,7 @@ def test_what_may_not_be_seen(name: str) -> None:
 
 def test_claims_weaken_the_rules() -> None:
     """Without an order any item may be claimed; without receipts an old one is as good."""
-    any_order = Rules(in_order=False, receipts=False)
+    any_order = Claims(claim_order="any", receipts=False)
     for name in ("another order", "an old receipt"):
         assert not isinstance(outcomes(BAD[name], any_order), Violation)
 

@@ -23,25 +23,17 @@ import os
 import secrets
 import shutil
 import tempfile
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from lychgate_conformance.adapters.sqlite_store import file_prefix
+from lychgate_conformance.adapters.third_party.mapping_adapter import MappedStore
 
 Task = tuple[str, Any, float | None]
 
-CLAIMS: Mapping[str, object] = {
-    "pending_scope": "all",
-    "fsync_policy": "always",
-    "uses_path": True,
-    "any_text": False,
-    "reclaims_space": False,
-    "multi_process": False,
-    "multi_thread": False,
-    "fork_safe": False,
-}
+CLAIMS = {**MappedStore.claims, "fsync_policy": "always", "any_text": False}
 """What is not claimed by the store's own attribute `claims`."""
 
 

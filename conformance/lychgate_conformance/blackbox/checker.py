@@ -67,7 +67,6 @@ class _Asked:
 
     crash_state: CrashState
     directory: Path | None
-    known: Outcome | None
 
 
 class Checker:
@@ -115,9 +114,8 @@ class Checker:
         """The outcome of each crash state, in order. Known ones cost nothing."""
         waiting: deque[_Asked] = deque()
         for crash_state in crash_states:
-            known = self._known.get(crash_state)
-            directory = self._ask(crash_state) if known is None else None
-            waiting.append(_Asked(crash_state, directory, known))
+            directory = None if crash_state in self._known else self._ask(crash_state)
+            waiting.append(_Asked(crash_state, directory))
             if len(waiting) >= _AHEAD:
                 yield self._next(waiting)
         while waiting:
@@ -155,7 +153,7 @@ class Checker:
     def _next(self, waiting: deque[_Asked]) -> tuple[CrashState, Outcome]:
         asked = waiting.popleft()
         if asked.directory is None:
-            return asked.crash_state, asked.known or self._known[asked.crash_state]
+            return asked.crash_state, self._known[asked.crash_state]
         try:
             found = self._answer()
         except (BackendDied, Finding) as error:  # all was well before it saw this one

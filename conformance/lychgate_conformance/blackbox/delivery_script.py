@@ -22,7 +22,7 @@ from lychgate_conformance.harness.delivery_queue import BEGIN_MS, LEASE_MS, Clai
 from lychgate_conformance.harness.store import Call, open_request
 from lychgate_conformance.oracle import delivery as oracle
 from lychgate_conformance.oracle.after_crash import View
-from lychgate_conformance.oracle.delivery import Did, Rules, Span, State
+from lychgate_conformance.oracle.delivery import Did, Span, State
 from lychgate_conformance.oracle.delivery_history import did_of
 from lychgate_conformance.protocol.wire import Json, short
 from lychgate_conformance.verdict import Failed
@@ -129,7 +129,7 @@ class QueueScriptHistory(ScriptHistory):
     def states(self, acked: int) -> frozenset[State]:
         """The states that a crash may leave after `acked` words, with the next one in flight."""
         if acked not in self._known:
-            found = oracle.outcomes(self._dids(acked), Rules.of(self.claims), self.initial)
+            found = oracle.outcomes(self._dids(acked), self.claims, self.initial)
             if isinstance(found, oracle.Violation):
                 raise Failed(f"an answer, before any crash: {found}")
             self._known[acked] = found
@@ -140,7 +140,7 @@ class QueueScriptHistory(ScriptHistory):
 
     def contradiction(self) -> oracle.Violation | None:
         dids = self._dids(len(self.answered))
-        found = oracle.outcomes(dids, Rules.of(self.claims), self.initial)
+        found = oracle.outcomes(dids, self.claims, self.initial)
         return found if isinstance(found, oracle.Violation) else None
 
     def _dids(self, acked: int) -> Iterator[Did]:

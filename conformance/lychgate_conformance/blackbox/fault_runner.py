@@ -88,13 +88,13 @@ class Faulter:
     def __init__(
         self,
         explorer: Explorer,
-        pool: Pool | None,
+        pool: Pool,
         setup: Setup | None = None,
         *,
         records: bool = False,
         other: bool = False,
     ) -> None:
-        """`pool` gives out processes of a backend in Python; None for an adapter's command.
+        """`pool` starts the processes in which nothing fails.
 
         `records`: each run is recorded, for crashes of the host. `other`: another process goes
         on right after the word with the fault."""
@@ -214,7 +214,7 @@ class Faulter:
                 before.do(Word(1, "close"))
         life = Life(self.explorer, self._host, self.setup.crash_state, script)
         if self.setup.before is not None:
-            leave(self.explorer, self._new_host(), life.world, self.setup.before)
+            leave(self.explorer, self._pool.take(), life.world, self.setup.before)
         return life, self._injector
 
     @contextmanager
@@ -240,9 +240,6 @@ class Faulter:
             attached.output.unlink()
             for call in in_trace(injector.struck, events):
                 call.injected = True
-
-    def _new_host(self) -> KillableHost:
-        return self.explorer.target.new_process() if self._pool is None else self._pool.take()
 
     def _suffer(self, life: Life, fault: Fault, injector: Injector) -> None:
         """The script with its fault; when this returns no limit is left."""
@@ -270,7 +267,7 @@ class Faulter:
     def _watch(self, life: Life, fault: Fault) -> None:
         """Another process works on the same store, and that it ends is what is asked for."""
         if self._other is None:
-            self._other = self._new_host()
+            self._other = self._pool.take()
         for word in offered(OTHER, self.explorer.target.methods):
             try:
                 life.ask(self._other, word)

@@ -13,15 +13,14 @@ Rules of this file
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from lychgate_conformance.blackbox.calls import MUTATING
-from lychgate_conformance.blackbox.checker import Checker, Left, Outcome, memory_directory
+from lychgate_conformance.blackbox.checker import Checker, Left, Outcome
 from lychgate_conformance.blackbox.explorer import Failure
-from lychgate_conformance.blackbox.pause import ANSWER, Stop, Tracer
+from lychgate_conformance.blackbox.pause import ANSWER, Stop, TracedWorkers
 from lychgate_conformance.blackbox.recording import snapshot
 from lychgate_conformance.blackbox.script import Answered, Script, ScriptHistory, checked
 from lychgate_conformance.blackbox.words import Word, call_of
@@ -50,102 +49,60 @@ class Killed:
         return Failure.unrecorded(self.script, self.history, self.left, self.acked, outcome)
 
 
-class Killer:
+class Killer(TracedWorkers):
     """Kills one target's adapters."""
 
     def __init__(self, target: Target, pool: Pool, left: Callable[[], float]) -> None:
-        self.target = target
-        self.base = memory_directory("lychgate-kills-")
-        self._remote = not target.claims.uses_path
-        self._pool = pool
-        self._left = left
-        self._tracer = Tracer()
-        self._made = 0
+        super().__init__(target, pool, left)
         self.happened = 0
         self.missed: list[int] = []
 
-    def end(self) -> None:
-        """Leave nothing behind."""
-        self._tracer.end()
-        shutil.rmtree(self.base, ignore_errors=True)
-
     def points(self, script: Script) -> tuple[str, ...]:
         """Every call of the script's words that is killed at, and every answer, in order."""
-        with self._world() as world, self._adapter() as host:
-            _, stop = self._run(host, script, world, (ANSWER,) * len(script.words))
-            return () if stop is None else stop.calls
+        _, stop = self._run(script, self.world(), (ANSWER,) * len(script.words))
+        return () if stop is None else stop.calls
 
     def kill(self, script: Script, number: int, checker: Checker) -> Killed | None:
         """One run that ends before the call of this number; None when it did not get there."""
-        with self._world() as world:
-            with self._adapter() as host:
-                answered, stop = self._run(host, script, world, (number,))
-                if stop is None:
-                    self.missed.append(number)
-                    return None
-                self._tracer.kill(host, self._left())
-            self.happened += 1
-            acked = sum(it.reply is not None for it in answered)
-            history = script.history(answered, self.target.claims)
-            left: Left = world if self._remote else snapshot(world)
+        world = self.world()
+        answered, stop = self._run(script, world, (number,))
+        if stop is None:
+            self.missed.append(number)
+            return None
+        self.happened += 1
+        acked = sum(it.reply is not None for it in answered)
+        history = script.history(answered, self.target.claims)
+        left: Left = world if self.remote else snapshot(world)
+        shutil.rmtree(world, ignore_errors=True)
         where = f"{stop.calls[-1]}, call {number}".replace(f"{world.name}/", "")
         return Killed(where, script, history, acked, left, checker.outcome(left))
 
-    @contextmanager
-    def _world(self) -> Iterator[Path]:
-        self._made += 1
-        world = self.base / f"killed-{self._made}"
-        world.mkdir()
-        try:
-            yield world
-        finally:
-            shutil.rmtree(world, ignore_errors=True)
-
-    @contextmanager
-    def _adapter(self) -> Iterator[KillableHost]:
-        """An adapter that has started and is traced; nothing of it is left."""
-        host = self._pool.take()
-        try:
-            host.ask({"do": "memory"}, self._left())  # it has started, and waits for requests
-            if self._remote:
-                self._warm(host)
-            base = None if self._remote else self.base
-            self._tracer.attach(host, base, self._left(), MUTATING)
-            yield host
-            if self._tracer.holds:
-                self._tracer.kill(host, self._left())
-        except BaseException:
-            self._tracer.end()  # first: nobody who is held can be ended
-            self._tracer = Tracer()
-            raise
-        finally:
-            host.end()
-
-    def _warm(self, host: KillableHost) -> None:
-        """Have the adapter load its client before it is traced, by a store that is no other's."""
-        opened = Script(()).opening(_WARM, self.base / "warm")
-        host.ask(opened, self._left())
-        host.ask(call_of(Word(1, "close"), 0, _WARM).request(), self._left())
+    def attach(self, host: KillableHost, only: Container[str] | None = MUTATING) -> None:
+        if self.remote:  # it loads its client before it is traced, for a store of its own
+            host.ask(Script(()).opening(_WARM, self.base / "warm"), self.left())
+            host.ask(call_of(Word(1, "close"), 0, _WARM).request(), self.left())
+        super().attach(host, only)
 
     def _run(
-        self, host: KillableHost, script: Script, world: Path, stops: Sequence[int]
+        self, script: Script, world: Path, stops: Sequence[int]
     ) -> tuple[list[Answered], Stop | None]:
-        """Up to the last of the stops: the words that were answered, and the one that was not."""
+        """Kills a new adapter at the last stop. Returns its words, the last without an answer."""
         answered: list[Answered] = []
         left = len(stops)
-        stop: Stop | None = None
-        self._tracer.arm(stops)
+        host = self.host(1)
+        self.tracer.arm(stops)
         for place, word in enumerate(script.words):
             call, request = script.request(word, place, world, answered)
             host.send(request)
-            while (found := self._tracer.wait(host, self._left())) is not None:
-                stop = found
+            while (stop := self.tracer.wait(host, self.left())) is not None:
                 left -= 1
                 if left == 0:
+                    self.kill_held(self.left())
                     return [*answered, Answered(word, call, None)], stop
-                self._tracer.go()
+                self.tracer.go()
             try:
-                answered.append(checked(word, call, host.take(self._left())))
+                answered.append(checked(word, call, host.take(self.left())))
             except BackendDied as error:
                 raise BackendDied(f"{word}: {error}") from error
+        self.drop(1)
         return answered, None

@@ -15,16 +15,19 @@ from __future__ import annotations
 import json
 import os
 import select
+import shutil
 import time
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from lychgate_conformance.blackbox import syscalls
+from lychgate_conformance.blackbox.checker import memory_directory
 from lychgate_conformance.blackbox.ptrace import tree
+from lychgate_conformance.harness.target import Target
 from lychgate_conformance.protocol.fork_server import start_helper
-from lychgate_conformance.protocol.host import KillableHost
+from lychgate_conformance.protocol.host import KillableHost, Pool
 from lychgate_conformance.verdict import NotMeasured
 
 _PROGRAM = Path(__file__).with_name("ptrace.py")
@@ -142,6 +145,68 @@ class Tracer:
             raise NotMeasured("the process that stops workers has ended")
         found: Mapping[str, Any] = json.loads(data)
         return found
+
+
+class TracedWorkers:
+    """The processes of one target by number. Worker 1 is traced, and so can be stopped."""
+
+    def __init__(self, target: Target, pool: Pool, left: Callable[[], float]) -> None:
+        self.target = target
+        self.left = left
+        self.base = memory_directory("lychgate-workers-")
+        self.remote = not target.claims.uses_path
+        """Whether the store lies behind a connection; `base` then holds nothing but its names."""
+        self.tracer = Tracer()
+        self._pool = pool
+        self._hosts: dict[int, KillableHost] = {}
+        self.made = 0
+
+    def host(self, worker: int) -> KillableHost:
+        """The process of a worker, started and waiting for requests."""
+        if worker not in self._hosts:
+            host = self._pool.take()
+            self._hosts[worker] = host
+            host.ask({"do": "memory"}, self.left())
+            if worker == 1:
+                self.attach(host)
+        return self._hosts[worker]
+
+    def drop(self, worker: int) -> None:
+        """A process that is not to be used again."""
+        host = self._hosts.pop(worker, None)
+        if host is None:
+            return
+        if worker == 1:
+            self.tracer.end()  # first: a process that is held cannot be ended
+            self.tracer = Tracer()
+        host.end()
+
+    def drop_all(self) -> None:
+        for worker in list(self._hosts):
+            self.drop(worker)
+
+    def end(self) -> None:
+        """Nothing is left."""
+        self.tracer.end()
+        for host in self._hosts.values():
+            host.end()
+        self._hosts.clear()
+        shutil.rmtree(self.base, ignore_errors=True)
+
+    def attach(self, host: KillableHost, only: Container[str] | None = None) -> None:
+        self.tracer.attach(host, None if self.remote else self.base, self.left(), only)
+
+    def kill_held(self, limit_s: float) -> None:
+        """Kills worker 1 where it is stopped."""
+        self.tracer.kill(self._hosts[1], limit_s)
+        self._hosts.pop(1).end()
+
+    def world(self) -> Path:
+        """A new, empty directory."""
+        self.made += 1
+        world = self.base / f"world-{self.made}"
+        world.mkdir()
+        return world
 
 
 def waits(host: KillableHost, patience_s: float, still_s: float = 0.0) -> bool:

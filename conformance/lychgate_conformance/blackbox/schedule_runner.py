@@ -13,22 +13,18 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from lychgate_conformance.blackbox.checker import memory_directory
-from lychgate_conformance.blackbox.pause import Tracer, waits
+from lychgate_conformance.blackbox.pause import TracedWorkers, waits
 from lychgate_conformance.blackbox.recording import snapshot
 from lychgate_conformance.blackbox.schedule import Played, Schedule
-from lychgate_conformance.blackbox.script import Script, answer_of
+from lychgate_conformance.blackbox.script import Answered, Script, answer_of
 from lychgate_conformance.blackbox.words import SILENT, Word, call_of, offered, parse_words
 from lychgate_conformance.harness.store import Call, CallError
-from lychgate_conformance.harness.target import Target
 from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.task_history import operation_of, result_of
 from lychgate_conformance.oracle.tasks import Did, Fate, Rules
-from lychgate_conformance.protocol.host import KillableHost, Pool
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Failed, Inconclusive
 
@@ -47,55 +43,14 @@ READER = 9
 _HANDLES = 9000
 
 
-class ScheduleRunner:
+class ScheduleRunner(TracedWorkers):
     """Workers that play schedules on one target; the same ones as long as they are sound."""
-
-    def __init__(self, target: Target, pool: Pool, left: Callable[[], float]) -> None:
-        self.target = target
-        self.left = left
-        self.base = memory_directory("lychgate-schedules-")
-        self.remote = not target.claims.uses_path
-        """Whether the store lies behind a connection; `base` then holds nothing but its names."""
-        self.tracer = Tracer()
-        self._pool = pool
-        self._hosts: dict[int, KillableHost] = {}
-        self.made = 0
-
-    def host(self, worker: int) -> KillableHost:
-        """The process of a worker, started and waiting for requests."""
-        if worker not in self._hosts:
-            host = self._pool.take()
-            self._hosts[worker] = host
-            host.ask({"do": "memory"}, self.left())
-            if worker == 1:
-                self.tracer.attach(host, None if self.remote else self.base, self.left())
-        return self._hosts[worker]
-
-    def drop(self, worker: int) -> None:
-        """A process that is not to be used again."""
-        host = self._hosts.pop(worker, None)
-        if host is None:
-            return
-        if worker == 1:
-            self.tracer.end()
-            self.tracer = Tracer()
-        host.end()
-
-    def drop_all(self) -> None:
-        for worker in list(self._hosts):
-            self.drop(worker)
-
-    def gone(self, worker: int) -> None:
-        """A worker was killed by the tracer."""
-        self._hosts.pop(worker).end()
 
     def play(self, schedule: Schedule, fresh: bool = False) -> Played:
         """Play one schedule in a directory of its own. `fresh`: with new processes."""
         if fresh:
             self.drop_all()
-        self.made += 1
-        world = self.base / str(self.made)
-        world.mkdir()
+        world = self.world()
         played = Played(schedule)
         try:
             _Play(self, world, played).run()
@@ -107,14 +62,6 @@ class ScheduleRunner:
                 self.drop_all()
             shutil.rmtree(world, ignore_errors=True)
         return played
-
-    def end(self) -> None:
-        """Nothing is left."""
-        self.tracer.end()
-        for host in self._hosts.values():
-            host.end()
-        self._hosts.clear()
-        shutil.rmtree(self.base, ignore_errors=True)
 
 
 @dataclass(slots=True)
@@ -205,16 +152,11 @@ class _Play:
             return
         if word.kind == "open":
             self._open.append(word.worker)
-            alone = not (self._contested and self._ended is None and self._played.stops)
-            self._dids.append(Did(word.worker, oracle.Begin(alone), begun, ended))
         elif word.kind == "close":
             self._open.remove(word.worker)
-            self._dids.append(Did(word.worker, oracle.End(), begun, ended))
-        elif word.kind not in SILENT:
-            assert call is not None
-            result = result_of(value)
-            did = Did(word.worker, operation_of(call), begun, ended, Fate.RETURNED, result)
-            self._dids.append(did)
+        alone = not (self._contested and self._ended is None and self._played.stops)
+        if (operation := Answered(word, call, reply, alone=alone).operation()) is not None:
+            self._dids.append(Did(word.worker, operation, begun, ended, result=result_of(value)))
         self._say(f"{word}{_shown(word, value)}")
 
     def _say(self, text: str) -> None:
@@ -235,7 +177,7 @@ class _Play:
             if stop is None:
                 break
             self._played.stops.append(stop)
-            calls = [self._from_here(it) for it in stop.calls]
+            calls = [it.replace(f"{self._world.name}/", "") for it in stop.calls]
             for text in calls[shown:-1]:
                 self._say(f"    {text}")
             self._say(f"    -- worker 1 stands before {calls[-1]}")
@@ -248,11 +190,6 @@ class _Play:
             tracer.go()
         tracer.arm(())
         return first
-
-    def _from_here(self, text: str) -> str:
-        """A call with its paths relative to the world."""
-        name = f"{self._world.name}/"
-        return text.replace(f"({name}", "(").replace(f", {name}", ", ")
 
     def _meanwhile(self, word: Word) -> None:
         if word.worker in self._waiting:
@@ -268,8 +205,7 @@ class _Play:
             self._answer(asked)
 
     def _kill(self, first: _Asked) -> None:
-        self._runner.tracer.kill(self._runner.host(1), END_S)
-        self._runner.gone(1)
+        self._runner.kill_held(END_S)
         now = time.monotonic_ns()
         self._say("    -- worker 1 is killed")
         kind = first.word.kind

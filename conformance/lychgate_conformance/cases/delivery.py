@@ -319,7 +319,7 @@ def random_calls(context: Context, queue: Queue) -> None:
         if queue.sets_time and context.rng.randrange(6) == 0:
             queue.pass_time(30_000)
     consumer.look(queue)
-    consumer.history.judge()
+    consumer.judge()
 
 
 @case("L0-QSEQ-002", "random calls on a queue that is closed and opened", "L4, L5, L7, L8")
@@ -329,4 +329,4 @@ def random_reopenings(context: Context, queue: Queue) -> None:
         consumer.work(queue, 12)
         queue = context.reopen_queue(queue)
         consumer.look(queue)
-    consumer.history.judge()
+    consumer.judge()

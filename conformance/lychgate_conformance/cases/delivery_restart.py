@@ -147,7 +147,7 @@ def many_processes(context: Context) -> None:
         consumer.look(queue)
         consumer.work(queue, 40)
         worker.exit()
-    consumer.history.judge()
+    consumer.judge()
 
 
 @case("L1-QOPEN-009", "recovery in place changes nothing and expires no claim", "L11")
@@ -274,9 +274,9 @@ def killed_again_and_again(context: Context) -> None:
         consumer.work(queue, 20)
         calls = [consumer.call(queue) for _ in range(30)]
         replies = kill_within(worker, calls, context.rng.randrange(25))
-        consumer.history.killed(calls, replies, (began, queue.now_ms))
+        consumer.note(calls, replies, (began, queue.now_ms))
     consumer.look(context.worker().open_queue())
-    consumer.history.judge()
+    consumer.judge()
 
 
 @kill_case("L1-QKILL-005", "killed while opening a queue, again and again: nothing is lost",

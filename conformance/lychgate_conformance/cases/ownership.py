@@ -8,7 +8,7 @@ from __future__ import annotations
 from lychgate_conformance.cases.support.disk_files import is_wal
 from lychgate_conformance.cases.support.processes import open_all, open_at_once, started
 from lychgate_conformance.cases.tasks import YEAR_9999
-from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids
+from lychgate_conformance.harness.assertions import expect, expect_ids, expect_tasks
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context, ProcessWorker
 
@@ -79,9 +79,7 @@ def same_id_in_two(context: Context) -> None:
     b.remove_task("job")
     second.kill()
     first.kill()
-    waiting = context.worker().open().pending_tasks()
-    expect_ids("pending tasks", [it.task_id for it in waiting], ["job"])
-    expect_equal("the task", waiting[0].task, "a's")
+    expect_tasks(context.worker().open(), {"job": "a's"})
 
 
 @case("L1-OWN-006", "comings and goings of others leave the files of the living alone", "W11, W2")

@@ -5,7 +5,12 @@ from __future__ import annotations
 from lychgate_conformance.cases.dead_tasks import fill
 from lychgate_conformance.cases.sequence import random_call
 from lychgate_conformance.cases.tasks import YEAR_9999
-from lychgate_conformance.harness.assertions import expect_equal, expect_ids, expect_order
+from lychgate_conformance.harness.assertions import (
+    expect_equal,
+    expect_ids,
+    expect_order,
+    expect_tasks,
+)
 from lychgate_conformance.harness.case import BATCH_S, CaseGroup
 from lychgate_conformance.harness.context import Context, ProcessWorker
 from lychgate_conformance.oracle.task_history import History
@@ -102,9 +107,7 @@ def later_process_goes_on(context: Context) -> None:
     store.add_task("second", publish_at=YEAR_9999, task_id="retried")
     store.remove_task("removed")
     second.exit()
-    waiting = {it.task_id: it.task for it in context.worker().open().pending_tasks()}
-    expect_ids("pending tasks", waiting, ["retried", "kept"])
-    expect_equal("the retried task", waiting["retried"], "second")
+    expect_tasks(context.worker().open(), {"retried": "second", "kept": "first"})
 
 
 @case("L1-OPEN-007", "text of any kind outlives the process", "D25, W1", "caller_ids, any_text")
@@ -117,11 +120,8 @@ def text_outlives(context: Context) -> None:
         store.add_dead_task(task_id, {"id": task_id})
     first.exit()
     again = context.worker().open()
-    waiting = again.pending_tasks()
-    expect_ids("pending tasks", [it.task_id for it in waiting], ids)
+    expect_tasks(again, {task_id: {"id": task_id} for task_id in ids})
     expect_ids("dead tasks", again.dead_ids(), ids)
-    for task in waiting:
-        expect_equal("a task", task.task, {"id": task.task_id})
     for dead in again.list_dead_tasks():
         expect_equal("a context", dead.context, {"id": dead.task_id})
 

@@ -9,7 +9,7 @@ from lychgate_conformance.harness.assertions import (
     expect,
     expect_equal,
     expect_ids,
-    expect_value,
+    expect_tasks,
     refused,
 )
 from lychgate_conformance.harness.case import BATCH_S, CaseGroup
@@ -95,10 +95,7 @@ def retry_takes_the_delay_away(store: Store) -> None:
 @case("L0-ADD-007", "every JSON value comes back as it was", "D30")
 def json_values_come_back(context: Context, store: Store) -> None:
     added = {store.add_task(value): value for value in JSON_VALUES}
-    waiting = {it.task_id: it.task for it in store.pending_tasks()}
-    expect_ids("pending tasks", waiting, added)
-    for task_id, value in added.items():
-        expect_value("a task", waiting[task_id], value, context.claims.exact_numbers)
+    expect_tasks(store, added, context.claims.exact_numbers)
 
 
 @case("L0-ADD-008", "a task that cannot be stored is refused and leaves nothing", "D25")
@@ -125,11 +122,7 @@ def nothing_waits(store: Store) -> None:
 
 @case("L0-PEND-002", "every waiting task is listed once, with its payload", "D2, W7")
 def all_are_listed(store: Store) -> None:
-    added = {store.add_task({"n": n}): n for n in range(50)}
-    waiting = store.pending_tasks()
-    expect_ids("pending tasks", [it.task_id for it in waiting], added)
-    for it in waiting:
-        expect_equal("a task", it.task, {"n": added[it.task_id]})
+    expect_tasks(store, {store.add_task({"n": n}): {"n": n} for n in range(50)})
 
 
 @case("L0-PEND-003", "an immediate task has no time, a delayed one keeps its own", "U1, W14")

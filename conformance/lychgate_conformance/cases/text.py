@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TypeVar
 
-from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids
+from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids, expect_tasks
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.store import CallError, Store
@@ -44,10 +44,7 @@ def keep_task_ids(context: Context, ids: list[str]) -> None:
         what = f"the task id {short(task_id, 60)}"
         if accepted(context, what, partial(store.add_task, [task_id], task_id=task_id)):
             kept.append(task_id)
-    waiting = {it.task_id: it.task for it in store.pending_tasks()}
-    expect_ids("pending tasks", waiting, kept)
-    for task_id in kept:
-        expect_equal("a task", waiting[task_id], [task_id])
+    expect_tasks(store, {task_id: [task_id] for task_id in kept})
     for task_id in kept[1:]:
         store.remove_task(task_id)
     expect_ids("pending tasks after removals", store.pending_ids(), kept[:1])
@@ -132,10 +129,7 @@ def any_payload(context: Context, store: Store) -> None:
         what = f"a payload with {short(text, 60)}"
         for task_id in accepted(context, what, partial(store.add_task, task)):
             kept[task_id] = task
-    waiting = {it.task_id: it.task for it in store.pending_tasks()}
-    expect_ids("pending tasks", waiting, kept)
-    for task_id, task in kept.items():
-        expect_equal("a task", waiting[task_id], task)
+    expect_tasks(store, kept)
 
 
 @case("L0-TEXT-008", "a task of 16 MB comes back whole", "D25", limit_s=120.0)
@@ -144,9 +138,7 @@ def big_task(context: Context, store: Store) -> None:
     big = "0123456789abcdef" * (SIZE_16_MB // 16)
     kept = accepted(context, "a task of 16 MB", lambda: store.add_task(big))
     last = store.add_task("last")
-    waiting = {it.task_id: it.task for it in store.pending_tasks()}
-    expect_ids("pending tasks", waiting, [small, *kept, last])
-    expect(all(waiting[it] == big for it in kept), "the big task came back changed")
+    expect_tasks(store, {small: "small", last: "last", **dict.fromkeys(kept, big)})
 
 
 @case("L0-TEXT-009", "a context of 16 MB comes back whole and can be removed", "D25", limit_s=120.0)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 
-from lychgate_conformance.harness.store import CallError
+from lychgate_conformance.harness.store import CallError, Store
 from lychgate_conformance.protocol.wire import short
 from lychgate_conformance.verdict import Failed
 
@@ -71,6 +71,14 @@ def expect_order(what: str, got: list[str], wanted: list[str]) -> None:
         raise Failed(
             f"{what}: {short(got[at], 60)} at place {at}, expected {short(wanted[at], 60)}"
         )
+
+
+def expect_tasks(store: Store, wanted: Mapping[str, object], exact: bool = True) -> None:
+    """Exactly these tasks wait, each once and with its payload."""
+    waiting = store.pending_tasks()
+    expect_ids("pending tasks", [it.task_id for it in waiting], wanted)
+    for it in waiting:
+        expect_value("a task", it.task, wanted[it.task_id], exact)
 
 
 def refused(call: Callable[[], object]) -> CallError | None:

@@ -62,13 +62,13 @@ class Worker:
     def __init__(self, host: Host, clock: Clock, path: Path, target: Target) -> None:
         self.host = host
         self.methods = target.methods
-        self._clock = clock
-        self._path = path
-        self._sets_time = target.clock
+        self.clock = clock
+        self.path = path
+        self.target = target
         self._handles = 0
 
     def ask(self, request: Json) -> Json:
-        return self.host.ask(request, self._clock.left())
+        return self.host.ask(request, self.clock.left())
 
     def _do(self, verb: str, **fields: Json) -> Json:
         return ok_of(verb, self.ask({"do": verb, **fields}))
@@ -91,14 +91,14 @@ class Worker:
     ) -> Json:
         """Opens under the next handle."""
         self._handles += 1
-        clock = {"now_ms": now_ms} if self._sets_time else {}
-        return open_request(self._handles, path or self._path, **options, **clock)
+        clock = {"now_ms": now_ms} if self.target.clock else {}
+        return open_request(self._handles, path or self.path, **options, **clock)
 
     def _open_request(self, path: Path | str | None = None, **options: object) -> Json:
         """Opens under the next handle."""
         self._handles += 1
         usual = OPTIONS["tasks"]
-        return open_request(self._handles, self._path if path is None else path, **usual | options)
+        return open_request(self._handles, self.path if path is None else path, **usual | options)
 
     def chdir(self, path: Path) -> None:
         self._do("chdir", path=str(path))
@@ -123,7 +123,7 @@ class ProcessWorker(Worker):
         self.process.send(call.request())
 
     def take(self) -> Json:
-        return self.process.take(self._clock.left())
+        return self.process.take(self.clock.left())
 
     def begin_open(self) -> Store:
         """Ask to open without waiting; `end_open` must follow before the store is used."""
@@ -144,7 +144,7 @@ class ProcessWorker(Worker):
 
     def exit(self) -> None:
         """End like an ordinary program that forgot to close."""
-        self.process.exit(self._clock.left())
+        self.process.exit(self.clock.left())
 
     def fork(
         self, theirs: Sequence[Call], mine: Sequence[Call] = (), linger: bool = False
@@ -170,7 +170,6 @@ class Context(Worker):
         self, target: Target, host: Host, pool: Pool | None, base: str, seed: str, clock: Clock
     ) -> None:
         self._pool = pool
-        self.target = target
         self.claims: Claims = target.claims
         self.notes: list[str] = []
         """What a case wants said next to a pass: how much was looked at."""
@@ -185,11 +184,9 @@ class Context(Worker):
         """What a replay command needs besides the case, to do no more than show a failure."""
         self.crash_state: Json = None
         """The crash state that failed, for the report (`blackbox.failed_state`)."""
-        self.clock = clock
         self.rng = random.Random(seed)
         self.root = Path(tempfile.mkdtemp(prefix="lychgate-case-", dir=base)).resolve()
-        self.path = self.root / "store"
-        super().__init__(host, clock, self.path, target)
+        super().__init__(host, clock, self.root / "store", target)
         self._processes: list[KillableHost] = []
 
     def reopen_queue(self, queue: Queue) -> Queue:

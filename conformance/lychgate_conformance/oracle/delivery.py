@@ -111,22 +111,10 @@ class Did:
     result: object = None
 
 
-@dataclass(frozen=True, slots=True)
-class Rules:
-    """The claims that change what may be seen."""
-
-    in_order: bool = True
-    receipts: bool = True
-
-    @classmethod
-    def of(cls, claims: Claims) -> Rules:
-        return cls(claims.claim_order == "number", claims.receipts)
-
-
 # --- one step ---------------------------------------------------------------------------------
 
 
-def steps(state: State, did: Did, rules: Rules) -> Iterator[State]:
+def steps(state: State, did: Did, claims: Claims) -> Iterator[State]:
     """The states that `did` can lead to; none when its result cannot be seen in `state`."""
     if did.fate is Fate.FAILED:
         yield state
@@ -137,9 +125,9 @@ def steps(state: State, did: Did, rules: Rules) -> Iterator[State]:
         case Enqueue(payload):
             yield from _enqueue(state, did, payload)
         case Claim(lease_ms):
-            yield from _claim(state, did, lease_ms, rules)
+            yield from _claim(state, did, lease_ms, claims)
         case Finish():
-            yield from _finish(state, did, did.operation, rules)
+            yield from _finish(state, did, did.operation, claims)
         case Look():
             if did.fate is Fate.RETURNED:
                 assert isinstance(did.result, tuple)
@@ -159,7 +147,7 @@ def _enqueue(state: State, did: Did, payload: bytes) -> Iterator[State]:
             yield State((*state.entries, Entry(did.result, payload)), did.result)
 
 
-def _claim(state: State, did: Did, lease_ms: int, rules: Rules) -> Iterator[State]:
+def _claim(state: State, did: Did, lease_ms: int, claims: Claims) -> Iterator[State]:
     when = did.when
     until = when[0] + lease_ms, when[1] + lease_ms
     claimed = did.result
@@ -177,7 +165,7 @@ def _claim(state: State, did: Did, lease_ms: int, rules: Rules) -> Iterator[Stat
             if same and entry.may_be_claimed(when) and until[0] <= claimed.until_ms <= until[1]:
                 after = _leased(entry, claimed.receipt, (claimed.until_ms, claimed.until_ms))
                 yield _with(state, place, replace(after, seq=claimed.seq))
-        if rules.in_order and entry.can_be_claimed(when):
+        if claims.claim_order == "number" and entry.can_be_claimed(when):
             return
 
 
@@ -185,10 +173,10 @@ def _leased(entry: Entry, receipt: int | None, until: Span) -> Entry:
     return replace(entry, attempts=entry.attempts + 1, claimed=True, receipt=receipt, free=until)
 
 
-def _finish(state: State, did: Did, said: Finish, rules: Rules) -> Iterator[State]:
+def _finish(state: State, did: Did, said: Finish, claims: Claims) -> Iterator[State]:
     place = next((n for n, it in enumerate(state.entries) if it.seq == said.seq), None)
     entry = None if place is None else state.entries[place]
-    allowed = verdicts(state, entry, said, rules)
+    allowed = verdicts(state, entry, said, claims)
     if did.fate is Fate.RETURNED and did.result not in allowed:
         return
     if "OK" not in allowed or (did.fate is Fate.RETURNED and did.result != "OK"):
@@ -206,13 +194,13 @@ def _finish(state: State, did: Did, said: Finish, rules: Rules) -> Iterator[Stat
         yield _with(state, place, replace(entry, claimed=False, reason=said.reason))
 
 
-def verdicts(state: State, entry: Entry | None, said: Finish, rules: Rules) -> tuple[str, ...]:
+def verdicts(state: State, entry: Entry | None, said: Finish, claims: Claims) -> tuple[str, ...]:
     """The results that a consumer may get for what it says of an item."""
     if entry is None:
         return ("ALREADY_DONE",) if 0 < said.seq <= state.high else ("NOT_FOUND",)
     if entry.reason is not None:
         return ("ALREADY_DONE",)
-    shown = said.receipt if rules.receipts else None
+    shown = said.receipt if claims.receipts else None
     if not entry.claimed:
         return ("NOT_CLAIMED",) if shown is None else ("NOT_CLAIMED", "CLAIM_LOST")
     if shown is None or shown == entry.receipt:
@@ -282,12 +270,12 @@ def shown(entry: Entry) -> str:
 
 
 def outcomes(
-    history: Iterable[Did], rules: Rules, initial: Iterable[State] = (State(),)
+    history: Iterable[Did], claims: Claims, initial: Iterable[State] = (State(),)
 ) -> frozenset[State] | Violation:
     """The states in which the history can have left the queue, or why it cannot have happened."""
     states = frozenset(initial)
     for did in history:
-        after = frozenset(it for state in states for it in steps(state, did, rules))
+        after = frozenset(it for state in states for it in steps(state, did, claims))
         if not after:
             return Violation(did, states)
         states = after

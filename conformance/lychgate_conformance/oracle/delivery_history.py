@@ -1,17 +1,13 @@
-"""Calls of a delivery queue and their replies as the oracle's words, and the verdict on them."""
+"""Calls of a delivery queue and their replies as the oracle's operations."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
-from lychgate_conformance.claims import Claims
-from lychgate_conformance.harness.delivery_queue import Queue, result_of
+from lychgate_conformance.harness.delivery_queue import result_of
 from lychgate_conformance.harness.store import Call, CallError
 from lychgate_conformance.oracle import delivery as oracle
 from lychgate_conformance.oracle.delivery import Did, Operation, Span
 from lychgate_conformance.oracle.tasks import Fate
 from lychgate_conformance.protocol.wire import Json
-from lychgate_conformance.verdict import Failed
 
 
 def operation_of(call: Call) -> Operation | None:
@@ -46,35 +42,3 @@ def did_of(call: Call, reply: Json, when: Span) -> Did | None:
     except CallError as error:
         return Did(operation, when, Fate.FAILED if error.definite else Fate.MAYBE)
     return Did(operation, when, Fate.RETURNED, tuple(seen) if isinstance(seen, list) else seen)
-
-
-class History:
-    """What was done to one queue, by whatever processes had it one after the other."""
-
-    def __init__(self, claims: Claims) -> None:
-        self._rules = oracle.Rules.of(claims)
-        self.dids: list[Did] = []
-
-    def make(self, queue: Queue, call: Call) -> object:
-        """Make a call and note it. CallError when it raised."""
-        before = queue.now_ms
-        reply = queue.ask(call)
-        self.note(call, reply, (before, queue.now_ms))
-        return result_of(call, reply)
-
-    def note(self, call: Call, reply: Json, when: Span) -> None:
-        did = did_of(call, reply, when)
-        if did is not None:
-            self.dids.append(did)
-
-    def killed(self, calls: Sequence[Call], replies: Sequence[Json], when: Span) -> None:
-        """The first call without a reply may have happened, those after it have not."""
-        for call, reply in zip(calls, [*replies, None], strict=False):
-            self.note(call, reply, when)
-
-    def judge(self) -> frozenset[oracle.State]:
-        """The states that are possible now. Failed when what was seen cannot have happened."""
-        found = oracle.outcomes(self.dids, self._rules)
-        if isinstance(found, oracle.Violation):
-            raise Failed(str(found))
-        return found

@@ -13,13 +13,12 @@ from __future__ import annotations
 import functools
 import json
 import re
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeAlias
 
 Json = Any
-Found: TypeAlias = "Iterator[Problem]"
+Found: TypeAlias = "Problem | None"
 
 SCHEMAS = Path(__file__).parents[1] / "schemas"
 
@@ -35,7 +34,11 @@ _BOUNDS: dict[str, tuple[tuple[type, ...], str]] = {
 
 _OF_OBJECTS = ("required", "properties", "additionalProperties")
 KEYWORDS = {"$ref", "oneOf", "type", "const", "enum", "items", "pattern", *_OF_OBJECTS, *_BOUNDS}
-_KINDS = {type(None): "null", bool: "boolean", int: "integer", str: "string", list: "array"}
+_KINDS = {
+    type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string",
+    list: "array",
+}  # fmt: skip
+"""1.0 is no integer here: stricter than the standard."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,61 +69,71 @@ class Schema:
     def problem(self, instance: Json, definition: str | None = None) -> Problem | None:
         """The first problem of an instance, by one definition or by the document as a whole."""
         schema = self.document if definition is None else self._defs[definition]
-        return next(self._problems(instance, schema, ""), None)
+        return self._first(instance, schema, "")
 
     def has(self, definition: str) -> bool:
         return definition in self._defs
 
-    def _problems(self, instance: Json, schema: Json, at: str) -> Found:
+    def _first(self, instance: Json, schema: Json, at: str) -> Found:
+        found = None
         for keyword, wanted in schema.items():
             match keyword:
                 case "type":
-                    allowed, kind = [wanted] if isinstance(wanted, str) else wanted, _kind(instance)
+                    allowed = [wanted] if isinstance(wanted, str) else wanted
+                    kind = _KINDS.get(type(instance), "object")
                     if kind not in allowed and not (kind == "integer" and "number" in allowed):
-                        yield _at(at, f"is {_shown(instance)}, expected {' or '.join(allowed)}")
+                        return _at(at, f"is {_shown(instance)}, expected {' or '.join(allowed)}")
                 case _ if keyword in NOTES:
                     continue
                 case "$ref":
                     name = wanted.removeprefix("#/$defs/")
-                    yield from self._problems(instance, self._defs[name], at)
+                    found = self._first(instance, self._defs[name], at)
                 case "required" if isinstance(instance, dict):
                     for name in wanted:
                         if name not in instance:
-                            yield _at(_member(at, name), "is missing")
+                            return _at(_member(at, name), "is missing")
                 case "properties" if isinstance(instance, dict):
-                    # constants first: they say which form a message means to have
-                    for it in sorted(wanted, key=lambda it: "const" not in wanted[it]):
-                        if it in instance:
-                            yield from self._problems(instance[it], wanted[it], _member(at, it))
+                    found = self._properties(instance, wanted, at)
                 case "additionalProperties" if isinstance(instance, dict):
-                    yield from self._additional(instance, wanted, schema, at)
+                    found = self._additional(instance, wanted, schema, at)
                 case "items" if isinstance(instance, list):
-                    for n, item in enumerate(instance):
-                        yield from self._problems(item, wanted, f"{at}[{n}]")
+                    each = (self._first(it, wanted, f"{at}[{n}]") for n, it in enumerate(instance))
+                    found = next(filter(None, each), None)
                 case "oneOf":
-                    yield from self._one_of(instance, wanted, at)
+                    found = self._one_of(instance, wanted, at)
                 case "const" if not _same(instance, wanted):
-                    yield Problem(at, f"is {_shown(instance)}, expected {_shown(wanted)}", 0)
+                    return Problem(at, f"is {_shown(instance)}, expected {_shown(wanted)}", 0)
                 case "enum" if not any(_same(instance, word) for word in wanted):
                     words = ", ".join(map(str, wanted))
-                    yield _at(at, f"is {_shown(instance)}, expected one of {words}")
+                    return _at(at, f"is {_shown(instance)}, expected one of {words}")
                 case "pattern" if isinstance(instance, str) and not re.search(wanted, instance):
-                    yield _at(at, f"is {_shown(instance)}, which does not match {wanted}")
+                    return _at(at, f"is {_shown(instance)}, which does not match {wanted}")
                 case _ if keyword in _BOUNDS and type(instance) in _BOUNDS[keyword][0]:
                     size = len(instance) if isinstance(instance, (str, list)) else instance
                     is_low, what = keyword.startswith("min"), _BOUNDS[keyword][1]
                     if (size < wanted) if is_low else (size > wanted):
                         bound = f"{'least' if is_low else 'most'} {wanted}"
-                        yield _at(at, f"{what} is {size}, expected at {bound}")
+                        return _at(at, f"{what} is {size}, expected at {bound}")
                 case _:
                     assert keyword in KEYWORDS, keyword
+            if found is not None:
+                break
+        return found
 
     def _one_of(self, instance: Json, choices: Json, at: str) -> Found:
-        found = [next(self._problems(instance, choice, at), None) for choice in choices]
+        found = [self._first(instance, choice, at) for choice in choices]
         if None not in found:
-            yield max(filter(None, found), key=lambda it: it.depth)
-        elif found.count(None) > 1:
-            yield _at(at, "fits more than one of the allowed forms")
+            return max(filter(None, found), key=lambda it: it.depth)
+        return _at(at, "fits more than one of the allowed forms") if found.count(None) > 1 else None
+
+    def _properties(self, instance: Json, named: Json, at: str) -> Found:
+        first = None
+        for name, inner in named.items():
+            if name in instance and (it := self._first(instance[name], inner, _member(at, name))):
+                if "const" in inner:  # it says which form a message means to have
+                    return it
+                first = first or it
+        return first
 
     def _additional(self, instance: Json, rest: Json, schema: Json, at: str) -> Found:
         for name in instance:
@@ -128,9 +141,11 @@ class Schema:
                 continue
             if rest is False:
                 known = ", ".join(schema.get("properties", {})) or "none"
-                yield _at(_member(at, name), f"is not a field here; there are: {known}")
-            elif rest is not True:
-                yield from self._problems(instance[name], rest, _member(at, name))
+                return _at(_member(at, name), f"is not a field here; there are: {known}")
+            if rest is not True:
+                if found := self._first(instance[name], rest, _member(at, name)):
+                    return found
+        return None
 
 
 def _member(at: str, name: str) -> str:
@@ -140,11 +155,6 @@ def _member(at: str, name: str) -> str:
 
 def _at(at: str, what: str) -> Problem:
     return Problem(at, what, at.count(".") + at.count("[") + bool(at))
-
-
-def _kind(value: Json) -> str:
-    """1.0 is no integer here: stricter than the standard."""
-    return "number" if isinstance(value, float) else _KINDS.get(type(value), "object")
 
 
 def _shown(value: Json) -> str:

@@ -290,18 +290,14 @@ class Session:
         stack = [value]
         while stack:
             item = stack.pop()
-            if isinstance(item, dict):
-                if "$" in item:
-                    tag = item["$"]
-                    if not isinstance(tag, str) or tag not in _TAGS:
-                        what = f"$: {short(tag, 40)} is none of {', '.join(_TAGS)}"
-                        raise self._finding("not-by-schema", what)
-                    problem = load("protocol-1").problem(item, tag)
-                    if problem is not None:
-                        raise self._finding("not-by-schema", f"a value of kind {tag}: {problem}")
-                stack += item.values()
-            elif isinstance(item, list):
-                stack += item
+            if isinstance(item, (dict, list)):
+                stack += item.values() if isinstance(item, dict) else item
+            if isinstance(item, dict) and "$" in item:
+                if (tag := item["$"]) not in _TAGS:
+                    what = f"$: {short(tag, 40)} is none of {', '.join(_TAGS)}"
+                    raise self._finding("not-by-schema", what)
+                if (problem := load("protocol-1").problem(item, tag)) is not None:
+                    raise self._finding("not-by-schema", f"a value of kind {tag}: {problem}")
 
     def _finding(self, name: str, what: str) -> Finding:
         """A finding ends the process: nothing that it says later can be trusted."""

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.harness.delivery_queue import LEASE_MS, Claimed, Item, Queue
+from lychgate_conformance.harness.delivery_queue import LEASE_MS, Claimed, Item, Queue, result_of
 from lychgate_conformance.harness.store import Call
-from lychgate_conformance.oracle.delivery_history import History
+from lychgate_conformance.oracle.delivery import Did, Span, Violation, outcomes
+from lychgate_conformance.oracle.delivery_history import did_of
+from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Failed
 
 REASONS = ("no such address", "refused by the receiver", "")
@@ -53,7 +56,8 @@ class Consumer:
     """Makes random calls, and keeps their history; knows of the queue what a consumer would."""
 
     def __init__(self, context: Context) -> None:
-        self.history = History(context.claims)
+        self._claimed = context.claims
+        self._history: list[Did | None] = []
         self._choose = context.rng.randrange
         self._made = 0
         self.claims: list[Claimed] = []
@@ -81,12 +85,27 @@ class Consumer:
     def work(self, queue: Queue, count: int) -> None:
         """Makes so many calls."""
         for _ in range(count):
-            answer = self.history.make(queue, self.call(queue))
+            answer = self._make(queue, self.call(queue))
             if isinstance(answer, Claimed):
                 self.claims.append(answer)
 
     def look(self, queue: Queue) -> None:
-        self.history.make(queue, queue.call("items"))
+        self._make(queue, queue.call("items"))
+
+    def _make(self, queue: Queue, call: Call) -> object:
+        before = queue.now_ms
+        reply = queue.ask(call)
+        self.note([call], [reply], (before, queue.now_ms))
+        return result_of(call, reply)
+
+    def note(self, calls: Sequence[Call], replies: Sequence[Json], when: Span) -> None:
+        """The first call without a reply may have happened, those after it have not."""
+        self._history += [did_of(*it, when) for it in zip(calls, [*replies, None], strict=False)]
+
+    def judge(self) -> None:
+        """Failed when what was seen cannot have happened."""
+        if isinstance(found := outcomes(filter(None, self._history), self._claimed), Violation):
+            raise Failed(str(found))
 
     def _length(self) -> int:
         return (1_000, 60_000, LEASE_MS)[self._choose(3)]

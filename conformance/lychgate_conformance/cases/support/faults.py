@@ -45,8 +45,7 @@ def faults(
     try:
         earlier = offered(script_of(context.target, before).words, context.target.methods)
         setup = _left_by(context, explorer, replace(script, words=earlier)) if earlier else Setup()
-        pool = context.pool if context.target.command is None else None
-        faulter = Faulter(explorer, pool, setup, records=host_crash, other=other)
+        faulter = Faulter(explorer, context.pool, setup, records=host_crash, other=other)
         script = fitted_script(context, script)
         sites, recording = faulter.study(script)
         plan = ordered(choose(sites, recording), context.rng.randrange(1 << 30))

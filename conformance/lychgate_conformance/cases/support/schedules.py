@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from lychgate_conformance.blackbox.explain import crash_state_lines
@@ -70,10 +70,9 @@ def paused(
             (stands,) = parse_words(word)
             if (name := lacking(stands, methods)) is not None:
                 raise NotClaimed(f"not claimed: the backend has no {name}()")
-            first = Schedule(offered(parse_words(before), methods), stands, (ANSWER,), ((),))
-            first = replace(first, frequency=frequency)
-            plans = _plans(runner, first, meanwhile, killed, tally, context)
-            _play(runner, plans, tally, context)
+            earlier = offered(parse_words(before), methods)
+            first = Schedule(earlier, stands, (ANSWER,), ((),), killed, frequency)
+            _play(runner, _plans(runner, first, meanwhile, tally, context), tally, context)
     except Inconclusive as error:
         raise Inconclusive(f"{error}; so far {tally}") from error
     finally:
@@ -84,15 +83,10 @@ def paused(
 
 
 def _plans(
-    runner: ScheduleRunner,
-    first: Schedule,
-    meanwhile: Sequence[str],
-    killed: bool,
-    tally: _Tally,
-    context: Context,
+    runner: ScheduleRunner, first: Schedule, others: Sequence[str], tally: _Tally, context: Context
 ) -> Iterator[Schedule]:
     """Every schedule of a case, the early stops first."""
-    counted = runner.play(first)
+    counted = runner.play(replace(first, killed=False))
     if counted.problem:
         raise Failed(explanation(counted))
     if not counted.stops:
@@ -101,13 +95,13 @@ def _plans(
     if places == 1 and first.word.kind not in _MAY_DO_NOTHING:
         raise unseen(context.claims, str(first.word), lazy=first.word.kind == "open")
     methods = context.target.methods
-    texts = [[offered(parse_words(it), methods) for it in text.split("|")] for text in meanwhile]
+    texts = [[offered(parse_words(it), methods) for it in text.split("|")] for text in others]
     groups = [tuple(it) for it in texts if all(it)]
     if not groups:
         raise NotClaimed("not claimed: the backend lacks what others were to do meanwhile")
     depth = len(groups[0])
     stops = list(itertools.combinations(range(1, places + 1), depth))
-    most = KILLS_MAX if killed else PLACES_MAX if depth == 1 else PAIRS_MAX
+    most = KILLS_MAX if first.killed else PLACES_MAX if depth == 1 else PAIRS_MAX
     chosen = sorted(context.rng.sample(stops, most)) if len(stops) > most else stops
     more = [it for it in stops if it not in set(chosen)]
     tally.cut = len(stops)
@@ -115,15 +109,12 @@ def _plans(
         if number >= len(chosen) and not context.clock.has_share():
             return
         for group in groups:
-            yield replace(first, stops=stop, during=group, killed=killed)
+            yield replace(first, stops=stop, during=group)
         tally.cut -= 1
 
 
 def _play(
-    runner: ScheduleRunner,
-    plans: Sequence[Schedule] | Iterator[Schedule],
-    tally: _Tally,
-    context: Context,
+    runner: ScheduleRunner, plans: Iterable[Schedule], tally: _Tally, context: Context
 ) -> None:
     for plan in plans:
         played = runner.play(plan)
