@@ -41,7 +41,7 @@ class Claims:
     """The same when the power failed; tried by the crash levels."""
 
     fsync_policy: str = "batched"
-    """When an acknowledged task is durable: before the answer, within `fsync_frequency`, never."""
+    """When an acknowledged task is durable: at once, within `fsync_frequency`, never."""
 
     multi_process: bool = True
     """Several processes may use one store at once (D13, W2, D31)."""
@@ -65,7 +65,7 @@ class Claims:
     """Several dead records of one id: all listed, or only the newest (D26)."""
 
     any_text: bool = True
-    """Text of any kind is stored, not refused: NUL, newline, lone surrogates, 16 MB (D25)."""
+    """Text of any kind is stored, not rejected: NUL, newline, lone surrogates, 16 MB (D25)."""
 
     exact_numbers: bool = True
     """Every JSON number comes back as it was: integers beyond 2**53, and 1.0 is not 1 (D30)."""
@@ -84,7 +84,7 @@ class Claims:
     """Uses the disk backend's file names, line formats and lock file (D6, D8, W1)."""
 
     exclusive: bool = True
-    """A second opening of the same directory is refused, by whatever process (L3)."""
+    """A second opening of the same directory is rejected, by whatever process (L3)."""
 
     claim_order: str = "number"
     """Whether the item that is claimed is the one with the lowest number that can be (L1)."""
@@ -93,7 +93,7 @@ class Claims:
     """Each claim has a receipt; a caller with an older one is told that the claim is lost."""
 
     dense_numbers: bool = True
-    """Items are numbered one by one: what is refused uses no number (L6)."""
+    """Items are numbered one by one: what is rejected uses no number (L6)."""
 
     limits: bool = False
     """Takes the options for limits, and holds to them (L6, L8, L9)."""
@@ -109,7 +109,7 @@ class Claims:
 
 _WORDS = {
     "fsync_policy": ("always", "batched", "never"),
-    # owned_all: the live tasks of this process and of the dead ones it took over (W2).
+    # owned_all: the live tasks of this process and of dead processes that it took over (W2).
     # all: every live task of the store. due_unclaimed: a batch of due tasks nobody holds (Q11).
     "pending_scope": ("owned_all", "all", "due_unclaimed"),
     "list_order": ("file", "any"),

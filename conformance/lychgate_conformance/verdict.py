@@ -3,7 +3,7 @@
 Rules
   * A pass is only ever the absence of everything else: what was not tried is never a pass.
   * A time-out is inconclusive, not a failure, unless ending in time is what the case is about.
-  * A backend that dies is a failure of the backend, never an expected refusal.
+  * A backend that dies is a failure of the backend, never an expected rejection.
 """
 
 from __future__ import annotations

@@ -21,7 +21,7 @@ from lychgate_conformance.blackbox.faults import Site, failing
 from lychgate_conformance.blackbox.injector import Strike, disconnect
 from lychgate_conformance.blackbox.ptrace import on_connection, taken
 from lychgate_conformance.blackbox.scope import CONNECTION, blind, unseen
-from lychgate_conformance.blackbox.strace import Call, parse, strace_path
+from lychgate_conformance.blackbox.strace import Syscall, parse, strace_path
 from lychgate_conformance.claims import Claims
 from lychgate_conformance.mutants.stores.remote import RemoteStore
 from lychgate_conformance.verdict import NotClaimed, NotMeasured
@@ -38,8 +38,8 @@ def line(text: str, answer: str = "0") -> str:
     return f"7 1.000000000 {text} = {answer} <0.000000001>"
 
 
-def calls(*lines: str) -> list[Call]:
-    return [it for it in parse(lines) if isinstance(it, Call)]
+def calls(*lines: str) -> list[Syscall]:
+    return [it for it in parse(lines) if isinstance(it, Syscall)]
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from lychgate_conformance.blackbox.cure import advice
 from lychgate_conformance.blackbox.distinct import distinct_faults
 from lychgate_conformance.blackbox.explain import crash_state_lines, explain
 from lychgate_conformance.blackbox.explorer import Explorer
-from lychgate_conformance.blackbox.kill_runner import Killer
+from lychgate_conformance.blackbox.kill_runner import KillRunner
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.blackbox.strace_adapter import need_strace
@@ -188,7 +188,7 @@ def test_kills_happen_and_are_counted(explorers: Explorers) -> None:
     pool = target.new_pool()
     assert pool is not None
     try:
-        killer = Killer(target, pool, lambda: 30.0)
+        killer = KillRunner(target, pool, lambda: 30.0)
         try:
             script = Script.of("open dead:a drop:a")
             calls = killer.points(script)

@@ -13,23 +13,23 @@ from pathlib import Path
 import pytest
 
 from lychgate_conformance.blackbox.crash_states import Bounds
+from lychgate_conformance.blackbox.dialect import parse_words
 from lychgate_conformance.blackbox.errnos import FAILING, STAYING, errnos_of
 from lychgate_conformance.blackbox.explorer import Explorer
-from lychgate_conformance.blackbox.fault_runner import Faulter
-from lychgate_conformance.blackbox.fault_verdict import Broken, judge
+from lychgate_conformance.blackbox.fault_runner import FaultRunner
+from lychgate_conformance.blackbox.fault_verdict import FaultFailure, judge
 from lychgate_conformance.blackbox.faults import Fault, Limit, Site, failing, ordered, short_writes
 from lychgate_conformance.blackbox.injector import Strike
 from lychgate_conformance.blackbox.scope import blind
 from lychgate_conformance.blackbox.script import Answered, Script, TaskScriptHistory
-from lychgate_conformance.blackbox.strace import Call, strace_path
+from lychgate_conformance.blackbox.strace import Syscall, strace_path
 from lychgate_conformance.blackbox.strace_attach import family
-from lychgate_conformance.blackbox.words import parse_words
 from lychgate_conformance.claims import Claims
-from lychgate_conformance.harness.context import Clock
+from lychgate_conformance.harness.context import CaseClock
 from lychgate_conformance.harness.target import load_target
 from lychgate_conformance.mutants.stores.remote import RemoteStore
-from lychgate_conformance.protocol.host import Pool
-from lychgate_conformance.runner.run import Patience
+from lychgate_conformance.protocol.host import HostPool
+from lychgate_conformance.runner.run import StopRule
 
 needs_strace = pytest.mark.skipif(
     strace_path() is None, reason="needs strace: install the package of that name"
@@ -38,20 +38,20 @@ needs_strace = pytest.mark.skipif(
 SMALL = Bounds(states_max=60, family_max=16, torn_max=6, complete_max=200, further_max=1)
 DURABLE = "lychgate_conformance.mutants.stores.durable:Durable"
 MUTANTS = "lychgate_conformance.mutants"
-Faulters = Callable[..., Faulter]
+Faulters = Callable[..., FaultRunner]
 
 
 @pytest.fixture
 def faulters(tmp_path: Path) -> Iterator[Faulters]:
     """Makes faulters that leave nothing behind."""
-    made: list[tuple[Faulter, Pool]] = []
+    made: list[tuple[FaultRunner, HostPool]] = []
 
-    def make(spec: str, records: bool = False, other: bool = False) -> Faulter:
+    def make(spec: str, records: bool = False, other: bool = False) -> FaultRunner:
         target = load_target(spec)
         pool = target.new_pool()
         assert pool is not None
         explorer = Explorer(target, tmp_path, SMALL)
-        made.append((Faulter(explorer, pool, records=records, other=other), pool))
+        made.append((FaultRunner(explorer, pool, records=records, other=other), pool))
         return made[-1][0]
 
     yield make
@@ -61,14 +61,14 @@ def faulters(tmp_path: Path) -> Iterator[Faulters]:
         pool.end()
 
 
-def fault_of(faulter: Faulter, script: Script, call: str, role: str, errno: str) -> Fault:
+def fault_of(faulter: FaultRunner, script: Script, call: str, role: str, errno: str) -> Fault:
     """The first fault of a script with these words."""
     found, _ = faulter.study(script)
     wanted = (it for it in failing(found) if it.kind[1:] == (call, role, errno))
     return next(wanted)
 
 
-def broken(faulter: Faulter, script: Script, fault: Fault) -> Broken | None:
+def broken(faulter: FaultRunner, script: Script, fault: Fault) -> FaultFailure | None:
     found = faulter.run(script, fault)
     assert found is not None, faulter.missed
     return judge(faulter.explorer, faulter.setup, found)
@@ -77,11 +77,11 @@ def broken(faulter: Faulter, script: Script, fault: Fault) -> Broken | None:
 # --- the table and the plan ---------------------------------------------------------------------
 
 
-def call(name: str, *args: str) -> Call:
-    return Call(1, name, args, 0, "", 0, 0, 1)
+def call(name: str, *args: str) -> Syscall:
+    return Syscall(1, name, args, 0, "", 0, 0, 1)
 
 
-def names(it: Call) -> list[str]:
+def names(it: Syscall) -> list[str]:
     return [errno.name for errno in errnos_of(it)]
 
 
@@ -115,10 +115,10 @@ def test_the_first_of_every_kind_comes_first() -> None:
 
 def test_a_budget_is_shared_out_among_the_cases_that_are_left() -> None:
     """What a case does not use the next ones may; without a budget nothing more is tried."""
-    assert Patience(None).share_s(3) is None and not Clock(60.0).has_share()
-    share_s = Patience(3600.0).share_s(3)
+    assert StopRule(None).share_s(3) is None and not CaseClock(60.0).has_share()
+    share_s = StopRule(3600.0).share_s(3)
     assert share_s is not None and 0 < share_s <= 1200
-    clock = Clock(0.0, share_s=share_s)
+    clock = CaseClock(0.0, share_s=share_s)
     assert clock.has_share() and clock.left() > 0, "and the case's own time grows with it"
 
 

@@ -15,6 +15,7 @@ import pytest
 
 from lychgate_conformance.blackbox import strace
 from lychgate_conformance.blackbox.calls import RAW, RECORDED
+from lychgate_conformance.blackbox.effects import NotUnderstood
 from lychgate_conformance.blackbox.recording import (
     Recording,
     Unexplained,
@@ -23,7 +24,6 @@ from lychgate_conformance.blackbox.recording import (
     snapshot,
 )
 from lychgate_conformance.blackbox.strace import parse
-from lychgate_conformance.blackbox.world import NotUnderstood
 from lychgate_conformance.crash.micro_ops import EntryAdd, Scope, Sync, UnitWrite
 from lychgate_conformance.crash.models import find_model
 from lychgate_conformance.crash.state import Symlink, crash_state_of

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from lychgate_conformance.blackbox.dialect import call_of, fitted, parse_words
 from lychgate_conformance.blackbox.script import (
     Answered,
     Script,
@@ -13,7 +14,6 @@ from lychgate_conformance.blackbox.script import (
     agreeing,
     place_acks,
 )
-from lychgate_conformance.blackbox.words import call_of, fitted, parse_words
 from lychgate_conformance.claims import DISK
 from lychgate_conformance.oracle.after_crash import View
 from lychgate_conformance.protocol.shape import OPTIONAL, REQUIRED

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from lychgate_conformance.blackbox.strace import (
-    Call,
     Gone,
+    Syscall,
     TraceError,
     bytes_of,
     descriptor_of,
@@ -19,9 +19,9 @@ T0 = "1700000000.000000000"
 T1 = "1700000000.000005000"
 
 
-def one(*lines: str) -> Call:
+def one(*lines: str) -> Syscall:
     """The only call of some lines."""
-    (call,) = [it for it in parse(lines) if isinstance(it, Call)]
+    (call,) = [it for it in parse(lines) if isinstance(it, Syscall)]
     return call
 
 
@@ -43,11 +43,11 @@ def test_a_call_in_two_parts_with_another_between() -> None:
             ]
         )
     )
-    assert [(it.pid, it.name) for it in found if isinstance(it, Call)] == [
+    assert [(it.pid, it.name) for it in found if isinstance(it, Syscall)] == [
         (8, "fsync"),
         (7, "write"),
     ]
-    assert isinstance(found[1], Call)
+    assert isinstance(found[1], Syscall)
     assert found[1].args == ("3<\\x2f\\x61>", '"\\x61"', "1")
     assert found[1].left - found[1].entered == 5000
 
@@ -68,7 +68,7 @@ def test_a_call_within_which_its_thread_was_killed() -> None:
             ]
         )
     )
-    assert isinstance(found[0], Call) and found[0].result is None and not found[0].worked
+    assert isinstance(found[0], Syscall) and found[0].result is None and not found[0].worked
     assert found[1] == Gone(7, "killed by SIGKILL", 1_700_000_000_000_005_000, 2)
 
 

@@ -5,16 +5,16 @@ from __future__ import annotations
 import pytest
 
 from lychgate_conformance.claims import Claims
-from lychgate_conformance.harness.delivery_queue import Claimed, Item
+from lychgate_conformance.harness.delivery_queue import LeasedItem, ShownItem
 from lychgate_conformance.oracle.delivery import (
-    Claim,
-    Did,
     Enqueue,
     Finish,
     Look,
     Operation,
-    State,
-    Violation,
+    QueueCall,
+    QueueState,
+    QueueViolation,
+    TakeLease,
     outcomes,
 )
 from lychgate_conformance.oracle.tasks import Fate
@@ -23,35 +23,35 @@ RULES = Claims()
 NOW = 1_000
 
 
-def did(operation: Operation, result: object, now: int = NOW) -> Did:
-    return Did(operation, (now, now), Fate.RETURNED, result)
+def did(operation: Operation, result: object, now: int = NOW) -> QueueCall:
+    return QueueCall(operation, (now, now), Fate.RETURNED, result)
 
 
-def maybe(operation: Operation, now: int = NOW) -> Did:
-    return Did(operation, (now, now), Fate.MAYBE)
+def maybe(operation: Operation, now: int = NOW) -> QueueCall:
+    return QueueCall(operation, (now, now), Fate.MAYBE)
 
 
-def claimed(seq: int, receipt: int | None = 1, until: int = NOW + 50) -> Claimed:
-    return Claimed(seq, b"p%d" % seq, receipt, until)
+def claimed(seq: int, receipt: int | None = 1, until: int = NOW + 50) -> LeasedItem:
+    return LeasedItem(seq, b"p%d" % seq, receipt, until)
 
 
 def item(
     seq: int, state: str = "available", attempts: int = 0, until: int = 0, reason: str | None = None
-) -> Item:
-    return Item(seq, state, attempts, until, reason, b"p%d" % seq)
+) -> ShownItem:
+    return ShownItem(seq, state, attempts, until, reason, b"p%d" % seq)
 
 
-def put(seq: int) -> Did:
+def put(seq: int) -> QueueCall:
     return did(Enqueue(b"p%d" % seq), seq)
 
 
-LOOK, TAKE = Look(), Claim(50)
+LOOK, TAKE = Look(), TakeLease(50)
 ACK, ASIDE = Finish("ack", 1, 1), Finish("quarantine", 1, 1, reason="no")
 RETRY = Finish("retry", 1, 1, delay_ms=30)
 TAKEN = [put(1), put(2), did(TAKE, claimed(1))]
-LATE = Did(TAKE, (NOW + 50, NOW + 50), Fate.RETURNED, claimed(1, 2, NOW + 100))
+LATE = QueueCall(TAKE, (NOW + 50, NOW + 50), Fate.RETURNED, claimed(1, 2, NOW + 100))
 
-GOOD: dict[str, list[Did]] = {
+GOOD: dict[str, list[QueueCall]] = {
     "a claim": [*TAKEN, did(LOOK, (item(1, "leased", 1, NOW + 50), item(2)))],
     "an ack": [*TAKEN, did(ACK, "OK"), did(ACK, "ALREADY_DONE"), did(LOOK, (item(2),))],
     "a delay": [
@@ -83,7 +83,7 @@ GOOD: dict[str, list[Did]] = {
     "nothing to claim": [put(1), did(TAKE, claimed(1)), did(TAKE, None)],
 }  # fmt: skip
 
-BAD: dict[str, list[Did]] = {
+BAD: dict[str, list[QueueCall]] = {
     "a lost item": [put(1), did(LOOK, ())],
     "a number twice": [put(1), put(1)],
     "a lower number": [put(2), put(1)],
@@ -112,14 +112,14 @@ BAD: dict[str, list[Did]] = {
 def test_what_may_be_seen(name: str) -> None:
     """L1, L4, L5, L6, L7, L8."""
     found = outcomes(GOOD[name], RULES)
-    assert not isinstance(found, Violation), str(found)
+    assert not isinstance(found, QueueViolation), str(found)
 
 
 @pytest.mark.parametrize("name", BAD)
 def test_what_may_not_be_seen(name: str) -> None:
     """L1, L4, L5, L7, L8: the last call is the one that is named."""
     found = outcomes(BAD[name], RULES)
-    assert isinstance(found, Violation) and found.did == BAD[name][-1]
+    assert isinstance(found, QueueViolation) and found.did == BAD[name][-1]
     assert "cannot follow from" in str(found)
 
 
@@ -127,22 +127,22 @@ def test_claims_weaken_the_rules() -> None:
     """Without an order any item may be claimed; without receipts an old one is as good."""
     any_order = Claims(claim_order="any", receipts=False)
     for name in ("another order", "an old receipt"):
-        assert not isinstance(outcomes(BAD[name], any_order), Violation)
+        assert not isinstance(outcomes(BAD[name], any_order), QueueViolation)
 
 
 def test_times_that_are_not_known_allow_both() -> None:
     """L5: where a lease may have run out, the item may be claimed or not."""
     about = (NOW + 40, NOW + 60)
     for result in (None, claimed(1, 2, NOW + 95)):
-        history = [put(1), did(TAKE, claimed(1)), Did(TAKE, about, Fate.RETURNED, result)]
-        assert not isinstance(outcomes(history, RULES), Violation)
+        history = [put(1), did(TAKE, claimed(1)), QueueCall(TAKE, about, Fate.RETURNED, result)]
+        assert not isinstance(outcomes(history, RULES), QueueViolation)
 
 
 def test_states_stay_few() -> None:
     """Each look settles what nobody had an answer of."""
-    history: list[Did] = []
+    history: list[QueueCall] = []
     for n in range(1, 9):
         history += [maybe(Enqueue(b"p%d" % n)), did(LOOK, tuple(map(item, range(1, n + 1))))]
     found = outcomes(history, RULES)
     assert isinstance(found, frozenset) and len(found) == 1
-    assert all(isinstance(it, State) and it.high == 8 for it in found)
+    assert all(isinstance(it, QueueState) and it.high == 8 for it in found)

@@ -10,12 +10,12 @@ import pytest
 
 from lychgate_conformance import Options, Verdict, load_target
 from lychgate_conformance.harness.case import Case
-from lychgate_conformance.harness.context import Clock, Context
+from lychgate_conformance.harness.context import CaseClock, Context
 from lychgate_conformance.harness.store import Call, CallError, open_request
 from lychgate_conformance.mutants.stores.control import Control
-from lychgate_conformance.protocol.host import Pool, ProcessHost
-from lychgate_conformance.protocol.wire import Opaque, Strange, Undecodable, decode, encode
-from lychgate_conformance.runner.case_runner import Runner
+from lychgate_conformance.protocol.host import HostPool, ProcessHost
+from lychgate_conformance.protocol.wire import Opaque, RawValue, Strange, decode, encode
+from lychgate_conformance.runner.case_runner import CaseRunner
 from lychgate_conformance.verdict import ExitCode, exit_code
 
 CONTROL = "lychgate_conformance.mutants.stores.control:Control"
@@ -53,7 +53,7 @@ def a_case(function: object, limit_s: float = 30.0) -> Case:
 
 
 def test_a_call_that_hangs_is_inconclusive_and_its_process_ends(hangs: str, tmp_path: Path) -> None:
-    runner = Runner(load_target(hangs), Options(path=str(tmp_path)))
+    runner = CaseRunner(load_target(hangs), Options(path=str(tmp_path)))
     result = runner.run_case(a_case(lambda context: context.open().remove_task("t"), limit_s=1.0))
     assert result.verdict is Verdict.INCONCLUSIVE
     after = runner.run_case(a_case(lambda context: context.open().add_task("t")))
@@ -64,8 +64,8 @@ def test_a_call_that_hangs_is_inconclusive_and_its_process_ends(hangs: str, tmp_
 
 def test_a_case_without_a_budget_has_its_own_time_and_no_more() -> None:
     """With a budget it has its share, and the time of one call beyond."""
-    assert Clock(1.0).left() <= 1.0
-    assert 1.0 < Clock(1.0, call_limit_s=30.0, share_s=5.0).left() <= 30.0
+    assert CaseClock(1.0).left() <= 1.0
+    assert 1.0 < CaseClock(1.0, call_limit_s=30.0, share_s=5.0).left() <= 30.0
 
 
 def test_every_process_of_a_case_ends_with_it() -> None:
@@ -82,7 +82,7 @@ def test_every_process_of_a_case_ends_with_it() -> None:
             children = Path(f"/proc/{worker.process.pid}/task/{worker.process.pid}/children")
             pids.extend(map(int, children.read_text().split()))
 
-    runner = Runner(load_target(CONTROL), Options())
+    runner = CaseRunner(load_target(CONTROL), Options())
     assert runner.run_case(a_case(starts_processes)).verdict is Verdict.PASS
     runner.end()
     assert len(pids) == 4
@@ -103,7 +103,7 @@ def test_a_forked_child_that_hangs_ends_with_its_case(hangs: str) -> None:
         pids.append(worker.process.pid)
         worker.fork([store.call("remove_task", "t")])
 
-    runner = Runner(load_target(hangs), Options())
+    runner = CaseRunner(load_target(hangs), Options())
     assert runner.run_case(a_case(forks, limit_s=1.5)).verdict is Verdict.INCONCLUSIVE
     runner.end()
     wait_for_the_end_of_sessions(pids)
@@ -133,7 +133,7 @@ def test_a_defect_of_a_case_is_the_suites_and_not_the_backends() -> None:
     def defect(context: Context) -> None:
         raise KeyError("oops")
 
-    runner = Runner(load_target(CONTROL, in_process=True), Options())
+    runner = CaseRunner(load_target(CONTROL, in_process=True), Options())
     result = runner.run_case(a_case(defect))
     runner.end()
     assert (result.verdict, result.message) == (Verdict.HARNESS_ERROR, "KeyError: 'oops'")
@@ -141,7 +141,7 @@ def test_a_defect_of_a_case_is_the_suites_and_not_the_backends() -> None:
 
 
 def test_a_backend_that_no_process_can_import_is_not_measured_at_level_1() -> None:
-    runner = Runner(load_target(lambda **options: Control(**options)), Options())
+    runner = CaseRunner(load_target(lambda **options: Control(**options)), Options())
     assert (
         runner.run_case(a_case(lambda context: context.open().add_task("t"))).verdict
         is Verdict.PASS
@@ -152,7 +152,7 @@ def test_a_backend_that_no_process_can_import_is_not_measured_at_level_1() -> No
 
 
 def test_replies_that_were_written_before_a_kill_are_all_read(tmp_path: Path) -> None:
-    pool = Pool(CONTROL)
+    pool = HostPool(CONTROL)
     host = pool.take()
     assert "ok" in host.ask(open_request(1, tmp_path, prefix="p-", fsync_frequency=0.5), 30)
     for n in range(50):
@@ -197,7 +197,7 @@ def test_values_keep_their_kind_on_the_wire() -> None:
     assert decode(encode((1, 2))) == [1, 2]
     assert isinstance(decode(encode(float("nan"))), Strange)
     assert isinstance(decode(encode(object())), Strange)
-    assert decode(encode(Undecodable("zip", b"x"))) == Undecodable("zip", b"x")
+    assert decode(encode(RawValue("zip", b"x"))) == RawValue("zip", b"x")
 
 
 def test_an_error_keeps_what_the_suite_asks_of_it() -> None:
@@ -233,7 +233,7 @@ def test_exit_codes_tell_the_worst() -> None:
 
 def test_no_descriptor_leaks() -> None:
     before = len(os.listdir("/proc/self/fd"))
-    runner = Runner(load_target(CONTROL), Options())
+    runner = CaseRunner(load_target(CONTROL), Options())
     runner.run_case(a_case(lambda context: context.worker().open().add_task("t")))
     runner.end()
     assert len(os.listdir("/proc/self/fd")) == before

@@ -8,23 +8,23 @@ import shlex
 import shutil
 import subprocess
 import sys
-from html.parser import HTMLParser
 from dataclasses import replace
+from html.parser import HTMLParser
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
 import pytest
-
 from conformance.languages import STORE, python_adapter
+
 from lychgate_conformance import Options, Report, Verdict, load_target, run
 from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.protocol.schema import load
 from lychgate_conformance.runner.answer import faults_of, guarantee_of, headline
 from lychgate_conformance.runner.html import as_html
 from lychgate_conformance.runner.junit import as_junit
-from lychgate_conformance.runner.report import as_json, as_text
 from lychgate_conformance.runner.options import select
+from lychgate_conformance.runner.report import as_json, as_text
 from lychgate_conformance.runner.result import Known
 from lychgate_conformance.verdict import signature_of
 from lychgate_tools.cli import main
@@ -273,7 +273,7 @@ def test_expected_failures(
     assert main(["conform", NEWEST_FIRST, *cases]) == 0
     out = capsys.readouterr().out
     assert "KNOWN FAIL  L0-DEAD-005" in out and "expected: issue 12" in out
-    assert "breaks a promise in 1 cases, all of them expected" in out
+    assert "violates a guarantee in 1 cases, all of them expected" in out
     assert main(["conform", CONTROL, *cases, "--json"]) == 1
     said = json.loads(capsys.readouterr().out)
     assert said["stale"] == {"L0-DEAD-005": "pass"} and said["verdict"] == "not conformant"

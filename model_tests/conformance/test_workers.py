@@ -8,7 +8,7 @@ import pytest
 
 from lychgate_conformance import Options, Verdict, all_cases, load_target, run
 from lychgate_conformance.harness.case import Case
-from lychgate_conformance.runner.case_runner import Runner
+from lychgate_conformance.runner.case_runner import CaseRunner
 from lychgate_conformance.runner.run import Forecast
 from lychgate_conformance.runner.workers import Parallel
 
@@ -36,7 +36,7 @@ def test_cases_end_the_same_whatever_runs_beside_them() -> None:
 def test_a_worker_that_dies_takes_one_case_with_it() -> None:
     target, options = load_target(FIRST_WINS), Options()
     cases = {it.id: it for it in all_cases()}
-    workers = Parallel(Runner(target, options), 1)
+    workers = Parallel(CaseRunner(target, options), 1)
     try:
         workers.begin(cases["L1-KILL-001"], None)
         (worker,) = workers._busy.values()

@@ -9,29 +9,24 @@ import errno
 import random
 from typing import Any, TypeVar
 
+from delivery.delivery_damage import COMPACTED, WIDE, made
+from delivery.delivery_simulator import LIMITS, PATH
+
 from lychgate.core.driver import run
 from lychgate.core.op import Program
-from lychgate.delivery.errors import (
-    DeliveryCorrupt,
-    DeliveryLocked,
-    DeliveryPoisoned,
-    Result,
-)
+from lychgate.delivery.errors import DeliveryCorrupt, DeliveryLocked, DeliveryPoisoned, Result
 from lychgate.delivery.limits import Limits
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.results import Claim, Enqueued
 from lychgate.delivery.segments import segment_name
 from lychgate.errors import ClosedError, StorageError
 from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.state import cached_state, crash_state_of
-from lychgate_conformance.crash.machine import Machine
 from lychgate_conformance.crash.models import PORTABLE
+from lychgate_conformance.crash.state import cached_state, crash_state_of
 from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.stepped import SteppedCall
-
-from delivery.delivery_damage import COMPACTED, WIDE, made
-from delivery.delivery_simulator import LIMITS, PATH
 
 R = TypeVar("R")
 

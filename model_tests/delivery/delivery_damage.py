@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from delivery.delivery_simulator import LIMITS, PATH, FoundItems, look
+
 from lychgate.core.driver import run
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryError
 from lychgate.delivery.format import (
@@ -24,10 +26,8 @@ from lychgate.delivery.limits import Limits
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.segments import segment_name
 from lychgate_conformance.crash.state import cached_state, crash_state_of
-from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.fs import SimFs
-
-from delivery.delivery_simulator import LIMITS, PATH, FoundItems, look
+from lychgate_tools.simulator.machine import Machine
 
 Files = dict[str, bytes]
 SEGMENT = f"q/{segment_name(0, 1)}"

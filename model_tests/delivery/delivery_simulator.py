@@ -27,11 +27,11 @@ from lychgate.delivery.results import Claimed, Enqueued
 from lychgate.delivery.segments import parse_segment_name
 from lychgate.errors import LychgateError, StorageError
 from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.state import CrashState, cached_state, crash_state_of
-from lychgate_conformance.crash.machine import Machine
 from lychgate_conformance.crash.models import PORTABLE
-from lychgate_tools.simulator.faults import SYNC_CALLS, SimulatedFault, Loss
+from lychgate_conformance.crash.state import CrashState, cached_state, crash_state_of
+from lychgate_tools.simulator.faults import SYNC_CALLS, Loss, SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.stepped import SteppedCall
 
 PATH = "/q"

@@ -10,6 +10,7 @@ from typing import Any
 
 import hypothesis.strategies as st
 from hypothesis import given, settings
+
 from lychgate.core.fs import Fs, OpenMode
 from lychgate.core.os_fs import OsFs
 from lychgate_conformance.crash.state import (
@@ -19,8 +20,8 @@ from lychgate_conformance.crash.state import (
     cached_state,
     crash_state_of,
 )
-from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
 
 NAMES = ("a", "b", "sub/a", "sub", "missing/a", "link", "loop")
 PATHS = st.sampled_from(NAMES)

@@ -5,11 +5,12 @@ from __future__ import annotations
 import errno
 
 import pytest
+
 from lychgate.core.fs import OpenMode
 from lychgate_conformance.crash.state import DIRECTORY, Symlink, cached_state, crash_state_of
-from lychgate_conformance.crash.machine import Crashed, Machine
-from lychgate_tools.simulator.faults import SimulatedFault, Lasting, Loss
+from lychgate_tools.simulator.faults import Lasting, Loss, SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Crashed, Machine
 
 
 def machine(**files: bytes) -> Machine:

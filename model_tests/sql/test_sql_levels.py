@@ -16,11 +16,11 @@ from lychgate import SqlError
 from lychgate.sql.options import driver_of
 from lychgate.sql.pool import Pool
 from lychgate_conformance import load_target
+from lychgate_conformance.blackbox.crash_states import Bounds
 from lychgate_conformance.blackbox.explorer import Explorer
-from lychgate_conformance.blackbox.fault_runner import Faulter
+from lychgate_conformance.blackbox.fault_runner import FaultRunner
 from lychgate_conformance.blackbox.fault_verdict import judge
 from lychgate_conformance.blackbox.faults import failing
-from lychgate_conformance.blackbox.crash_states import Bounds
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_tools.cli import main
@@ -63,7 +63,7 @@ def test_the_answer_to_a_commit_is_lost(engine: str, tmp_path: Path) -> None:
     pool = target.new_pool()
     assert pool is not None
     explorer = Explorer(target, tmp_path, Bounds())
-    faulter = Faulter(explorer, pool)
+    faulter = FaultRunner(explorer, pool)
     try:
         script = Script.of("open dead:a")
         sites, _ = faulter.study(script)

@@ -7,6 +7,7 @@ it.
 from __future__ import annotations
 
 import ast
+from collections import Counter
 from collections.abc import Iterator
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
@@ -60,6 +61,20 @@ def test_no_import_cycles() -> None:
     assert len(graph) > 300
     assert not cycle(graph), " <- ".join(cycle(graph))
     assert cycle({"a": {"b"}, "b": {"a"}})
+
+
+def test_a_class_name_of_the_suite_has_one_meaning() -> None:
+    """Adapters are left out: users name their classes in commands, together with the module."""
+    suite = PACKAGES["lychgate_conformance"]
+    names = Counter(
+        node.name
+        for path in suite.rglob("*.py")
+        if not path.is_relative_to(suite / "adapters")
+        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
+        if isinstance(node, ast.ClassDef)
+    )
+    assert len(names) > 150
+    assert not [name for name, count in names.items() if count > 1]
 
 
 BUDGET = {

@@ -17,14 +17,21 @@ from lychgate_conformance.blackbox.crash_states import Partial
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.state import CrashState
-from lychgate_conformance.program.checker import Checker
+from lychgate_conformance.program.checker import CommandChecker
 from lychgate_conformance.program.judge import FILE_SYSTEMS, example, possible_on
 from lychgate_conformance.program.kept import keep, load
-from lychgate_conformance.program.record import Run, run_command
-from lychgate_conformance.program.report import File, Problem, Report, cure_text, report_on, short
+from lychgate_conformance.program.record import ProgramRun, run_command
+from lychgate_conformance.program.report import (
+    CrashReport,
+    DamagedFile,
+    Problem,
+    cure_text,
+    report_on,
+    short,
+)
 from lychgate_conformance.program.states import (
     STATES_MAX,
-    State,
+    PowerCut,
     reports_by,
     states,
     without_power_cut,
@@ -121,7 +128,7 @@ def _echo(data: bytes) -> None:
 # --- without a checker ----------------------------------------------------------------------------
 
 
-def _judged(args: argparse.Namespace, done: Run, trace: Path, number: int | None) -> int:
+def _judged(args: argparse.Namespace, done: ProgramRun, trace: Path, number: int | None) -> int:
     """Judge every file; or show the finding with this number again."""
     if not done.recording.steps:
         where = f"; it wrote in {', '.join(done.elsewhere[:3])}" if done.elsewhere else ""
@@ -155,16 +162,16 @@ def _judged(args: argparse.Namespace, done: Run, trace: Path, number: int | None
     return ExitCode.SHORT if found.files else ExitCode.OK
 
 
-def _shown(done: Run, file: File, problem: Problem) -> State:
+def _shown(done: ProgramRun, file: DamagedFile, problem: Problem) -> PowerCut:
     """A crash state that shows a finding."""
     at = file.part.origin[problem.first.moments[0]]
     path = file.judged.versions.path
     files = example(done.recording.disk, file.part, path, problem.first)
-    return State(files, at, reports_by(done.recording, at))
+    return PowerCut(files, at, reports_by(done.recording, at))
 
 
 def _keep(
-    args: argparse.Namespace, done: Run, trace: Path, found: Sequence[State]
+    args: argparse.Namespace, done: ProgramRun, trace: Path, found: Sequence[PowerCut]
 ) -> Sequence[str]:
     """Keep a run with findings; the command that shows each of them again."""
     if not found:
@@ -176,7 +183,7 @@ def _keep(
     return [shlex.join([*words, f"{place}/{number}"]) for number in range(1, len(found) + 1)]
 
 
-def _print(done: Run, found: Report) -> None:
+def _print(done: ProgramRun, found: CrashReport) -> None:
     for file in found.files:
         for problem in file.problems:
             print(colour(_headline(file, problem), "bad"))
@@ -199,7 +206,7 @@ def _print(done: Run, found: Report) -> None:
         print(f"PARTIAL: {'; '.join(found.partial)}")
 
 
-def _headline(file: File, problem: Problem) -> str:
+def _headline(file: DamagedFile, problem: Problem) -> str:
     damages = " or ".join(filter(None, [", ".join(problem.damages[:-1]), problem.damages[-1]]))
     after = ", although the program had reported success" if problem.is_reported else ""
     path = plain(file.judged.versions.path)
@@ -212,7 +219,7 @@ def _where(file_systems: Sequence[str]) -> str:
     return ", ".join([*file_systems, "any POSIX file system"])
 
 
-def _as_json(done: Run, found: Report) -> dict[str, Any]:
+def _as_json(done: ProgramRun, found: CrashReport) -> dict[str, Any]:
     return {
         "files": [
             {
@@ -245,17 +252,19 @@ def _as_json(done: Run, found: Report) -> dict[str, Any]:
 # --- with a checker -------------------------------------------------------------------------------
 
 
-def _checked(args: argparse.Namespace, done: Run, trace: Path, chosen: State | None) -> int:
+def _checked(
+    args: argparse.Namespace, done: ProgramRun, trace: Path, chosen: PowerCut | None
+) -> int:
     """Show every crash state to the checker; or only the one that was chosen."""
     words = shlex.split(args.check)
     if not words or shutil.which(words[0]) is None:
         raise UserError(f"there is no checker {args.check!r}", ExitCode.USAGE)
     partial = Partial()
-    kinds: dict[tuple[str, bool], tuple[State, str]] = {}
+    kinds: dict[tuple[str, bool], tuple[PowerCut, str]] = {}
     said: dict[tuple[tuple[str, ...], CrashState], str] = {}
     count = bad = again = 0
     with (
-        Checker(words, Path(done.files), args.stays) as checker,
+        CommandChecker(words, Path(done.files), args.stays) as checker,
         Progress("crash states") as progress,
     ):
         if chosen is not None:
@@ -312,7 +321,7 @@ def _print_checked(found: dict[str, Any]) -> None:
         print(f"PARTIAL: {found['partial']}")
 
 
-def _kind(recording: Recording, state: State, problem: str) -> dict[str, Any]:
+def _kind(recording: Recording, state: PowerCut, problem: str) -> dict[str, Any]:
     cuts = [(recording, state)]
     if state.during is not None:
         cuts = [(recording, state.during.start), (state.during.recording, state)]
@@ -326,7 +335,7 @@ def _kind(recording: Recording, state: State, problem: str) -> dict[str, Any]:
     }
 
 
-def _power_cut(recording: Recording, state: State) -> dict[str, Any]:
+def _power_cut(recording: Recording, state: PowerCut) -> dict[str, Any]:
     """The last call that had begun by then."""
     number = sum(step.begin < state.at for step in recording.steps)
     text = short(recording.steps[number - 1].text) if number else "the start"

@@ -11,7 +11,7 @@
     node_queue.mjs      … a queue on a log and its adapter, in Node.js
 
 They are there to be read and copied, and use nothing of this package. Each log is one line per
-change, with a CRC in front, fsynced before the answer; what a crash left of a line is cut off or
+change, with a CRC in front, fsynced before the call returns; a torn line is cut off or
 skipped. They never shrink their log.
 """
 

@@ -1,6 +1,6 @@
 """`python python_adapter.py module:factory [claim=value …]`: an adapter for any Python backend.
 
-The factory is called with `path`, `prefix` and `fsync_frequency` and gives an object with the seven
+The factory is called with `path`, `prefix` and `fsync_frequency` and returns an object with seven
 methods; or, where its claims have `"profile": "delivery"`, with `path` and options of its own, and
 gives one with the calls of a delivery queue, which answers as docs/protocol.md says. Its attribute
 `claims`, where it has one, is a mapping; words of the command line come on top. Factory and methods

@@ -98,7 +98,7 @@ class SqliteStore(SqlStore):
 def sqlite(path: str, prefix: str = "", fsync_frequency: float = 0.0) -> SqlStore:
     """A store in a file of this directory, with its tables."""
     directory = os.path.abspath(path)
-    run(make_directory(directory), OsFs())  # SQLite makes its files' names durable, not this one
+    run(make_directory(directory), OsFs())  # SQLite does not fsync this directory's entry
     url = f"sqlite:///{directory}/{check_prefix(prefix)}tasks.db"
     apply(driver_of(url, os.path.abspath))
     return SqliteStore(url)

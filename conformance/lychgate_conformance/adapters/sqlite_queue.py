@@ -58,7 +58,7 @@ class SqliteQueue:
         for parent in reversed([it for it in (directory, *directory.parents) if not it.exists()]):
             parent.mkdir(exist_ok=True)
             fd = os.open(parent.parent, os.O_RDONLY)
-            os.fsync(fd)  # SQLite makes its files' names durable, not those of directories
+            os.fsync(fd)  # SQLite makes the directory entries of its own files durable, no others
             os.close(fd)
         self.now_ms = now_ms
         self.items_max, self.payload_bytes_max = items_max, payload_bytes_max

@@ -1,10 +1,10 @@
 """The explorer runs any adapter under strace and tries every crash state of its files.
 
     strace, strace_adapter, strace_attach   start an adapter under strace and read the output
-    descriptors, calls, data_calls, world   turn its system calls into micro-ops of `crash`
+    descriptors, calls, data_calls, effects   turn its system calls into micro-ops of `crash`
     scope          decides which system calls are about the store
     recording      is a whole run with its acknowledgements, checked against the real files
-    words, script  say what an adapter is asked to do, and what it then guarantees
+    dialect, script   say what an adapter is asked to do, and what it then guarantees
     crash_states   lists the crash states of a recording
     checker        shows crash states to a long-lived adapter
     explorer       records a script and judges every crash state; also crashes during recovery

@@ -16,13 +16,13 @@ from collections.abc import Callable
 
 from lychgate_conformance.blackbox import data_calls
 from lychgate_conformance.blackbox.descriptors import MAKERS
-from lychgate_conformance.blackbox.strace import Call, TraceError, descriptor_of, path_of
-from lychgate_conformance.blackbox.world import Effects, NotUnderstood
-from lychgate_conformance.crash.machine import dirty_units
+from lychgate_conformance.blackbox.effects import Effects, NotUnderstood
+from lychgate_conformance.blackbox.strace import Syscall, TraceError, descriptor_of, path_of
 from lychgate_conformance.crash.micro_ops import Ack, EntryAdd, Kind, Rename, Scope, Sync
+from lychgate_conformance.crash.paths import dirty_units
 
 
-def apply(effects: Effects, call: Call) -> None:
+def apply(effects: Effects, call: Syscall) -> None:
     """Do what a call did. NotUnderstood when that is not known."""
     if not call.worked:
         if call.name in ("fsync", "fdatasync") and call.error in LOSES:
@@ -43,7 +43,7 @@ def apply(effects: Effects, call: Call) -> None:
 # --- names ------------------------------------------------------------------------------------
 
 
-def _rename_or_link(effects: Effects, call: Call) -> None:
+def _rename_or_link(effects: Effects, call: Syscall) -> None:
     old, new = effects.paths(call)
     if old is None and new is None:
         return
@@ -59,7 +59,7 @@ def _rename_or_link(effects: Effects, call: Call) -> None:
     effects.disk.link(*effects.machine.parent_of(new), node.number)
 
 
-def _unlink(effects: Effects, call: Call) -> None:
+def _unlink(effects: Effects, call: Syscall) -> None:
     (path,) = effects.paths(call)
     if path is None:
         return
@@ -70,13 +70,13 @@ def _unlink(effects: Effects, call: Call) -> None:
         effects.machine.unlink(path)
 
 
-def _mkdir(effects: Effects, call: Call) -> None:
+def _mkdir(effects: Effects, call: Syscall) -> None:
     (path,) = effects.paths(call)
     if path is not None:
         effects.machine.make_dir(path)
 
 
-def _symlink(effects: Effects, call: Call) -> None:
+def _symlink(effects: Effects, call: Syscall) -> None:
     (path,) = effects.paths(call)
     if path is None:
         return
@@ -87,7 +87,7 @@ def _symlink(effects: Effects, call: Call) -> None:
     effects.disk.create(parent, last, Kind.LINK, target)
 
 
-def _mknod(effects: Effects, call: Call) -> None:
+def _mknod(effects: Effects, call: Syscall) -> None:
     (path,) = effects.paths(call)
     if path is not None:
         raise NotUnderstood(call, "a special file")
@@ -96,7 +96,7 @@ def _mknod(effects: Effects, call: Call) -> None:
 # --- syncs, mappings, processes ---------------------------------------------------------------
 
 
-def _fsync(effects: Effects, call: Call) -> None:
+def _fsync(effects: Effects, call: Syscall) -> None:
     opened = effects.opened(call, call.args[0])
     if opened is None:
         return
@@ -126,7 +126,7 @@ LOSES = frozenset(("EIO", "ENOSPC", "EDQUOT", "EROFS"))
 """Errors of a sync after which the kernel tries no more."""
 
 
-def _lose(effects: Effects, call: Call) -> None:
+def _lose(effects: Effects, call: Syscall) -> None:
     """The pages of a file are lost; the entries of a directory are only not durable.
 
     On Linux 7.3, ext4, xfs and btrfs allow no change after the failed fsync of a directory, and on
@@ -142,12 +142,12 @@ def _lose(effects: Effects, call: Call) -> None:
     effects.disk.sync_failed(opened.inode, lost_units=units)
 
 
-def _sync(effects: Effects, call: Call) -> None:
+def _sync(effects: Effects, call: Syscall) -> None:
     if call.name == "sync" or effects.opened(call, call.args[0]) is not None:
         effects.disk.sync(Scope.ALL)
 
 
-def _mmap(effects: Effects, call: Call) -> None:
+def _mmap(effects: Effects, call: Syscall) -> None:
     if "PROT_WRITE" not in call.args[2] or "MAP_SHARED" not in call.args[3]:
         return
     where = descriptor_of(call.args[4])
@@ -156,7 +156,7 @@ def _mmap(effects: Effects, call: Call) -> None:
         raise NotUnderstood(call, f"a writable shared mapping of {where.path}")
 
 
-def _ioctl(effects: Effects, call: Call) -> None:
+def _ioctl(effects: Effects, call: Syscall) -> None:
     if len(call.args) > 1 and call.args[1] in ("FIOCLEX", "FIONCLEX"):
         effects.close_on_exec(call, call.args[1] == "FIOCLEX")
     elif len(call.args) > 1 and call.args[1] in ("FICLONE", "FICLONERANGE", "FIDEDUPERANGE"):
@@ -164,7 +164,7 @@ def _ioctl(effects: Effects, call: Call) -> None:
             raise NotUnderstood(call, f"{call.args[1]} into the store")
 
 
-def _chdir(effects: Effects, call: Call) -> None:
+def _chdir(effects: Effects, call: Syscall) -> None:
     place = effects.processes.thread(call.pid).place
     if call.name == "fchdir":
         place.directory = descriptor_of(call.args[0]).path
@@ -172,25 +172,25 @@ def _chdir(effects: Effects, call: Call) -> None:
         place.directory = os.path.normpath(os.path.join(place.directory, path_of(call.args[0])))
 
 
-def _made(effects: Effects, call: Call) -> None:
+def _made(effects: Effects, call: Syscall) -> None:
     effects.processes.made(call)
 
 
-def _executed(effects: Effects, call: Call) -> None:
+def _executed(effects: Effects, call: Syscall) -> None:
     effects.processes.executed(call.pid)
 
 
-def _ring(effects: Effects, call: Call) -> None:
+def _ring(effects: Effects, call: Syscall) -> None:
     if call.name == "io_uring_setup" and "IORING_SETUP_SQPOLL" not in " ".join(call.args):
         return  # made by many runtimes and used by few; io_uring_enter is what counts
     raise NotUnderstood(call, "writes that no call shows")
 
 
-def _stranger(effects: Effects, call: Call) -> None:
+def _stranger(effects: Effects, call: Syscall) -> None:
     raise NotUnderstood(call, "files are no longer where paths say")
 
 
-_HANDLERS: dict[str, Callable[[Effects, Call], None]] = {
+_HANDLERS: dict[str, Callable[[Effects, Syscall], None]] = {
     "open": data_calls.open_, "openat": data_calls.open_, "openat2": data_calls.open_,
     "creat": data_calls.open_,
     "close": data_calls.close, "close_range": data_calls.close_range,

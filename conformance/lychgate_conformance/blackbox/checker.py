@@ -28,17 +28,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import ClassVar
 
+from lychgate_conformance.blackbox.dialect import call_of, offered, parse_words
 from lychgate_conformance.blackbox.reboot import reboot_words
 from lychgate_conformance.blackbox.script import Script, canonical
-from lychgate_conformance.blackbox.words import call_of, offered, parse_words
 from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.harness.store import Call, value_of
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.oracle.after_crash import View
 from lychgate_conformance.oracle.task_history import result_of
 from lychgate_conformance.oracle.tasks import Rules
-from lychgate_conformance.protocol.adapter_faults import Finding
-from lychgate_conformance.protocol.host import KillableHost, Pool
+from lychgate_conformance.protocol.adapter_faults import ProtocolFault
+from lychgate_conformance.protocol.host import HostPool, KillableHost
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import BackendDied, Failed
 
@@ -48,7 +48,7 @@ _LIMIT_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class Reading:
     """What was seen. `error` is empty when the store could be opened and read."""
 
     view: View
@@ -62,7 +62,7 @@ _LATER = parse_words("dead:after-the-crash task:after-the-crash list pending")
 
 
 @dataclass(slots=True)
-class _Asked:
+class _AskedState:
     """A crash state whose outcome is known, or is being looked for in a directory."""
 
     crash_state: CrashState
@@ -86,10 +86,10 @@ class Checker:
         self._boot = boot
         self._host: KillableHost | None = None
         self._made = 0
-        self._known: dict[CrashState, Outcome] = {}
+        self._known: dict[CrashState, Reading] = {}
         self.done = 0
         """Crash states that an adapter has really looked at."""
-        self.pool: Pool | None = None
+        self.pool: HostPool | None = None
         """Starts its processes more quickly."""
 
     @property
@@ -110,25 +110,25 @@ class Checker:
 
     # --- many crash states -----------------------------------------------------------------------
 
-    def outcomes(self, crash_states: Iterable[CrashState]) -> Iterator[tuple[CrashState, Outcome]]:
+    def outcomes(self, crash_states: Iterable[CrashState]) -> Iterator[tuple[CrashState, Reading]]:
         """The outcome of each crash state, in order. Known ones cost nothing."""
-        waiting: deque[_Asked] = deque()
+        waiting: deque[_AskedState] = deque()
         for crash_state in crash_states:
             directory = None if crash_state in self._known else self._ask(crash_state)
-            waiting.append(_Asked(crash_state, directory))
+            waiting.append(_AskedState(crash_state, directory))
             if len(waiting) >= _AHEAD:
                 yield self._next(waiting)
         while waiting:
             yield self._next(waiting)
 
-    def outcome(self, left: Left) -> Outcome:
+    def outcome(self, left: Left) -> Reading:
         """The outcome of one crash state, or of the store of a world itself."""
         if isinstance(left, Path):
             return self._settled(left)
         ((_, found),) = self.outcomes([left])
         return found
 
-    def _settled(self, world: Path) -> Outcome:
+    def _settled(self, world: Path) -> Reading:
         before = self._seen(world)
         for _ in range(_LOOKS_MAX):
             found = self._seen(world)
@@ -137,27 +137,27 @@ class Checker:
             before = found
         return before
 
-    def _seen(self, world: Path) -> Outcome:
+    def _seen(self, world: Path) -> Reading:
         try:
             self._made += 1
             self._look(world)
             return self._answer()
-        except (BackendDied, Finding) as error:
+        except (BackendDied, ProtocolFault) as error:
             self._end_host()
-            return Outcome(self.NOTHING, f"the adapter, opening the store: {error}")
+            return Reading(self.NOTHING, f"the adapter, opening the store: {error}")
 
     def forget(self) -> None:
         """Look at every crash state anew, also at those whose outcome is known."""
         self._known.clear()
 
-    def _next(self, waiting: deque[_Asked]) -> tuple[CrashState, Outcome]:
+    def _next(self, waiting: deque[_AskedState]) -> tuple[CrashState, Reading]:
         asked = waiting.popleft()
         if asked.directory is None:
             return asked.crash_state, self._known[asked.crash_state]
         try:
             found = self._answer()
-        except (BackendDied, Finding) as error:  # all was well before it saw this one
-            found = Outcome(self.NOTHING, f"the adapter, opening the store: {error}")
+        except (BackendDied, ProtocolFault) as error:  # all was well before it saw this one
+            found = Reading(self.NOTHING, f"the adapter, opening the store: {error}")
             self._end_host()
             for left in waiting:
                 if left.directory is not None:
@@ -187,20 +187,20 @@ class Checker:
         for request in requests:
             self.host.send(request)
 
-    def _answer(self) -> Outcome:
+    def _answer(self) -> Reading:
         """The replies of one look."""
         at_once = "crash_check" in self._target.methods
         asked = ["opened and read it"] if at_once else ["open", *self._methods]
         replies = {what: self.host.take(_LIMIT_S) for what in asked}
         for what, reply in replies.items():
             if "error" in reply:
-                return Outcome(self.NOTHING, f"{what} raised {_shown(reply)}")
+                return Reading(self.NOTHING, f"{what} raised {_shown(reply)}")
         if at_once:
             replies = {it: {"ok": replies[asked[0]]["ok"][name]} for name, it in self.READS.items()}
         try:
-            return Outcome(self._view(replies))
+            return Reading(self._view(replies))
         except Failed as error:
-            return Outcome(self.NOTHING, str(error))
+            return Reading(self.NOTHING, str(error))
 
     def _view(self, replies: Mapping[str, Json]) -> View:
         """What the replies show, by method. A backend may lack the one for dead tasks."""
@@ -221,7 +221,7 @@ class Checker:
             left.write_to(copy)
         try:
             return self._further(left if isinstance(left, Path) else copy, view)
-        except (BackendDied, Finding) as error:
+        except (BackendDied, ProtocolFault) as error:
             self._end_host()
             return f"used after its recovery: {error}"
         finally:

@@ -50,7 +50,7 @@ class Bounds:
 
 
 @dataclass(frozen=True, slots=True)
-class Met:
+class StateAt:
     """A crash state and the crash point at which it was met first in its group."""
 
     crash_state: CrashState
@@ -92,7 +92,7 @@ def groups(recording: Recording, history: ScriptHistory) -> dict[int, list[int]]
 
 def host_crashes(
     recording: Recording, points: list[int], model: Model, bounds: Bounds, partial: Partial
-) -> Iterator[Met]:
+) -> Iterator[StateAt]:
     """The crash states of one group, the later crash points first: they have the most to lose."""
     complete = Enumerator(model, Limits(bounds.complete_max, bounds.torn_max))
     some = Limits(states_max=4 * bounds.sample, sample=bounds.sample, seed=bounds.seed + 1)
@@ -117,14 +117,14 @@ def host_crashes(
                 seen.add(key)
                 for number, contents in enumerate(_chosen(family, bounds, chance, partial)):
                     crash_state = family.crash_state(contents)
-                    yield Met(crash_state, point)
+                    yield StateAt(crash_state, point)
                     if mapped and number == 0 and (zeroed := _with_zeroed_memory(crash_state)):
-                        yield Met(zeroed, point)
+                        yield StateAt(zeroed, point)
 
 
 def kills(
     recording: Recording, points: list[int], bounds: Bounds, partial: Partial
-) -> Iterator[Met]:
+) -> Iterator[StateAt]:
     """The crash states that a kill leaves in one group: nothing is lost, the write in flight is
     cut."""
     model = MODELS["process-kill"]
@@ -136,7 +136,7 @@ def kills(
         for family in families[:1] if is_idle else families:  # then no write is in flight
             family = _without_rebuilt(family, recording.rebuilt)
             for contents in _chosen(family, torn, chance, partial):
-                yield Met(family.crash_state(contents), point)
+                yield StateAt(family.crash_state(contents), point)
 
 
 def _with_zeroed_memory(crash_state: CrashState) -> CrashState | None:

@@ -21,7 +21,7 @@ from itertools import pairwise
 from lychgate_conformance.blackbox.crash_states import Partial
 from lychgate_conformance.blackbox.distinct import by_loss
 from lychgate_conformance.blackbox.explain import lost_ops
-from lychgate_conformance.blackbox.explorer import Explorer, Failure, Recorded
+from lychgate_conformance.blackbox.explorer import CrashFailure, Explorer, Recorded
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.blackbox.script import ScriptHistory
 from lychgate_conformance.crash.micro_ops import (
@@ -53,7 +53,7 @@ class StoreCure:
     is_sample: bool
 
 
-def advice(explorer: Explorer, failure: Failure) -> str:
+def advice(explorer: Explorer, failure: CrashFailure) -> str:
     """A further line for the message of a failure: a proven cure, a hint, or nothing."""
     if not failure.bad or failure.depth > 1:
         return ""
@@ -71,7 +71,7 @@ def advice(explorer: Explorer, failure: Failure) -> str:
     return ""
 
 
-def _with_temporary_files(failure: Failure) -> tuple[Failure, list[str]]:
+def _with_temporary_files(failure: CrashFailure) -> tuple[CrashFailure, list[str]]:
     """The same run, had it replaced the files that it overwrites; and their names."""
     disk = failure.recording.disk
     renamed = {op.inode for op in disk.log if isinstance(op, Rename)}
@@ -98,7 +98,7 @@ def _with_temporary_files(failure: Failure) -> tuple[Failure, list[str]]:
     return replace(failure, recording=recording, history=history, bad=()), names
 
 
-def cure_of(explorer: Explorer, failure: Failure) -> StoreCure | None:
+def cure_of(explorer: Explorer, failure: CrashFailure) -> StoreCure | None:
     """The syncs that its recording lacks; None where no set of them was found."""
     missing: list[Missing] = []
     end = time.monotonic() + _LIMIT_S
@@ -123,13 +123,15 @@ def cure_of(explorer: Explorer, failure: Failure) -> StoreCure | None:
     return StoreCure(tuple(missing), count, bool(str(explorer.tally.partial)))
 
 
-def _judged(explorer: Explorer, failure: Failure, missing: Sequence[Missing]) -> Failure | None:
+def _judged(
+    explorer: Explorer, failure: CrashFailure, missing: Sequence[Missing]
+) -> CrashFailure | None:
     """The first failure of the same run with more syncs."""
     recorded = Recorded(*_with(failure, missing))
     return explorer.judge(failure.script, recorded, boot=failure.host_crash)
 
 
-def _with(failure: Failure, missing: Sequence[Missing]) -> tuple[Recording, ScriptHistory]:
+def _with(failure: CrashFailure, missing: Sequence[Missing]) -> tuple[Recording, ScriptHistory]:
     recording, history = failure.recording, failure.history
 
     def behind(at: int, inclusive: bool = True) -> int:
@@ -145,7 +147,7 @@ def _with(failure: Failure, missing: Sequence[Missing]) -> tuple[Recording, Scri
     return Recording(disk, steps, rebuilt=recording.rebuilt), replace(history, answered=answered)
 
 
-def _next(found: Failure, missing: Sequence[Missing], source: Recording) -> Missing | None:
+def _next(found: CrashFailure, missing: Sequence[Missing], source: Recording) -> Missing | None:
     """A sync for the first loss that has none yet, in places of the source's log."""
     for op in lost_ops(by_loss(found)[0], hidden=True):
         at = next(it.index for it in source.disk.log if it.call == op.call and _same(it, op))

@@ -8,12 +8,18 @@ Rules of this file
 from __future__ import annotations
 
 from lychgate_conformance.blackbox.descriptors import Opened
-from lychgate_conformance.blackbox.strace import Call, data_of, descriptor_of, flags_of, number_of
-from lychgate_conformance.blackbox.world import Effects, NotUnderstood
+from lychgate_conformance.blackbox.effects import Effects, NotUnderstood
+from lychgate_conformance.blackbox.strace import (
+    Syscall,
+    data_of,
+    descriptor_of,
+    flags_of,
+    number_of,
+)
 from lychgate_conformance.crash.micro_ops import Kind
 
 
-def _flags(call: Call) -> frozenset[str]:
+def _flags(call: Syscall) -> frozenset[str]:
     if call.name == "creat":
         return frozenset(("O_CREAT", "O_TRUNC", "O_WRONLY"))
     flags = call.args[1 if call.name == "open" else 2]
@@ -22,7 +28,7 @@ def _flags(call: Call) -> frozenset[str]:
     return flags_of(flags)
 
 
-def open_(effects: Effects, call: Call) -> None:
+def open_(effects: Effects, call: Syscall) -> None:
     (path,), flags = effects.paths(call), _flags(call)
     real = effects.inside(descriptor_of(call.answer).path)
     thread = effects.processes.thread(call.pid)
@@ -51,12 +57,12 @@ def open_(effects: Effects, call: Call) -> None:
     effects.open_as(call, opened, "O_CLOEXEC" in flags)
 
 
-def close(effects: Effects, call: Call) -> None:
+def close(effects: Effects, call: Syscall) -> None:
     table = effects.processes.thread(call.pid).table
     table.pop(descriptor_of(call.args[0]).number, None)
 
 
-def close_range(effects: Effects, call: Call) -> None:
+def close_range(effects: Effects, call: Syscall) -> None:
     first, last = number_of(call.args[0]), number_of(call.args[1])
     table = effects.processes.thread(call.pid).table
     for fd in [fd for fd in table if first <= fd <= last]:
@@ -66,7 +72,7 @@ def close_range(effects: Effects, call: Call) -> None:
             del table[fd]
 
 
-def dup(effects: Effects, call: Call) -> None:
+def dup(effects: Effects, call: Syscall) -> None:
     opened = effects.opened(call, call.args[0])
     assert call.result is not None
     effects.processes.thread(call.pid).table.pop(call.result, None)
@@ -74,7 +80,7 @@ def dup(effects: Effects, call: Call) -> None:
         effects.open_as(call, opened, len(call.args) > 2 and "O_CLOEXEC" in call.args[2])
 
 
-def fcntl(effects: Effects, call: Call) -> None:
+def fcntl(effects: Effects, call: Syscall) -> None:
     command = call.args[1]
     if command not in ("F_DUPFD", "F_DUPFD_CLOEXEC", "F_SETFL", "F_SETFD"):
         return
@@ -89,7 +95,7 @@ def fcntl(effects: Effects, call: Call) -> None:
         effects.open_as(call, opened, command == "F_DUPFD_CLOEXEC")
 
 
-def read(effects: Effects, call: Call) -> None:
+def read(effects: Effects, call: Syscall) -> None:
     where = call.args[0]  # a bare number, where the bytes stay out of the trace
     number = descriptor_of(where).number if "<" in where else number_of(where)
     entry = effects.processes.thread(call.pid).table.get(number)
@@ -97,13 +103,13 @@ def read(effects: Effects, call: Call) -> None:
         entry[0].position += call.result
 
 
-def lseek(effects: Effects, call: Call) -> None:
+def lseek(effects: Effects, call: Syscall) -> None:
     opened = effects.opened(call, call.args[0])
     if opened is not None and call.result is not None:
         opened.position = call.result
 
 
-def write(effects: Effects, call: Call) -> None:
+def write(effects: Effects, call: Syscall) -> None:
     opened = effects.opened(call, call.args[0])
     if opened is None:
         return
@@ -113,7 +119,7 @@ def write(effects: Effects, call: Call) -> None:
     effects.write(opened, data_of(call)[: call.result], None if offset < 0 else offset)
 
 
-def copy(effects: Effects, call: Call) -> None:
+def copy(effects: Effects, call: Syscall) -> None:
     """sendfile(out, in, offset, count), copy_file_range(in, offset, out, offset, count, flags)."""
     out, source = (call.args[0], call.args[1]) if call.name == "sendfile" else call.args[2::-2]
     target = effects.opened(call, out)
@@ -136,18 +142,18 @@ def _offset(arg: str) -> int | None:
     return None if arg == "NULL" else number_of(arg.partition("]")[0].lstrip("["))
 
 
-def splice(effects: Effects, call: Call) -> None:
+def splice(effects: Effects, call: Syscall) -> None:
     if effects.opened(call, call.args[2]) is not None:
         raise NotUnderstood(call, "bytes that strace does not show")
 
 
-def ftruncate(effects: Effects, call: Call) -> None:
+def ftruncate(effects: Effects, call: Syscall) -> None:
     opened = effects.opened(call, call.args[0])
     if opened is not None:
         effects.disk.truncate(opened.inode, number_of(call.args[1]))
 
 
-def truncate(effects: Effects, call: Call) -> None:
+def truncate(effects: Effects, call: Syscall) -> None:
     (path,) = effects.paths(call)
     if path is not None:
         node = effects.machine.look_up(effects.machine.resolve(path))
@@ -155,7 +161,7 @@ def truncate(effects: Effects, call: Call) -> None:
         effects.disk.truncate(node.number, number_of(call.args[1]))
 
 
-def fallocate(effects: Effects, call: Call) -> None:
+def fallocate(effects: Effects, call: Syscall) -> None:
     opened = effects.opened(call, call.args[0])
     if opened is None:
         return

@@ -16,7 +16,7 @@ from typing import Any
 from lychgate_conformance.blackbox.checker import Checker, Left
 from lychgate_conformance.blackbox.delivery_script import QueueScript, QueueView, seen
 from lychgate_conformance.blackbox.script import Script
-from lychgate_conformance.harness.delivery_queue import Claimed, items_of, result_of
+from lychgate_conformance.harness.delivery_queue import LeasedItem, items_of, result_of
 from lychgate_conformance.harness.store import Call, CallError
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.oracle.after_crash import View
@@ -75,15 +75,15 @@ def _go_on(make: Callable[..., Any], view: QueueView) -> str:
     seq = make("enqueue", b"after the crash")
     high = max((it.seq for it in view.items), default=0)
     if isinstance(seq, str):
-        return "" if seq == "FULL" else f"after its recovery enqueue gives {seq}"
+        return "" if seq == "FULL" else f"after its recovery enqueue returns {seq}"
     if not isinstance(seq, int) or seq <= high:
         return f"after its recovery an item has the number {seq}, and {high} is in use"
     waiting = {it.seq for it in view.items if it.state == "available"} | {seq}
     claimed = make("claim", 60_000)
-    if not isinstance(claimed, Claimed) or claimed.seq not in waiting:
-        return f"after its recovery claim gives {short(claimed)}, not one of {sorted(waiting)}"
+    if not isinstance(claimed, LeasedItem) or claimed.seq not in waiting:
+        return f"after its recovery claim returns {short(claimed)}, not one of {sorted(waiting)}"
     if (said := make("ack", claimed.seq, claimed.receipt)) != "OK":
-        return f"after its recovery the ack of a claim gives {said}"
+        return f"after its recovery the ack of a claim returns {said}"
     left = [it for it in make("items") if it.seq not in (seq, claimed.seq)]
     kept = [it for it in view.items if it.seq != claimed.seq]
     return "" if left == kept else f"after an ack it shows {short(left)}, not {short(kept)}"

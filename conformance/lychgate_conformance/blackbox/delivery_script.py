@@ -15,14 +15,20 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from lychgate_conformance.blackbox.dialect import Word, words_of
 from lychgate_conformance.blackbox.script import STORE, Answered, Script, ScriptHistory
-from lychgate_conformance.blackbox.words import Word, words_of
 from lychgate_conformance.claims import Claims
-from lychgate_conformance.harness.delivery_queue import BEGIN_MS, LEASE_MS, Claimed, Item, result_of
+from lychgate_conformance.harness.delivery_queue import (
+    BEGIN_MS,
+    LEASE_MS,
+    LeasedItem,
+    ShownItem,
+    result_of,
+)
 from lychgate_conformance.harness.store import Call, open_request
 from lychgate_conformance.oracle import delivery as oracle
 from lychgate_conformance.oracle.after_crash import View
-from lychgate_conformance.oracle.delivery import Did, Span, State
+from lychgate_conformance.oracle.delivery import QueueCall, QueueState, Span
 from lychgate_conformance.oracle.delivery_history import did_of
 from lychgate_conformance.protocol.wire import Json, short
 from lychgate_conformance.verdict import Failed
@@ -39,13 +45,13 @@ NOBODY = 4711
 class QueueView(View):
     """What somebody who opens the queue sees of it: items, and no tasks."""
 
-    items: tuple[Item, ...] = ()
+    items: tuple[ShownItem, ...] = ()
 
     def __str__(self) -> str:
         return short(list(self.items))
 
 
-def seen(items: Sequence[Item]) -> QueueView:
+def seen(items: Sequence[ShownItem]) -> QueueView:
     return QueueView((), frozenset(), tuple(items))
 
 
@@ -107,7 +113,7 @@ def _claim_of(key: str, answered: Sequence[Answered]) -> tuple[int, int | None]:
         answer = result_of(it.call, it.reply)
         if it.word.kind == "put" and it.word.keys == (key,) and isinstance(answer, int):
             seq = answer
-        if isinstance(answer, Claimed) and answer.seq == seq:
+        if isinstance(answer, LeasedItem) and answer.seq == seq:
             receipt = answer.receipt
     return seq or NOBODY, receipt
 
@@ -119,31 +125,31 @@ class QueueScriptHistory(ScriptHistory):
 
     stands: bool
     """Whether the clock stands still; with another one any time is as good."""
-    initial: frozenset[State] = frozenset((State(),))
-    _known: dict[int, frozenset[State]] = field(default_factory=dict)
+    initial: frozenset[QueueState] = frozenset((QueueState(),))
+    _known: dict[int, frozenset[QueueState]] = field(default_factory=dict)
 
     @property
     def when(self) -> Span:
         return STANDING if self.stands else ANY_TIME
 
-    def states(self, acked: int) -> frozenset[State]:
+    def states(self, acked: int) -> frozenset[QueueState]:
         """The states that a crash may leave after `acked` words, with the next one in flight."""
         if acked not in self._known:
             found = oracle.outcomes(self._dids(acked), self.claims, self.initial)
-            if isinstance(found, oracle.Violation):
+            if isinstance(found, oracle.QueueViolation):
                 raise Failed(f"an answer, before any crash: {found}")
             self._known[acked] = found
         return self._known[acked]
 
-    def left(self) -> frozenset[State]:
+    def left(self) -> frozenset[QueueState]:
         return self.states(len(self.answered))
 
-    def contradiction(self) -> oracle.Violation | None:
+    def contradiction(self) -> oracle.QueueViolation | None:
         dids = self._dids(len(self.answered))
         found = oracle.outcomes(dids, self.claims, self.initial)
-        return found if isinstance(found, oracle.Violation) else None
+        return found if isinstance(found, oracle.QueueViolation) else None
 
-    def _dids(self, acked: int) -> Iterator[Did]:
+    def _dids(self, acked: int) -> Iterator[QueueCall]:
         for place, answered in enumerate(self.answered[: acked + 1]):
             if answered.call is None:
                 continue
@@ -171,7 +177,7 @@ class QueueScriptHistory(ScriptHistory):
             f"{oracle.shown(held[seq])} is shown as {it.state}, claimed {it.attempts} times, "
             f"payload {short(it.payload, 40)}, reason {short(it.reason, 40)}"
             for seq, it in shown.items()
-            if seq in held and oracle.matched(State((held[seq],)), (it,), self.when) is None
+            if seq in held and oracle.matched(QueueState((held[seq],)), (it,), self.when) is None
         ]
         return "; ".join(parts) or "items in another order, or one twice"
 

@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from lychgate_conformance.blackbox.strace import Call, Event
+from lychgate_conformance.blackbox.strace import Event, Syscall
 
 MAKERS = frozenset(("clone", "clone3", "fork", "vfork"))
 
@@ -31,7 +31,7 @@ class Opened:
 
 
 @dataclass(slots=True)
-class Place:
+class WorkingDirectory:
     """The working directory of one process."""
 
     directory: str
@@ -43,7 +43,7 @@ class Thread:
 
     table: dict[int, tuple[Opened, bool]]
     """The descriptors of its process, each with its close-on-exec flag."""
-    place: Place
+    place: WorkingDirectory
 
 
 class Processes:
@@ -52,9 +52,9 @@ class Processes:
     def __init__(self, events: Iterable[Event], directory: str) -> None:
         self._directory = directory
         self._threads: dict[int, Thread] = {}
-        self._makers: dict[int, Call] = {}
+        self._makers: dict[int, Syscall] = {}
         for event in events:
-            if isinstance(event, Call) and event.name in MAKERS and event.worked:
+            if isinstance(event, Syscall) and event.name in MAKERS and event.worked:
                 if event.result:
                     self._makers[event.result] = event
 
@@ -64,13 +64,13 @@ class Processes:
         if found is None:
             maker = self._makers.get(pid)
             if maker is None or maker.pid == pid:
-                found = Thread({}, Place(self._directory))
+                found = Thread({}, WorkingDirectory(self._directory))
             else:
                 found = _child(self.thread(maker.pid), " ".join(maker.args))
             self._threads[pid] = found
         return found
 
-    def made(self, call: Call) -> None:
+    def made(self, call: Syscall) -> None:
         """A call that makes threads has returned: the child's table is that of this moment."""
         if call.result:
             self.thread(call.result)
@@ -79,7 +79,7 @@ class Processes:
         """The program of a process was replaced."""
         thread = self.thread(pid)
         kept = {fd: it for fd, it in thread.table.items() if not it[1]}
-        self._threads[pid] = Thread(kept, Place(thread.place.directory))
+        self._threads[pid] = Thread(kept, WorkingDirectory(thread.place.directory))
 
     def gone(self, pid: int) -> None:
         self._threads.pop(pid, None)
@@ -89,5 +89,5 @@ def _child(parent: Thread, flags: str) -> Thread:
     shares_files, shares_place = "CLONE_FILES" in flags, "CLONE_FS" in flags
     return Thread(
         parent.table if shares_files else dict(parent.table),
-        parent.place if shares_place else Place(parent.place.directory),
+        parent.place if shares_place else WorkingDirectory(parent.place.directory),
     )

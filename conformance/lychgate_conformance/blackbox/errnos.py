@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from lychgate_conformance.blackbox.strace import Call
+from lychgate_conformance.blackbox.strace import Syscall
 from lychgate_conformance.blackbox.syscalls import RECEIVES, SENDS
 
 
@@ -127,7 +127,7 @@ STAYING = frozenset(
 """Calls that are tried with an error that stays, too."""
 
 
-def errnos_of(call: Call, connected: bool = False) -> tuple[Errno, ...]:
+def errnos_of(call: Syscall, connected: bool = False) -> tuple[Errno, ...]:
     """The errors of a call, by its arguments where they matter. `connected`: on a connection."""
     text = " ".join(call.args)
     if connected and call.name == "connect":

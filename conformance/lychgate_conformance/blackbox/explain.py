@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from lychgate_conformance.blackbox.explorer import Failure
+from lychgate_conformance.blackbox.explorer import CrashFailure
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.crash.enumerate import crash_states_after
 from lychgate_conformance.crash.micro_ops import (
@@ -40,11 +40,11 @@ _MODEL_STATES_MAX = 800
 """Crash states of a named model among which a failing one is looked for."""
 
 
-WATCHERS: list[Callable[[Failure], None]] = []
+WATCHERS: list[Callable[[CrashFailure], None]] = []
 """Given every failure that is explained, for callers that show it in another way."""
 
 
-def explain(failure: Failure) -> str:
+def explain(failure: CrashFailure) -> str:
     """All of it, as lines."""
     for watcher in WATCHERS:
         watcher(failure)
@@ -67,7 +67,7 @@ def explain(failure: Failure) -> str:
     return "\n".join(lines)
 
 
-def signature(failure: Failure) -> str:
+def signature(failure: CrashFailure) -> str:
     """The fault behind a failure, whatever the ids and the history: what happens to the tasks, and
     which lost call or interrupted word it comes from."""
     said = effect(failure)
@@ -78,7 +78,7 @@ def signature(failure: Failure) -> str:
     return signature_of(f"process kill in {(words or ['the end'])[0]}: {said}", exact=False)
 
 
-def effect(failure: Failure) -> str:
+def effect(failure: CrashFailure) -> str:
     """What happens to the tasks, without their ids."""
     said = failure.outcome.error.rpartition(": ")[2]
     if said and said != NOT_ACKNOWLEDGED:
@@ -90,14 +90,14 @@ def effect(failure: Failure) -> str:
 NOT_ACKNOWLEDGED = "what is there is not what was acknowledged"
 
 
-def problem(failure: Failure) -> str:
+def problem(failure: CrashFailure) -> str:
     """What is wrong, in one sentence."""
     if failure.outcome.error:
         return failure.outcome.error
     return failure.history.difference(failure.outcome.view, failure.acked, failure.host_crash)
 
 
-def history(failure: Failure) -> Iterator[str]:
+def history(failure: CrashFailure) -> Iterator[str]:
     """The words up to the crash, each with the calls that changed something for it."""
     answered = failure.history.answered
     begin = 0
@@ -150,7 +150,7 @@ def _indent(lines: list[str]) -> list[str]:
 # --- what was lost --------------------------------------------------------------------------------
 
 
-def lost(failure: Failure) -> list[str]:
+def lost(failure: CrashFailure) -> list[str]:
     """What was pending at the crash and the crash state does not show, by its call."""
     found = []
     for op in lost_ops(failure):
@@ -161,7 +161,7 @@ def lost(failure: Failure) -> list[str]:
     return found
 
 
-def lost_ops(failure: Failure, hidden: bool = False) -> list[MicroOp]:
+def lost_ops(failure: CrashFailure, hidden: bool = False) -> list[MicroOp]:
     """The micro-ops that a power cut has lost; `hidden`: also those that a later one covers."""
     if not failure.host_crash:
         return []
@@ -266,7 +266,7 @@ def _names_of(inode: int, recording: Recording) -> list[str]:
     return found
 
 
-def models_hit(failure: Failure) -> tuple[list[str], list[str]]:
+def models_hit(failure: CrashFailure) -> tuple[list[str], list[str]]:
     """The named models, and so the deployments, under which this crash state is legal as well; and
     those of which only a part of the crash states could be looked through, without it."""
     hit: list[str] = []

@@ -19,17 +19,18 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from lychgate_conformance.blackbox.checker import Checker, Left, Outcome
+from lychgate_conformance.blackbox.checker import Checker, Left, Reading
 from lychgate_conformance.blackbox.crash_states import (
     Bounds,
-    Met,
     Partial,
+    StateAt,
     groups,
     host_crashes,
     kills,
     spread,
 )
 from lychgate_conformance.blackbox.delivery_checker import checker_for
+from lychgate_conformance.blackbox.dialect import CHANGES, offered
 from lychgate_conformance.blackbox.reboot import reboot_words
 from lychgate_conformance.blackbox.recording import Recording, record
 from lychgate_conformance.blackbox.script import (
@@ -41,12 +42,11 @@ from lychgate_conformance.blackbox.script import (
 )
 from lychgate_conformance.blackbox.strace import Event
 from lychgate_conformance.blackbox.strace_adapter import Traced
-from lychgate_conformance.blackbox.words import CHANGES, offered
 from lychgate_conformance.crash.micro_ops import Recorder
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.protocol.host import KillableHost, Pool
+from lychgate_conformance.protocol.host import HostPool, KillableHost
 
 _CALL_LIMIT_S = 60.0
 _LOOK_AHEAD = 8
@@ -60,37 +60,37 @@ class Recorded:
     recording: Recording
     history: ScriptHistory
     events: list[Event] = field(default_factory=list)
-    starts: list[tuple[Met, int]] = field(default_factory=list)
+    starts: list[tuple[StateAt, int]] = field(default_factory=list)
     """One good crash state of each kind that was judged, with its acknowledged words."""
 
 
 @dataclass(frozen=True, slots=True)
-class Failure:
+class CrashFailure:
     """A crash state on which the store is not as it may be."""
 
     script: Script
     recording: Recording
     history: ScriptHistory
-    met: Met
+    met: StateAt
     acked: int
-    outcome: Outcome
+    outcome: Reading
     host_crash: bool
     depth: int = 1
     start: CrashState | None = None
-    bad: Sequence[tuple[Met, Outcome]] = ()
+    bad: Sequence[tuple[StateAt, Reading]] = ()
     """All bad crash states with as many acknowledged words, the smallest first."""
 
     @classmethod
     def unrecorded(
-        cls, script: Script, history: ScriptHistory, left: Left, acked: int, outcome: Outcome
-    ) -> Failure:
+        cls, script: Script, history: ScriptHistory, left: Left, acked: int, outcome: Reading
+    ) -> CrashFailure:
         """Of a store that a real kill or a failed call has left."""
-        met = Met(crash_state_of({}) if isinstance(left, Path) else left, 0)
+        met = StateAt(crash_state_of({}) if isinstance(left, Path) else left, 0)
         return cls(script, Recording(Recorder()), history, met, acked, outcome, False)
 
 
 @dataclass(slots=True)
-class Tally:
+class CrashCounts:
     """What was looked at."""
 
     points: int = 0
@@ -119,13 +119,13 @@ class Explorer:
 
     def __init__(
         self, target: Target, base: Path, bounds: Bounds, wait: Callable[[], float] | None = None,
-        pool: Pool | None = None,
+        pool: HostPool | None = None,
     ) -> None:  # fmt: skip
         self.pool = pool
         self.target = target
         self.base = base
         self.bounds = bounds
-        self.tally = Tally()
+        self.tally = CrashCounts()
         self._checkers: dict[tuple[str, int], Checker] = {}
         self._made = 0
         self.left = wait or (lambda: _CALL_LIMIT_S)
@@ -196,7 +196,7 @@ class Explorer:
     def apply(
         self, events: list[Event], world: Path, start: CrashState, stdouts: list[str]
     ) -> Recording:
-        """The recording of a world, which is then given up. NotMeasured when there is none."""
+        """The recording of a world, which is then removed. NotMeasured when there is none."""
         try:
             rebuilt = self.target.claims.rebuilt
             return record(events, world, start, stdouts, os.getcwd(), rebuilt=rebuilt)
@@ -205,7 +205,7 @@ class Explorer:
 
     # --- judging ------------------------------------------------------------------------------
 
-    def host_crashes(self, script: Script, recoveries: int = 0) -> Failure | None:
+    def host_crashes(self, script: Script, recoveries: int = 0) -> CrashFailure | None:
         """The first failure of any host crash; None when there is none."""
         recorded = self.run(script)
         failure = self.judge(script, recorded, boot=1)
@@ -213,13 +213,13 @@ class Explorer:
             failure = self._again(script, recorded, spread(recorded.starts, recoveries, _paths))
         return failure
 
-    def process_kills(self, script: Script) -> Failure | None:
+    def process_kills(self, script: Script) -> CrashFailure | None:
         """The first failure of any kill, by the crash states of one recording."""
         return self.judge(script, self.run(script), boot=0)
 
     def judge(
         self, script: Script, recorded: Recorded, boot: int, since: int = 0
-    ) -> Failure | None:
+    ) -> CrashFailure | None:
         """The first failure after at least `since` acknowledged words.
 
         `boot` counts the host crashes: 0 for a process kill, 2 for a crash within a recovery.
@@ -240,13 +240,15 @@ class Explorer:
             chosen = self._distinct(met, share)
             budget -= len(chosen)
             if bad := self._judge_group(checker, chosen, recorded, acked, host_crash):
-                first = Failure(script, recording, history, bad[0][0], acked, bad[0][1], host_crash)
+                first = CrashFailure(
+                    script, recording, history, bad[0][0], acked, bad[0][1], host_crash
+                )
                 return replace(first, depth=depth, bad=bad)
         return None
 
-    def _distinct(self, met: Iterator[Met], share: int) -> list[Met]:
+    def _distinct(self, met: Iterator[StateAt], share: int) -> list[StateAt]:
         """So many distinct crash states: all, or half of them the first ones and half a sample."""
-        found: dict[CrashState, Met] = {}
+        found: dict[CrashState, StateAt] = {}
         for one in met:
             found.setdefault(one.crash_state, one)
             if len(found) >= _LOOK_AHEAD * share:
@@ -261,9 +263,14 @@ class Explorer:
         return [*first, *(crash_states[place] for place in chosen)]
 
     def _judge_group(
-        self, checker: Checker, chosen: list[Met], recorded: Recorded, acked: int, host_crash: bool
-    ) -> list[tuple[Met, Outcome]]:
-        firsts: dict[tuple[object, ...], tuple[Met, Outcome]] = {}
+        self,
+        checker: Checker,
+        chosen: list[StateAt],
+        recorded: Recorded,
+        acked: int,
+        host_crash: bool,
+    ) -> list[tuple[StateAt, Reading]]:
+        firsts: dict[tuple[object, ...], tuple[StateAt, Reading]] = {}
         before = checker.done
         by_state = iter(chosen)
         bad = []
@@ -281,15 +288,15 @@ class Explorer:
         for met, outcome in list(firsts.values())[: self.bounds.further_max]:
             self.tally.further += 1
             if problem := checker.further(met.crash_state, outcome.view):
-                return [(met, Outcome(outcome.view, problem))]
+                return [(met, Reading(outcome.view, problem))]
         recorded.starts += [(met, acked) for met, _ in firsts.values()]
         return []
 
     # --- depth 2 ------------------------------------------------------------------------------
 
     def _again(
-        self, script: Script, first: Recorded, starts: list[tuple[Met, int]]
-    ) -> Failure | None:
+        self, script: Script, first: Recorded, starts: list[tuple[StateAt, int]]
+    ) -> CrashFailure | None:
         """Crash within the recovery of some crash states, and within the first calls after it."""
         recovery = script.recovery()
         words = offered(recovery.words, self.target.methods)
@@ -335,5 +342,5 @@ def _size(crash_state: CrashState) -> tuple[int, int]:
     return len(files), sum(map(len, files.values()))
 
 
-def _paths(start: tuple[Met, int]) -> tuple[str, ...]:
+def _paths(start: tuple[StateAt, int]) -> tuple[str, ...]:
     return start[0].crash_state.paths

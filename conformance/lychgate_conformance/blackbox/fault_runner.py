@@ -23,9 +23,10 @@ from typing import Any
 
 from lychgate_conformance.blackbox.calls import RECORDED
 from lychgate_conformance.blackbox.checker import Left
+from lychgate_conformance.blackbox.dialect import Word, offered, parse_words
 from lychgate_conformance.blackbox.errnos import FAILING, FAILING_ON_CONNECTIONS
 from lychgate_conformance.blackbox.explorer import Explorer, Recorded
-from lychgate_conformance.blackbox.fault_session import Life
+from lychgate_conformance.blackbox.fault_session import FaultSession
 from lychgate_conformance.blackbox.faults import Fault, Site, settled, sites, struck
 from lychgate_conformance.blackbox.injector import Injector, in_trace
 from lychgate_conformance.blackbox.recording import (
@@ -37,12 +38,11 @@ from lychgate_conformance.blackbox.recording import (
 )
 from lychgate_conformance.blackbox.scope import CONNECTION, About, below, unseen
 from lychgate_conformance.blackbox.script import Answered, Script, checked, place_acks
-from lychgate_conformance.blackbox.strace import Call, Event, RecordingError
+from lychgate_conformance.blackbox.strace import Event, RecordingError, Syscall
 from lychgate_conformance.blackbox.strace_attach import Attached, family
-from lychgate_conformance.blackbox.words import Word, offered, parse_words
 from lychgate_conformance.crash.micro_ops import Recorder
 from lychgate_conformance.crash.state import CrashState, crash_state_of
-from lychgate_conformance.protocol.host import KillableHost, Pool
+from lychgate_conformance.protocol.host import HostPool, KillableHost
 from lychgate_conformance.verdict import Failed, Inconclusive, NotMeasured
 
 OTHER = parse_words("2/open 2/dead:other 2/list 2/close")
@@ -82,13 +82,13 @@ class Faulted:
     """How the adapter ended, when it died."""
 
 
-class Faulter:
+class FaultRunner:
     """Makes calls of one target's adapters fail."""
 
     def __init__(
         self,
         explorer: Explorer,
-        pool: Pool,
+        pool: HostPool,
         setup: Setup | None = None,
         *,
         records: bool = False,
@@ -129,20 +129,20 @@ class Faulter:
 
     def study(self, script: Script) -> tuple[list[Site], Recording]:
         """A run without a fault: its sites, and the recording that they come from."""
-        life, injector = self._begin(script)
-        with self._watched(life, injector, None) as events:
+        session, injector = self._begin(script)
+        with self._watched(session, injector, None) as events:
             for word in script.words:
-                life.do(word)
-        if life.end is not None:
-            raise life.end
-        answered = [checked(it.word, it.call, it.reply) for it in life.answered]
+                session.do(word)
+        if session.end is not None:
+            raise session.end
+        answered = [checked(it.word, it.call, it.reply) for it in session.answered]
         verbs = [it.kind for it in script.words]
-        found = sites(events, self._about(events, life, injector), life.host.output, verbs)
+        found = sites(events, self._about(events, session, injector), session.host.output, verbs)
         recording = Recording(Recorder())
         if not self._remote:
-            recording = self._record(events, life, answered).recording
-        self._close(life)
-        shutil.rmtree(life.world, ignore_errors=True)
+            recording = self._record(events, session, answered).recording
+        self._close(session)
+        shutil.rmtree(session.world, ignore_errors=True)
         if not found:
             raise unseen(self.explorer.target.claims, "the adapter")
         return found, recording
@@ -160,90 +160,90 @@ class Faulter:
         return None
 
     def _run(self, script: Script, fault: Fault) -> Faulted | None:
-        life, injector = self._begin(script)
-        with self._watched(life, injector, fault) as events:
-            self._suffer(life, fault, injector)
+        session, injector = self._begin(script)
+        with self._watched(session, injector, fault) as events:
+            self._suffer(session, fault, injector)
             injector.disarm()
-            life.go_on()
+            session.go_on()
         if fault.limit is None:
             place = injector.struck[0].place if injector.struck else None
         else:
-            place = struck(events, fault, below(str(life.world)), life.host.output)
+            place = struck(events, fault, below(str(session.world)), session.host.output)
         found = None
         if place is None:
             self._end_host()  # whatever was hit instead may have done it harm
         else:
-            life.struck_at(place, fault)
-            recorded = self._recorded(events, life)
+            session.struck_at(place, fault)
+            recorded = self._recorded(events, session)
             found = Faulted(
-                fault, script, list(life.answered), self._left(life), recorded, place, life.over,
-                str(life.end or ""),
+                fault, script, list(session.answered), self._left(session), recorded, place,
+                session.over, str(session.end or ""),
             )  # fmt: skip
-            self._close(life)
-        shutil.rmtree(life.world, ignore_errors=True)
+            self._close(session)
+        shutil.rmtree(session.world, ignore_errors=True)
         return found
 
-    def _about(self, events: Sequence[Event], life: Life, injector: Injector) -> About:
+    def _about(self, events: Sequence[Event], session: FaultSession, injector: Injector) -> About:
         """Which calls of a run are about the store."""
         if not self._remote:
-            return below(str(life.world))
+            return below(str(session.world))
         lines = {it.line for it in in_trace(injector.counted, events)}
         return lambda call: CONNECTION if call.line in lines else None
 
-    def _left(self, life: Life) -> Left:
+    def _left(self, session: FaultSession) -> Left:
         if self._remote:
-            return life.world
+            return session.world
         try:
-            return snapshot(life.world)
+            return snapshot(session.world)
         except (Unexplained, OSError) as error:
             raise NotMeasured(f"the files cannot be read: {error}") from error
 
     # --- parts of a run -----------------------------------------------------------------------
 
-    def _begin(self, script: Script) -> tuple[Life, Injector]:
+    def _begin(self, script: Script) -> tuple[FaultSession, Injector]:
         """A directory, and an adapter that has done the script before."""
         if self._host is None or self._injector is None:
             self._injector = Injector(FAILING_ON_CONNECTIONS if self._remote else FAILING)
             self._host = self.explorer.target.new_process(self._injector.words)
-            before = Life(self.explorer, self._host, self.setup.crash_state, script)
+            before = FaultSession(self.explorer, self._host, self.setup.crash_state, script)
             for word in script.words:
                 before.do(word)
             if before.end is not None:
                 raise before.end
             if self._can_close:
                 before.do(Word(1, "close"))
-        life = Life(self.explorer, self._host, self.setup.crash_state, script)
+        session = FaultSession(self.explorer, self._host, self.setup.crash_state, script)
         if self.setup.before is not None:
-            leave(self.explorer, self._pool.take(), life.world, self.setup.before)
-        return life, self._injector
+            leave(self.explorer, self._pool.take(), session.world, self.setup.before)
+        return session, self._injector
 
     @contextmanager
     def _watched(
-        self, life: Life, injector: Injector, fault: Fault | None
+        self, session: FaultSession, injector: Injector, fault: Fault | None
     ) -> Iterator[list[Event]]:
         """Within the block, calls are counted and struck. After it, the list has the trace."""
         events: list[Event] = []
         attached = None
         if fault is None or fault.limit is not None or self._records:
             calls = FAILING_ON_CONNECTIONS if self._remote else _CALLS
-            attached = Attached(life.host.pid, life.world.with_suffix(".trace"), calls)
+            attached = Attached(session.host.pid, session.world.with_suffix(".trace"), calls)
         try:
-            store = None if self._remote else life.world
-            injector.arm(store, fault.strikes if fault else (), lambda: len(life.answered))
+            store = None if self._remote else session.world
+            injector.arm(store, fault.strikes if fault else (), lambda: len(session.answered))
             yield events
         finally:
             injector.disarm()
             if attached is not None:
                 attached.let_go()
         if attached is not None:
-            events += settled(read_trace(attached.output), life.host.output)
+            events += settled(read_trace(attached.output), session.host.output)
             attached.output.unlink()
             for call in in_trace(injector.struck, events):
                 call.injected = True
 
-    def _suffer(self, life: Life, fault: Fault, injector: Injector) -> None:
+    def _suffer(self, session: FaultSession, fault: Fault, injector: Injector) -> None:
         """The script with its fault; when this returns no limit is left."""
-        pids = family(life.host.pid)
+        pids = family(session.host.pid)
 
         def limit(soft: int | None = None) -> None:
             if fault.limit is not None:
@@ -251,60 +251,62 @@ class Faulter:
                     _set_limit(pid, fault.limit.resource, soft)
 
         injector.after_strike = limit
-        for place, word in enumerate(life.script.words):
+        for place, word in enumerate(session.script.words):
             if fault.limit is not None and place == fault.word:
                 limit(fault.limit.value)
-            life.do(word)
-            if place == fault.word and not fault.stays and not life.dead:
+            session.do(word)
+            if place == fault.word and not fault.stays and not session.dead:
                 limit()
-            if place == fault.word and self._goes_on and not life.dead:
-                self._watch(life, fault)
-            if word.kind == "open" and not life.opened and not fault.stays:
-                life.do(word)
-        if not life.dead:
+            if place == fault.word and self._goes_on and not session.dead:
+                self._watch(session, fault)
+            if word.kind == "open" and not session.opened and not fault.stays:
+                session.do(word)
+        if not session.dead:
             limit()
 
-    def _watch(self, life: Life, fault: Fault) -> None:
+    def _watch(self, session: FaultSession, fault: Fault) -> None:
         """Another process works on the same store, and that it ends is what is asked for."""
         if self._other is None:
             self._other = self._pool.take()
         for word in offered(OTHER, self.explorer.target.methods):
             try:
-                life.ask(self._other, word)
+                session.ask(self._other, word)
             except Inconclusive as error:
                 self.explorer.left()  # Inconclusive all the same, when the case is out of time
                 text = f"{fault}: then another process waits for ever: {error}"
                 raise Failed(text) from error
-        if not self._can_close or life.answered[-1].reply is None:
+        if not self._can_close or session.answered[-1].reply is None:
             self._other.end()
             self._other = None
 
-    def _recorded(self, events: Sequence[Event], life: Life) -> Recorded | None:
-        if life.dead or not self._records:
+    def _recorded(self, events: Sequence[Event], session: FaultSession) -> Recorded | None:
+        if session.dead or not self._records:
             return None
         try:
-            return self._record(events, life, life.answered)
+            return self._record(events, session, session.answered)
         except RecordingError:
             self.unclear += 1
             return None
 
     def _record(
-        self, events: Sequence[Event], life: Life, answered: Sequence[Answered]
+        self, events: Sequence[Event], session: FaultSession, answered: Sequence[Answered]
     ) -> Recorded:
-        known = [it for it in events if not isinstance(it, Call) or it.name in RECORDED]
-        state, stdout = self.setup.crash_state, life.host.output
+        known = [it for it in events if not isinstance(it, Syscall) or it.name in RECORDED]
+        state, stdout = self.setup.crash_state, session.host.output
         claims = self.explorer.target.claims
-        recording = record(known, life.world, state, [stdout], os.getcwd(), rebuilt=claims.rebuilt)
+        recording = record(
+            known, session.world, state, [stdout], os.getcwd(), rebuilt=claims.rebuilt
+        )
         lines = [(it.adapter, it.at) for it in recording.spoken]
         placed = place_acks(lines, answered, [1])
-        history = life.script.history(placed, claims, self.setup.states)
+        history = session.script.history(placed, claims, self.setup.states)
         return Recorded(recording, history, known)
 
-    def _close(self, life: Life) -> None:
+    def _close(self, session: FaultSession) -> None:
         """Close the store; an adapter that cannot is not used again."""
-        if life.opened and not life.dead and self._can_close:
-            life.do(Word(1, "close"))
-        if life.dead or life.opened or life.answered[-1].error is not None:
+        if session.opened and not session.dead and self._can_close:
+            session.do(Word(1, "close"))
+        if session.dead or session.opened or session.answered[-1].error is not None:
             self._end_host()
 
     @property

@@ -8,17 +8,17 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from lychgate_conformance.blackbox.dialect import Word, offered
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.faults import Fault
 from lychgate_conformance.blackbox.script import Answered, Script
-from lychgate_conformance.blackbox.words import Word, offered
 from lychgate_conformance.crash.state import CrashState
-from lychgate_conformance.protocol.adapter_faults import Finding
+from lychgate_conformance.protocol.adapter_faults import ProtocolFault
 from lychgate_conformance.protocol.host import KillableHost
 from lychgate_conformance.verdict import BackendDied, Inconclusive
 
 
-class Life:
+class FaultSession:
     """One store of one adapter: what was asked of it, and what it said."""
 
     def __init__(
@@ -30,7 +30,7 @@ class Life:
         self.answered: list[Answered] = []
         self.opened = False
         self.over = 0
-        self.end: BackendDied | Finding | None = None
+        self.end: BackendDied | ProtocolFault | None = None
         """How the adapter ended, when it is dead."""
         self._explorer = explorer
 
@@ -51,7 +51,7 @@ class Life:
         limit_s = self._explorer.left()
         try:
             reply = host.ask(request, limit_s)
-        except (BackendDied, Finding) as error:  # it answered well where nothing had failed
+        except (BackendDied, ProtocolFault) as error:  # it answered well where nothing had failed
             reply, self.end = None, error
         except Inconclusive as error:
             raise Inconclusive(f"{word}: {error}") from error

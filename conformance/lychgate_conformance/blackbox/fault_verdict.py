@@ -3,7 +3,7 @@
 What is asked for, first to last:
   * the adapter lives;
   * an error of the system is not told as a task that cannot be stored, or an option that cannot be
-    meant: who believes that gives the task up;
+    meant: a caller that believes it drops the task;
   * when the fault is over the store can be opened, and no lock is left taken; whose store is on a
     server connects again, if need be for the price of one more error for each lost connection;
   * all answers together can be explained, where an error that says so means that nothing happened;
@@ -17,9 +17,9 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from lychgate_conformance.blackbox.checker import Outcome
+from lychgate_conformance.blackbox.checker import Reading
 from lychgate_conformance.blackbox.explain import crash_state_lines, explain, problem
-from lychgate_conformance.blackbox.explorer import Explorer, Failure
+from lychgate_conformance.blackbox.explorer import CrashFailure, Explorer
 from lychgate_conformance.blackbox.fault_runner import Faulted, Setup
 from lychgate_conformance.blackbox.script import Answered, ScriptHistory
 from lychgate_conformance.oracle.tasks import TooMany
@@ -31,12 +31,12 @@ _LOCKED = frozenset(("lock_timeout", "locked", "DeadTasksLockTimeout"))
 
 
 @dataclass(frozen=True, slots=True)
-class Broken:
+class FaultFailure:
     """A promise that a fault has broken."""
 
     faulted: Faulted
     problem: str
-    failure: Failure | None = None
+    failure: CrashFailure | None = None
     """The crash state on which it shows, where it is one."""
 
     def __str__(self) -> str:
@@ -69,21 +69,21 @@ def _said(error: Json) -> str:
     return f"raised {error['type']}: {error['text'][:120]} ({definite[error['definite']]})"
 
 
-def judge(explorer: Explorer, setup: Setup, found: Faulted) -> Broken | None:
+def judge(explorer: Explorer, setup: Setup, found: Faulted) -> FaultFailure | None:
     """The first thing that is wrong; None when all is well."""
     history = found.script.history(found.answered, explorer.target.claims, setup.states)
     try:
         if text := _live_problem(found, history):
-            return Broken(found, text)
+            return FaultFailure(found, text)
         if (failure := _left(explorer, found, history)) is not None:
-            return Broken(found, failure.outcome.error or problem(failure), failure)
+            return FaultFailure(found, failure.outcome.error or problem(failure), failure)
     except TooMany as error:
         raise Inconclusive(f"{found.fault}: {error}") from error
     if found.recorded is not None:
         since = min(found.struck, len(found.recorded.history.answered))
         crashed = explorer.judge(found.script, found.recorded, boot=1, since=since)
         if crashed is not None:
-            return Broken(found, "and then the host crashes", crashed)
+            return FaultFailure(found, "and then the host crashes", crashed)
     return None
 
 
@@ -125,7 +125,7 @@ def _liar(history: ScriptHistory) -> Answered | None:
     return None
 
 
-def _left(explorer: Explorer, found: Faulted, history: ScriptHistory) -> Failure | None:
+def _left(explorer: Explorer, found: Faulted, history: ScriptHistory) -> CrashFailure | None:
     """What is wrong with what is left, without a crash of the host."""
     checker = explorer.checker(found.script, 0)
     outcome = checker.outcome(found.left)
@@ -136,4 +136,6 @@ def _left(explorer: Explorer, found: Faulted, history: ScriptHistory) -> Failure
             text = checker.further(found.left, outcome.view)
         if not text:
             return None
-    return Failure.unrecorded(found.script, history, found.left, acked, Outcome(outcome.view, text))
+    return CrashFailure.unrecorded(
+        found.script, history, found.left, acked, Reading(outcome.view, text)
+    )

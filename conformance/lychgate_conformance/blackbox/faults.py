@@ -26,7 +26,7 @@ from lychgate_conformance.blackbox.errnos import OPENS, STAYING, errnos_of
 from lychgate_conformance.blackbox.injector import Strike
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.blackbox.scope import CONNECTION, About
-from lychgate_conformance.blackbox.strace import Call, Event, data_of, descriptor_of
+from lychgate_conformance.blackbox.strace import Event, Syscall, data_of, descriptor_of
 from lychgate_conformance.crash.micro_ops import SizeSet
 
 DESCRIPTORS = 3
@@ -40,7 +40,7 @@ WRITES = ("write", "writev", "pwrite64", "pwritev", "pwritev2")
 class Site:
     """One call about the store, in a run without a fault."""
 
-    call: Call
+    call: Syscall
     when: int
     """Its number among the calls of this name."""
     word: int
@@ -98,7 +98,7 @@ def sites(events: Sequence[Event], about: About, stdout: str, verbs: Sequence[st
     found: list[Site] = []
     word = place = 0
     for event in events:
-        if not isinstance(event, Call) or event.name in MAKERS or word == len(verbs):
+        if not isinstance(event, Syscall) or event.name in MAKERS or word == len(verbs):
             continue
         role = about(event)
         counts[event.name] += role is not None
@@ -112,7 +112,7 @@ def sites(events: Sequence[Event], about: About, stdout: str, verbs: Sequence[st
     return found
 
 
-def answers(call: Call, stdout: str) -> bool:
+def answers(call: Syscall, stdout: str) -> bool:
     """Whether a call ends a line of the adapter's output."""
     if call.name not in ("write", "writev") or descriptor_of(call.args[0]).path != stdout:
         return False
@@ -247,7 +247,7 @@ def settled(events: list[Event], stdout: str) -> list[Event]:
     """The events, where an answer that has been read counts as written: strace may have been let
     go before it could say so."""
     for event in events:
-        if isinstance(event, Call) and event.result is None and answers(event, stdout):
+        if isinstance(event, Syscall) and event.result is None and answers(event, stdout):
             event.result = len(data_of(event))
     return events
 
@@ -256,7 +256,7 @@ def struck(events: Sequence[Event], fault: Fault, about: About, stdout: str) -> 
     """The word in which the limit of a fault showed first on the store; None when it did not."""
     word = 0
     for event in events:
-        if not isinstance(event, Call):
+        if not isinstance(event, Syscall):
             continue
         if answers(event, stdout):
             word += 1
@@ -266,7 +266,7 @@ def struck(events: Sequence[Event], fault: Fault, about: About, stdout: str) -> 
     return None
 
 
-def _is_short(call: Call) -> bool:
+def _is_short(call: Syscall) -> bool:
     """Whether a call that worked wrote a part of what it was given."""
     if call.name not in WRITES or not call.result:
         return False

@@ -32,7 +32,7 @@ from pathlib import Path
 
 from lychgate_conformance.blackbox import syscalls
 from lychgate_conformance.blackbox.ptrace import on_connection, paths, taken
-from lychgate_conformance.blackbox.strace import Call, Event
+from lychgate_conformance.blackbox.strace import Event, Syscall
 from lychgate_conformance.verdict import NotMeasured
 
 _PROGRAM = Path(__file__).with_name("seccomp.py")
@@ -212,9 +212,9 @@ def disconnect(tid: int, fd: int, receives: bool) -> None:
         ours.shutdown(socket.SHUT_RDWR)
 
 
-def in_trace(counted: Iterable[Counted], events: Sequence[Event]) -> Iterator[Call]:
+def in_trace(counted: Iterable[Counted], events: Sequence[Event]) -> Iterator[Syscall]:
     """These calls as strace has seen them. It sees a call just before the injector does."""
-    calls = [it for it in events if isinstance(it, Call)]
+    calls = [it for it in events if isinstance(it, Syscall)]
     for one in counted:
         if begun := [it for it in calls if it.pid == one.tid and it.entered <= one.time_ns]:
             yield begun[-1]

@@ -18,14 +18,14 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lychgate_conformance.blackbox.calls import MUTATING
-from lychgate_conformance.blackbox.checker import Checker, Left, Outcome
-from lychgate_conformance.blackbox.explorer import Failure
+from lychgate_conformance.blackbox.checker import Checker, Left, Reading
+from lychgate_conformance.blackbox.dialect import Word, call_of
+from lychgate_conformance.blackbox.explorer import CrashFailure
 from lychgate_conformance.blackbox.pause import ANSWER, Stop, TracedWorkers
 from lychgate_conformance.blackbox.recording import snapshot
 from lychgate_conformance.blackbox.script import Answered, Script, ScriptHistory, checked
-from lychgate_conformance.blackbox.words import Word, call_of
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.protocol.host import KillableHost, Pool
+from lychgate_conformance.protocol.host import HostPool, KillableHost
 from lychgate_conformance.verdict import BackendDied
 
 _WARM = 9001
@@ -41,18 +41,18 @@ class Killed:
     history: ScriptHistory
     acked: int
     left: Left
-    outcome: Outcome
+    outcome: Reading
 
-    def failure(self, problem: str) -> Failure:
+    def failure(self, problem: str) -> CrashFailure:
         """This kill as a failure, to be explained."""
-        outcome = Outcome(self.outcome.view, f"killed before {self.at}: {problem}")
-        return Failure.unrecorded(self.script, self.history, self.left, self.acked, outcome)
+        outcome = Reading(self.outcome.view, f"killed before {self.at}: {problem}")
+        return CrashFailure.unrecorded(self.script, self.history, self.left, self.acked, outcome)
 
 
-class Killer(TracedWorkers):
+class KillRunner(TracedWorkers):
     """Kills one target's adapters."""
 
-    def __init__(self, target: Target, pool: Pool, left: Callable[[], float]) -> None:
+    def __init__(self, target: Target, pool: HostPool, left: Callable[[], float]) -> None:
         super().__init__(target, pool, left)
         self.happened = 0
         self.missed: list[int] = []

@@ -5,7 +5,7 @@ Rules of this file
     asked for was not stopped, and the caller is told so.
   * Whether another worker waits (for a lock that the stopped one holds) is read from the kernel:
     every thread of it sleeps, look after look. It need not be right: a worker that is taken for
-    waiting too early makes its call beside the other's, which is a schedule as well. Who talks to a
+    waiting too early makes its call beside the other's, which is a schedule as well. A client of a
     server sleeps until it answers, so there it has to have slept for longer.
   * The tracer is ended before the workers: with it gone, nothing is held any more.
 """
@@ -27,7 +27,7 @@ from lychgate_conformance.blackbox.checker import memory_directory
 from lychgate_conformance.blackbox.ptrace import tree
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.protocol.fork_server import start_helper
-from lychgate_conformance.protocol.host import KillableHost, Pool
+from lychgate_conformance.protocol.host import HostPool, KillableHost
 from lychgate_conformance.verdict import NotMeasured
 
 _PROGRAM = Path(__file__).with_name("ptrace.py")
@@ -150,7 +150,7 @@ class Tracer:
 class TracedWorkers:
     """The processes of one target by number. Worker 1 is traced, and so can be stopped."""
 
-    def __init__(self, target: Target, pool: Pool, left: Callable[[], float]) -> None:
+    def __init__(self, target: Target, pool: HostPool, left: Callable[[], float]) -> None:
         self.target = target
         self.left = left
         self.base = memory_directory("lychgate-workers-")

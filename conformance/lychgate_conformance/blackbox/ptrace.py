@@ -65,7 +65,7 @@ def ptrace(request: int, tid: int, address: int = 0, data: Any = 0) -> None:
         raise OSError(number, os.strerror(number))
 
 
-class Tracer:
+class TraceServer:
     """One worker after the other."""
 
     def __init__(self, channel: socket.socket) -> None:
@@ -337,4 +337,4 @@ def tree(pid: int) -> list[int]:
 if __name__ == "__main__":
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # the suite has gone away
-        Tracer(socket.socket(fileno=int(sys.argv[1]))).serve()
+        TraceServer(socket.socket(fileno=int(sys.argv[1]))).serve()

@@ -21,11 +21,12 @@ from pathlib import Path
 
 from lychgate_conformance.blackbox.calls import MUTATING, apply
 from lychgate_conformance.blackbox.descriptors import Processes
+from lychgate_conformance.blackbox.effects import Effects
 from lychgate_conformance.blackbox.strace import (
-    Call,
     Event,
     Gone,
     RecordingError,
+    Syscall,
     TraceError,
     data_of,
     descriptor_of,
@@ -33,10 +34,9 @@ from lychgate_conformance.blackbox.strace import (
     path_of,
     size_of,
 )
-from lychgate_conformance.blackbox.world import Effects
 from lychgate_conformance.claims import REBUILT
-from lychgate_conformance.crash.machine import Machine
 from lychgate_conformance.crash.micro_ops import Recorder
+from lychgate_conformance.crash.paths import MountedDisk
 from lychgate_conformance.crash.state import (
     DIRECTORY,
     Content,
@@ -56,14 +56,14 @@ class Unexplained(RecordingError):
 class Step:
     """One call that changed the world, or was made to fail, and the log's length around it."""
 
-    call: Call
+    call: Syscall
     begin: int
     end: int
     text: str
 
 
 @dataclass(frozen=True, slots=True)
-class Spoken:
+class OutputLine:
     """A line that an adapter has said, and the log's length at that moment."""
 
     adapter: int
@@ -77,7 +77,7 @@ class Recording:
 
     disk: Recorder
     steps: list[Step] = field(default_factory=list)
-    spoken: list[Spoken] = field(default_factory=list)
+    spoken: list[OutputLine] = field(default_factory=list)
     rebuilt: tuple[str, ...] = REBUILT
     """Ends of the names of files that the store rebuilds."""
 
@@ -110,7 +110,7 @@ def record(
     cannot be done.
     """
     processes = Processes(events, directory)
-    effects = Effects(Machine(start), str(world), processes)
+    effects = Effects(MountedDisk(start.mount()), str(world), processes)
     effects.rebuilt = rebuilt
     found = Recording(effects.disk, rebuilt=rebuilt)
     rests = [b""] * len(stdouts)
@@ -137,15 +137,15 @@ def record(
 
 def _speaks(event: Event, stdouts: Sequence[str]) -> bool:
     """Whether an event is a write to the standard output of an adapter."""
-    if not isinstance(event, Call) or event.name not in ("write", "writev") or not event.worked:
+    if not isinstance(event, Syscall) or event.name not in ("write", "writev") or not event.worked:
         return False
     return descriptor_of(event.args[0]).path in stdouts
 
 
-def _said(found: Recording, adapter: int, rests: list[bytes], call: Call) -> None:
+def _said(found: Recording, adapter: int, rests: list[bytes], call: Syscall) -> None:
     *lines, rests[adapter] = (rests[adapter] + data_of(call)[: call.result]).split(b"\n")
     for line in lines:
-        found.spoken.append(Spoken(adapter, line, len(found.disk.log)))
+        found.spoken.append(OutputLine(adapter, line, len(found.disk.log)))
         found.disk.ack((adapter, len(found.spoken) - 1))
 
 
@@ -155,10 +155,10 @@ def _in_order(events: Sequence[Event]) -> list[Event]:
     The end may be noted late: on a busy machine another process, traced by another strace, has
     known of the result and gone on by then. And a sync covers what was written before it began.
     """
-    return sorted(events, key=lambda it: it.entered if isinstance(it, Call) else it.left)
+    return sorted(events, key=lambda it: it.entered if isinstance(it, Syscall) else it.left)
 
 
-def _text(call: Call, effects: Effects) -> str:
+def _text(call: Syscall, effects: Effects) -> str:
     """A call for people: its name, files relative to the world, sizes instead of bytes."""
     words = []
     for arg in call.args:

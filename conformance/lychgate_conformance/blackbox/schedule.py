@@ -14,8 +14,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from lychgate_conformance.blackbox.dialect import Word, parse_words
 from lychgate_conformance.blackbox.pause import ANSWER, Stop
-from lychgate_conformance.blackbox.words import Word, parse_words
 from lychgate_conformance.crash.state import CrashState
 
 

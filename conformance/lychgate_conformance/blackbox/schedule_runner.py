@@ -2,7 +2,7 @@
 
 Rules of this file
   * Somebody who waits (for a lock that the stopped worker holds) is left waiting until it has gone
-    on; then everybody has to end. Who waits longer than that has failed, not just taken long.
+    on; then everybody has to end. A worker that waits longer than that has failed.
   * A typed time-out of a lock is an answer while worker 1 stands, or shortly after.
   * At the end each worker says what it sees and closes, and a reader that has not been there looks,
     adds and looks again. One order of all calls must explain everything (`oracle/tasks.py`).
@@ -16,11 +16,11 @@ import time
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from lychgate_conformance.blackbox.dialect import SILENT, Word, call_of, offered, parse_words
 from lychgate_conformance.blackbox.pause import TracedWorkers, waits
 from lychgate_conformance.blackbox.recording import snapshot
 from lychgate_conformance.blackbox.schedule import Played, Schedule
 from lychgate_conformance.blackbox.script import Answered, Script, answer_of
-from lychgate_conformance.blackbox.words import SILENT, Word, call_of, offered, parse_words
 from lychgate_conformance.harness.store import Call, CallError
 from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.task_history import operation_of, result_of
@@ -242,7 +242,7 @@ class _Play:
 
 
 def _shown(word: Word, value: object) -> str:
-    """What a word gave, where that says something."""
+    """What a word returned, where that says something."""
     result = result_of(value)
     if word.kind == "drop":
         return f" = {result}"

@@ -14,11 +14,11 @@ import socket
 from collections.abc import Callable
 
 from lychgate_conformance.blackbox.ptrace import taken
-from lychgate_conformance.blackbox.strace import Call, TraceError, descriptor_of, path_of
+from lychgate_conformance.blackbox.strace import Syscall, TraceError, descriptor_of, path_of
 from lychgate_conformance.claims import Claims
 from lychgate_conformance.verdict import CaseEnd, NoConnection, NotClaimed, NotMeasured
 
-About = Callable[[Call], str | None]
+About = Callable[[Syscall], str | None]
 """The role of what a call is about, equal from run to run; None: it is not about the store."""
 
 CONNECTION = "the connection"
@@ -27,14 +27,14 @@ CONNECTION = "the connection"
 def below(world: str) -> About:
     """Calls on files of this directory; their role is the name of the file, without numbers."""
 
-    def about(call: Call) -> str | None:
+    def about(call: Syscall) -> str | None:
         path = path_in(call, world)
         return None if path is None else _role(path)
 
     return about
 
 
-def path_in(call: Call, world: str) -> str | None:
+def path_in(call: Syscall, world: str) -> str | None:
     """The first path of a call that lies in the world, relative to it; None when none does."""
     for arg in (*call.args, call.answer):
         try:

@@ -1,6 +1,6 @@
 """Scripts: what adapters are asked to do while they are recorded, and what that obliges them to.
 
-A script is a list of words (see `words`), done one after the other, each by one worker.
+A script is a list of words (see `dialect`), done one after the other, each by one worker.
 
 Rules of this file
   * One word is one request and so one line of answer: the n-th line that an adapter says in a
@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from lychgate_conformance.blackbox.words import Word, call_of, parse_words
+from lychgate_conformance.blackbox.dialect import Word, call_of, parse_words
 from lychgate_conformance.claims import Claims
 from lychgate_conformance.harness.store import (
     PREFIX,
@@ -288,7 +288,7 @@ class TaskScriptHistory(ScriptHistory):
 
 
 def _failed(did: Did, error: Json) -> Iterable[Did]:
-    """A word that raised: it did not happen, or nobody knows. Who cannot be closed has let go."""
+    """A word that raised: it did not happen, or nobody knows. A failed close still lets go."""
     if isinstance(did.operation, oracle.End):
         yield did
     elif not isinstance(did.operation, oracle.Begin) and error["definite"] is not True:

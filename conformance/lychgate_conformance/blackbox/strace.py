@@ -71,7 +71,7 @@ class Descriptor:
 
 
 @dataclass(slots=True)
-class Call:
+class Syscall:
     """One system call of one thread."""
 
     pid: int
@@ -103,7 +103,7 @@ class Gone:
     line: int
 
 
-Event = Call | Gone
+Event = Syscall | Gone
 
 _LINE = re.compile(r"(?:\[pid +)?(\d+)\]? +(\d+)\.(\d{9}) (.*)", re.DOTALL)
 _BEGIN = re.compile(r"(\w+)\((.*)", re.DOTALL)
@@ -153,7 +153,7 @@ def parse(lines: Iterable[str]) -> Iterator[Event]:
         yield _call(pid, *found, found[2])
 
 
-def _call(pid: int, name: str, text: str, entered: int, line: int, left: int | None) -> Call:
+def _call(pid: int, name: str, text: str, entered: int, line: int, left: int | None) -> Syscall:
     """The call behind `args) = result <seconds>`, or behind an unfinished `args`."""
     seconds = _SECONDS.search(text)
     if seconds is not None:
@@ -166,7 +166,7 @@ def _call(pid: int, name: str, text: str, entered: int, line: int, left: int | N
     number, failed = _NUMBER.match(answer), _ERROR.match(answer)
     result, error = int(number[0], 0) if number else None, failed[1] if failed else ""
     injected = "(INJECTED)" in answer
-    return Call(pid, name, args, result, error, entered, left or entered, line, answer, injected)
+    return Syscall(pid, name, args, result, error, entered, left or entered, line, answer, injected)
 
 
 _CLOSING = {"[": "]", "{": "}", "(": ")"}
@@ -256,7 +256,7 @@ def vectors_of(arg: str) -> bytes:
     return b"".join(bytes_of(text) for text in _BASES.findall(arg))
 
 
-def data_of(call: Call) -> bytes:
+def data_of(call: Syscall) -> bytes:
     """The bytes that a write of any kind was given."""
     return vectors_of(call.args[1]) if "writev" in call.name else bytes_of(call.args[1])
 

@@ -11,22 +11,22 @@ from collections import Counter
 from dataclasses import replace
 
 from lychgate_conformance.blackbox.calls import RECORDED
-from lychgate_conformance.blackbox.explorer import Explorer, Failure, Recorded
+from lychgate_conformance.blackbox.dialect import Word
+from lychgate_conformance.blackbox.explorer import CrashFailure, Explorer, Recorded
 from lychgate_conformance.blackbox.injector import Injector, Strike
 from lychgate_conformance.blackbox.recording import read_trace
 from lychgate_conformance.blackbox.scope import path_in
 from lychgate_conformance.blackbox.script import Answered, Script, checked, place_acks
-from lychgate_conformance.blackbox.strace import Call, Event
+from lychgate_conformance.blackbox.strace import Event, Syscall
 from lychgate_conformance.blackbox.strace_adapter import Traced
 from lychgate_conformance.blackbox.strace_attach import Attached
-from lychgate_conformance.blackbox.words import Word
 from lychgate_conformance.crash.state import crash_state_of
 from lychgate_conformance.verdict import BackendDied, NotMeasured
 
 
 def crashes_after_kills(
     explorer: Explorer, before: Script, after: Script, kills_max: int
-) -> Failure | None:
+) -> CrashFailure | None:
     """Kill the first worker at each call of its last word, let the others go on, crash the host."""
     places = last_places(explorer.run(before), str(explorer.base))
     if len(places) > kills_max:
@@ -58,7 +58,7 @@ def last_places(recorded: Recorded, base: str) -> list[Strike]:
     counts: Counter[str] = Counter()
     numbers: dict[tuple[int, int], int] = {}
     for event in recorded.events:
-        if isinstance(event, Call) and path_in(event, base) is not None:
+        if isinstance(event, Syscall) and path_in(event, base) is not None:
             counts[event.name] += 1
             numbers[event.pid, event.line] = counts[event.name]
     return [

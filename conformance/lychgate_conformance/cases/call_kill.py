@@ -21,7 +21,7 @@ CUT.add("L2-CUT-002", "cut at every call while dead tasks are removed", "D12, D1
         process_kills, "open dead:a dead:b dead:c drop:a+c dead:d drop:b")
 CUT.add("L2-CUT-003", "cut at every call while tasks are added and removed", "W1, W3, W8",
         process_kills, "open task:a task:b done:a task:b task:c close", BATCH_S)
-CUT.add("L2-CUT-004", "cut at every call while a task moves to the dead ones", "U3", process_kills,
+CUT.add("L2-CUT-004", "cut at every call while a task is dead-lettered", "U3", process_kills,
         "open task:a task:b dead:a done:a", BATCH_S)
 CUT.add("L2-CUT-005", "cut at every call while a process takes over what another left",
         "W2, W5, W11", process_kills, "open task:a dead:a exit 2/open 2/task:b 2/done:a 2/close",
@@ -30,5 +30,5 @@ TWO.add("L2-CUT-006", "cut at every call of two processes", "D13, D24, D31", pro
         "open 2/open dead:a 2/dead:b drop:a 2/dead:c dead:d")
 KILL.add("L2-KILL-001", "killed at every call while dead tasks are written", "D10, D17", real_kills,
          "open dead:a dead:b drop:a dead:c")
-KILL.add("L2-KILL-002", "killed at every call while tasks are written and given up", "W3, W8, U3",
-         real_kills, "open task:a task:b dead:a done:a close", BATCH_S)
+KILL.add("L2-KILL-002", "killed at every call while tasks are written and dead-lettered",
+         "W3, W8, U3", real_kills, "open task:a task:b dead:a done:a close", BATCH_S)

@@ -23,7 +23,7 @@ from lychgate_conformance.harness.assertions import (
     expect_equal,
     expect_ids,
     expect_order,
-    refused,
+    rejected,
 )
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
@@ -145,7 +145,7 @@ def damaged_does_not_hide(context: Context, store: Store) -> None:
     for damaged in (flip(new, len(new) // 2), new[:-1]):
         rewrite(context, old + damaged)
         found = store.find_dead_task("job")
-        expect(found is not None and found.context == {"n": 1}, f"find gives {found!r}")
+        expect(found is not None and found.context == {"n": 1}, f"find returns {found!r}")
 
 
 @case("L0-DMG-012", "adding touches no complete line, not even a damaged one", "D11")
@@ -220,7 +220,7 @@ def empty_data_file(context: Context, store: Store) -> None:
 )
 def directory_for_data(context: Context) -> None:
     data_file(context).mkdir(parents=True)
-    error = refused(lambda: context.open().add_dead_task("job"))
+    error = rejected(lambda: context.open().add_dead_task("job"))
     expect(error is not None, "a dead task is acknowledged where no file can be")
     assert error is not None
     typed = "OSError" in error.bases or error.definite is not None

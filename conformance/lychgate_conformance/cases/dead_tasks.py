@@ -11,7 +11,7 @@ from lychgate_conformance.harness.assertions import (
     expect_ids,
     expect_order,
     expect_value,
-    refused,
+    rejected,
 )
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
@@ -50,7 +50,7 @@ def record_is_whole(store: Store) -> None:
 def found_is_listed(store: Store) -> None:
     fill(store, 5)
     for dead in store.list_dead_tasks():
-        expect(store.find_dead_task(dead.task_id) == dead, f"find gives another {dead.task_id}")
+        expect(store.find_dead_task(dead.task_id) == dead, f"find returns another {dead.task_id}")
 
 
 @case("L0-DEAD-003", "an unknown id is not found, nor is one that only looks alike", "D2, D16")
@@ -110,7 +110,7 @@ def remove_counts(store: Store) -> None:
     expect_ids("dead tasks", store.dead_ids(), [ids[1], ids[2], ids[4], ids[5]])
 
 
-@case("L0-DEAD-009", "removing no ids at all gives 0 and changes nothing", "D12")
+@case("L0-DEAD-009", "removing no ids at all returns 0 and changes nothing", "D12")
 def remove_nothing(store: Store) -> None:
     expect_equal("the count in an empty store", store.remove_dead_tasks([]), 0)
     ids = fill(store, 3)
@@ -118,7 +118,7 @@ def remove_nothing(store: Store) -> None:
     expect_ids("dead tasks", store.dead_ids(), ids)
 
 
-@case("L0-DEAD-010", "removing unknown ids gives 0 and changes nothing", "D12")
+@case("L0-DEAD-010", "removing unknown ids returns 0 and changes nothing", "D12")
 def remove_unknown(store: Store) -> None:
     expect_equal("the count in an empty store", store.remove_dead_tasks(["unknown"]), 0)
     ids = fill(store, 3)
@@ -151,13 +151,13 @@ def remove_takes_all_records(store: Store) -> None:
     expect(store.find_dead_task("twice") is None, "a removed id is found")
 
 
-@case("L0-DEAD-013", "find gives the newest of several records of an id", "D26")
+@case("L0-DEAD-013", "find returns the newest of several records of an id", "D26")
 def find_gives_the_newest(store: Store) -> None:
     for n in range(3):
         store.add_dead_task("twice", {"n": n}, attempts=n)
         store.add_dead_task(f"other-{n}")
     found = store.find_dead_task("twice")
-    expect(found is not None and found.context == {"n": 2}, f"find gave {found!r}")
+    expect(found is not None and found.context == {"n": 2}, f"find returned {found!r}")
 
 
 @case("L0-DEAD-014", "list shows every record of an id, in order", "D26, D16", "duplicates=kept")
@@ -239,17 +239,17 @@ def any_context(context: Context, store: Store) -> None:
 
 
 @case(
-    "L0-DEAD-021", "a context that cannot be stored is refused; the store stays usable", "D25, D10"
+    "L0-DEAD-021", "a context that cannot be stored is rejected; the store stays usable", "D25, D10"
 )
 def unstorable_context(store: Store) -> None:
     store.add_dead_task("before")
-    error = refused(lambda: store.add_dead_task("bad", {"deep": [Opaque()]}))
+    error = rejected(lambda: store.add_dead_task("bad", {"deep": [Opaque()]}))
     store.add_dead_task("after")
     ids = store.dead_ids()
     if error is not None:
-        expect_ids("dead tasks after the refusal", ids, ["before", "after"])
-        expect(error.definite is not False, "a refusal says that it may have happened")
-    expect("before" in ids and "after" in ids, f"a neighbour of the refused record is lost: {ids}")
+        expect_ids("dead tasks after the rejection", ids, ["before", "after"])
+        expect(error.definite is not False, "a rejection says that it may have happened")
+    expect("before" in ids and "after" in ids, f"a neighbour of the rejected record is lost: {ids}")
 
 
 @case("L0-DEAD-022", "removing from one list touches nothing in the other", "D2, U3", "caller_ids")

@@ -13,7 +13,7 @@ from lychgate_conformance.cases.support.delivery import (
 from lychgate_conformance.harness.assertions import expect, expect_equal
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.harness.delivery_queue import Queue
+from lychgate_conformance.harness.delivery_queue import OpenQueue
 
 case = CaseGroup("", profile="delivery")
 
@@ -21,7 +21,7 @@ ANY_BYTES = bytes(range(256)) + b"\r\n\0" + b"\xff" * 7
 
 
 @case("L0-QPUT-001", "payloads of any bytes come back as they were", "L1, L2")
-def payloads(queue: Queue) -> None:
+def payloads(queue: OpenQueue) -> None:
     sent = [ANY_BYTES, b"\0", b"{}\n", b"\x80" * 33, ANY_BYTES * 100]
     seqs = [queue.put(payload) for payload in sent]
     expect_equal("the payloads shown", [it.payload for it in queue.items()], sent)
@@ -31,13 +31,13 @@ def payloads(queue: Queue) -> None:
 
 
 @case("L0-QPUT-002", "a new queue is empty", "L1, L15")
-def empty(queue: Queue) -> None:
+def empty(queue: OpenQueue) -> None:
     expect_equal("items", queue.items(), [])
     expect_equal("claim", queue.claim(), None)
 
 
 @case("L0-QPUT-003", "numbers rise and are not given again when items are done", "L7")
-def numbers_rise(queue: Queue) -> None:
+def numbers_rise(queue: OpenQueue) -> None:
     given: list[int] = []
     for n in range(12):
         given.append(queue.put(b"%d" % n))
@@ -47,7 +47,7 @@ def numbers_rise(queue: Queue) -> None:
 
 
 @case("L0-QPUT-004", "items are numbered one by one", "L6", "dense_numbers")
-def numbers_are_dense(queue: Queue) -> None:
+def numbers_are_dense(queue: OpenQueue) -> None:
     first = queue.put(b"first")
     claimed = queue.take()
     queue.ack(claimed.seq, claimed.receipt)
@@ -55,15 +55,15 @@ def numbers_are_dense(queue: Queue) -> None:
 
 
 @case("L0-QPUT-005", "its files are in its directory and nowhere else", "L10", "uses_path")
-def files(context: Context, queue: Queue) -> None:
+def files(context: Context, queue: OpenQueue) -> None:
     queue.put(b"x")
     there = sorted(it.name for it in context.root.iterdir())
-    expect_equal("what stands beside it", there, [context.path.name])
+    expect_equal("what is next to it", there, [context.path.name])
     expect(any(context.path.iterdir()), "its directory is empty, and it holds an item")
 
 
 @case("L0-QPUT-006", "the same payload twice is two items", "L1")
-def twice(queue: Queue) -> None:
+def twice(queue: OpenQueue) -> None:
     first, second = queue.put(b"same"), queue.put(b"same")
     expect(first != second, f"both have the number {first}")
     claimed = queue.take()
@@ -85,7 +85,7 @@ def two_queues(context: Context) -> None:
 
 
 @case("L0-QCLAIM-001", "an item is claimed once while its lease lasts", "L1, L5")
-def leased(queue: Queue) -> None:
+def leased(queue: OpenQueue) -> None:
     queue.put(b"x")
     queue.take(queue.short_ms)
     expect_equal("a second claim", queue.claim(), None)
@@ -95,13 +95,13 @@ def leased(queue: Queue) -> None:
 @case(
     "L0-QCLAIM-002", "items are claimed in the order of their numbers", "L1", "claim_order=number"
 )
-def in_order(queue: Queue) -> None:
+def in_order(queue: OpenQueue) -> None:
     seqs = put_some(queue, 15)
     expect_equal("the order", [queue.take().seq for _ in seqs], seqs)
 
 
 @case("L0-QCLAIM-003", "an item whose lease has run out is claimed again", "L5")
-def runs_out(queue: Queue) -> None:
+def runs_out(queue: OpenQueue) -> None:
     seq = queue.put(b"x")
     queue.take(queue.short_ms)
     queue.pass_time(queue.short_ms)
@@ -111,7 +111,7 @@ def runs_out(queue: Queue) -> None:
 
 
 @case("L0-QCLAIM-004", "each claim has a receipt of its own", "L5", "receipts")
-def receipts_differ(queue: Queue) -> None:
+def receipts_differ(queue: OpenQueue) -> None:
     claimed = put_and_take(queue)
     seen = [claimed.receipt]
     for _ in range(4):
@@ -122,7 +122,7 @@ def receipts_differ(queue: Queue) -> None:
 
 @case("L0-QCLAIM-005", "an item that was given back comes before later ones",
       "L1", "claim_order=number")  # fmt: skip
-def back_in_order(queue: Queue) -> None:
+def back_in_order(queue: OpenQueue) -> None:
     seqs = put_some(queue, 3)
     first, second = queue.take(), queue.take()
     expect_equal("retry", queue.retry(second.seq, second.receipt), "OK")
@@ -131,7 +131,7 @@ def back_in_order(queue: Queue) -> None:
 
 
 @case("L0-QCLAIM-006", "a claim tells when its lease ends", "L5, L15")
-def lease_ends(queue: Queue) -> None:
+def lease_ends(queue: OpenQueue) -> None:
     queue.put(b"x")
     before = queue.now_ms
     claimed = queue.take(90_000)
@@ -141,7 +141,7 @@ def lease_ends(queue: Queue) -> None:
 
 
 @case("L0-QCLAIM-007", "an item is not claimed before its delay is over", "L1, L15")
-def delayed(queue: Queue) -> None:
+def delayed(queue: OpenQueue) -> None:
     seq = queue.put(b"x")
     claimed = queue.take()
     expect_equal("retry", queue.retry(seq, claimed.receipt, queue.short_ms), "OK")
@@ -152,7 +152,7 @@ def delayed(queue: Queue) -> None:
 
 
 @case("L0-QCLAIM-008", "claims are counted, item by item", "L5, L7")
-def counted(queue: Queue) -> None:
+def counted(queue: OpenQueue) -> None:
     queue.put(b"x")
     expect_equal("attempts before", only(queue).attempts, 0)
     claimed = queue.take()
@@ -162,7 +162,7 @@ def counted(queue: Queue) -> None:
 
 
 @case("L0-QCLAIM-009", "looking at the items changes nothing", "L1")
-def looking(queue: Queue) -> None:
+def looking(queue: OpenQueue) -> None:
     put_some(queue, 3)
     queue.take()
     before = queue.items()
@@ -172,7 +172,7 @@ def looking(queue: Queue) -> None:
 
 
 @case("L0-QCLAIM-010", "nothing is claimed of what is leased, delayed or set aside", "L1, L8")
-def nothing_left(queue: Queue) -> None:
+def nothing_left(queue: OpenQueue) -> None:
     put_some(queue, 3)
     queue.take()
     second, third = queue.take(), queue.take()
@@ -187,7 +187,7 @@ def nothing_left(queue: Queue) -> None:
 
 
 @case("L0-QEND-001", "an item that was acked is gone", "L1")
-def acked(queue: Queue) -> None:
+def acked(queue: OpenQueue) -> None:
     queue.put(b"one")
     claimed = put_and_take(queue, b"two", lease_ms=queue.short_ms)
     expect_equal("ack", queue.ack(claimed.seq, claimed.receipt), "OK")
@@ -199,7 +199,7 @@ def acked(queue: Queue) -> None:
 
 
 @case("L0-QEND-002", "acking twice is answered with ALREADY_DONE", "L1, L15")
-def acked_twice(queue: Queue) -> None:
+def acked_twice(queue: OpenQueue) -> None:
     claimed = put_and_take(queue)
     expect_equal("ack", queue.ack(claimed.seq, claimed.receipt), "OK")
     expect_equal("ack again", queue.ack(claimed.seq, claimed.receipt), "ALREADY_DONE")
@@ -209,7 +209,7 @@ def acked_twice(queue: Queue) -> None:
 
 
 @case("L0-QEND-003", "an item that is given back keeps its payload", "L1, L7")
-def given_back(queue: Queue) -> None:
+def given_back(queue: OpenQueue) -> None:
     claimed = put_and_take(queue, ANY_BYTES)
     expect_equal("retry", queue.retry(claimed.seq, claimed.receipt), "OK")
     expect_equal("its state", only(queue).state, "available")
@@ -217,7 +217,7 @@ def given_back(queue: Queue) -> None:
 
 
 @case("L0-QEND-004", "an item set aside keeps its payload and the reason", "L1, L8")
-def set_aside(queue: Queue) -> None:
+def set_aside(queue: OpenQueue) -> None:
     seq = queue.put(ANY_BYTES)
     claimed = queue.take(queue.short_ms)
     said = queue.quarantine(seq, "no such address", claimed.receipt)
@@ -229,7 +229,7 @@ def set_aside(queue: Queue) -> None:
 
 
 @case("L0-QEND-005", "a second quarantine is answered so, and the first reason stays", "L8")
-def first_reason(queue: Queue) -> None:
+def first_reason(queue: OpenQueue) -> None:
     claimed = put_and_take(queue)
     queue.quarantine(claimed.seq, "first", claimed.receipt)
     said = queue.quarantine(claimed.seq, "second", claimed.receipt)
@@ -238,7 +238,7 @@ def first_reason(queue: Queue) -> None:
 
 
 @case("L0-QEND-006", "what is set aside cannot be acked or given back", "L8")
-def quarantine_is_no_ack(queue: Queue) -> None:
+def quarantine_is_no_ack(queue: OpenQueue) -> None:
     claimed = put_and_take(queue)
     queue.quarantine(claimed.seq, "no", claimed.receipt)
     expect_equal("ack", queue.ack(claimed.seq, claimed.receipt), "ALREADY_DONE")
@@ -248,7 +248,7 @@ def quarantine_is_no_ack(queue: Queue) -> None:
 
 @case("L0-QEND-007", "a late consumer with an old receipt changes nothing and is told",
       "L5", "receipts")  # fmt: skip
-def late_consumer(queue: Queue) -> None:
+def late_consumer(queue: OpenQueue) -> None:
     late = put_and_take(queue, lease_ms=queue.short_ms)
     queue.pass_time(queue.short_ms)
     new = queue.take()
@@ -261,7 +261,7 @@ def late_consumer(queue: Queue) -> None:
 
 
 @case("L0-QEND-008", "the first consumer may finish after its lease has run out", "L5")
-def late_and_alone(queue: Queue) -> None:
+def late_and_alone(queue: OpenQueue) -> None:
     for n, end in enumerate(("ack", "retry", "quarantine")):
         claimed = put_and_take(queue, b"%d" % n, lease_ms=queue.short_ms)
         queue.pass_time(queue.short_ms)
@@ -274,7 +274,7 @@ def late_and_alone(queue: Queue) -> None:
 
 
 @case("L0-QEND-009", "what nobody has claimed cannot be ended", "L1, L15")
-def not_claimed(queue: Queue) -> None:
+def not_claimed(queue: OpenQueue) -> None:
     seq = queue.put(b"x")
     said = {queue.ack(seq), queue.retry(seq), queue.quarantine(seq, "no")}
     expect_equal("the results", sorted(said), ["NOT_CLAIMED"])
@@ -282,14 +282,14 @@ def not_claimed(queue: Queue) -> None:
 
 
 @case("L0-QEND-010", "a number that was never given is not found", "L15")
-def not_found(queue: Queue) -> None:
+def not_found(queue: OpenQueue) -> None:
     seq = queue.put(b"x")
     said = {queue.ack(seq + 7), queue.retry(seq + 7), queue.quarantine(seq + 7, "no")}
     expect_equal("the results", sorted(said), ["NOT_FOUND"])
 
 
 @case("L0-QEND-011", "a reason may be any text", "L8")
-def any_reason(queue: Queue) -> None:
+def any_reason(queue: OpenQueue) -> None:
     reasons = ["", "two\nlines", "caf\u00e9 \U0001f4ee", '{"code": 550}']
     for reason in reasons:
         claimed = put_and_take(queue, reason.encode())
@@ -298,7 +298,7 @@ def any_reason(queue: Queue) -> None:
 
 
 @case("L0-QEND-012", "an end without a receipt ends what is claimed", "L5")
-def no_receipt(queue: Queue) -> None:
+def no_receipt(queue: OpenQueue) -> None:
     seqs = put_some(queue, 3)
     for _ in seqs:
         queue.take()
@@ -312,7 +312,7 @@ def no_receipt(queue: Queue) -> None:
 
 
 @case("L0-QSEQ-001", "random calls on a queue give what the contract says", "L1, L5, L7, L8")
-def random_calls(context: Context, queue: Queue) -> None:
+def random_calls(context: Context, queue: OpenQueue) -> None:
     consumer = Consumer(context)
     for _ in range(250):
         consumer.work(queue, 1)
@@ -323,7 +323,7 @@ def random_calls(context: Context, queue: Queue) -> None:
 
 
 @case("L0-QSEQ-002", "random calls on a queue that is closed and opened", "L4, L5, L7, L8")
-def random_reopenings(context: Context, queue: Queue) -> None:
+def random_reopenings(context: Context, queue: OpenQueue) -> None:
     consumer = Consumer(context)
     for _ in range(10):
         consumer.work(queue, 12)

@@ -3,7 +3,7 @@
 The scripts of `L2-QCUT` and `L3-QCRASH` are recorded and every crash state is looked at; `L2-QHIT`
 kills for real, once at each call. Compaction comes with limits that a few items fill.
 
-Level 4: an error may say that it may have happened; the queue may then refuse everything until it
+Level 4: an error may say that it may have happened; the queue may then reject everything until it
 is opened anew (L11). What it answers after that has to be explained by what it answered before.
 """
 

@@ -13,10 +13,10 @@ from lychgate_conformance.cases.support.delivery import (
     put_some,
     standing,
 )
-from lychgate_conformance.harness.assertions import expect, expect_equal, refused
+from lychgate_conformance.harness.assertions import expect, expect_equal, rejected
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.harness.delivery_queue import Queue
+from lychgate_conformance.harness.delivery_queue import OpenQueue
 
 case = CaseGroup("", profile="delivery")
 
@@ -30,7 +30,7 @@ SMALL: dict[str, Any] = {
 REASON_BYTES_MAX = 4096
 
 
-@case("L0-QROOM-001", "over the limit of items an enqueue is refused", "L6", "limits")
+@case("L0-QROOM-001", "over the limit of items an enqueue is rejected", "L6", "limits")
 def too_many(context: Context) -> None:
     queue = context.open_queue(items_max=3)
     seqs = put_some(queue, 3)
@@ -41,10 +41,10 @@ def too_many(context: Context) -> None:
     seq = queue.put(b"fifth")
     expect(seq > max(seqs), f"the next item has the number {seq}")
     if context.claims.dense_numbers:
-        expect_equal("the next number: a refusal uses none", seq, max(seqs) + 1)
+        expect_equal("the next number: a rejection uses none", seq, max(seqs) + 1)
 
 
-@case("L0-QROOM-002", "a payload over its limit is refused, and takes no room", "L6", "limits")
+@case("L0-QROOM-002", "a payload over its limit is rejected, and takes no room", "L6", "limits")
 def too_large(context: Context) -> None:
     queue = context.open_queue(payload_bytes_max=100)
     first = queue.put(b"x" * 100)
@@ -52,10 +52,10 @@ def too_large(context: Context) -> None:
     expect_equal("the item", only(queue).seq, first)
     second = queue.put(b"y")
     if context.claims.dense_numbers:
-        expect_equal("the next number: a refusal uses none", second, first + 1)
+        expect_equal("the next number: a rejection uses none", second, first + 1)
 
 
-@case("L0-QROOM-003", "a reason over its budget is cut, not refused", "L8", "limits")
+@case("L0-QROOM-003", "a reason over its budget is cut, not rejected", "L8", "limits")
 def long_reason(context: Context) -> None:
     queue = context.open_queue(payload_bytes_max=100)
     for text in ("r" * 500, "é" * 99):
@@ -101,7 +101,7 @@ def retries_are_reclaimed(context: Context) -> None:
     expect(size < 40_000, f"two items are there, and {size} bytes of its files")
 
 
-def fill(queue: Queue, size: int) -> list[int]:
+def fill(queue: OpenQueue, size: int) -> list[int]:
     """Enqueue until it is full."""
     seqs: list[int] = []
     while isinstance(seq := queue.enqueue(bytes(size)), int) and len(seqs) < 1000:
@@ -152,7 +152,7 @@ def goes_on(context: Context) -> None:
     seqs = fill(queue, 100)
     before = standing(queue)
     expect_equal("an enqueue", queue.enqueue(bytes(100)), "FULL")
-    expect(standing(queue) == before, "a refused enqueue has changed the queue")
+    expect(standing(queue) == before, "a rejected enqueue has changed the queue")
     for seq in seqs:
         claimed = queue.take()
         expect_equal(f"ack of item {seq}", queue.ack(claimed.seq, claimed.receipt), "OK")
@@ -160,14 +160,14 @@ def goes_on(context: Context) -> None:
     expect(queue.put(bytes(100)) > max(seqs), "a number is given a second time")
 
 
-@case("L0-QROOM-009", "limits that are too small for what is there are refused", "L12", "limits")
+@case("L0-QROOM-009", "limits that are too small for what is there are rejected", "L12", "limits")
 def smaller_limits(context: Context) -> None:
     queue = context.open_queue(**SMALL)
     seqs = fill(queue, 100)
     before = standing(queue)
     queue.close()
     less = {**SMALL, "segments_max": 1, "segment_bytes": 400}
-    error = refused(lambda: context.open_queue(**less))
+    error = rejected(lambda: context.open_queue(**less))
     expect(error is not None, f"{len(seqs)} items were opened under limits that cannot hold them")
-    expect(error is not None and error.definite is not False, f"the refusal: {error}")
-    expect(standing(context.open_queue(**SMALL)) == before, "the refused opening changed the queue")
+    expect(error is not None and error.definite is not False, f"the rejection: {error}")
+    expect(standing(context.open_queue(**SMALL)) == before, "the rejected open changed the queue")

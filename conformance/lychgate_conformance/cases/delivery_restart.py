@@ -13,10 +13,10 @@ from lychgate_conformance.cases.support.delivery import (
     standing,
 )
 from lychgate_conformance.cases.support.processes import kill_within
-from lychgate_conformance.harness.assertions import expect, expect_equal, refused
+from lychgate_conformance.harness.assertions import expect, expect_equal, rejected
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context, ProcessWorker
-from lychgate_conformance.harness.delivery_queue import BEGIN_MS, LEASE_MS, Queue
+from lychgate_conformance.harness.delivery_queue import BEGIN_MS, LEASE_MS, OpenQueue
 from lychgate_conformance.verdict import Failed, NotClaimed
 
 case = CaseGroup("", profile="delivery")
@@ -24,7 +24,7 @@ restart_case = CaseGroup("survives_restart", profile="delivery")
 kill_case = CaseGroup("survives_process_kill", profile="delivery")
 
 
-def of_every_kind(queue: Queue) -> None:
+def of_every_kind(queue: OpenQueue) -> None:
     """Items that wait, are leased, delayed, set aside and acked."""
     for n in range(6):
         queue.put(b"%d" % n * (n + 1))
@@ -151,7 +151,7 @@ def many_processes(context: Context) -> None:
 
 
 @case("L1-QOPEN-009", "recovery in place changes nothing and expires no claim", "L11")
-def recover_in_place(queue: Queue) -> None:
+def recover_in_place(queue: OpenQueue) -> None:
     if not queue.offers("recover"):
         raise NotClaimed("the queue has no recover()")
     of_every_kind(queue)
@@ -166,11 +166,11 @@ def recover_in_place(queue: Queue) -> None:
 
 
 def locked_out(worker: ProcessWorker | Context) -> None:
-    """An opening that has to be refused, and in the right words."""
-    if (error := refused(worker.open_queue)) is None:
+    """An opening that has to be rejected, and in the right words."""
+    if (error := rejected(worker.open_queue)) is None:
         raise Failed("a second instance was let into the directory")
     expect_equal("the error of a second opening", error.code, "locked")
-    expect(error.definite is not False, "the refusal says that something may have happened")
+    expect(error.definite is not False, "the rejection says that something may have happened")
 
 
 @case("L1-QLOCK-001", "a second process is locked out, and the first goes on", "L3", "exclusive")
@@ -183,7 +183,7 @@ def second_process(context: Context) -> None:
 
 
 @case("L1-QLOCK-002", "a second opening in one process is locked out", "L3", "exclusive")
-def second_opening(context: Context, queue: Queue) -> None:
+def second_opening(context: Context, queue: OpenQueue) -> None:
     queue.put(b"x")
     locked_out(context)
     expect_equal("what is claimed", queue.take().payload, b"x")
@@ -210,7 +210,7 @@ def at_once(context: Context) -> None:
             worker.open_queue(context.root / f"elsewhere-{worker.process.pid}-{attempt}")
         for worker in workers:
             worker.begin_queue(path)
-        errors = [refused(worker.end_open) for worker in workers]
+        errors = [rejected(worker.end_open) for worker in workers]
         for error in filter(None, errors):
             expect_equal("the error of those that did not", error.code, "locked")
         expect_equal("how many got in", errors.count(None), 1)

@@ -63,7 +63,7 @@ FAULTS.add("L4-TASK-001", "a call fails while tasks are added and removed one by
 FAULTS.add("L4-TASK-002", "a call fails while tasks are batched, synced and closed",
            "D2, W3, W9, F2", faults, "open task:a task:b sync done:a close open pending", working,
            BATCH_S)
-FAULTS.add("L4-MOVE-001", "a call fails while a task moves to the dead ones", "U3, F2", faults,
+FAULTS.add("L4-MOVE-001", "a call fails while a task is dead-lettered", "U3, F2", faults,
            "open dead:a done:a", working, before="open task:a task:b exit")
 FAULTS.add("L4-STAY-001", "a call fails from one moment on while dead tasks come and go",
            "D10, D19, F2", faults, "open dead:a dead:b drop:a dead:c", _staying)

@@ -16,7 +16,7 @@ from lychgate_conformance.cases.support.disk_files import (
     the_wal_file,
 )
 from lychgate_conformance.cases.tasks import YEAR_9999
-from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids, refused
+from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids, rejected
 from lychgate_conformance.harness.case import BATCH_S, CaseGroup
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.store import PREFIX, Store
@@ -140,15 +140,15 @@ reopen_case.add("L0-FILE-007", "prefixes of other scripts keep apart", "D7", apa
 # fmt: on
 
 
-@case("L0-FILE-008", "a prefix that cannot begin a file name is refused", "D7")
+@case("L0-FILE-008", "a prefix that cannot begin a file name is rejected", "D7")
 def bad_prefixes_are_refused(context: Context) -> None:
     for prefix in ("a/b-", "/", "../up-", "nul\0-"):
-        error = refused(partial(context.open, prefix=prefix))
+        error = rejected(partial(context.open, prefix=prefix))
         expect(error is not None, f"the prefix {prefix!a} is accepted")
     left = sorted(
         str(it.relative_to(context.root)) for it in context.root.rglob("*") if it.is_file()
     )
-    expect_equal("files after the refusals", left, [])
+    expect_equal("files after the rejections", left, [])
 
 
 @reopen_case("L0-FILE-009", "missing directories on the way are made", "D22, D9")

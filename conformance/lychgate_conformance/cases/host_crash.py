@@ -30,7 +30,7 @@ TASKS.add("L3-WAL-002", "host crash while tasks are batched: what sync and close
           "D2, W3, W9", host_crashes, "open task:a task:b sync done:a task:c close", BATCH_S)
 TASKS.add("L3-WAL-003", "host crash while a task is written again", "W12, U2", host_crashes,
           "open task:a task:b task:a done:b task:a")
-TASKS.add("L3-HANDOFF-001", "host crash while a task moves to the dead ones", "U3, D17",
+TASKS.add("L3-HANDOFF-001", "host crash while a task is dead-lettered", "U3, D17",
           host_crashes, "open task:a task:b dead:a done:a")
 TASKS.add("L3-HANDOFF-002", "host crash while a dead task is retried", "U4, D2, W3", host_crashes,
           "open dead:a dead:b task:again sync drop:a", BATCH_S)

@@ -141,7 +141,7 @@ def look_and_judge(context: Context, history: History) -> None:
 
 
 def handoff(store: Store, count: int) -> list[Call]:
-    """A queue that gives tasks up: into the dead tasks first, then out of the waiting ones (U3)."""
+    """Dead-letters tasks: into the dead tasks first, then out of the waiting ones (U3)."""
     calls = []
     error = ErrorText("gave up")
     for n in range(count):
@@ -154,7 +154,7 @@ def handoff(store: Store, count: int) -> list[Call]:
 
 @case(
     "L1-KILL-007",
-    "killed while giving tasks up: every task waits or is dead",
+    "killed while dead-lettering tasks: every task waits or is dead",
     "U3, D17",
     "caller_ids",
 )
@@ -176,7 +176,7 @@ def killed_in_handoff(context: Context) -> None:
 
 @case(
     "L1-KILL-008",
-    "killed while bringing dead tasks back: every task waits or is dead",
+    "killed while requeueing dead tasks: every task waits or is dead",
     "U4, D17",
     "caller_ids",
 )

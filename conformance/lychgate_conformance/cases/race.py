@@ -216,7 +216,7 @@ def expect_time_out(call: Call, reply: Json) -> None:
         )
         expect(error.definite is not False, f"the time-out of {call.method} is not definite")
     else:
-        expect(False, f"{call.method} gave {value!r} while another held the lock")
+        expect(False, f"{call.method} returned {value!r} while another held the lock")
 
 
 @lock_case(

@@ -67,7 +67,7 @@ def run_sequence(context: Context, count: int, objects: int, reopen: float) -> N
 
 
 # fmt: off
-case.add("L0-SEQ-001", "a random sequence of calls gives what the contract says",
+case.add("L0-SEQ-001", "a random sequence of calls returns what the contract says",
          "D2, D12, D16, D26, W7", run_sequence, 300, objects=1, reopen=0.0)
 case.add("L0-SEQ-002", "so it does when the store is closed and opened on the way",
          "D2, D17, W2, W7", run_sequence, 250, objects=1, reopen=0.1, needs="survives_restart")

@@ -10,7 +10,7 @@ from lychgate_conformance.harness.assertions import (
     expect_equal,
     expect_ids,
     expect_tasks,
-    refused,
+    rejected,
 )
 from lychgate_conformance.harness.case import BATCH_S, CaseGroup
 from lychgate_conformance.harness.context import Context
@@ -49,7 +49,7 @@ def add_gives_an_id(store: Store) -> None:
 
 @case("L0-ADD-002", "a task added with an id keeps that id", "D2", "caller_ids")
 def add_keeps_the_callers_id(store: Store) -> None:
-    expect_equal("the id that add_task gave", store.add_task([1], task_id="job-1"), "job-1")
+    expect_equal("the id that add_task returned", store.add_task([1], task_id="job-1"), "job-1")
     expect_ids("pending tasks", store.pending_ids(), ["job-1"])
 
 
@@ -98,15 +98,15 @@ def json_values_come_back(context: Context, store: Store) -> None:
     expect_tasks(store, added, context.claims.exact_numbers)
 
 
-@case("L0-ADD-008", "a task that cannot be stored is refused and leaves nothing", "D25")
+@case("L0-ADD-008", "a task that cannot be stored is rejected and leaves nothing", "D25")
 def unstorable_task_is_refused(store: Store) -> None:
     before = store.add_task("before")
-    error = refused(lambda: store.add_task({"deep": [Opaque()]}))
+    error = rejected(lambda: store.add_task({"deep": [Opaque()]}))
     if error is not None:
-        expect_ids("pending tasks after the refusal", store.pending_ids(), [before])
-        expect(error.definite is not False, "a refusal says that it may have happened")
+        expect_ids("pending tasks after the rejection", store.pending_ids(), [before])
+        expect(error.definite is not False, "a rejection says that it may have happened")
     after = store.add_task("after")
-    expect(after in store.pending_ids(), "a task added after the refusal does not wait")
+    expect(after in store.pending_ids(), "a task added after the rejection does not wait")
 
 
 @case("L0-ADD-009", "what the caller does to a task after adding it changes nothing", "W8")
@@ -145,7 +145,7 @@ def asking_twice_changes_nothing(store: Store) -> None:
         store.add_task(n, publish_at=YEAR_9999 if n % 2 else None)
     first = sorted(store.pending_tasks(), key=lambda it: it.task_id)
     second = sorted(store.pending_tasks(), key=lambda it: it.task_id)
-    expect(first == second, "pending_tasks gave something else the second time")
+    expect(first == second, "pending_tasks returned something else the second time")
 
 
 @case(
@@ -274,13 +274,13 @@ def files_shrink(context: Context, store: Store) -> None:
     expect(size < 40_000_000, f"after 72 MB of traffic there are {size // 1_000_000} MB in files")
 
 
-@case("L0-OPT-001", "tick gives the next time it is due, or nothing", "D1, D2")
+@case("L0-OPT-001", "tick returns the next time it is due, or nothing", "D1, D2")
 def tick_gives_a_time(store: Store) -> None:
     task_id = store.add_task("t")
     now = time.time()
     due = store.optional("tick", now)
     kind = due is None or (isinstance(due, (int, float)) and not isinstance(due, bool))
-    expect(kind, f"tick gave {due!r}")
+    expect(kind, f"tick returned {due!r}")
     store.optional("tick", now + 3600.0)
     expect_ids("pending tasks after tick", store.pending_ids(), [task_id])
 
@@ -300,7 +300,7 @@ def stats_are_counts(store: Store) -> None:
     store.add_task("t")
     store.remove_task("unknown")
     first = store.optional("stats")
-    expect(isinstance(first, dict), f"stats gave {first!r}")
+    expect(isinstance(first, dict), f"stats returned {first!r}")
     assert isinstance(first, Mapping)
     for name, count in first.items():
         whole = isinstance(count, int) and not isinstance(count, bool) and count >= 0

@@ -1,7 +1,7 @@
 """Level 0: text of any kind, and 16 MB of it.
 
-D25 lets a backend refuse what it cannot store, before it acknowledges. One that claims `any_text`
-stores it; any other may refuse, but what it accepted it has to give back.
+D25 lets a backend reject what it cannot store, before it acknowledges. One that claims `any_text`
+stores it; any other may reject, but what it accepted it has to give back.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ T = TypeVar("T")
 
 
 def accepted(context: Context, what: str, call: Callable[[], T]) -> list[T]:
-    """What a call gave, or nothing when it was refused; refusing breaks the claim `any_text`."""
+    """What a call returned, or nothing if it was rejected, which breaks the claim `any_text`."""
     try:
         return [call()]
     except CallError as error:
         if context.claims.any_text:
-            raise Failed(f"{what} is refused, and any_text is claimed: {error}") from error
+            raise Failed(f"{what} is rejected, and any_text is claimed: {error}") from error
         return []
 
 

@@ -5,8 +5,8 @@
     file_states    lists the states of one file, for models that order nothing
     ordered, ordered_sets   do the same for models that order things
     enumerate, bounded, state_sets   combine them: all crash states, or a sample within bounds
-    crash state          is one crash state: it can be compared, mounted and written out
-    machine        simulates the disk and the processes that use it
+    state          is one crash state: it can be compared, mounted and written out
+    paths          finds the inodes of a disk by their paths
 
 The rules are those of docs/crash-handbook.md. Nothing here knows the engine, so recordings of any
 program can be used.

@@ -1,7 +1,7 @@
 """Every crash state that a crash may leave after the first `upto` micro-ops of a recorded run.
 
 Rules of this file
-  * Nothing is cut silently. Where a set would be larger than `Limits.images_max`, it is replaced by
+  * Nothing is cut silently. Where a set would be larger than `Limits.states_max`, it is replaced by
     all prefixes, all 1- and 2-omissions, all 1- and 2-inclusions and a seeded sample (`bounded`),
     and `partial` says so. `choices` counts the legal choices before deduplication.
   * With a torn last write in several files that are read together, `Limits.torn_files_max` of them

@@ -81,8 +81,8 @@ def expect_tasks(store: Store, wanted: Mapping[str, object], exact: bool = True)
         expect_value("a task", it.task, wanted[it.task_id], exact)
 
 
-def refused(call: Callable[[], object]) -> CallError | None:
-    """The error with which a call was refused, or None when it was accepted."""
+def rejected(call: Callable[[], object]) -> CallError | None:
+    """The error with which a call was rejected, or None when it was accepted."""
     try:
         call()
     except CallError as error:

@@ -16,10 +16,10 @@ from pathlib import Path
 
 from lychgate_conformance.claims import Claims
 from lychgate_conformance.harness.clock_behind import behind
-from lychgate_conformance.harness.delivery_queue import BEGIN_MS, Queue
+from lychgate_conformance.harness.delivery_queue import BEGIN_MS, OpenQueue
 from lychgate_conformance.harness.store import OPTIONS, Call, Store, ok_of, open_request
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.protocol.host import Host, KillableHost, Pool, ProcessHost
+from lychgate_conformance.protocol.host import Host, HostPool, KillableHost, ProcessHost
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Inconclusive, NotClaimed, NotMeasured
 
@@ -31,7 +31,7 @@ CALL_LIMIT_S = 30.0
 """How long one call may take; longer is inconclusive."""
 
 
-class Clock:
+class CaseClock:
     """The time that a case has."""
 
     def __init__(
@@ -56,10 +56,10 @@ class Clock:
         return min(left, self._call_limit_s)
 
 
-class Worker:
+class CaseWorker:
     """Somebody who holds backend objects: the shared host, or a process of its own."""
 
-    def __init__(self, host: Host, clock: Clock, path: Path, target: Target) -> None:
+    def __init__(self, host: Host, clock: CaseClock, path: Path, target: Target) -> None:
         self.host = host
         self.methods = target.methods
         self.clock = clock
@@ -80,11 +80,11 @@ class Worker:
 
     def open_queue(
         self, path: Path | None = None, now_ms: int = BEGIN_MS, **options: object
-    ) -> Queue:
-        """Open a delivery queue at this time of its clock. CallError("open") when it is refused."""
+    ) -> OpenQueue:
+        """Open a delivery queue at this time of its clock. CallError("open") if it is rejected."""
         request = self._queue_request(path, now_ms, **options)
         ok_of("open", self.ask(request))
-        return Queue(self, self._handles, request["options"].get("now_ms"))
+        return OpenQueue(self, self._handles, request["options"].get("now_ms"))
 
     def _queue_request(
         self, path: Path | None = None, now_ms: int = BEGIN_MS, **options: object
@@ -111,15 +111,15 @@ class Worker:
         return list(self._do("parallel", plans=[[call.request() for call in it] for it in plans]))
 
 
-class ProcessWorker(Worker):
+class ProcessWorker(CaseWorker):
     """A worker whose process is its own, and so can be killed."""
 
-    def __init__(self, host: KillableHost, clock: Clock, path: Path, target: Target) -> None:
+    def __init__(self, host: KillableHost, clock: CaseClock, path: Path, target: Target) -> None:
         super().__init__(host, clock, path, target)
         self.process = host
 
     def send(self, call: Call) -> None:
-        """Ask without waiting; `take` gives the replies in order."""
+        """Ask without waiting; `take` returns the replies in order."""
         self.process.send(call.request())
 
     def take(self) -> Json:
@@ -163,11 +163,17 @@ class ProcessWorker(Worker):
         self._do("spawn", words=list(BYSTANDER))
 
 
-class Context(Worker):
+class Context(CaseWorker):
     """All that one case works with. It is itself the worker on the shared host."""
 
     def __init__(
-        self, target: Target, host: Host, pool: Pool | None, base: str, seed: str, clock: Clock
+        self,
+        target: Target,
+        host: Host,
+        pool: HostPool | None,
+        base: str,
+        seed: str,
+        clock: CaseClock,
     ) -> None:
         self._pool = pool
         self.claims: Claims = target.claims
@@ -189,7 +195,7 @@ class Context(Worker):
         super().__init__(host, clock, self.root / "store", target)
         self._processes: list[KillableHost] = []
 
-    def reopen_queue(self, queue: Queue) -> Queue:
+    def reopen_queue(self, queue: OpenQueue) -> OpenQueue:
         """Close and open again, in the same process, at the same time of its clock."""
         now_ms = queue.now_ms
         queue.close()
@@ -201,7 +207,7 @@ class Context(Worker):
         return self.open()
 
     @property
-    def pool(self) -> Pool:
+    def pool(self) -> HostPool:
         """Gives out processes. NotMeasured when no other process can load the backend."""
         if self._pool is None:
             raise NotMeasured("no other process can import this factory: name it as module:factory")

@@ -1,4 +1,4 @@
-"""`Queue`: one opened delivery queue as a case sees it, wherever it lives (L1, L15).
+"""`OpenQueue`: one opened delivery queue as a case sees it, wherever it lives (L1, L15).
 
 The calls of the profile, with the shape of every answer checked on the way. A result that business
 brings (FULL, CLAIM_LOST) is an answer; what says that the queue cannot be used is a `CallError`.
@@ -27,7 +27,7 @@ STATES = ("available", "leased", "delayed", "quarantined")
 
 
 @dataclass(frozen=True, slots=True)
-class Claimed:
+class LeasedItem:
     """An item under a lease."""
 
     seq: int
@@ -37,7 +37,7 @@ class Claimed:
 
 
 @dataclass(frozen=True, slots=True)
-class Item:
+class ShownItem:
     """An item that is not acked, as the queue shows it."""
 
     seq: int
@@ -48,7 +48,7 @@ class Item:
     payload: bytes
 
 
-class Queue(OpenBackend):
+class OpenQueue(OpenBackend):
     """The facade of one opened queue."""
 
     def __init__(self, worker: Asked, handle: int, now_ms: int | None) -> None:
@@ -61,7 +61,7 @@ class Queue(OpenBackend):
     # --- the calls of the profile ---------------------------------------------------------------
 
     def enqueue(self, payload: bytes) -> int | str:
-        """The item's number; FULL or TOO_LARGE when it is refused."""
+        """The item's number; FULL or TOO_LARGE when it is rejected."""
         answer = self.make(self.call("enqueue", payload))
         assert isinstance(answer, (int, str))
         return answer
@@ -70,20 +70,20 @@ class Queue(OpenBackend):
         """Enqueue what has to be accepted."""
         answer = self.enqueue(payload)
         if isinstance(answer, str):
-            raise Failed(f"enqueue of {len(payload)} bytes gave {answer}")
+            raise Failed(f"enqueue of {len(payload)} bytes returned {answer}")
         return answer
 
-    def claim(self, lease_ms: int = LEASE_MS) -> Claimed | None:
+    def claim(self, lease_ms: int = LEASE_MS) -> LeasedItem | None:
         """The next item; None when there is none to be had now."""
         claimed = self.make(self.call("claim", lease_ms))
-        assert claimed is None or isinstance(claimed, Claimed)
+        assert claimed is None or isinstance(claimed, LeasedItem)
         return claimed
 
-    def take(self, lease_ms: int = LEASE_MS) -> Claimed:
+    def take(self, lease_ms: int = LEASE_MS) -> LeasedItem:
         """Claim what has to be there."""
         claimed = self.claim(lease_ms)
         if claimed is None:
-            raise Failed("claim gave EMPTY, and there is an item that can be claimed")
+            raise Failed("claim returned EMPTY, and there is an item that can be claimed")
         return claimed
 
     def ack(self, seq: int, receipt: int | None = None) -> str:
@@ -95,7 +95,7 @@ class Queue(OpenBackend):
     def quarantine(self, seq: int, reason: str, receipt: int | None = None) -> str:
         return str(self.make(self.call("quarantine", seq, receipt, reason)))
 
-    def items(self) -> list[Item]:
+    def items(self) -> list[ShownItem]:
         """Every item that is not acked."""
         found = self.make(self.call("items"))
         assert isinstance(found, list)
@@ -152,35 +152,35 @@ def result_of(call: Call, reply: Json) -> object:
 def _word(method: str, value: Json, words: tuple[str, ...]) -> str:
     result = value.get("result") if isinstance(value, dict) else None
     if result not in words:
-        raise Failed(f"{method} gave {short(decode(value))}; its results are {', '.join(words)}")
+        raise Failed(f"{method} returned {short(decode(value))}, not one of {', '.join(words)}")
     return str(result)
 
 
 def _enqueued(value: Json) -> int | str:
     result = _word("enqueue", value, ("OK", "FULL", "TOO_LARGE"))
-    return field_of("enqueue gave", value, "seq", int) if result == "OK" else result
+    return field_of("enqueue returned", value, "seq", int) if result == "OK" else result
 
 
-def _claimed(value: Json) -> Claimed | None:
+def _claimed(value: Json) -> LeasedItem | None:
     if _word("claim", value, ("OK", "EMPTY")) == "EMPTY":
         return None
-    field = partial(field_of, "claim gave", value)
+    field = partial(field_of, "claim returned", value)
     receipt, until_ms = field("receipt", int, NoneType), field("lease_until_ms", int)
-    return Claimed(field("seq", int), field("payload", bytes), receipt, until_ms)
+    return LeasedItem(field("seq", int), field("payload", bytes), receipt, until_ms)
 
 
-def items_of(value: Json) -> list[Item]:
+def items_of(value: Json) -> list[ShownItem]:
     """The items of a list on the wire. Failed when it is none."""
     if not isinstance(value, list):
-        raise Failed(f"items gave {short(decode(value))} instead of a list")
+        raise Failed(f"items returned {short(decode(value))} instead of a list")
     return [_item(it) for it in value]
 
 
-def _item(value: Json) -> Item:
+def _item(value: Json) -> ShownItem:
     state = value.get("state") if isinstance(value, dict) else None
     if state not in STATES:
         raise Failed(f"items has {short(decode(value))}; a state is one of {', '.join(STATES)}")
-    field = partial(field_of, "items gave", value)
+    field = partial(field_of, "items returned", value)
     seq, attempts, until_ms = (field(it, int) for it in ("seq", "attempts", "until_ms"))
     reason = field("reason", str, NoneType)
-    return Item(seq, str(state), attempts, until_ms, reason, field("payload", bytes))
+    return ShownItem(seq, str(state), attempts, until_ms, reason, field("payload", bytes))

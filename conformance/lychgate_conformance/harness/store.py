@@ -212,7 +212,7 @@ class Store(OpenBackend):
 
 def _id(value: Json) -> str:
     if not isinstance(value, str) or not value:
-        raise Failed(f"add_task gave {short(value)} instead of a task id")
+        raise Failed(f"add_task returned {short(value)} instead of a task id")
     return value
 
 
@@ -248,7 +248,7 @@ def _dead(value: Json) -> Dead:
 
 def _count(value: Json) -> int:
     if not isinstance(value, int) or isinstance(value, bool) or value < 0:
-        raise Failed(f"remove_dead_tasks gave {short(decode(value))} instead of a count")
+        raise Failed(f"remove_dead_tasks returned {short(decode(value))} instead of a count")
     return value
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from lychgate_conformance import claims as _claims
 from lychgate_conformance.claims import Claims
 from lychgate_conformance.harness.store import OPTIONS, open_request
-from lychgate_conformance.protocol.host import Host, KillableHost, LocalHost, Pool, ProcessHost
+from lychgate_conformance.protocol.host import Host, HostPool, KillableHost, LocalHost, ProcessHost
 from lychgate_conformance.protocol.resolve import Factory, resolve
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.protocol.stdio import StdioHost
@@ -67,10 +67,10 @@ class Target:
         assert self.spec is not None, "a target has a name to load it by, or a factory"
         return ProcessHost(self.spec)
 
-    def new_pool(self) -> Pool | None:
+    def new_pool(self) -> HostPool | None:
         """Where level 1 runs; None when no other process can load it."""
         backend = self.command or self.spec
-        return None if backend is None else Pool(backend)
+        return None if backend is None else HostPool(backend)
 
     def new_process(self, prefix: Sequence[str] = ()) -> KillableHost:
         """A process of its own, with words in front of its command."""
@@ -127,7 +127,7 @@ def load_target(
     about = _open_once(name, host, base)
     if about["faults"]:
         raise AdapterFault(
-            f"{name} gave a {about['type']} that is no backend: {about['faults'][0]}"
+            f"{name} returned a {about['type']} that is no backend: {about['faults'][0]}"
         )
     if about["strange_claims"]:
         raise AdapterFault(f"{name} declares claims that are no mapping: {about['strange_claims']}")

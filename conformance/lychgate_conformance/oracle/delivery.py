@@ -25,7 +25,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from lychgate_conformance.claims import Claims
-from lychgate_conformance.harness.delivery_queue import Claimed, Item
+from lychgate_conformance.harness.delivery_queue import LeasedItem, ShownItem
 from lychgate_conformance.oracle.tasks import Fate
 from lychgate_conformance.protocol.wire import short
 
@@ -58,7 +58,7 @@ class Entry:
 
 
 @dataclass(frozen=True, slots=True)
-class State:
+class QueueState:
     """The items in the order of their numbers, and the highest number that was ever seen."""
 
     entries: tuple[Entry, ...] = ()
@@ -76,8 +76,8 @@ class Enqueue:
 
 
 @dataclass(frozen=True, slots=True)
-class Claim:
-    """Result: `Claimed` or None."""
+class TakeLease:
+    """Result: `LeasedItem` or None."""
 
     lease_ms: int
 
@@ -95,14 +95,14 @@ class Finish:
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """Result: tuple of `Item`."""
+    """Result: tuple of `ShownItem`."""
 
 
-Operation = Enqueue | Claim | Finish | Look
+Operation = Enqueue | TakeLease | Finish | Look
 
 
 @dataclass(frozen=True, slots=True)
-class Did:
+class QueueCall:
     """One call, and when it ran by the queue's clock."""
 
     operation: Operation
@@ -114,7 +114,7 @@ class Did:
 # --- one step ---------------------------------------------------------------------------------
 
 
-def steps(state: State, did: Did, claims: Claims) -> Iterator[State]:
+def steps(state: QueueState, did: QueueCall, claims: Claims) -> Iterator[QueueState]:
     """The states that `did` can lead to; none when its result cannot be seen in `state`."""
     if did.fate is Fate.FAILED:
         yield state
@@ -124,7 +124,7 @@ def steps(state: State, did: Did, claims: Claims) -> Iterator[State]:
     match did.operation:
         case Enqueue(payload):
             yield from _enqueue(state, did, payload)
-        case Claim(lease_ms):
+        case TakeLease(lease_ms):
             yield from _claim(state, did, lease_ms, claims)
         case Finish():
             yield from _finish(state, did, did.operation, claims)
@@ -136,18 +136,20 @@ def steps(state: State, did: Did, claims: Claims) -> Iterator[State]:
                     yield found
 
 
-def _enqueue(state: State, did: Did, payload: bytes) -> Iterator[State]:
+def _enqueue(state: QueueState, did: QueueCall, payload: bytes) -> Iterator[QueueState]:
     if did.fate is Fate.MAYBE:
         yield replace(state, entries=(*state.entries, Entry(None, payload)))
-    elif isinstance(did.result, str):  # refused
+    elif isinstance(did.result, str):  # rejected
         yield state
     else:
         assert isinstance(did.result, int)
         if did.result > state.high:
-            yield State((*state.entries, Entry(did.result, payload)), did.result)
+            yield QueueState((*state.entries, Entry(did.result, payload)), did.result)
 
 
-def _claim(state: State, did: Did, lease_ms: int, claims: Claims) -> Iterator[State]:
+def _claim(
+    state: QueueState, did: QueueCall, lease_ms: int, claims: Claims
+) -> Iterator[QueueState]:
     when = did.when
     until = when[0] + lease_ms, when[1] + lease_ms
     claimed = did.result
@@ -160,7 +162,7 @@ def _claim(state: State, did: Did, lease_ms: int, claims: Claims) -> Iterator[St
             if entry.may_be_claimed(when):
                 yield _with(state, place, _leased(entry, UNKNOWN, until))
         else:
-            assert isinstance(claimed, Claimed)
+            assert isinstance(claimed, LeasedItem)
             same = entry.payload == claimed.payload and _is_number(entry, claimed.seq, state)
             if same and entry.may_be_claimed(when) and until[0] <= claimed.until_ms <= until[1]:
                 after = _leased(entry, claimed.receipt, (claimed.until_ms, claimed.until_ms))
@@ -173,7 +175,9 @@ def _leased(entry: Entry, receipt: int | None, until: Span) -> Entry:
     return replace(entry, attempts=entry.attempts + 1, claimed=True, receipt=receipt, free=until)
 
 
-def _finish(state: State, did: Did, said: Finish, claims: Claims) -> Iterator[State]:
+def _finish(
+    state: QueueState, did: QueueCall, said: Finish, claims: Claims
+) -> Iterator[QueueState]:
     place = next((n for n, it in enumerate(state.entries) if it.seq == said.seq), None)
     entry = None if place is None else state.entries[place]
     allowed = verdicts(state, entry, said, claims)
@@ -194,7 +198,9 @@ def _finish(state: State, did: Did, said: Finish, claims: Claims) -> Iterator[St
         yield _with(state, place, replace(entry, claimed=False, reason=said.reason))
 
 
-def verdicts(state: State, entry: Entry | None, said: Finish, claims: Claims) -> tuple[str, ...]:
+def verdicts(
+    state: QueueState, entry: Entry | None, said: Finish, claims: Claims
+) -> tuple[str, ...]:
     """The results that a consumer may get for what it says of an item."""
     if entry is None:
         return ("ALREADY_DONE",) if 0 < said.seq <= state.high else ("NOT_FOUND",)
@@ -208,19 +214,19 @@ def verdicts(state: State, entry: Entry | None, said: Finish, claims: Claims) ->
     return ("OK", "CLAIM_LOST") if entry.receipt == UNKNOWN else ("CLAIM_LOST",)
 
 
-def _with(state: State, place: int, entry: Entry) -> State:
+def _with(state: QueueState, place: int, entry: Entry) -> QueueState:
     entries = (*state.entries[:place], entry, *state.entries[place + 1 :])
-    return State(entries, max(state.high, entry.seq or 0))
+    return QueueState(entries, max(state.high, entry.seq or 0))
 
 
-def _is_number(entry: Entry, seq: int, state: State) -> bool:
+def _is_number(entry: Entry, seq: int, state: QueueState) -> bool:
     return seq > state.high if entry.seq is None else seq == entry.seq
 
 
 # --- looking ----------------------------------------------------------------------------------
 
 
-def matched(state: State, seen: tuple[Item, ...], when: Span) -> State | None:
+def matched(state: QueueState, seen: tuple[ShownItem, ...], when: Span) -> QueueState | None:
     """The state with the numbers that a look has told; None when it shows something else."""
     if len(seen) != len(state.entries):
         return None
@@ -233,7 +239,7 @@ def matched(state: State, seen: tuple[Item, ...], when: Span) -> State | None:
     return found
 
 
-def _shows(entry: Entry, item: Item, when: Span) -> bool:
+def _shows(entry: Entry, item: ShownItem, when: Span) -> bool:
     if (entry.payload, entry.attempts) != (item.payload, item.attempts):
         return False
     if entry.reason is not None or item.state == "quarantined":
@@ -248,11 +254,11 @@ def _shows(entry: Entry, item: Item, when: Span) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Violation:
+class QueueViolation:
     """The first call that no state explains, and the states that were possible before."""
 
-    did: Did
-    before: frozenset[State]
+    did: QueueCall
+    before: frozenset[QueueState]
 
     def __str__(self) -> str:
         state = min(self.before, key=lambda it: (len(it.entries), repr(it)))
@@ -270,13 +276,13 @@ def shown(entry: Entry) -> str:
 
 
 def outcomes(
-    history: Iterable[Did], claims: Claims, initial: Iterable[State] = (State(),)
-) -> frozenset[State] | Violation:
+    history: Iterable[QueueCall], claims: Claims, initial: Iterable[QueueState] = (QueueState(),)
+) -> frozenset[QueueState] | QueueViolation:
     """The states in which the history can have left the queue, or why it cannot have happened."""
     states = frozenset(initial)
     for did in history:
         after = frozenset(it for state in states for it in steps(state, did, claims))
         if not after:
-            return Violation(did, states)
+            return QueueViolation(did, states)
         states = after
     return states

@@ -5,7 +5,7 @@ from __future__ import annotations
 from lychgate_conformance.harness.delivery_queue import result_of
 from lychgate_conformance.harness.store import Call, CallError
 from lychgate_conformance.oracle import delivery as oracle
-from lychgate_conformance.oracle.delivery import Did, Operation, Span
+from lychgate_conformance.oracle.delivery import Operation, QueueCall, Span
 from lychgate_conformance.oracle.tasks import Fate
 from lychgate_conformance.protocol.wire import Json
 
@@ -17,7 +17,7 @@ def operation_of(call: Call) -> Operation | None:
         case "enqueue", (bytes(payload),):
             return oracle.Enqueue(payload)
         case "claim", (int(lease_ms),):
-            return oracle.Claim(lease_ms)
+            return oracle.TakeLease(lease_ms)
         case "ack", (int(seq), int() | None as receipt):
             return oracle.Finish("ack", seq, receipt)
         case "retry", (int(seq), int() | None as receipt, int(delay_ms)):
@@ -30,15 +30,17 @@ def operation_of(call: Call) -> Operation | None:
             return None
 
 
-def did_of(call: Call, reply: Json, when: Span) -> Did | None:
+def did_of(call: Call, reply: Json, when: Span) -> QueueCall | None:
     """A call with its reply; without one, it may have happened."""
     operation = operation_of(call)
     if operation is None:
         return None
     if reply is None:
-        return Did(operation, when, Fate.MAYBE)
+        return QueueCall(operation, when, Fate.MAYBE)
     try:
         seen = result_of(call, reply)
     except CallError as error:
-        return Did(operation, when, Fate.FAILED if error.definite else Fate.MAYBE)
-    return Did(operation, when, Fate.RETURNED, tuple(seen) if isinstance(seen, list) else seen)
+        return QueueCall(operation, when, Fate.FAILED if error.definite else Fate.MAYBE)
+    return QueueCall(
+        operation, when, Fate.RETURNED, tuple(seen) if isinstance(seen, list) else seen
+    )

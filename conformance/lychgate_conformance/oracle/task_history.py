@@ -106,7 +106,7 @@ class History:
             self._errors.append(error)
             return
         if call.method == "add_task" and value != dict(call.kwargs)["task_id"]:
-            raise Failed(f"add_task gave the id {value!r} for {call.kwargs!r}")
+            raise Failed(f"add_task returned the id {value!r} for {call.kwargs!r}")
         self._dids.append(Did(worker, operation_of(call), begun, ended, result=result_of(value)))
 
     def did_all(self, worker: int, calls: Sequence[Call], replies: Sequence[Json]) -> None:

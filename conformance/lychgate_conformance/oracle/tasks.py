@@ -9,7 +9,7 @@ D16, D17, D26, W2, W7, W12) and nothing of files.
     any other call (killed, or      took effect once between its begin and its end, or never; so a
     failed and nobody knows)        record seen absent after that does not appear later (D29)
 
-A history is allowed when its calls can be put into one order that respects real time and gives the
+A history is allowed when its calls can be put into one order that respects real time and has the
 results that were seen (linearisability with crashes). The search keeps every state that is still
 possible and moves it from one begin or end to the next, so that its cost is set by how many calls
 overlap, not by how many there are.
@@ -117,7 +117,7 @@ class ListPending:
 
 @dataclass(frozen=True, slots=True)
 class Begin:
-    """A worker opens the store and takes over what the dead ones held (W2).
+    """A worker opens the store and takes over what dead workers held (W2).
 
     `alone`: nobody else opened it at the same time; otherwise each takes a part.
     """

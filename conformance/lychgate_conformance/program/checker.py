@@ -28,7 +28,7 @@ from lychgate_conformance.blackbox.crash_states import Partial, spread
 from lychgate_conformance.blackbox.recording import Recording, Unexplained, snapshot, without_memory
 from lychgate_conformance.crash.models import PORTABLE, Model
 from lychgate_conformance.program.record import run_recovery
-from lychgate_conformance.program.states import Recovery, State, states
+from lychgate_conformance.program.states import PowerCut, RecordedRecovery, states
 from lychgate_conformance.verdict import NotMeasured
 
 LIMIT_S = 30.0
@@ -36,7 +36,7 @@ _AHEAD = 8
 _ALIKE_MAX = 3
 
 
-class Checker:
+class CommandChecker:
     """Shows crash states to a command. Use it as a context manager.
 
     `files` is the directory that the program was run on. A word of the command that names a file
@@ -53,10 +53,10 @@ class Checker:
         self._base = memory_directory("lychgate-states-")
         self._own = threading.local()
         self._started: list[subprocess.Popen[str]] = []
-        self._repaired: list[tuple[int, tuple[str, ...], State]] = []
+        self._repaired: list[tuple[int, tuple[str, ...], PowerCut]] = []
         """The states that the command has changed: their numbers, and the paths that it changed."""
 
-    def __enter__(self) -> Checker:
+    def __enter__(self) -> CommandChecker:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -69,11 +69,11 @@ class Checker:
         for process in self._started:
             process.kill()
 
-    def problems(self, found: Iterator[State]) -> Iterator[tuple[State, str]]:
+    def problems(self, found: Iterator[PowerCut]) -> Iterator[tuple[PowerCut, str]]:
         """Each state with what is wrong with it; empty when it is good."""
         limit_s = LIMIT_S if self._stays else None  # without it, each process has its own
         with ThreadPoolExecutor(max_workers=2) as pool:
-            ahead: list[tuple[State, Future[str]]] = []
+            ahead: list[tuple[PowerCut, Future[str]]] = []
             try:
                 for number, state in enumerate(found):
                     ahead.append((state, pool.submit(self._problem, state, str(number))))
@@ -93,16 +93,18 @@ class Checker:
 
     def during_recovery(
         self, count: int, most: int, partial: Partial, model: Model = PORTABLE
-    ) -> Iterator[tuple[State, str]]:
+    ) -> Iterator[tuple[PowerCut, str]]:
         """The same for power cuts while the checker repaired the files: so many recoveries, of
         different kinds, with at most so many crash states each."""
-        alike: defaultdict[tuple[str, ...], list[State]] = defaultdict(list)
+        alike: defaultdict[tuple[str, ...], list[PowerCut]] = defaultdict(list)
         for _, changed, state in sorted(self._repaired, key=lambda it: it[0]):
             alike[changed].append(state)
         starts = [(changed, it) for changed, some in alike.items() for it in some[:_ALIKE_MAX]]
         for number, (_, start) in enumerate(spread(starts, count, lambda it: it[0])):
             try:
-                recovery = Recovery(start, self._record(start, self._base / f"recovery-{number}"))
+                recovery = RecordedRecovery(
+                    start, self._record(start, self._base / f"recovery-{number}")
+                )
             except NotMeasured as error:
                 partial.add(f"not measured: a power cut during the recovery: {error}")
                 continue
@@ -111,7 +113,7 @@ class Checker:
                 replace(it, reports=start.reports, during=recovery) for it in found
             )
 
-    def _record(self, start: State, place: Path) -> Recording:
+    def _record(self, start: PowerCut, place: Path) -> Recording:
         start.files.write_to(place)
         try:
             return run_recovery(
@@ -122,7 +124,7 @@ class Checker:
         finally:
             shutil.rmtree(place, ignore_errors=True)
 
-    def _problem(self, state: State, name: str) -> str:
+    def _problem(self, state: PowerCut, name: str) -> str:
         place = self._base / name
         state.files.write_to(place)
         try:
@@ -133,7 +135,7 @@ class Checker:
         finally:
             shutil.rmtree(place, ignore_errors=True)
 
-    def _note_repair(self, number: int, state: State, place: Path) -> None:
+    def _note_repair(self, number: int, state: PowerCut, place: Path) -> None:
         """Remember a state whose files the checker has changed."""
         try:
             left = snapshot(place)
@@ -146,7 +148,7 @@ class Checker:
         if changed:
             self._repaired.append((number, tuple(changed), state))
 
-    def _run(self, state: State, place: Path) -> str:
+    def _run(self, state: PowerCut, place: Path) -> str:
         try:
             done = subprocess.run(
                 self._words,
@@ -164,7 +166,7 @@ class Checker:
         said = done.stdout.decode("utf-8", "replace").strip().splitlines()
         return said[-1] if said else f"the checker's exit code was {done.returncode}"
 
-    def _ask(self, state: State, place: Path) -> str:
+    def _ask(self, state: PowerCut, place: Path) -> str:
         process: subprocess.Popen[str] | None = getattr(self._own, "process", None)
         if process is None or process.poll() is not None:
             process = subprocess.Popen(
@@ -189,9 +191,9 @@ def _from_everywhere(word: str, files: Path) -> str:
     return str(path) if path.is_file() and not path.resolve().is_relative_to(files) else word
 
 
-def _environment(state: State) -> dict[str, str]:
+def _environment(state: PowerCut) -> dict[str, str]:
     return {**os.environ, "LYCHGATE_REPORTED": "\n".join(state.reports)}
 
 
-def _request(state: State, place: Path) -> str:
+def _request(state: PowerCut, place: Path) -> str:
     return json.dumps({"path": str(place), "reported": state.reports}) + "\n"

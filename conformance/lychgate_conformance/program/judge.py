@@ -56,7 +56,7 @@ _MODEL_MOMENTS_MAX = 3
 
 
 @dataclass(slots=True)
-class Finding:
+class FileDamage:
     """One kind of damage that a power cut may do to one file."""
 
     damage: str
@@ -75,7 +75,7 @@ class Judged:
     """One file: its findings, and how many crash states were looked at."""
 
     versions: Versions
-    findings: list[Finding]
+    findings: list[FileDamage]
     states: int
     partial: str = ""
 
@@ -83,13 +83,15 @@ class Judged:
 def judge(disk: Recorder, path: str) -> Judged:
     """Judge one file in a recording, or in the part that concerns it."""
     versions = versions_of(disk, path)
-    found: dict[tuple[str, bool], Finding] = {}
+    found: dict[tuple[str, bool], FileDamage] = {}
     states, partial = 0, ""
     for at, contents, cut in _states(disk, path, _moments(disk)):
         states += len(contents)
         partial = cut or partial
         for damage, is_reported, content in _damages(versions, contents, at):
-            known = found.setdefault((damage, is_reported), Finding(damage, is_reported, content))
+            known = found.setdefault(
+                (damage, is_reported), FileDamage(damage, is_reported, content)
+            )
             if known.moments[-1:] != [at]:
                 known.moments.append(at)
     return Judged(versions, list(found.values()), states, partial)
@@ -180,7 +182,7 @@ def _spread(moments: list[int]) -> list[int]:
     return [moments[n * last // (_MODEL_MOMENTS_MAX - 1)] for n in range(_MODEL_MOMENTS_MAX)]
 
 
-def example(whole: Recorder, part: Part, path: str, finding: Finding) -> CrashState:
+def example(whole: Recorder, part: Part, path: str, finding: FileDamage) -> CrashState:
     """A crash state that shows a finding; all other files are as complete as they may be."""
     disk = mounted(whole)
     carry(disk, whole.log[: part.origin[finding.moments[0]]])
@@ -193,7 +195,7 @@ def example(whole: Recorder, part: Part, path: str, finding: Finding) -> CrashSt
     return crash_state_of(contents)
 
 
-def _example(disk: Recorder, path: str, finding: Finding) -> CrashState:
+def _example(disk: Recorder, path: str, finding: FileDamage) -> CrashState:
     families = Enumerator(PORTABLE, _LIMITS).at(disk, finding.moments[0]).families
     for family in families:
         place = family.places[family.paths.index(path)] if path in family.paths else None

@@ -14,12 +14,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from lychgate_conformance.blackbox.recording import snapshot
-from lychgate_conformance.program.record import Run, read_run
-from lychgate_conformance.program.states import State
+from lychgate_conformance.program.record import ProgramRun, read_run
+from lychgate_conformance.program.states import PowerCut
 from lychgate_conformance.verdict import NotMeasured
 
 
-def keep(done: Run, found: Sequence[State], trace: Path, place: Path) -> None:
+def keep(done: ProgramRun, found: Sequence[PowerCut], trace: Path, place: Path) -> None:
     """Put a run and the crash states of its findings into a new directory."""
     (place / "run").mkdir(mode=0o700, parents=True)
     shutil.copy(trace, place / "run" / "trace")
@@ -37,7 +37,7 @@ def keep(done: Run, found: Sequence[State], trace: Path, place: Path) -> None:
         state.files.write_to(place / str(number))
 
 
-def load(path: Path) -> tuple[Run, Path, State | None]:
+def load(path: Path) -> tuple[ProgramRun, Path, PowerCut | None]:
     """A kept run and its trace; with the crash state of one finding, where the path names that."""
     place = path if (path / "run").is_dir() else path.parent
     try:
@@ -46,7 +46,7 @@ def load(path: Path) -> tuple[Run, Path, State | None]:
         chosen = None
         if place != path:
             reports = tuple(said.pop("reported")[int(path.name) - 1])
-            chosen = State(snapshot(path), 0, reports)
+            chosen = PowerCut(snapshot(path), 0, reports)
         said.pop("reported", None)
     except (OSError, ValueError, LookupError) as error:
         what = f"{path} is no finding that `lychgate crash` has kept"

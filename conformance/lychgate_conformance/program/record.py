@@ -29,7 +29,7 @@ from lychgate_conformance.blackbox.recording import (
     record,
     snapshot,
 )
-from lychgate_conformance.blackbox.strace import Call, Event, descriptor_of
+from lychgate_conformance.blackbox.strace import Event, Syscall, descriptor_of
 from lychgate_conformance.blackbox.strace_adapter import need_strace
 from lychgate_conformance.blackbox.strace_attach import Attached
 from lychgate_conformance.crash.state import CrashState
@@ -43,7 +43,7 @@ _ANY = ctypes.c_ulong(-1)
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class ProgramRun:
     """One run of a program."""
 
     recording: Recording
@@ -61,7 +61,7 @@ class Run:
 
 def run_command(
     words: Sequence[str], files: Path, heard: Callable[[bytes], object], trace: Path | None = None
-) -> Run:
+) -> ProgramRun:
     """Run a command and record what it does below `files`; `heard` is given its output.
 
     What strace writes is left in `trace`, for `read_run`.
@@ -82,14 +82,16 @@ def read_run(
     trace: Path, start: CrashState, *,
     words: Sequence[str], files: str, directory: str,
     stdout: str, exit_code: int, is_there: bool = False,
-) -> Run:  # fmt: skip
+) -> ProgramRun:  # fmt: skip
     """The run that a trace tells of. With `is_there`, its files are compared with the real ones."""
     events = read_trace(trace)
     recording = record(events, Path(files), start, [stdout], directory, is_there=is_there)
     if exit_code == 0:
         recording.disk.ack("exit code 0")
     elsewhere = _elsewhere(events, files)
-    return Run(recording, start, tuple(words), files, directory, stdout, exit_code, elsewhere)
+    return ProgramRun(
+        recording, start, tuple(words), files, directory, stdout, exit_code, elsewhere
+    )
 
 
 def run_recovery(
@@ -133,7 +135,7 @@ def _traced(
             raise
 
 
-def run_function(action: Callable[[], object], files: Path) -> Run:
+def run_function(action: Callable[[], object], files: Path) -> ProgramRun:
     """Call a function and record what it does below `files`. What it raises is raised."""
     need_strace()
     files = files.resolve()
@@ -148,7 +150,7 @@ def run_function(action: Callable[[], object], files: Path) -> Run:
         events = read_trace(output)
     recording = record(events, files, start, [], os.getcwd())
     recording.disk.ack("returned")
-    return Run(recording, start, (), str(files), os.getcwd())
+    return ProgramRun(recording, start, (), str(files), os.getcwd())
 
 
 @contextmanager
@@ -183,7 +185,11 @@ def _elsewhere(events: list[Event], files: str) -> tuple[str, ...]:
     """Where else files were opened for writing, for somebody who asked for the wrong directory."""
     found: dict[str, None] = {}
     for event in events:
-        if not isinstance(event, Call) or not event.worked or event.name not in ("open", "openat"):
+        if (
+            not isinstance(event, Syscall)
+            or not event.worked
+            or event.name not in ("open", "openat")
+        ):
             continue
         if any(flag in " ".join(event.args) for flag in ("O_WRONLY", "O_RDWR")):
             path = descriptor_of(event.answer).path

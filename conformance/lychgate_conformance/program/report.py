@@ -12,8 +12,8 @@ from lychgate_conformance.crash.rewrite import Missing, Part, Parts
 from lychgate_conformance.program.cure import Cure, cure_of
 from lychgate_conformance.program.judge import (
     FILE_SYSTEMS,
+    FileDamage,
     FileSystems,
-    Finding,
     Judged,
     changed_files,
     judge,
@@ -22,7 +22,7 @@ from lychgate_conformance.program.versions import Version
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class NumberedCall:
     """A call of the program: its number among those that changed something, and its part."""
 
     number: int
@@ -31,7 +31,7 @@ class Line:
 
 
 @dataclass(slots=True)
-class File:
+class DamagedFile:
     """One file with findings."""
 
     judged: Judged
@@ -47,17 +47,17 @@ class Problem:
     damages: list[str]
     is_reported: bool
     file_systems: list[str]
-    calls: list[Line]
-    first: Finding
+    calls: list[NumberedCall]
+    first: FileDamage
     replay: str = ""
     """The command that shows it again, where the run was kept."""
 
 
 @dataclass(slots=True)
-class Report:
+class CrashReport:
     """Everything that was found without a checker."""
 
-    files: list[File]
+    files: list[DamagedFile]
     checked: int
     """Files that were judged."""
     states: int
@@ -66,11 +66,11 @@ class Report:
     partial: list[str]
 
 
-def report_on(recording: Recording) -> Report:
+def report_on(recording: Recording) -> CrashReport:
     """Judge every file that a run has changed."""
     parts = Parts(recording.disk)
     file_systems = FileSystems(parts.changed())
-    found = Report([], 0, 0, [], [])
+    found = CrashReport([], 0, 0, [], [])
     for path, inodes in changed_files(recording.disk).items():
         part = parts.only(inodes)
         judged = judge(part.disk, path)
@@ -83,7 +83,7 @@ def report_on(recording: Recording) -> Report:
             found.partial.append(judged.partial)
         if judged.findings:
             file_systems.name(judged, part)
-            file = File(judged, part, cure_of(judged, part.disk))
+            file = DamagedFile(judged, part, cure_of(judged, part.disk))
             file.problems = list(_problems(judged, part, recording))
             found.files.append(file)
     return found
@@ -100,7 +100,7 @@ def _problems(judged: Judged, part: Part, recording: Recording) -> Iterator[Prob
             yield Problem([it.damage for it in same], is_reported, systems, calls, first)
 
 
-def _cause(judged: Judged, finding: Finding) -> Version:
+def _cause(judged: Judged, finding: FileDamage) -> Version:
     """The version whose change was under way, or was reported and is not durable."""
     begun = [it for it in judged.versions.found if it.begin < finding.moments[0]]
     if finding.damage == "MISSING" and not finding.is_reported:
@@ -116,8 +116,8 @@ _WHY = {
 
 
 def _evidence(
-    judged: Judged, version: Version, finding: Finding, part: Part, recording: Recording
-) -> Iterator[Line]:
+    judged: Judged, version: Version, finding: FileDamage, part: Part, recording: Recording
+) -> Iterator[NumberedCall]:
     """The last write, and the change of the name."""
     why = "nothing makes this durable before success is reported" if finding.is_reported else ""
     why = why or _WHY.get(version.how, "")
@@ -138,15 +138,15 @@ def _evidence(
     for number in sorted(set(chosen)):
         line = line_of(number, part, recording)
         if line is not None:
-            yield Line(line.number, line.call, why if number == marked else "")
+            yield NumberedCall(line.number, line.call, why if number == marked else "")
 
 
-def line_of(number: int, part: Part, recording: Recording) -> Line | None:
+def line_of(number: int, part: Part, recording: Recording) -> NumberedCall | None:
     """The call behind a micro-op of a part."""
     step = recording.step_of(part.origin[number + 1] - 1)
     if step is None:
         return None
-    return Line(recording.steps.index(step) + 1, short(step.text))
+    return NumberedCall(recording.steps.index(step) + 1, short(step.text))
 
 
 _VERBS = {"creat": "open", "pwrite64": "write", "writev": "write", "pwritev": "write"}
@@ -163,7 +163,7 @@ def short(text: str) -> str:
     return f"{verb} {' -> '.join(paths)}{cut}"
 
 
-def cure_text(file: File, recording: Recording) -> str:
+def cure_text(file: DamagedFile, recording: Recording) -> str:
     """A cure in one sentence."""
     path = file.judged.versions.path
     if file.cure is None:

@@ -30,28 +30,28 @@ _LIMITS = Limits(states_max=1000, torn_max=16, sample=100)
 
 
 @dataclass(frozen=True, slots=True)
-class Recovery:
+class RecordedRecovery:
     """A recovery that was recorded, and what it recovered from."""
 
-    start: State
+    start: PowerCut
     recording: Recording
 
 
 @dataclass(frozen=True, slots=True)
-class State:
+class PowerCut:
     """What a power cut may leave, and what the program had reported by then."""
 
     files: CrashState
     at: int
     """The log's length at the power cut, in the recording of the program or of the recovery."""
     reports: tuple[str, ...]
-    during: Recovery | None = None
+    during: RecordedRecovery | None = None
     """Where it was the second power cut: the recovery that it interrupted."""
 
 
 def states(
     recording: Recording, partial: Partial, most: int = STATES_MAX, model: Model = PORTABLE
-) -> Iterator[State]:
+) -> Iterator[PowerCut]:
     """The distinct crash states of a recording, at most so many."""
     groups = list(_groups(recording))
     left = most
@@ -65,7 +65,7 @@ def states(
                 partial.add(f"{most:,} crash states")
                 break
             seen.add(files)
-            yield State(files, point, said)
+            yield PowerCut(files, point, said)
         left -= len(seen)
 
 
@@ -84,10 +84,10 @@ def _possible(
         yield from ((files, point) for files in found.states())
 
 
-def without_power_cut(recording: Recording) -> State:
+def without_power_cut(recording: Recording) -> PowerCut:
     """The files as the program left them."""
     *_, (said, points) = _groups(recording)
-    return State(cached_state(recording.disk), points[-1], said)
+    return PowerCut(cached_state(recording.disk), points[-1], said)
 
 
 def _groups(recording: Recording) -> Iterator[tuple[tuple[str, ...], list[int]]]:

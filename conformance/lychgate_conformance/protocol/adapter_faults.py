@@ -33,7 +33,7 @@ FINDINGS: dict[str, tuple[str, str]] = {
 """Name: what it means, and the heading of the page."""
 
 
-class Finding(AdapterFault):
+class ProtocolFault(AdapterFault):
     """One finding, with the line of the adapter's output where there is one."""
 
     def __init__(self, name: str, what: str, line: int = 0, trace: str = "") -> None:

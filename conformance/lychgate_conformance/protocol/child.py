@@ -12,7 +12,7 @@ import sys
 
 from lychgate_conformance.adapters.python_adapter import serve
 from lychgate_conformance.protocol.resolve import resolve
-from lychgate_conformance.protocol.server import Server
+from lychgate_conformance.protocol.server import BackendServer
 from lychgate_conformance.protocol.wire import dump_line
 from lychgate_conformance.verdict import AdapterFault
 
@@ -29,7 +29,7 @@ def main(spec: str) -> int:
     os.write(out, dump_line({"ok": None}))
     os.dup2(out, 1)
     os.close(out)
-    serve(Server(factory))
+    serve(BackendServer(factory))
     return 0
 
 

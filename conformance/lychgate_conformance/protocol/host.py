@@ -25,7 +25,7 @@ from typing import Protocol
 from lychgate_conformance.protocol.fork_server import ForkServer, environment
 from lychgate_conformance.protocol.pipes import Pipes, Process, Start
 from lychgate_conformance.protocol.resolve import Factory
-from lychgate_conformance.protocol.server import Server
+from lychgate_conformance.protocol.server import BackendServer
 from lychgate_conformance.protocol.session import START_LIMIT_S, Command
 from lychgate_conformance.protocol.stdio import StdioHost
 from lychgate_conformance.protocol.wire import Json, dump_line
@@ -49,7 +49,7 @@ class LocalHost:
     """A server in this process: a hanging call hangs us, and coverage sees the backend."""
 
     def __init__(self, factory: Factory) -> None:
-        self._server = Server(factory)
+        self._server = BackendServer(factory)
 
     def ask(self, request: Json, limit_s: float) -> Json:
         return self._server.answer(request)
@@ -178,7 +178,7 @@ class ProcessHost:
         return None if line is None else json.loads(line)
 
 
-class Pool:
+class HostPool:
     """Processes for the cases of one run, some of them started ahead.
 
     Each is handed out once; what is left is ended with the run.

@@ -3,7 +3,7 @@
 Rules
   * Lines are written as they fit and read as they come, in one loop: two sides that both write a
     lot cannot wait for each other.
-  * A wait has a deadline; who let it pass is stuck, is killed and is never used again.
+  * A wait has a deadline; a process that misses it is killed and never used again.
   * Only processes that were started here are ended, and every one of them is.
 """
 

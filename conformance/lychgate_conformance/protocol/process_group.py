@@ -28,7 +28,7 @@ DISK_BYTES_MAX = 2 * 1024**3
 """How large one file, and one store, of an adapter may become."""
 
 
-class Group:
+class ProcessGroup:
     """A started command. The part of `subprocess.Popen` that `Pipes` needs, for a whole group."""
 
     def __init__(

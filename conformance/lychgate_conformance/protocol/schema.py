@@ -1,7 +1,7 @@
 """A validator for the part of JSON Schema (2020-12) that our own schemas use.
 
 Standard library only, so it is small: `KEYWORDS` is everything it knows, and a schema with any
-other keyword is a defect of ours that a test finds. `problem` gives the first thing that is wrong
+other keyword is a defect of ours that a test finds. `problem` returns the first thing that is wrong
 and the field it is wrong with, as `error.code` or `ok[3].task_id`; None when nothing is.
 
 A choice (`oneOf`) that fails is reported by the alternative that came furthest, which for an
@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 Json = Any
-Found: TypeAlias = "Problem | None"
+Found: TypeAlias = "SchemaProblem | None"
 
 SCHEMAS = Path(__file__).parents[1] / "schemas"
 
@@ -42,7 +42,7 @@ _KINDS = {
 
 
 @dataclass(frozen=True, slots=True)
-class Problem:
+class SchemaProblem:
     """What is wrong, and where. `depth` is how far into the instance it was found."""
 
     field: str
@@ -66,7 +66,7 @@ class Schema:
         self.document = document
         self._defs: dict[str, Json] = document.get("$defs", {})
 
-    def problem(self, instance: Json, definition: str | None = None) -> Problem | None:
+    def problem(self, instance: Json, definition: str | None = None) -> SchemaProblem | None:
         """The first problem of an instance, by one definition or by the document as a whole."""
         schema = self.document if definition is None else self._defs[definition]
         return self._first(instance, schema, "")
@@ -102,7 +102,7 @@ class Schema:
                 case "oneOf":
                     found = self._one_of(instance, wanted, at)
                 case "const" if not _same(instance, wanted):
-                    return Problem(at, f"is {_shown(instance)}, expected {_shown(wanted)}", 0)
+                    return SchemaProblem(at, f"is {_shown(instance)}, expected {_shown(wanted)}", 0)
                 case "enum" if not any(_same(instance, word) for word in wanted):
                     words = ", ".join(map(str, wanted))
                     return _at(at, f"is {_shown(instance)}, expected one of {words}")
@@ -153,8 +153,8 @@ def _member(at: str, name: str) -> str:
     return f"{at}.{shown}" if at else shown
 
 
-def _at(at: str, what: str) -> Problem:
-    return Problem(at, what, at.count(".") + at.count("[") + bool(at))
+def _at(at: str, what: str) -> SchemaProblem:
+    return SchemaProblem(at, what, at.count(".") + at.count("[") + bool(at))
 
 
 def _shown(value: Json) -> str:

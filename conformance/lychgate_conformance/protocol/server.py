@@ -24,7 +24,7 @@ from lychgate_conformance.protocol.shape import describe_backend, parameters_of
 from lychgate_conformance.protocol.wire import Json, encode
 
 
-class Server(Adapter):
+class BackendServer(Adapter):
     """Backend objects by number, and the verbs on them."""
 
     def __init__(self, factory: Factory) -> None:

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from lychgate_conformance.protocol import process_group
-from lychgate_conformance.protocol.adapter_faults import Finding
+from lychgate_conformance.protocol.adapter_faults import ProtocolFault
 from lychgate_conformance.protocol.pipes import LineTooLong, Pipes
 from lychgate_conformance.protocol.schema import load
 from lychgate_conformance.protocol.wire import Json, dump_line, short
@@ -94,7 +94,7 @@ class Session:
             self.pipes = Pipes(partial(self._start, umask))
         except OSError as error:
             what = f"{short(command.words[0])} cannot be started: {error.strerror or error}"
-            raise Finding("does-not-start", what) from error
+            raise ProtocolFault("does-not-start", what) from error
         self.pipes.on_wait = self._watch
         self.next_id = 0
         self.line = 0
@@ -105,9 +105,9 @@ class Session:
         self._looked = time.monotonic()
         self._hello: Hello | None = None
 
-    def _start(self, umask: int, *streams: int) -> process_group.Group:
+    def _start(self, umask: int, *streams: int) -> process_group.ProcessGroup:
         words, size = self.command.words, self.command.disk_bytes_max
-        self.group = process_group.Group(words, umask, size, *streams)
+        self.group = process_group.ProcessGroup(words, umask, size, *streams)
         return self.group
 
     # --- the greeting -------------------------------------------------------------------------
@@ -119,14 +119,16 @@ class Session:
             try:
                 said = self.take(self.command.start_limit_s)
             except BackendDied as error:
-                raise Finding("does-not-start", str(error), trace=self.pipes.errors()) from error
+                raise ProtocolFault(
+                    "does-not-start", str(error), trace=self.pipes.errors()
+                ) from error
             except Inconclusive as error:
                 limit = f"{self.command.start_limit_s:g} s"
                 what = f"no greeting within {limit}"
-                raise Finding("no-greeting", what, trace=self.pipes.errors()) from error
+                raise ProtocolFault("no-greeting", what, trace=self.pipes.errors()) from error
             if said.error is not None:
                 what = f"the greeting is an error: {short(said.error['message'])}"
-                raise Finding("no-greeting", what, self.line)
+                raise ProtocolFault("no-greeting", what, self.line)
             found = said.ok
             self._hello = Hello(
                 found["name"],
@@ -172,7 +174,7 @@ class Session:
         return self.take(limit_s)
 
     def take(self, limit_s: float) -> Reply:
-        """The next reply. BackendDied, Inconclusive or Finding when there is none."""
+        """The next reply. BackendDied, Inconclusive or ProtocolFault when there is none."""
         line = self._line(time.monotonic() + limit_s)
         if line is None:
             rest = self.pipes.unfinished_line()
@@ -185,7 +187,7 @@ class Session:
             line = self.pipes.next_line(deadline)
         except LineTooLong:
             self.pipes.kill()
-            raise Finding("endless-line", "a line of over 256 MiB", self.line + 1) from None
+            raise ProtocolFault("endless-line", "a line of over 256 MiB", self.line + 1) from None
         self._watch()
         self.line += line is not None
         return line
@@ -299,10 +301,10 @@ class Session:
                 if (problem := load("protocol-1").problem(item, tag)) is not None:
                     raise self._finding("not-by-schema", f"a value of kind {tag}: {problem}")
 
-    def _finding(self, name: str, what: str) -> Finding:
+    def _finding(self, name: str, what: str) -> ProtocolFault:
         """A finding ends the process: nothing that it says later can be trusted."""
         self.pipes.kill()
-        return Finding(name, what, self.line, self.pipes.errors())
+        return ProtocolFault(name, what, self.line, self.pipes.errors())
 
     def _watch(self) -> None:
         """Now and then: does the store fill the disk?"""

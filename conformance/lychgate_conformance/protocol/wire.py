@@ -21,7 +21,7 @@ from typing import Any
 from lychgate_conformance.adapters import python_adapter
 
 Json = Any
-"""What `json` gives and takes; no static type says more about it."""
+"""What `json` returns and takes; no static type says more about it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class Strange:
 
 
 @dataclass(frozen=True, slots=True)
-class Undecodable:
+class RawValue:
     """Stored bytes that the backend keeps and cannot decode."""
 
     codec: str
@@ -97,7 +97,7 @@ def decode(value: Json) -> object:
     if tag == "bytes":
         return b64decode(value["data"])
     if tag == "undecodable":
-        return Undecodable(value["codec"], b64decode(value["data"]))
+        return RawValue(value["codec"], b64decode(value["data"]))
     if tag == "opaque":
         return Opaque()
     assert tag == "strange", tag

@@ -1,4 +1,4 @@
-"""`Runner`: one case after the other on one target, each with a result.
+"""`CaseRunner`: one case after the other on one target, each with a result.
 
 The seed of a case depends on its id and `Options.seed` alone, so that one case alone does exactly
 what it does within a whole run.
@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from lychgate_conformance.harness.case import Case
-from lychgate_conformance.harness.context import Clock, Context
+from lychgate_conformance.harness.context import CaseClock, Context
 from lychgate_conformance.harness.store import CallError
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.protocol.host import Host
@@ -42,7 +42,7 @@ def _out_of_reach(case: Case) -> str:
     )
 
 
-class Runner:
+class CaseRunner:
     """Runs cases on one target; those that need no process of their own share one host."""
 
     def __init__(self, target: Target, options: Options) -> None:
@@ -79,7 +79,7 @@ class Runner:
                 prefix="lychgate-run-", dir=self.options.path, ignore_cleanup_errors=True
             )
         seed = f"{self.options.seed}:{case.id}"
-        clock = Clock(case.limit_s, self.options.call_limit_s, share_s)
+        clock = CaseClock(case.limit_s, self.options.call_limit_s, share_s)
         context = Context(self.target, self._host, self._pool, self._base.name, seed, clock)
         context.schedule = self.options.schedule
         context.known_faults = self.known_faults

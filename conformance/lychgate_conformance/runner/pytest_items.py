@@ -15,7 +15,7 @@ from lychgate_conformance.protocol.resolve import Factory
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.runner import report
 from lychgate_conformance.runner.answer import faults_of, headline
-from lychgate_conformance.runner.case_runner import Runner
+from lychgate_conformance.runner.case_runner import CaseRunner
 from lychgate_conformance.runner.known_failures import read_expected
 from lychgate_conformance.runner.options import Options, select
 from lychgate_conformance.runner.result import Result, stale
@@ -44,7 +44,7 @@ class Items:
     """Adds one item per case; holds the runner that they share."""
 
     def __init__(self) -> None:
-        self._runners: dict[object, Runner] = {}
+        self._runners: dict[object, CaseRunner] = {}
         self._claims: dict[str, object] = {}
         self._unmeasured_ok = False
 
@@ -90,15 +90,15 @@ class Items:
         conformance_case.__doc__ = case.title
         return conformance_case
 
-    def _runner_for(self, backend: object, options: Options) -> Runner:
+    def _runner_for(self, backend: object, options: Options) -> CaseRunner:
         if not isinstance(backend, str) and not callable(backend):
-            pytest.fail(f"lychgate_backend gave {backend!r}: neither a name nor a factory", False)
+            pytest.fail(f"lychgate_backend is {backend!r}: neither a name nor a factory", False)
         if backend not in self._runners:
             try:
                 target = target_of(backend, self._claims)
             except (AdapterFault, UsageError) as error:
                 pytest.exit(f"lychgate: {error}", returncode=3)
-            self._runners[backend] = Runner(target, options)
+            self._runners[backend] = CaseRunner(target, options)
         return self._runners[backend]
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:

@@ -142,7 +142,7 @@ class Report:
         match self.exit_code:
             case ExitCode.CONFORMANT if known:
                 return (
-                    f"{self.backend} breaks a promise in {known} cases, all of them expected, "
+                    f"{self.backend} violates a guarantee in {known} cases, all of them expected, "
                     f"and keeps the others that were tried ({len(tried)} cases)"
                 )
             case ExitCode.CONFORMANT:
@@ -152,7 +152,7 @@ class Report:
             case ExitCode.NOT_CONFORMANT:
                 also = f", {known} of them expected" if known else ""
                 total = len(self.results)
-                return f"{self.backend} breaks a promise in {failed} of {total} cases{also}"
+                return f"{self.backend} violates a guarantee in {failed} of {total} cases{also}"
             case ExitCode.FAULT:
                 return f"{self.backend}: the adapter or the suite failed; see the harness errors"
             case _:

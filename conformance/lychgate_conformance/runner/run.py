@@ -15,7 +15,7 @@ from math import ceil
 from lychgate_conformance.claims import as_mapping, merge
 from lychgate_conformance.harness.case import LEVELS, Case, case_of, suite_digest
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.runner.case_runner import Runner
+from lychgate_conformance.runner.case_runner import CaseRunner
 from lychgate_conformance.runner.options import Options, select
 from lychgate_conformance.runner.result import Report, Result, Understated
 from lychgate_conformance.runner.workers import Parallel
@@ -25,7 +25,7 @@ Progress = Callable[[int, float, Case], None]
 """Told before each case: how many are done, how much of the time is over (0 to 1), and the next."""
 
 
-class Patience:
+class StopRule:
     """When to begin no further case: the budget is used up, or there is no use in going on."""
 
     def __init__(self, budget_s: float | None, fail_fast: bool = False) -> None:
@@ -114,12 +114,12 @@ def run(target: Target, options: Options, progress: Progress | None = None) -> R
     cases = select(options)
     if options.quick:  # the report names them
         options = replace(options, case_ids=tuple(it.id for it in cases))
-    runner = Runner(target, options)
+    runner = CaseRunner(target, options)
     jobs = max(1, min(options.jobs, len(cases))) if target.factory is None else 1
     workers = Parallel(runner, jobs)
     results: list[Result] = []
     understated: tuple[Understated, ...] = ()
-    patience = Patience(options.budget_s, options.fail_fast)
+    patience = StopRule(options.budget_s, options.fail_fast)
     complete = False
     begun = time.monotonic()
     try:
@@ -150,7 +150,7 @@ def run(target: Target, options: Options, progress: Progress | None = None) -> R
 
 
 def _run_all(
-    cases: Sequence[Case], workers: Parallel, runner: Runner, patience: Patience,
+    cases: Sequence[Case], workers: Parallel, runner: CaseRunner, patience: StopRule,
     forecast: Forecast, results: list[Result], progress: Progress | None,
 ) -> None:  # fmt: skip
     """Fill in the results. After `patience` has ended, the rest is noted as not tried."""
@@ -214,7 +214,7 @@ def probe(target: Target, options: Options) -> tuple[Understated, ...]:
         if claimed[name] == value:
             continue
         higher = replace(target, claims=merge(target.claims, {name: value}))
-        runner = Runner(higher, replace(options, skip={}, expected={}))
+        runner = CaseRunner(higher, replace(options, skip={}, expected={}))
         try:
             passed = all(runner.run_case(case_of(it)).verdict is Verdict.PASS for it in ids)
         finally:

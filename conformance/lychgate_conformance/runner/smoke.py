@@ -17,7 +17,7 @@ from tempfile import TemporaryDirectory
 from lychgate_conformance.harness.assertions import expect, expect_equal
 from lychgate_conformance.harness.context import CALL_LIMIT_S
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS
-from lychgate_conformance.protocol.adapter_faults import Finding
+from lychgate_conformance.protocol.adapter_faults import ProtocolFault
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.protocol.wire import Json, short
 from lychgate_conformance.runner import smoke_delivery
@@ -29,7 +29,7 @@ OK, ADAPTER, BACKEND, LEFT_OUT = "ok", "adapter", "backend", "left out"
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class SmokeResult:
     """How one check ended. `finding` is the name of an adapter's fault."""
 
     check: str
@@ -46,7 +46,7 @@ class Smoke:
 
     command: tuple[str, ...]
     name: str = ""
-    outcomes: list[Outcome] = field(default_factory=list)
+    outcomes: list[SmokeResult] = field(default_factory=list)
     seconds: float = 0.0
 
     @property
@@ -73,7 +73,7 @@ def _unknown(adapter: AdapterUnderTest) -> None:
         if reply.error is None or not reply.error["definite"]:
             said = "ok" if reply.error is None else "an error that is not definite"
             what = f"{verb} of nothing was answered with {said}"
-            raise Finding("not-by-schema", what, adapter.session.line)
+            raise ProtocolFault("not-by-schema", what, adapter.session.line)
 
 
 def _opens(adapter: AdapterUnderTest) -> None:
@@ -84,7 +84,7 @@ def _opens(adapter: AdapterUnderTest) -> None:
 def _tasks(adapter: AdapterUnderTest) -> None:
     adapter.stores()
     reply = adapter.add({"n": [1, True, None, "é"]})
-    expect(reply.error is None, f"add_task was refused: {reply.error}")
+    expect(reply.error is None, f"add_task was rejected: {reply.error}")
     expect_equal("pending tasks", adapter.pending(), {reply.ok: {"n": [1, True, None, "é"]}})
     adapter.ask("remove_task", store=1, task_id=reply.ok)
     adapter.ask("remove_task", store=1, task_id="never-added")
@@ -103,7 +103,7 @@ def _dead(adapter: AdapterUnderTest) -> None:
     expect_equal("the dead task", said, ["dead", "shop.Ship", 3, {"n": 1}])
     expect_equal("its error", found["error_message"], "out of stock")
     same = adapter.ask("find_dead_task", store=1, task_id="dead")
-    expect_equal("what find gives", same, found)
+    expect_equal("what find returns", same, found)
     count = adapter.ask("remove_dead_tasks", store=1, task_ids=["dead", "never-added"])
     expect_equal("the count", count, 1)
     left = adapter.ask("list_dead_tasks", store=1, limit=None, offset=0)
@@ -124,7 +124,7 @@ def _values(adapter: AdapterUnderTest) -> None:
             may = reply.error["code"] == "refused" and not (
                 isinstance(value, str) and adapter.claims.any_text
             )
-            expect(may, f"{short(value)} was refused: {reply.error['message']}")
+            expect(may, f"{short(value)} was rejected: {reply.error['message']}")
             continue
         found = adapter.pending().get(reply.ok, "(missing)")
         expect_equal("a value that was stored", found, value)
@@ -142,7 +142,7 @@ def _refusals(adapter: AdapterUnderTest) -> None:
             adapter.ask("remove_task", store=1, task_id=reply.ok)
         elif reply.error["definite"] and after != before:
             what = f"add_task says {reply.error['code']}, and the task waits"
-            raise Finding("lies-about-error", what, adapter.session.line)
+            raise ProtocolFault("lies-about-error", what, adapter.session.line)
         before = adapter.pending()
 
 
@@ -172,7 +172,7 @@ def _restarts(adapter: AdapterUnderTest) -> None:
     """The end of the input is the end of the process, and what was acknowledged is kept."""
     adapter.stores()
     reply = adapter.add("kept")
-    expect(reply.error is None, f"add_task was refused: {reply.error}")
+    expect(reply.error is None, f"add_task was rejected: {reply.error}")
     wanted = {reply.ok: "kept"} if adapter.claims.survives_restart else {}
     adapter.start_again()
     adapter.open()
@@ -207,7 +207,7 @@ QUEUE_CHECKS: dict[str, tuple[str, Check]] = {
     "errors": CHECKS["errors"],
     "items": ("an item is enqueued, claimed, given back and acked", smoke_delivery.items),
     "quarantine": ("an item is set aside, with its reason", smoke_delivery.quarantine),
-    "refusals": ("what is refused changes nothing", smoke_delivery.refusals),
+    "refusals": ("what is rejected changes nothing", smoke_delivery.refusals),
     "optional": CHECKS["optional"],
     "restarts": CHECKS["restarts"][:1] + (smoke_delivery.restarts,),
     "crash-check": ("crash_check sees what a queue holds", smoke_delivery.crash_check),
@@ -223,7 +223,7 @@ def smoke(command: Command, limit_s: float = CALL_LIMIT_S, base: str | None = No
     with TemporaryDirectory(prefix="lychgate-smoke-", dir=base) as directory:
         try:
             adapter = AdapterUnderTest(command, Path(directory) / "store", limit_s)
-        except Finding as finding:
+        except ProtocolFault as finding:
             result.outcomes.append(_fault("starts", "the command starts", finding))
             result.outcomes += [_untried(name, title) for name, (title, _) in CHECKS.items()]
         else:
@@ -248,26 +248,28 @@ def _check_all(adapter: AdapterUnderTest, result: Smoke) -> None:
         adapter.session.end()
 
 
-def _untried(name: str, title: str) -> Outcome:
-    return Outcome(name, title, LEFT_OUT, "not tried after a fault of the adapter")
+def _untried(name: str, title: str) -> SmokeResult:
+    return SmokeResult(name, title, LEFT_OUT, "not tried after a fault of the adapter")
 
 
-def _outcome(name: str, title: str, check: Check, adapter: AdapterUnderTest) -> Outcome:
+def _outcome(name: str, title: str, check: Check, adapter: AdapterUnderTest) -> SmokeResult:
     try:
         check(adapter)
-        return Outcome(name, title, OK)
-    except Finding as error:
+        return SmokeResult(name, title, OK)
+    except ProtocolFault as error:
         finding = error
     except BackendDied as error:
-        finding = Finding("dies", str(error))
+        finding = ProtocolFault("dies", str(error))
     except Inconclusive:
-        finding = Finding("hangs", f"no reply to request {adapter.session.next_id - 1} in time")
+        finding = ProtocolFault(
+            "hangs", f"no reply to request {adapter.session.next_id - 1} in time"
+        )
     except NotMeasured as error:
-        return Outcome(name, title, LEFT_OUT, str(error))
+        return SmokeResult(name, title, LEFT_OUT, str(error))
     except Failed as error:
-        return Outcome(name, title, BACKEND, str(error), stderr=adapter.session.pipes.errors())
+        return SmokeResult(name, title, BACKEND, str(error), stderr=adapter.session.pipes.errors())
     return _fault(name, title, finding, adapter.session.pipes.errors())
 
 
-def _fault(name: str, title: str, finding: Finding, stderr: str = "") -> Outcome:
-    return Outcome(name, title, ADAPTER, str(finding), finding.name, finding.trace or stderr)
+def _fault(name: str, title: str, finding: ProtocolFault, stderr: str = "") -> SmokeResult:
+    return SmokeResult(name, title, ADAPTER, str(finding), finding.name, finding.trace or stderr)

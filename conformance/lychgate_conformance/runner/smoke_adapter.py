@@ -6,7 +6,7 @@ from pathlib import Path
 
 from lychgate_conformance.claims import STDIO, Claims, merge
 from lychgate_conformance.harness.store import OPTIONS
-from lychgate_conformance.protocol.adapter_faults import Finding
+from lychgate_conformance.protocol.adapter_faults import ProtocolFault
 from lychgate_conformance.protocol.session import Command, Reply, Session
 from lychgate_conformance.protocol.shape import ESSENTIAL
 from lychgate_conformance.protocol.wire import Json, short
@@ -32,7 +32,7 @@ class AdapterUnderTest:
             return merge(STDIO, self.session.hello().claims)
         except UsageError as error:
             what = f"reply to hello: ok.claims: {error}"
-            raise Finding("not-by-schema", what, self.session.line) from error
+            raise ProtocolFault("not-by-schema", what, self.session.line) from error
 
     def crash_check(self) -> Json:
         """Closes the store, and asks `crash_check` about it. NotMeasured without that verb."""
@@ -42,14 +42,14 @@ class AdapterUnderTest:
         return self.ask("crash_check", path=str(self.path), options=OPTIONS[self.claims.profile])
 
     def ask(self, verb: str, **fields: Json) -> Json:
-        """What a request gives; Failed when it is refused, NotMeasured for a method that a backend
+        """A request's result; Failed when it is rejected, NotMeasured for a method that a backend
         may lack."""
         reply = self.reply(verb, **fields)
         if reply.error is not None:
             error = reply.error
             if error["code"] == "unsupported" and verb not in ESSENTIAL:
                 raise NotMeasured(f"the backend has no {verb}()")
-            raise Failed(f"{verb} was refused: {error['code']}: {short(error['message'])}")
+            raise Failed(f"{verb} was rejected: {error['code']}: {short(error['message'])}")
         return reply.ok
 
     def stores(self) -> None:

@@ -1,6 +1,6 @@
 """Runs the cases in several worker processes (`Options.jobs`).
 
-    run ── socket ── worker: a `Runner` of its own ── the processes of its cases
+    run ── socket ── worker: a `CaseRunner` of its own ── the processes of its cases
         ── socket ── worker
 
 Rules
@@ -19,7 +19,7 @@ from multiprocessing.connection import Connection, wait
 
 from lychgate_conformance.harness.case import Case
 from lychgate_conformance.protocol.fork_server import start_helper
-from lychgate_conformance.runner.case_runner import Runner
+from lychgate_conformance.runner.case_runner import CaseRunner
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.verdict import Verdict
 
@@ -30,12 +30,12 @@ _START = f"import sys; from {__name__} import work; work(int(sys.argv[1]))"
 class Parallel:
     """Several at a time, in worker processes."""
 
-    def __init__(self, runner: Runner, jobs: int) -> None:
+    def __init__(self, runner: CaseRunner, jobs: int) -> None:
         """Each worker has a runner like this one, which speaks for a worker that died."""
         self.size = jobs
         self._runner = runner
-        self._idle: list[Worker] = []
-        self._busy: dict[Connection, Worker] = {}
+        self._idle: list[RunnerProcess] = []
+        self._busy: dict[Connection, RunnerProcess] = {}
         self._known_faults: set[str] = set()
 
     @property
@@ -44,7 +44,7 @@ class Parallel:
 
     def begin(self, case: Case, share_s: float | None) -> None:
         assert self.running < self.size, "no worker is idle"
-        worker = self._idle.pop() if self._idle else Worker(self._runner)
+        worker = self._idle.pop() if self._idle else RunnerProcess(self._runner)
         self._busy[worker.connection] = worker
         worker.case = case
         worker.connection.send((case, share_s, self._known_faults))
@@ -75,10 +75,10 @@ class Parallel:
         self._runner.end()
 
 
-class Worker:
+class RunnerProcess:
     """One worker process, as `run` sees it."""
 
-    def __init__(self, runner: Runner) -> None:
+    def __init__(self, runner: CaseRunner) -> None:
         self.process, ours = start_helper("-P", "-c", _START, kind=socket.SOCK_STREAM)
         self.connection = Connection(ours.detach())
         self.case: Case | None = None
@@ -97,11 +97,11 @@ class Worker:
 def work(fd: int) -> None:
     """Run the cases that come, until the socket is closed."""
     connection = Connection(fd)
-    runner: Runner | None = None
+    runner: CaseRunner | None = None
     try:
         # From here on, SIGTERM ends a case as Ctrl-C does: it leaves nothing behind.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
-        runner = Runner(*connection.recv())
+        runner = CaseRunner(*connection.recv())
         while True:
             case, share_s, known_faults = connection.recv()
             runner.known_faults |= known_faults

@@ -22,10 +22,9 @@ from pathlib import Path
 
 from lychgate_conformance.blackbox.crash_states import Partial
 from lychgate_conformance.blackbox.strace import strace_path
-from lychgate_conformance.program.checker import Checker
+from lychgate_conformance.program.checker import CommandChecker
 from lychgate_conformance.program.record import run_command
-from lychgate_conformance.program.states import State, states
-
+from lychgate_conformance.program.states import PowerCut, states
 from lychgate_tools.bench.measure import Result, compare, timed
 from lychgate_tools.bench.peers import PeerMissing
 from lychgate_tools.bench.store import Plan
@@ -89,7 +88,7 @@ def _first(rounds: int) -> Result:
 
 
 def _checked(
-    name: str, words: Sequence[str], goal: int, some: Sequence[State], rounds: int
+    name: str, words: Sequence[str], goal: int, some: Sequence[PowerCut], rounds: int
 ) -> Result:
     busy = 0.0
     crash_states = cycle(some)
@@ -97,7 +96,7 @@ def _checked(
     def check() -> float:
         nonlocal busy
         before = _cpu_s()
-        with Checker(words, Path(), stays=words is _STAYS) as checker:
+        with CommandChecker(words, Path(), stays=words is _STAYS) as checker:
             list(checker.problems(islice(crash_states, 1)))  # it has started
             begun = time.perf_counter()
             for _, problem in checker.problems(islice(crash_states, _STATES)):

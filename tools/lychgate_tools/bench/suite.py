@@ -25,16 +25,16 @@ from lychgate_conformance import load_target
 from lychgate_conformance.adapters import HOME
 from lychgate_conformance.blackbox.checker import Checker
 from lychgate_conformance.blackbox.crash_states import Bounds, groups, kills
+from lychgate_conformance.blackbox.dialect import call_of
 from lychgate_conformance.blackbox.explorer import Explorer
-from lychgate_conformance.blackbox.kill_runner import Killer
+from lychgate_conformance.blackbox.kill_runner import KillRunner
 from lychgate_conformance.blackbox.schedule import Schedule
 from lychgate_conformance.blackbox.schedule_runner import ScheduleRunner
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.blackbox.strace import strace_path
-from lychgate_conformance.blackbox.words import call_of
 from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.harness.target import Target, load_command
-from lychgate_conformance.protocol.host import Pool
+from lychgate_conformance.protocol.host import HostPool
 from lychgate_conformance.protocol.session import Command
 from lychgate_tools.bench.measure import Result, compare, timed
 from lychgate_tools.bench.store import Plan
@@ -78,8 +78,8 @@ def _targets(directory: Path) -> Iterator[tuple[str, Target]]:
         yield "C adapter", load_command(Command((str(program),)), base=str(directory))
 
 
-def _kill(name: str, target: Target, pool: Pool, rounds: int, stack: ExitStack) -> Result:
-    killer = Killer(target, pool, lambda: _LIMIT_S)
+def _kill(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitStack) -> Result:
+    killer = KillRunner(target, pool, lambda: _LIMIT_S)
     stack.callback(killer.end)
     checker = Checker(target, SCRIPT)
     stack.callback(checker.end)
@@ -95,7 +95,7 @@ def _kill(name: str, target: Target, pool: Pool, rounds: int, stack: ExitStack) 
     )  # fmt: skip
 
 
-def _bare(pool: Pool, directory: Path) -> None:
+def _bare(pool: HostPool, directory: Path) -> None:
     """A process starts, does the words of the script and is killed."""
     host = pool.take()
     try:
@@ -189,7 +189,7 @@ def _images(explorer: Explorer) -> list[CrashState]:
     return list({it.crash_state.digest(): it.crash_state for it in found}.values())
 
 
-def _stop(name: str, target: Target, pool: Pool, rounds: int, stack: ExitStack) -> Result:
+def _stop(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitStack) -> Result:
     runner = ScheduleRunner(target, pool, lambda: _LIMIT_S)
     stack.callback(runner.end)
     for schedule in (_STOPPED, _UNSTOPPED):

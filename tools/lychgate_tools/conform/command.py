@@ -47,7 +47,7 @@ EXAMPLE = f"""lychgate conform disk
   lychgate conform --mutant first-wins
   lychgate conform --level 0 -- node my_adapter.mjs
 
-A factory is called with path, prefix and fsync_frequency, and gives an object with the seven
+A factory is called with path, prefix and fsync_frequency, and returns an object with the seven
 methods add_task, remove_task, pending_tasks, add_dead_task, list_dead_tasks, find_dead_task and
 remove_dead_tasks. Its attribute `claims` says what it promises. An adapter is a program in any
 language that speaks the protocol of docs/protocol.md; try `lychgate smoke` on it first.

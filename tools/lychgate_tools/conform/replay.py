@@ -17,7 +17,7 @@ from typing import Any
 from lychgate_conformance import Options, Report, Target, UsageError, load_target
 from lychgate_conformance import run as run_cases
 from lychgate_conformance.blackbox.explain import WATCHERS
-from lychgate_conformance.blackbox.explorer import Failure
+from lychgate_conformance.blackbox.explorer import CrashFailure
 from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.runner.report import as_text
@@ -148,7 +148,7 @@ def _shown(said: Any, ids: tuple[str, ...], whole: bool, path: Path) -> Report:
     """The same, with the last crash that failed a case written as a page."""
     from lychgate_tools.page import from_failure, output  # nobody else needs the simulator
 
-    found: list[Failure] = []
+    found: list[CrashFailure] = []
     WATCHERS.append(found.append)
     try:
         again = _again(said, ids, whole)

@@ -60,7 +60,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def signer_of(report: Path, signers: Path) -> str | None:
-    """Who signed the report, as the file of public keys names them; None for anybody else."""
+    """The signer of the report, as the file of public keys names them; None for anybody else."""
     signature = Path(f"{report}.sig")
     for path in (signature, signers):
         if not path.is_file():

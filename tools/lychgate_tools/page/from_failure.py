@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from lychgate_conformance.blackbox.explain import problem
-from lychgate_conformance.blackbox.explorer import Failure
+from lychgate_conformance.blackbox.explorer import CrashFailure
 from lychgate_conformance.blackbox.recording import Step as Recorded
 from lychgate_conformance.crash.enumerate import Enumerator
 from lychgate_conformance.crash.micro_ops import Recorder
@@ -40,7 +40,7 @@ _KINDS = {
 }
 
 
-def document(failure: Failure, backend: str, case_id: str) -> Document:
+def document(failure: CrashFailure, backend: str, case_id: str) -> Document:
     """The whole document of one failure; `backend` and `case_id` say where it was found."""
     what = "host crash" if failure.host_crash else "process kill"
     made = Builder(
@@ -69,7 +69,7 @@ def document(failure: Failure, backend: str, case_id: str) -> Document:
     return made.document()
 
 
-def _told(failure: Failure) -> Iterator[Recorded | str]:
+def _told(failure: CrashFailure) -> Iterator[Recorded | str]:
     """Calls up to the crash, and the words that were acknowledged between them, in order."""
     words = [(it.at, str(it.word)) for it in failure.history.answered[: failure.acked]]
     steps = [it for it in failure.recording.steps if it.begin < failure.met.point]
@@ -86,7 +86,7 @@ def kind_of(name: str) -> str:
     )
 
 
-def _end(failure: Failure, made: Builder, observer: DiskObserver, disk: Recorder) -> None:
+def _end(failure: CrashFailure, made: Builder, observer: DiskObserver, disk: Recorder) -> None:
     lanes, states = observer.lanes(disk)
     state, text = failure.met.crash_state, problem(failure)
     if not failure.host_crash:

@@ -13,7 +13,7 @@ from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.rewrite import Part, calls, carry, mounted
 from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.crash.state_sets import Limits
-from lychgate_conformance.program.report import File, line_of
+from lychgate_conformance.program.report import DamagedFile, line_of
 from lychgate_conformance.program.states import reports_by
 from lychgate_tools.page.disk import DiskObserver
 from lychgate_tools.page.document import Builder, Document, PageStep
@@ -25,7 +25,7 @@ _CALLS_MAX = 30
 _LIMITS = Limits(states_max=2_000, torn_max=16, sample=60)
 
 
-def document(recording: Recording, file: File, words: Sequence[str]) -> Document:
+def document(recording: Recording, file: DamagedFile, words: Sequence[str]) -> Document:
     """The calls that concern one file, with what a power cut after each of them may leave."""
     versions = file.judged.versions
     path = versions.path

@@ -20,17 +20,11 @@ from lychgate.core.fs import OpenMode, Status
 from lychgate.core.mutex import Bell
 from lychgate_conformance.crash.enumerate import read_free
 from lychgate_conformance.crash.file_states import assemble
-from lychgate_conformance.crash.machine import (
-    Crashed,
-    Description,
-    Machine,
-    dirty_names,
-    dirty_units,
-    failure,
-)
 from lychgate_conformance.crash.micro_ops import Kind, Node, Scope
 from lychgate_conformance.crash.models import PORTABLE
+from lychgate_conformance.crash.paths import dirty_units, failure
 from lychgate_tools.simulator.faults import NEVER, SYNC_CALLS, Lasting, Loss, SimulatedFault
+from lychgate_tools.simulator.machine import Crashed, Description, Machine, dirty_names
 
 _MONOTONIC_BEGAN = 1_699_999_712.3125
 _FDS_MAX = 1024

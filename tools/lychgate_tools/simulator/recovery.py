@@ -21,11 +21,11 @@ from itertools import product
 
 from lychgate.core.driver import run
 from lychgate.errors import LychgateError
-from lychgate_conformance.crash.machine import Machine
 from lychgate_conformance.crash.state import Content, CrashState, cached_state
 from lychgate_conformance.crash.state_sets import Family
 from lychgate_tools.simulator.calls import Violated
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.oracle import Record
 from lychgate_tools.simulator.target import PREFIX, SimulatedEngine, dead_record, task_record
 

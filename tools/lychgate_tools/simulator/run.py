@@ -21,7 +21,6 @@ from lychgate.core.driver import Execution
 from lychgate.core.steps import Sleep
 from lychgate.errors import LychgateError, StorageError
 from lychgate.records import JSON
-from lychgate_conformance.crash.machine import Machine
 from lychgate_conformance.crash.micro_ops import history_of
 from lychgate_conformance.crash.models import Order, find_model
 from lychgate_conformance.crash.state import CrashState
@@ -29,6 +28,7 @@ from lychgate_tools.simulator.calls import Violated
 from lychgate_tools.simulator.faults import Lasting, Loss, SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.judge import judge, owned_twice
+from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.oracle import MAYBE, NO, StoreOracle
 from lychgate_tools.simulator.plan import RunPlan
 from lychgate_tools.simulator.process import SimulatedProcess, SimulatedThread, started

@@ -15,7 +15,6 @@ from lychgate.disk.backend import DiskPrograms
 from lychgate.disk.format import wal_add_line, wal_remove_line
 from lychgate.disk.names import dead_data_name, dead_lock_name, is_wal_name, staging_name
 from lychgate.records import JSON
-from lychgate_conformance.crash.machine import Machine
 from lychgate_conformance.crash.micro_ops import BLOCK_BYTES
 from lychgate_conformance.crash.state import (
     DIRECTORY,
@@ -25,6 +24,7 @@ from lychgate_conformance.crash.state import (
     crash_state_of,
 )
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.oracle import Record
 from lychgate_tools.simulator.target import DEAD_CLASS, PATH, PREFIX
 from lychgate_tools.simulator.workload import CLOCK_SET

@@ -20,10 +20,10 @@ from lychgate.core.lock import UNFINISHED_MARK, clean_mark
 from lychgate.core.op import Program
 from lychgate.delivery import steps as delivery
 from lychgate_conformance.crash.enumerate import crash_states_after
-from lychgate_conformance.crash.machine import Machine
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_tools.simulator.faults import Loss, SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.starts import BOOT, files_on, happen, machine_with
 from lychgate_tools.simulator.stepped import SteppedCall, kill
 from lychgate_tools.simulator.target import PATH, SimulatedEngine

@@ -33,8 +33,9 @@ from lychgate.core.steps import (
     TruncateTail,
     WriteStaging,
 )
-from lychgate_conformance.crash.machine import Machine, failure
+from lychgate_conformance.crash.paths import failure
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.starts import files_on, machine_with
 from lychgate_tools.simulator.stepped import SteppedCall, perform
 from lychgate_tools.simulator.target import PATH

@@ -18,8 +18,8 @@ from lychgate.delivery.steps import (
     RenameMeta,
     WriteMeta,
 )
-from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.starts import files_on
 from lychgate_tools.simulator.target import PATH
 from lychgate_tools.tlc.cfg import constant

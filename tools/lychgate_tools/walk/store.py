@@ -31,8 +31,8 @@ from lychgate.disk.lines import LineScanner
 from lychgate.disk.names import is_wal_name, wal_name
 from lychgate.disk.wal_file import Replay
 from lychgate.records import JSON
-from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.starts import files_on, machine_with
 from lychgate_tools.simulator.target import PATH, PREFIX
 from lychgate_tools.walk.compare import EngineBinding, Mismatch, View, changed, compare_views

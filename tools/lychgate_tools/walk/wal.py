@@ -46,8 +46,8 @@ from lychgate.core.steps import (
     UnlinkWal,
 )
 from lychgate.disk.names import wal_name
-from lychgate_conformance.crash.machine import Machine
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.starts import files_on, machine_with
 from lychgate_tools.simulator.stepped import kill
 from lychgate_tools.simulator.target import PATH, PREFIX

@@ -7,7 +7,7 @@ from functools import cache
 from typing import Any
 
 from lychgate.core.steps import AppendWal, CloseWal, CreateWal
-from lychgate_conformance.crash.machine import Machine
+from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.target import PATH
 from lychgate_tools.tlc.cfg import constant
 from lychgate_tools.tlc.values import Fn, mapping

@@ -26,9 +26,9 @@ from lychgate.core.stats import Stats
 from lychgate.core.steps import UnlinkWal
 from lychgate.disk.wal import Wal
 from lychgate.disk.wal_file import Own, WalFile
-from lychgate_conformance.crash.machine import Description
 from lychgate_conformance.crash.micro_ops import Node
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Description
 from lychgate_tools.simulator.stepped import SteppedCall
 from lychgate_tools.simulator.target import PATH, PREFIX
 from lychgate_tools.walk.wal_cells import line_of

@@ -9,17 +9,17 @@ from dataclasses import replace
 from lychgate_conformance.blackbox.crash_states import Bounds
 from lychgate_conformance.blackbox.cure import advice
 from lychgate_conformance.blackbox.delivery_script import KINDS, QueueScript
+from lychgate_conformance.blackbox.dialect import fitted, offered, parse_words, words_of
 from lychgate_conformance.blackbox.distinct import distinct_faults
 from lychgate_conformance.blackbox.explain import NOT_ACKNOWLEDGED, effect, explain, signature
-from lychgate_conformance.blackbox.explorer import Explorer, Failure
+from lychgate_conformance.blackbox.explorer import CrashFailure, Explorer
 from lychgate_conformance.blackbox.failed_state import evidence
-from lychgate_conformance.blackbox.kill_runner import Killed, Killer
+from lychgate_conformance.blackbox.kill_runner import Killed, KillRunner
 from lychgate_conformance.blackbox.reboot import can_reboot
 from lychgate_conformance.blackbox.scope import unseen
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.blackbox.strace_adapter import need_strace
 from lychgate_conformance.blackbox.successor import crashes_after_kills
-from lychgate_conformance.blackbox.words import fitted, offered, parse_words, words_of
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS
 from lychgate_conformance.harness.target import Target
@@ -34,7 +34,7 @@ _SHRINKS_MAX = 4
 _SHRUNK = Bounds(states_max=1200, family_max=300)
 
 
-def explore(context: Context, go: Callable[[Explorer], Failure | None]) -> None:
+def explore(context: Context, go: Callable[[Explorer], CrashFailure | None]) -> None:
     """Run an exploration in the case's directory; Failed with all that is known of a failure."""
     need_strace()
     explorer = explorer_for(context, replace(BOUNDS, seed=context.rng.randrange(1 << 30)))
@@ -97,7 +97,7 @@ def process_kills(context: Context, text: str, frequency: float = 0.0, small: bo
     explore(context, lambda explorer: explorer.process_kills(script))
 
 
-def smallest(explorer: Explorer, failure: Failure) -> Failure:
+def smallest(explorer: Explorer, failure: CrashFailure) -> CrashFailure:
     """The failure of a shorter script, where leaving words out still fails; a few are tried."""
     if failure.depth > 1 or any(it.reply is None for it in failure.history.answered):
         return failure
@@ -127,7 +127,7 @@ def real_kills(context: Context, text: str, frequency: float = 0.0, small: bool 
     run for each."""
     script = fitted_script(context, script_of(context.target, text, frequency, small))
     explorer = explorer_for(context, BOUNDS)
-    killer = Killer(context.target, context.pool, context.clock.left)
+    killer = KillRunner(context.target, context.pool, context.clock.left)
     try:
         calls = killer.points(script)
         if len(calls) <= len(script.words):  # answers only
@@ -162,7 +162,7 @@ def _judge(context: Context, explorer: Explorer, killed: Killed) -> None:
         raise _found(context, explorer, killed.failure(problem))
 
 
-def _found(context: Context, explorer: Explorer, failure: Failure) -> Failed:
+def _found(context: Context, explorer: Explorer, failure: CrashFailure) -> Failed:
     """A failure as the end of a case, its crash state kept for the report."""
     least, *others = distinct_faults(explorer, failure)
     faults = "\n".join(map(signature, (least, *others)))

@@ -6,9 +6,15 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.harness.delivery_queue import LEASE_MS, Claimed, Item, Queue, result_of
+from lychgate_conformance.harness.delivery_queue import (
+    LEASE_MS,
+    LeasedItem,
+    OpenQueue,
+    ShownItem,
+    result_of,
+)
 from lychgate_conformance.harness.store import Call
-from lychgate_conformance.oracle.delivery import Did, Span, Violation, outcomes
+from lychgate_conformance.oracle.delivery import QueueCall, QueueViolation, Span, outcomes
 from lychgate_conformance.oracle.delivery_history import did_of
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Failed
@@ -16,25 +22,25 @@ from lychgate_conformance.verdict import Failed
 REASONS = ("no such address", "refused by the receiver", "")
 
 
-def again(queue: Queue, claimed: Claimed) -> Claimed:
+def again(queue: OpenQueue, claimed: LeasedItem) -> LeasedItem:
     """The same item claimed a second time, after its first claim was given back."""
     if (said := queue.retry(claimed.seq, claimed.receipt)) != "OK":
-        raise Failed(f"retry of a claimed item gave {said}")
+        raise Failed(f"retry of a claimed item returned {said}")
     return queue.take()
 
 
-def put_and_take(queue: Queue, payload: bytes = b"x", lease_ms: int = LEASE_MS) -> Claimed:
+def put_and_take(queue: OpenQueue, payload: bytes = b"x", lease_ms: int = LEASE_MS) -> LeasedItem:
     """Enqueues an item, and claims the next one."""
     queue.put(payload)
     return queue.take(lease_ms)
 
 
-def put_some(queue: Queue, count: int) -> list[int]:
+def put_some(queue: OpenQueue, count: int) -> list[int]:
     """Enqueues items with different payloads; their numbers."""
     return [queue.put(b"%d" % n) for n in range(count)]
 
 
-def only(queue: Queue) -> Item:
+def only(queue: OpenQueue) -> ShownItem:
     """The one item that there is."""
     items = queue.items()
     if len(items) != 1:
@@ -42,7 +48,7 @@ def only(queue: Queue) -> Item:
     return items[0]
 
 
-def standing(queue: Queue) -> list[tuple[int, str, int, str | None, bytes]]:
+def standing(queue: OpenQueue) -> list[tuple[int, str, int, str | None, bytes]]:
     """Every item with all of it but its time."""
     return [(it.seq, it.state, it.attempts, it.reason, it.payload) for it in queue.items()]
 
@@ -57,13 +63,13 @@ class Consumer:
 
     def __init__(self, context: Context) -> None:
         self._claimed = context.claims
-        self._history: list[Did | None] = []
+        self._history: list[QueueCall | None] = []
         self._choose = context.rng.randrange
         self._made = 0
-        self.claims: list[Claimed] = []
+        self.claims: list[LeasedItem] = []
         """Every claim that was ever given, old ones included."""
 
-    def call(self, queue: Queue) -> Call:
+    def call(self, queue: OpenQueue) -> Call:
         """The next call."""
         self._made += 1
         kind = self._choose(10)
@@ -82,17 +88,17 @@ class Consumer:
             return queue.call("quarantine", claimed.seq, receipt, reason)
         return queue.call("items")
 
-    def work(self, queue: Queue, count: int) -> None:
+    def work(self, queue: OpenQueue, count: int) -> None:
         """Makes so many calls."""
         for _ in range(count):
             answer = self._make(queue, self.call(queue))
-            if isinstance(answer, Claimed):
+            if isinstance(answer, LeasedItem):
                 self.claims.append(answer)
 
-    def look(self, queue: Queue) -> None:
+    def look(self, queue: OpenQueue) -> None:
         self._make(queue, queue.call("items"))
 
-    def _make(self, queue: Queue, call: Call) -> object:
+    def _make(self, queue: OpenQueue, call: Call) -> object:
         before = queue.now_ms
         reply = queue.ask(call)
         self.note([call], [reply], (before, queue.now_ms))
@@ -104,7 +110,9 @@ class Consumer:
 
     def judge(self) -> None:
         """Failed when what was seen cannot have happened."""
-        if isinstance(found := outcomes(filter(None, self._history), self._claimed), Violation):
+        if isinstance(
+            found := outcomes(filter(None, self._history), self._claimed), QueueViolation
+        ):
             raise Failed(str(found))
 
     def _length(self) -> int:

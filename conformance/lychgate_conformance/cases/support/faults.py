@@ -6,15 +6,15 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
 from lychgate_conformance.blackbox.crash_states import Bounds
+from lychgate_conformance.blackbox.dialect import offered
 from lychgate_conformance.blackbox.explorer import Explorer
-from lychgate_conformance.blackbox.fault_runner import Faulter, Setup, leave
-from lychgate_conformance.blackbox.fault_verdict import Broken, judge
+from lychgate_conformance.blackbox.fault_runner import FaultRunner, Setup, leave
+from lychgate_conformance.blackbox.fault_verdict import FaultFailure, judge
 from lychgate_conformance.blackbox.faults import Fault, Site, ordered
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.blackbox.scope import unseen
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.blackbox.strace_adapter import need_strace
-from lychgate_conformance.blackbox.words import offered
 from lychgate_conformance.cases.support.crash import explorer_for, fitted_script, script_of
 from lychgate_conformance.crash.state import cached_state
 from lychgate_conformance.harness.context import Context
@@ -45,7 +45,7 @@ def faults(
     try:
         earlier = offered(script_of(context.target, before).words, context.target.methods)
         setup = _left_by(context, explorer, replace(script, words=earlier)) if earlier else Setup()
-        faulter = Faulter(explorer, context.pool, setup, records=host_crash, other=other)
+        faulter = FaultRunner(explorer, context.pool, setup, records=host_crash, other=other)
         script = fitted_script(context, script)
         sites, recording = faulter.study(script)
         plan = ordered(choose(sites, recording), context.rng.randrange(1 << 30))
@@ -72,8 +72,10 @@ def faults(
         explorer.end()
 
 
-def smallest(faulter: Faulter, script: Script, choose: Choose, broken: Broken) -> Broken:
-    """The same fault in a shorter script, where that still breaks a promise; a few are tried."""
+def smallest(
+    faulter: FaultRunner, script: Script, choose: Choose, broken: FaultFailure
+) -> FaultFailure:
+    """The same fault in a shorter script, if that still violates a guarantee; a few are tried."""
     words = script.words[: broken.faulted.fault.word + 1]
     best = _alike(faulter, replace(script, words=words), choose, broken)
     if best is None:
@@ -87,7 +89,9 @@ def smallest(faulter: Faulter, script: Script, choose: Choose, broken: Broken) -
     return best
 
 
-def _alike(faulter: Faulter, script: Script, choose: Choose, broken: Broken) -> Broken | None:
+def _alike(
+    faulter: FaultRunner, script: Script, choose: Choose, broken: FaultFailure
+) -> FaultFailure | None:
     """What the same fault breaks in the last word of another script."""
     kind, last = broken.faulted.fault.kind, len(script.words) - 1
     try:
@@ -102,7 +106,7 @@ def _alike(faulter: Faulter, script: Script, choose: Choose, broken: Broken) -> 
     return None
 
 
-def _tally(faulter: Faulter, planned: int) -> str:
+def _tally(faulter: FaultRunner, planned: int) -> str:
     """How much was tried."""
     text = f"{faulter.happened} faults happened of {planned}"
     if faulter.unclear:

@@ -27,7 +27,7 @@ def race(workers: Sequence[ProcessWorker], plans: Sequence[Sequence[Call]]) -> l
 
 
 def kill_within(worker: ProcessWorker, calls: Sequence[Call], after: int) -> list[Json]:
-    """Makes calls and kills the process after `after` replies; all replies that it gave."""
+    """Makes calls and kills the process after `after` replies; all replies that it returned."""
     for call in calls:
         worker.send(call)
     return [*(worker.take() for _ in range(after)), *worker.kill()]

@@ -6,12 +6,12 @@ import itertools
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from lychgate_conformance.blackbox.dialect import SILENT, lacking, offered, parse_words
 from lychgate_conformance.blackbox.explain import crash_state_lines
 from lychgate_conformance.blackbox.pause import ANSWER
 from lychgate_conformance.blackbox.schedule import Played, Schedule
 from lychgate_conformance.blackbox.schedule_runner import ScheduleRunner
 from lychgate_conformance.blackbox.scope import unseen
-from lychgate_conformance.blackbox.words import SILENT, lacking, offered, parse_words
 from lychgate_conformance.harness.case import BATCH_S
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.verdict import Failed, Inconclusive, NotClaimed, NotMeasured

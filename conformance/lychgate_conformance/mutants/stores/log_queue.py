@@ -3,7 +3,7 @@
     log     a line for each event: CRC, blank, JSON; first of all the highest number that was given
     lock    flock, held from opening to closing
 
-An event is appended and fsynced before its answer. A log that has doubled is written anew beside
+An event is appended and fsynced at once. A log that has doubled is written anew beside
 the old one and renamed. The suite must find nothing in it; `../delivery.txt` has its mutants.
 """
 

@@ -25,14 +25,15 @@ from typing import Any
 
 from lychgate.core.fs import OpenMode
 from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.machine import Machine, dirty_units
 from lychgate_conformance.crash.micro_ops import ROOT, Recorder
 from lychgate_conformance.crash.models import PORTABLE
+from lychgate_conformance.crash.paths import dirty_units
 from lychgate_conformance.crash.state import CrashState, cached_state, crash_state_of
 from lychgate_conformance.crash.state_sets import Limits
 from lychgate_conformance.program.judge import FILE_SYSTEMS
 from lychgate_tools.litmus.program import apply, bytes_of, shown, start_of, step_of
 from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
 
 MODELS = {"any POSIX": PORTABLE, "ext4": FILE_SYSTEMS["ext4"],
           "XFS": FILE_SYSTEMS["xfs"], "Btrfs": FILE_SYSTEMS["btrfs"]}  # fmt: skip

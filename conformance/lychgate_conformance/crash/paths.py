@@ -1,27 +1,13 @@
-"""One simulated disk and the machine around it: paths, open descriptions, locks, clock, boot id.
-
-Rules of this file
-  * What a call does to bytes and names is the recorder's business; what it refuses, and whom a
-    descriptor or a lock belongs to, is this file's. Source: the Linux manual pages.
-  * A descriptor is bound to an inode, never to a path. A lock belongs to an open file description,
-    which a fork shares; it stays with its inode through rename and unlink.
-  * A machine that has crashed refuses every later call with `Crashed`, which no program catches by
-    accident: clean-up code cannot run.
-"""
+"""Paths on a recorded disk: how Linux looks them up, and which changes of them it rejects."""
 
 from __future__ import annotations
 
 import errno
 import os
 from collections.abc import Iterator
-from typing import Protocol
 
-from lychgate.core.fs import OpenMode
-from lychgate_conformance.crash.file_states import names_of
 from lychgate_conformance.crash.micro_ops import (
-    BLOCK_BYTES,
     ROOT,
-    EntryOp,
     Kind,
     MicroOp,
     Node,
@@ -30,16 +16,10 @@ from lychgate_conformance.crash.micro_ops import (
     Sync,
     SyncFailed,
     UnitWrite,
-    entry_of,
 )
-from lychgate_conformance.crash.state import CrashState, crash_state_of
 
 _NAME_BYTES_MAX = 255
 _LINKS_MAX = 40
-
-
-class Crashed(BaseException):
-    """The process or the machine is gone: nothing that it does has an effect any more."""
 
 
 def failure(code: int, path: str | None = None) -> OSError:
@@ -47,55 +27,14 @@ def failure(code: int, path: str | None = None) -> OSError:
     return OSError(code, os.strerror(code), path)
 
 
-class Description:
-    """An open file description: shared by descriptors that a fork has copied."""
+class MountedDisk:
+    """A disk whose inodes are reached by their paths."""
 
-    __slots__ = ("node", "path", "writes", "appends", "position", "references")
-
-    def __init__(self, node: Node, mode: OpenMode, path: str = "") -> None:
-        self.node = node
-        self.path = path
-        self.writes = mode is not OpenMode.READ
-        self.appends = mode in (OpenMode.APPEND, OpenMode.CREATE_NEW)
-        self.position = 0
-        self.references = 1
-
-
-class Process(Protocol):
-    """What a machine knows of its processes."""
-
-    def end(self) -> None: ...
-
-
-class Machine:
-    """A disk that several processes share, from one mount to the next crash."""
-
-    def __init__(
-        self,
-        crash_state: CrashState | None = None,
-        *,
-        boot: str = "boot-1",
-        unit: int = BLOCK_BYTES,
-    ) -> None:
-        self.disk: Recorder = (crash_state or crash_state_of({})).mount(unit)
-        self.boot = boot
-        self.clock = 1_700_000_000.0  # the wall clock; only the driver of a run moves it
-        self.wrong = 0.0  # how far somebody has set it ahead, below 0: back
-        self.processes: list[Process] = []
-        self.locks: dict[int, Description] = {}
-        self.pids = 0
+    def __init__(self, disk: Recorder) -> None:
+        self.disk = disk
         self._dirs: dict[str, int] = {"": ROOT, "/": ROOT}
         self._nodes_seen = 0
         self._links = False
-
-    def crash(self) -> None:
-        """The host is gone: no process can do anything any more."""
-        for process in self.processes:
-            process.end()
-
-    def new_pid(self) -> int:
-        self.pids += 1
-        return 100 + self.pids
 
     # --- paths ----------------------------------------------------------------------------------
 
@@ -119,13 +58,6 @@ class Machine:
         if inode is None:
             return self.disk.nodes[parent] if not name else None
         return self.disk.nodes[inode]
-
-    def has_dir(self, path: str) -> bool:
-        """Whether a path names a directory."""
-        try:
-            return self.directory(path).kind is Kind.DIR
-        except OSError:
-            return False
 
     def _plain(self, path: str) -> str:
         """The path with symlinks followed but for its last part."""
@@ -185,35 +117,6 @@ class Machine:
             numbers.append(found)
         return "/" + "/".join(done)
 
-    # --- descriptions and locks -----------------------------------------------------------------
-
-    def open(self, path: str, mode: OpenMode) -> Description:
-        parent, name = self.parent_of(path)
-        disk = self.disk
-        inode = disk.nodes[parent].entries.get(name)
-        if inode is None:
-            if not name or name in (".", ".."):
-                raise failure(errno.EISDIR, path)
-            if mode is OpenMode.READ or mode is OpenMode.APPEND:
-                raise failure(errno.ENOENT, path)
-            return Description(disk.create(parent, name), mode, path)
-        if mode is OpenMode.CREATE_NEW:
-            raise failure(errno.EEXIST, path)
-        node = disk.nodes[inode]
-        if node.kind is Kind.LINK:
-            raise failure(errno.ELOOP, path)  # O_NOFOLLOW
-        if node.kind is Kind.DIR:
-            raise failure(errno.EISDIR, path)
-        return Description(node, mode, path)
-
-    def release(self, description: Description) -> None:
-        """One descriptor of a description is gone; with the last one goes its lock."""
-        description.references -= 1
-        if description.references == 0:
-            number = description.node.number
-            if self.locks.get(number) is description:
-                del self.locks[number]
-
     # --- names ----------------------------------------------------------------------------------
 
     def rename(self, old: str, new: str) -> None:
@@ -259,32 +162,14 @@ class Machine:
             raise failure(errno.EEXIST, path)
         self.disk.create(parent, name, Kind.DIR).mode = 0o700
 
-    def directory(self, path: str) -> Node:
-        """The directory that a path names, symlinks followed."""
-        node = self.look_up(path)
-        if node is not None and node.kind is Kind.LINK:
-            node = self.look_up(self.resolve(path))
-        if node is None:
-            raise failure(errno.ENOENT, path)
-        if node.kind is not Kind.DIR:
-            raise failure(errno.ENOTDIR, path)
-        return node
-
 
 def dirty_units(disk: Recorder, inode: int) -> list[int]:
     """The units of a file that were written since it was last synced or failed to be."""
-    ops = _since_sync(disk, inode)
+    ops = since_sync(disk, inode)
     return sorted({op.unit for op in ops if isinstance(op, UnitWrite) and op.inode == inode})
 
 
-def dirty_names(disk: Recorder, directory: int) -> list[str]:
-    """The names of a directory that changed since it was last synced or failed to be."""
-    ops = [op for op in _since_sync(disk, directory) if isinstance(op, EntryOp)]
-    here = [op for op in ops if directory in (op.parent, entry_of(op)[0])]
-    return sorted({name for op in here for name in names_of(op)})
-
-
-def _since_sync(disk: Recorder, inode: int) -> Iterator[MicroOp]:
+def since_sync(disk: Recorder, inode: int) -> Iterator[MicroOp]:
     for op in reversed(disk.log):
         of_all = isinstance(op, Sync) and op.scope is Scope.ALL
         if of_all or (isinstance(op, (Sync, SyncFailed)) and op.inode == inode):

@@ -10,24 +10,24 @@ from __future__ import annotations
 import os
 
 from lychgate_conformance.blackbox.descriptors import Opened, Processes
-from lychgate_conformance.blackbox.strace import Call, RecordingError, descriptor_of, path_of
+from lychgate_conformance.blackbox.strace import RecordingError, Syscall, descriptor_of, path_of
 from lychgate_conformance.blackbox.syscalls import files_of
 from lychgate_conformance.claims import REBUILT
-from lychgate_conformance.crash.machine import Machine
 from lychgate_conformance.crash.micro_ops import Scope
+from lychgate_conformance.crash.paths import MountedDisk
 
 
 class NotUnderstood(RecordingError):
     """A call that may change the store's files, and that this recorder cannot follow."""
 
-    def __init__(self, call: Call, why: str) -> None:
+    def __init__(self, call: Syscall, why: str) -> None:
         super().__init__(f"{call.name} (line {call.line} of the trace): {why}")
 
 
 class Effects:
     """A machine, who has which descriptor, and what the calls of `calls` need of both."""
 
-    def __init__(self, machine: Machine, world: str, processes: Processes) -> None:
+    def __init__(self, machine: MountedDisk, world: str, processes: Processes) -> None:
         assert os.path.isabs(world) and world == os.path.normpath(world)
         self.machine = machine
         self.disk = machine.disk
@@ -46,11 +46,11 @@ class Effects:
             return "/"
         return path[len(self.world) :] if path.startswith(f"{self.world}/") else None
 
-    def paths(self, call: Call) -> list[str | None]:
+    def paths(self, call: Syscall) -> list[str | None]:
         """The paths of a call below the world, `.` and `..` and symlinks on the way followed."""
         return [self._path(call, it, at) for at, it in files_of(call.name) if it is not None]
 
-    def _path(self, call: Call, arg: int, at: int | None) -> str | None:
+    def _path(self, call: Syscall, arg: int, at: int | None) -> str | None:
         name = path_of(call.args[arg])
         if not os.path.isabs(name):
             base = self.processes.thread(call.pid).place.directory
@@ -64,7 +64,7 @@ class Effects:
         head, _, last = found.rpartition("/")
         return f"{self.machine.resolve(head or '/').rstrip('/')}/{last}"
 
-    def opened(self, call: Call, arg: str) -> Opened | None:
+    def opened(self, call: Syscall, arg: str) -> Opened | None:
         """Our description behind a descriptor; None when it leads outside."""
         where = descriptor_of(arg)
         entry = self.processes.thread(call.pid).table.get(where.number)
@@ -74,11 +74,11 @@ class Effects:
             raise NotUnderstood(call, f"descriptor {where.number} was opened nowhere: {where.path}")
         return None
 
-    def open_as(self, call: Call, opened: Opened, cloexec: bool) -> None:
+    def open_as(self, call: Syscall, opened: Opened, cloexec: bool) -> None:
         assert call.result is not None
         self.processes.thread(call.pid).table[call.result] = opened, cloexec
 
-    def close_on_exec(self, call: Call, closes: bool) -> None:
+    def close_on_exec(self, call: Syscall, closes: bool) -> None:
         """Sets that flag of the call's descriptor."""
         if (opened := self.opened(call, call.args[0])) is not None:
             table = self.processes.thread(call.pid).table

@@ -1,0 +1,132 @@
+"""One simulated disk and the machine around it: paths, open descriptions, locks, clock, boot id.
+
+Rules of this file
+  * What a call does to bytes and names is the recorder's business; what it refuses, and whom a
+    descriptor or a lock belongs to, is this file's. Source: the Linux manual pages.
+  * A descriptor is bound to an inode, never to a path. A lock belongs to an open file description,
+    which a fork shares; it stays with its inode through rename and unlink.
+  * A machine that has crashed refuses every later call with `Crashed`, which no program catches by
+    accident: clean-up code cannot run.
+"""
+
+from __future__ import annotations
+
+import errno
+from typing import Protocol
+
+from lychgate.core.fs import OpenMode
+from lychgate_conformance.crash.file_states import names_of
+from lychgate_conformance.crash.micro_ops import (
+    BLOCK_BYTES,
+    EntryOp,
+    Kind,
+    Node,
+    Recorder,
+    entry_of,
+)
+from lychgate_conformance.crash.paths import MountedDisk, failure, since_sync
+from lychgate_conformance.crash.state import CrashState, crash_state_of
+
+
+class Crashed(BaseException):
+    """The process or the machine is gone: nothing that it does has an effect any more."""
+
+
+class Description:
+    """An open file description: shared by descriptors that a fork has copied."""
+
+    __slots__ = ("node", "path", "writes", "appends", "position", "references")
+
+    def __init__(self, node: Node, mode: OpenMode, path: str = "") -> None:
+        self.node = node
+        self.path = path
+        self.writes = mode is not OpenMode.READ
+        self.appends = mode in (OpenMode.APPEND, OpenMode.CREATE_NEW)
+        self.position = 0
+        self.references = 1
+
+
+class MachineProcess(Protocol):
+    """What a machine knows of its processes."""
+
+    def end(self) -> None: ...
+
+
+class Machine(MountedDisk):
+    """A disk that several processes share, from one mount to the next crash."""
+
+    def __init__(
+        self,
+        crash_state: CrashState | None = None,
+        *,
+        boot: str = "boot-1",
+        unit: int = BLOCK_BYTES,
+    ) -> None:
+        super().__init__((crash_state or crash_state_of({})).mount(unit))
+        self.boot = boot
+        self.clock = 1_700_000_000.0  # the wall clock; only the driver of a run moves it
+        self.wrong = 0.0  # how far somebody has set it ahead, below 0: back
+        self.processes: list[MachineProcess] = []
+        self.locks: dict[int, Description] = {}
+        self.pids = 0
+
+    def crash(self) -> None:
+        """The host is gone: no process can do anything any more."""
+        for process in self.processes:
+            process.end()
+
+    def new_pid(self) -> int:
+        self.pids += 1
+        return 100 + self.pids
+
+    def has_dir(self, path: str) -> bool:
+        """Whether a path names a directory."""
+        try:
+            return self.directory(path).kind is Kind.DIR
+        except OSError:
+            return False
+
+    def open(self, path: str, mode: OpenMode) -> Description:
+        parent, name = self.parent_of(path)
+        disk = self.disk
+        inode = disk.nodes[parent].entries.get(name)
+        if inode is None:
+            if not name or name in (".", ".."):
+                raise failure(errno.EISDIR, path)
+            if mode is OpenMode.READ or mode is OpenMode.APPEND:
+                raise failure(errno.ENOENT, path)
+            return Description(disk.create(parent, name), mode, path)
+        if mode is OpenMode.CREATE_NEW:
+            raise failure(errno.EEXIST, path)
+        node = disk.nodes[inode]
+        if node.kind is Kind.LINK:
+            raise failure(errno.ELOOP, path)  # O_NOFOLLOW
+        if node.kind is Kind.DIR:
+            raise failure(errno.EISDIR, path)
+        return Description(node, mode, path)
+
+    def release(self, description: Description) -> None:
+        """One descriptor of a description is gone; with the last one goes its lock."""
+        description.references -= 1
+        if description.references == 0:
+            number = description.node.number
+            if self.locks.get(number) is description:
+                del self.locks[number]
+
+    def directory(self, path: str) -> Node:
+        """The directory that a path names, symlinks followed."""
+        node = self.look_up(path)
+        if node is not None and node.kind is Kind.LINK:
+            node = self.look_up(self.resolve(path))
+        if node is None:
+            raise failure(errno.ENOENT, path)
+        if node.kind is not Kind.DIR:
+            raise failure(errno.ENOTDIR, path)
+        return node
+
+
+def dirty_names(disk: Recorder, directory: int) -> list[str]:
+    """The names of a directory that changed since it was last synced or failed to be."""
+    ops = [op for op in since_sync(disk, directory) if isinstance(op, EntryOp)]
+    here = [op for op in ops if directory in (op.parent, entry_of(op)[0])]
+    return sorted({name for op in here for name in names_of(op)})
