@@ -61,6 +61,16 @@ def test_what_is_seen_otherwise_is_told(report: Path, tmp_path: Path, capsys: Ca
     assert "then: dead=['a'] waiting=[]\nnow:  dead=[] waiting=[]\nnot as in the report" in shown
 
 
+@pytest.mark.slow
+def test_the_crash_state_of_a_delivery_queue_is_replayed(report: Path, capsys: Captured) -> None:
+    target = load_target("lychgate_conformance.mutants:queue-acks-not-fsynced")
+    said = as_json(run(target, Options(case_ids=("L3-QCRASH-002",))))
+    path = report.with_name("queue.json")
+    path.write_text(json.dumps(said))
+    assert main(["replay", str(path), "--image", said["results"][0]["image"]["digest"]]) == 0
+    assert "seq=1" in capsys.readouterr().out
+
+
 def test_an_unknown_digest_is_refused(report: Path, capsys: Captured) -> None:
     assert main(["replay", str(report), "--image", "zz"]) == 4
     assert "there are: " in capsys.readouterr().err

@@ -87,22 +87,22 @@ BUDGET = {
     "lychgate/sql": 3_100,
     "lychgate_conformance": 550,
     "lychgate_conformance/adapters": 1_260,  # the SQLite example passes level 0, too
-    "lychgate_conformance/adapters/third_party": 1_000,
-    "lychgate_conformance/blackbox": 6_550,  # faults that count the calls of all threads (F2)
-    "lychgate_conformance/cases": 4_250,
-    "lychgate_conformance/cases/support": 750,
-    "lychgate_conformance/crash": 2_600,
-    "lychgate_conformance/harness": 1_250,
+    "lychgate_conformance/adapters/third_party": 870,
+    "lychgate_conformance/blackbox": 6_060,  # faults that count the calls of all threads (F2)
+    "lychgate_conformance/cases": 3_810,
+    "lychgate_conformance/cases/support": 780,  # races and histories came from cases and oracle
+    "lychgate_conformance/crash": 2_380,
+    "lychgate_conformance/harness": 1_220,
     "lychgate_conformance/mutants": 440,  # the reader of patches, which the engine's mutants share
-    "lychgate_conformance/mutants/stores": 1_050,
-    "lychgate_conformance/oracle": 1_000,
-    "lychgate_conformance/program": 1_400,  # power cuts during a recovery, and replays (F1)
-    "lychgate_conformance/protocol": 2_200,
-    "lychgate_conformance/runner": 2_250,  # several cases at a time; adapters under pytest
+    "lychgate_conformance/mutants/stores": 1_010,
+    "lychgate_conformance/oracle": 990,
+    "lychgate_conformance/program": 1_370,  # power cuts during a recovery, and replays (F1)
+    "lychgate_conformance/protocol": 2_010,
+    "lychgate_conformance/runner": 2_110,  # several cases at a time; adapters under pytest
     "lychgate_tools": 1_550,  # replays and file systems of `lychgate crash`
     "lychgate_tools/bench": 2_250,  # starts of `lychgate crash` and of tasks; all goals in one run
     "lychgate_tools/check": 2_580,  # mutants behind switches, swapped steps
-    "lychgate_tools/conform": 1_000,
+    "lychgate_tools/conform": 960,
     "lychgate_tools/litmus": 2_250,
     "lychgate_tools/operate": 400,
     "lychgate_tools/operate/dead": 1_400,
