@@ -207,7 +207,7 @@ def test_smoke_leaves_out_a_method_that_is_lacking(
 
 FAULTS = {
     "raises": "cannot be opened: ValueError: no such database",
-    "gives_nothing": "gave a NoneType that is no backend: it has no method add_task",
+    "gives_nothing": "returned a NoneType that is no backend: it has no method add_task",
     "takes_nothing": "cannot be opened: TypeError",
     "ends": "cannot be opened: the process that held the backend ended: exit code 7",
     "leaves": "cannot be opened: the process that held the backend ended",
