@@ -172,14 +172,6 @@ def _chdir(effects: Effects, call: Syscall) -> None:
         place.directory = os.path.normpath(os.path.join(place.directory, path_of(call.args[0])))
 
 
-def _made(effects: Effects, call: Syscall) -> None:
-    effects.processes.made(call)
-
-
-def _executed(effects: Effects, call: Syscall) -> None:
-    effects.processes.executed(call.pid)
-
-
 def _ring(effects: Effects, call: Syscall) -> None:
     if call.name == "io_uring_setup" and "IORING_SETUP_SQPOLL" not in " ".join(call.args):
         return  # made by many runtimes and used by few; io_uring_enter is what counts
@@ -208,11 +200,11 @@ _HANDLERS: dict[str, Callable[[Effects, Syscall], None]] = {
     "mknod": _mknod, "mknodat": _mknod,
     "fsync": _fsync, "fdatasync": _fsync, "sync": _sync, "syncfs": _sync,
     "mmap": _mmap, "ioctl": _ioctl, "chdir": _chdir, "fchdir": _chdir,
-    "execve": _executed, "execveat": _executed,
     "io_uring_setup": _ring, "io_uring_enter": _ring, "io_submit": _ring,
     "open_by_handle_at": _ring, "pidfd_getfd": _ring,
     "chroot": _stranger, "pivot_root": _stranger, "mount": _stranger, "umount2": _stranger,
-    **dict.fromkeys(MAKERS, _made),
+    **dict.fromkeys(MAKERS, lambda it, call: it.processes.made(call)),
+    **dict.fromkeys(("execve", "execveat"), lambda it, call: it.processes.executed(call.pid)),
 }  # fmt: skip
 
 RECORDED = tuple(_HANDLERS)

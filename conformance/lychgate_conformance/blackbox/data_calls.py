@@ -9,13 +9,7 @@ from __future__ import annotations
 
 from lychgate_conformance.blackbox.descriptors import Opened
 from lychgate_conformance.blackbox.effects import Effects, NotUnderstood
-from lychgate_conformance.blackbox.strace import (
-    Syscall,
-    data_of,
-    descriptor_of,
-    flags_of,
-    number_of,
-)
+from lychgate_conformance.blackbox.strace import Syscall, data_of, descriptor_of, number_of
 from lychgate_conformance.crash.micro_ops import Kind
 
 
@@ -25,7 +19,7 @@ def _flags(call: Syscall) -> frozenset[str]:
     flags = call.args[1 if call.name == "open" else 2]
     if flags.startswith("{"):  # openat2
         flags = flags.partition("flags=")[2].partition(",")[0].rstrip("}")
-    return flags_of(flags)
+    return frozenset(flags.split("|"))
 
 
 def open_(effects: Effects, call: Syscall) -> None:
@@ -170,7 +164,7 @@ def fallocate(effects: Effects, call: Syscall) -> None:
     if mode == "0":
         if start + length > len(node.data):
             effects.disk.truncate(node.number, start + length)
-    elif flags_of(mode) == {"FALLOC_FL_KEEP_SIZE", "FALLOC_FL_PUNCH_HOLE"}:
+    elif frozenset(mode.split("|")) == {"FALLOC_FL_KEEP_SIZE", "FALLOC_FL_PUNCH_HOLE"}:
         end = min(start + length, len(node.data))
         effects.disk.write(node.number, start, bytes(max(0, end - start)))
     elif mode != "FALLOC_FL_KEEP_SIZE":

@@ -215,11 +215,8 @@ def _missing(op: MicroOp, recording: Recording, crash_state: CrashState) -> str:
             return f"the unlinking of {path}" if there else ""
         if isinstance(op, Rename):
             old = f"{paths.get(op.parent, '')}{op.name}"
-            kept = (
-                there
-                and crash_state.get(old) is None
-                and not _is_old(op, recording, crash_state.get(path))
-            )
+            is_new = there and not _is_old(op, recording, crash_state.get(path))
+            kept = is_new and crash_state.get(old) is None
             return "" if kept else f"the rename to {path}"
         return "" if there else f"the name {path}"
     if not isinstance(op, DataOp):

@@ -32,8 +32,7 @@ def evidence(crash_state: CrashState, checker: Checker, frequency: float, boot: 
 
 def as_json(crash_state: CrashState) -> dict[str, Json]:
     """Every name and byte as plain values."""
-    pairs = zip(crash_state.paths, crash_state.contents, strict=True)
-    entries = [{"path": path, **_as_json(content)} for path, content in pairs]
+    entries = [{"path": path, **_as_json(it)} for path, it in crash_state.by_path().items()]
     return {"entries": entries, "links": [list(group) for group in crash_state.groups]}
 
 

@@ -118,7 +118,8 @@ def record(
         if isinstance(event, Gone):
             processes.gone(event.pid)
             continue
-        if _speaks(event, stdouts):
+        is_write = event.name in ("write", "writev") and event.worked
+        if is_write and descriptor_of(event.args[0]).path in stdouts:
             adapter = stdouts.index(descriptor_of(event.args[0]).path)
             _said(found, adapter, rests, event)
             continue
@@ -133,13 +134,6 @@ def record(
     if is_there:
         _compare(effects, world)
     return found
-
-
-def _speaks(event: Event, stdouts: Sequence[str]) -> bool:
-    """Whether an event is a write to the standard output of an adapter."""
-    if not isinstance(event, Syscall) or event.name not in ("write", "writev") or not event.worked:
-        return False
-    return descriptor_of(event.args[0]).path in stdouts
 
 
 def _said(found: Recording, adapter: int, rests: list[bytes], call: Syscall) -> None:

@@ -261,11 +261,6 @@ def data_of(call: Syscall) -> bytes:
     return vectors_of(call.args[1]) if "writev" in call.name else bytes_of(call.args[1])
 
 
-def flags_of(arg: str) -> frozenset[str]:
-    """The names of a set of flags."""
-    return frozenset(arg.split("|"))
-
-
 def number_of(arg: str) -> int:
     """A numeric argument; TraceError when it is none."""
     try:

@@ -16,7 +16,7 @@ from lychgate_conformance.crash.micro_ops import (
     entry_of,
 )
 from lychgate_conformance.crash.models import GARBAGE, Model, Order
-from lychgate_conformance.crash.ordered import OrderedState, UnitKey, version_bounds
+from lychgate_conformance.crash.ordered import OrderedState, version_bounds
 from lychgate_conformance.crash.state_sets import (
     CrashStates,
     Family,
@@ -48,7 +48,7 @@ def ordered_set(
             for inode in {inode for _, inode in tree}:
                 fixed = fixed_slot(disk.nodes[inode])
                 if fixed is None:
-                    bounds = _bounds_of(inode, low, high)
+                    bounds = {it[1]: (low.get(it, 0), high[it]) for it in high if it[0] == inode}
                     if prod(top - least + 1 for least, top in bounds.values()) > limits.states_max:
                         return None
                     variants = _variants(disk, state, inode, sizes[inode], bounds, model)
@@ -110,10 +110,6 @@ def settle(
 
 Bounds = dict[int, tuple[int, int]]
 """Per unit of one file: the lowest and highest count of versions."""
-
-
-def _bounds_of(inode: int, low: dict[UnitKey, int], high: dict[UnitKey, int]) -> Bounds:
-    return {key[1]: (low.get(key, 0), top) for key, top in high.items() if key[0] == inode}
 
 
 def _variants(

@@ -52,10 +52,7 @@ class CrashState:
 
     def get(self, path: str) -> Content | None:
         """What a path names, None for nothing."""
-        try:
-            return self.contents[self.paths.index(path)]
-        except ValueError:
-            return None
+        return self.contents[self.paths.index(path)] if path in self.paths else None
 
     def by_path(self) -> dict[str, Content]:
         return dict(zip(self.paths, self.contents, strict=True))

@@ -18,10 +18,9 @@ def expect(condition: bool, message: str) -> None:
 
 def expect_value(what: str, got: object, wanted: object, exact: bool) -> None:
     """A stored value came back. Not `exact`: numbers are as good as a double keeps them."""
-    if exact:
-        expect_equal(what, got, wanted)
-    else:
-        expect_equal(what, _rounded(got), _rounded(wanted))
+    if not exact:
+        got, wanted = _rounded(got), _rounded(wanted)
+    expect_equal(what, got, wanted)
 
 
 def _rounded(value: object) -> object:

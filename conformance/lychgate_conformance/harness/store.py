@@ -146,7 +146,7 @@ class OpenBackend:
 class Store(OpenBackend):
     """The calls of a task store."""
 
-    def make(self, call: Call, spoil: bool = False) -> object:
+    def make(self, call: Call, spoil: bool = False) -> Any:
         reply = self._worker.ask({**call.request(), "spoil": spoil})
         return value_of(call, reply)
 
@@ -162,9 +162,7 @@ class Store(OpenBackend):
         self.make(self.call("remove_task", task_id))
 
     def pending_tasks(self) -> list[Pending]:
-        found = self.make(self.call("pending_tasks"))
-        assert isinstance(found, list)
-        return found
+        return list(self.make(self.call("pending_tasks")))
 
     def pending_ids(self) -> list[str]:
         """The ids of the pending tasks, sorted: their order is nobody's promise."""
@@ -184,9 +182,7 @@ class Store(OpenBackend):
         self.make(self.call("add_dead_task", task_id, context, error, task_class, attempts))
 
     def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[Dead]:
-        found = self.make(self.call("list_dead_tasks", limit=limit, offset=offset))
-        assert isinstance(found, list)
-        return found
+        return list(self.make(self.call("list_dead_tasks", limit=limit, offset=offset)))
 
     def dead_ids(self) -> list[str]:
         """The ids of the dead tasks as they are listed."""
@@ -198,9 +194,7 @@ class Store(OpenBackend):
         return found
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
-        count = self.make(self.call("remove_dead_tasks", list(task_ids)))
-        assert isinstance(count, int)
-        return count
+        return int(self.make(self.call("remove_dead_tasks", list(task_ids))))
 
     def optional(self, method: str, *args: object) -> object:
         """Call a method whose result has no shape of its own."""

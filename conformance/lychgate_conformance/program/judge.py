@@ -10,6 +10,7 @@ Rules of this file
 
 from __future__ import annotations
 
+import posixpath
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator
@@ -243,10 +244,7 @@ class _Places:
         if inode == ROOT:
             yield ""
         for parent, name in self._names[inode]:
-            yield from (f"{above}{name}" for above in self._prefixes(parent))
-
-    def _prefixes(self, directory: int) -> Iterator[str]:
-        return (f"{path}/" if path else "" for path in self.paths(directory))
+            yield from (posixpath.join(above, name) for above in self.paths(parent))
 
     def files(self, inode: int) -> Iterator[tuple[str, int]]:
         """The paths of a file, or of all files below a directory, each with its inode."""

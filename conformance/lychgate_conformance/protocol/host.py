@@ -137,10 +137,7 @@ class ProcessHost:
     def drain(self, limit_s: float = 10.0) -> list[Json]:
         self._pipes.forget_unwritten()
         deadline = time.monotonic() + limit_s
-        replies = []
-        while (reply := self._next(deadline)) is not None:
-            replies.append(reply)
-        return replies
+        return list(iter(partial(self._next, deadline), None))
 
     def kill(self) -> None:
         self._pipes.kill()

@@ -24,7 +24,7 @@ from lychgate_conformance.runner import smoke_delivery
 from lychgate_conformance.runner.smoke_adapter import AdapterUnderTest
 from lychgate_conformance.verdict import BackendDied, ExitCode, Failed, Inconclusive, NotMeasured
 
-Check = Callable[[AdapterUnderTest], None]
+Check = Callable[[AdapterUnderTest], object]
 OK, ADAPTER, BACKEND, LEFT_OUT = "ok", "adapter", "backend", "left out"
 
 
@@ -58,10 +58,6 @@ class Smoke:
 
 
 # --- the checks -------------------------------------------------------------------------------
-
-
-def _greets(adapter: AdapterUnderTest) -> None:
-    assert adapter.claims
 
 
 def _unknown(adapter: AdapterUnderTest) -> None:
@@ -187,7 +183,7 @@ def _crash_check(adapter: AdapterUnderTest) -> None:
 
 
 CHECKS: dict[str, tuple[str, Check]] = {
-    "greets": ("the command starts and greets", _greets),
+    "greets": ("the command starts and greets", lambda adapter: adapter.claims),
     "opens": ("a new store opens and is empty", _opens),
     "errors": ("what does not exist is answered with an error", _unknown),
     "tasks": ("a task is added, listed and removed", _tasks),

@@ -15,7 +15,6 @@ Rules of this file
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import secrets
@@ -25,7 +24,7 @@ import tempfile
 import threading
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, ClassVar, TypeVar
 
 from lychgate_conformance.adapters.sqlite_store import dead_record
@@ -204,5 +203,5 @@ class RemoteStore:
         return self.transact(change)
 
     def close(self) -> None:
-        with contextlib.suppress(OSError):
+        with suppress(OSError):
             self.drop()
