@@ -114,7 +114,7 @@ BUDGET = {
     "lychgate_tools/project/results": 800,
     "lychgate_tools/project/site": 650,  # lessons, and what file systems guarantee
     "lychgate_tools/project/soak": 450,
-    "lychgate_tools/simulator": 4_150,
+    "lychgate_tools/simulator": 4_250,  # the simulated machine came from the suite
     "lychgate_tools/tlc": 1_610,
     "lychgate_tools/trace": 2_600,
     "lychgate_tools/walk": 4_800,
