@@ -12,7 +12,7 @@ import shlex
 from collections import Counter
 from dataclasses import dataclass
 
-from lychgate_conformance import Options, Report, Verdict, load_target, run
+from lychgate_conformance import Options, Report, Target, Verdict, load_target, run
 from lychgate_conformance.adapters.third_party import MappedStore, all_stores, spec
 from lychgate_conformance.adapters.third_party.mapping_adapter import DURABLE
 from lychgate_conformance.claims import STORE, as_mapping
@@ -85,7 +85,7 @@ def hold(name: str) -> Held:
         return Held(name, None, "", {}, (), (), -1)
     chosen = tuple(it.id for it in all_cases() if _is_chosen(it.id, store))
     target = load_target(name)
-    report = run(
+    report = _run(
         target,
         Options(
             case_ids=chosen, skip=_skipped(store, chosen), seed=SEED, budget_s=STORE_BUDGET_S
@@ -103,6 +103,13 @@ def hold(name: str) -> Held:
     )
 
 
+def _run(target: Target, options: Options) -> Report:
+    report = run(target, options)
+    if not report.complete:  # half a measurement must not replace a whole one
+        raise KeyboardInterrupt
+    return report
+
+
 def _beyond(name: str, store: type[MappedStore]) -> Report:
     """Level 3 on a store that does not claim it."""
     claims = [f"{key}={_word(value)}" for key, value in DURABLE.items()]
@@ -115,7 +122,7 @@ def _beyond(name: str, store: type[MappedStore]) -> Report:
         fail_fast=True,
         budget_s=STORE_BUDGET_S,
     )
-    return run(load_target(name, DURABLE), options)
+    return _run(load_target(name, DURABLE), options)
 
 
 def _is_chosen(case_id: str, store: type[MappedStore]) -> bool:
