@@ -11,7 +11,7 @@ import pytest
 from lychgate_conformance import Options, Verdict, load_target
 from lychgate_conformance.harness.case import Case
 from lychgate_conformance.harness.context import CaseClock, Context
-from lychgate_conformance.harness.store import Call, CallError, open_request
+from lychgate_conformance.harness.store import StoreCall, CallError, open_request
 from lychgate_conformance.mutants.stores.control import Control
 from lychgate_conformance.protocol.host import HostPool, ProcessHost
 from lychgate_conformance.protocol.wire import Opaque, RawValue, Strange, decode, encode
@@ -156,7 +156,7 @@ def test_replies_that_were_written_before_a_kill_are_all_read(tmp_path: Path) ->
     host = pool.take()
     assert "ok" in host.ask(open_request(1, tmp_path, prefix="p-", fsync_frequency=0.5), 30)
     for n in range(50):
-        host.send(Call(1, "add_task", (n, None, f"t{n}")).request())
+        host.send(StoreCall(1, "add_task", (n, None, f"t{n}")).request())
     replies = [host.take(30) for _ in range(10)]
     host.kill()
     replies += host.drain()
@@ -172,8 +172,8 @@ def test_a_large_value_crosses_while_both_sides_write(tmp_path: Path) -> None:
     host.ask(open_request(1, tmp_path, prefix="p-", fsync_frequency=0.5), 60)
     big = "x" * 3_000_000
     for _ in range(3):
-        host.send(Call(1, "add_task", (big, None, "t")).request())
-        host.send(Call(1, "pending_tasks").request())
+        host.send(StoreCall(1, "add_task", (big, None, "t")).request())
+        host.send(StoreCall(1, "pending_tasks").request())
     for _ in range(3):
         assert host.take(60)["ok"] == "t"
         assert host.take(60)["ok"] == [{"task_id": "t", "task": big, "publish_at": None}]

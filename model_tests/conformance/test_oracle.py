@@ -22,17 +22,17 @@ from lychgate_conformance.oracle.tasks import (
     FindDead,
     ListDead,
     ListPending,
-    Record,
+    KnownDead,
     RemoveDead,
     RemoveTask,
     Rules,
-    State,
+    StoreState,
     Violation,
 )
 
 RULES = Rules()
-A, B, C = (Record(name, name) for name in "abc")
-A2 = Record("a", "newer")
+A, B, C = (KnownDead(name, name) for name in "abc")
+A2 = KnownDead("a", "newer")
 
 
 def did(
@@ -62,7 +62,7 @@ def test_what_was_added_is_listed_in_order() -> None:
 @pytest.mark.parametrize(
     ("limit", "offset", "page"), [(1, 1, (B,)), (0, 0, ()), (None, 2, (C,)), (5, 9, ())]
 )
-def test_pages(limit: int | None, offset: int, page: tuple[Record, ...]) -> None:
+def test_pages(limit: int | None, offset: int, page: tuple[KnownDead, ...]) -> None:
     """D16."""
     adds = [did(i, i, AddDead(record)) for i, record in enumerate((A, B, C))]
     assert allowed([*adds, did(9, 9, ListDead(limit, offset), page)])
@@ -123,7 +123,7 @@ def test_the_first_call_that_cannot_be_explained_is_named() -> None:
 
 def test_a_history_of_which_too_little_is_known_is_given_up() -> None:
     """The search is bounded; it never takes the machine with it."""
-    adds = [did(i, i, AddDead(Record(str(i), "x")), fate=Fate.MAYBE) for i in range(30)]
+    adds = [did(i, i, AddDead(KnownDead(str(i), "x")), fate=Fate.MAYBE) for i in range(30)]
     with pytest.raises(oracle.TooMany):
         oracle.outcomes(adds, RULES)
 
@@ -163,7 +163,8 @@ def test_a_removal_does_not_reach_the_same_id_of_another() -> None:
 
 def test_one_id_in_two_files_comes_back_once_as_either() -> None:
     """W12."""
-    states = [State(tasks=frozenset({oracle.Task(n, "t", f"v{n}", None) for n in range(2)}))]
+    both = frozenset(oracle.KnownTask(n, "t", f"v{n}", None) for n in range(2))
+    states = [StoreState(tasks=both)]
     assert {it.pending for it in views(states, RULES)} == {
         frozenset({("t", "v0", None)}),
         frozenset({("t", "v1", None)}),
@@ -172,7 +173,7 @@ def test_one_id_in_two_files_comes_back_once_as_either() -> None:
 
 def test_workers_that_open_at_once_each_take_a_part() -> None:
     """W2, W11."""
-    start = State(tasks=frozenset({oracle.Task(n, f"t{n}", "x", None) for n in range(2)}))
+    start = StoreState(tasks=frozenset({oracle.KnownTask(n, f"t{n}", "x", None) for n in range(2)}))
     opens = [did(0, 5, Begin(alone=False), worker=8), did(0, 5, Begin(alone=False), worker=9)]
     first, second = (("t0", "x", None),), (("t1", "x", None),)
 
@@ -254,17 +255,17 @@ def histories(draw: st.DrawFn) -> list[Did]:
     return found
 
 
-def brute_force(history: list[Did]) -> set[State]:
+def brute_force(history: list[Did]) -> set[StoreState]:
     """Every subset of the unsure calls, every order that respects time."""
     sure = [it for it in history if it.fate is Fate.RETURNED]
     unsure = [it for it in history if it.fate is Fate.MAYBE]
-    ends: set[State] = set()
+    ends: set[StoreState] = set()
     for size in range(len(unsure) + 1):
         for chosen in itertools.combinations(unsure, size):
             for order in itertools.permutations([*sure, *chosen]):
                 pairs = itertools.combinations(order, 2)
                 if all(first.begun <= second.ended for first, second in pairs):
-                    states = {State()}
+                    states = {StoreState()}
                     for it in order:
                         states = {
                             after for state in states for after in oracle.steps(state, it, RULES)

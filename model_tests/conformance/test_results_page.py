@@ -11,17 +11,19 @@ from lychgate_conformance.harness.case import LEVELS
 from lychgate_tools.cli import main
 from lychgate_tools.project.results import page as results_page
 from lychgate_tools.project.results.mutants import Score
-from lychgate_tools.project.results.stores import Held, Observation
+from lychgate_tools.project.results.stores import ListedStore, Observation
 
 PAGE = Path(__file__).parents[2] / "docs" / "results.md"
 NAME = "lychgate_conformance.adapters.third_party.litequeue_store:Full"
 
 
-def held(version: str | None) -> Held:
+def held(version: str | None) -> ListedStore:
     words = ("passed", "failed", "not claimed", "NOT MEASURED", "no verdict", "left out")
     counts = {str(level): dict.fromkeys(words, 1) for level in LEVELS if version}
     lost = Observation("L3-DLQ-001", "host crash", "fail", "dead 'a' lost", "open; dead:a", "", "x")
-    return Held(NAME, version, "", counts, (), (lost,) if version else (), 3 if version else -1)
+    return ListedStore(
+        NAME, version, "", counts, (), (lost,) if version else (), 3 if version else -1
+    )
 
 
 def test_the_page_lists_every_store_and_every_level() -> None:

@@ -19,7 +19,7 @@ from lychgate.delivery.format import (
     parse_retry,
     retry_body,
 )
-from lychgate.delivery.limits import Fill, Limits, admits, ends_at, fits, holds, pack, put
+from lychgate.delivery.limits import Fill, Capacity, admits, ends_at, fits, holds, pack, put
 from lychgate.delivery.results import cut_reason
 from lychgate.delivery.segments import parse_segment_name, segment_name
 
@@ -51,7 +51,7 @@ def one_more(segment: int, segments: int, fill: tuple[int, int], size: int) -> F
     post: __return__[0] > segments or __return__[1] <= segment
     post: __return__[0] > segments or __return__[1] in (size, fill[1] + size)
     """
-    return put(Limits(1, 1, segment, segments), Fill(*fill), size)
+    return put(Capacity(1, 1, segment, segments), Fill(*fill), size)
 
 
 def smaller_never_needs_more(segment: int, sizes: list[int], less: list[int]) -> bool:
@@ -61,7 +61,7 @@ def smaller_never_needs_more(segment: int, sizes: list[int], less: list[int]) ->
     pre: all(0 <= b <= a <= segment and a >= 1 for a, b in zip(sizes, less))
     post: __return__
     """
-    limits = Limits(1, 1, segment, 9)
+    limits = Capacity(1, 1, segment, 9)
     full = pack(limits, sizes)
     small = pack(limits, [size for size in less if size])
     return small <= full
@@ -74,7 +74,7 @@ def admitted_has_room(segment: int, worst: list[int], actual: list[int]) -> bool
     pre: all(1 <= b <= a for a, b in zip(worst, actual))
     post: __return__
     """
-    limits = Limits(9, 8, segment, 3)
+    limits = Capacity(9, 8, segment, 3)
     if not admits(limits, pack(limits, worst)):
         return True
     return fits(limits, put(limits, pack(limits, actual), limits.control_bytes_max))

@@ -15,7 +15,7 @@ from delivery.delivery_simulator import LIMITS, PATH
 from lychgate.core.driver import run
 from lychgate.core.op import Program
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryLocked, DeliveryPoisoned, Result
-from lychgate.delivery.limits import Limits
+from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.results import Claim, Enqueued
 from lychgate.delivery.segments import segment_name
@@ -35,7 +35,7 @@ class Desk:
     """One queue on one machine, and its callers."""
 
     def __init__(
-        self, limits: Limits = LIMITS, machine: Machine | None = None, opens: bool = True
+        self, limits: Capacity = LIMITS, machine: Machine | None = None, opens: bool = True
     ) -> None:
         self.machine = machine or Machine(crash_state_of({}))
         self.fs = SimFs(self.machine)
@@ -63,7 +63,7 @@ class Desk:
     def wait(self, seconds: float) -> None:
         self.machine.clock += seconds
 
-    def reopened(self, clean: bool = True, limits: Limits = LIMITS) -> Desk:
+    def reopened(self, clean: bool = True, limits: Capacity = LIMITS) -> Desk:
         if clean:
             self(self.queue.close())
         self.fs.kill()
@@ -194,8 +194,8 @@ def memory_is_that_of_the_items() -> None:
     for _ in range(1200):
         desk.enqueue()
         desk(desk.queue.ack(desk.claim(10_000).sequence, None))
-    ledger = desk.queue._ledger
-    assert len(ledger._timed) + len(ledger._ready) <= 1100
+    index = desk.queue._index
+    assert len(index._timed) + len(index._ready) <= 1100
 
 
 def unclean_end_is_copied() -> None:
@@ -304,7 +304,7 @@ def every_item_ends() -> None:
     """L7, L9: what is admitted can be claimed, retried and ended, with the longest reason."""
     shapes = ((200, 1, 8), (280, 2, 8), (400, 3, 60), (150, 4, 8), (700, 2, 200), (244, 2, 60))
     for segment, segments, size in shapes:
-        limits = Limits(9, size, segment, segments)
+        limits = Capacity(9, size, segment, segments)
         dice = random.Random(segment)
         desk = Desk(limits)
         while desk.enqueue(bytes(size if segment % 2 == 0 else dice.randrange(size))).sequence:

@@ -22,7 +22,7 @@ from lychgate.delivery.format import (
     encode_manifest,
     records,
 )
-from lychgate.delivery.limits import Limits
+from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.segments import segment_name
 from lychgate_conformance.crash.state import cached_state, crash_state_of
@@ -31,10 +31,10 @@ from lychgate_tools.simulator.machine import Machine
 
 Files = dict[str, bytes]
 SEGMENT = f"q/{segment_name(0, 1)}"
-WIDE = Limits(items_max=9, payload_bytes_max=8, segment_bytes=2000, segments_max=2)
+WIDE = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=2000, segments_max=2)
 
 
-def made(script: list[str], limits: Limits = LIMITS, closed: bool = True) -> Files:
+def made(script: list[str], limits: Capacity = LIMITS, closed: bool = True) -> Files:
     """The files after some calls."""
     machine = Machine(crash_state_of({}))
     fs = SimFs(machine)
@@ -60,7 +60,7 @@ def made(script: list[str], limits: Limits = LIMITS, closed: bool = True) -> Fil
 
 
 def opened(
-    files: Files, limits: Limits = LIMITS, boot: str = "boot-1"
+    files: Files, limits: Capacity = LIMITS, boot: str = "boot-1"
 ) -> tuple[FoundItems | DeliveryError, DeliveryPrograms, Files]:
     """What an open of such a directory gives, the queue, and the files afterwards."""
     machine = Machine(crash_state_of(files), boot=boot)
@@ -75,7 +75,7 @@ def opened(
     return found, queue, cached_state(machine.disk).files()
 
 
-def told(files: Files, name: str, offset: int | None = None, limits: Limits = LIMITS) -> None:
+def told(files: Files, name: str, offset: int | None = None, limits: Capacity = LIMITS) -> None:
     """It is corruption, with file and offset, in either boot, and no data file is changed (L4)."""
     for boot in ("boot-1", "boot-2"):
         found, _, after = opened(files, limits, boot)
@@ -219,7 +219,7 @@ def histories() -> None:
 
 
 MANY = ["a", "b", "claim", "retry", "claim", "retry", "claim"]
-SHORT = Limits(items_max=9, payload_bytes_max=8, segment_bytes=200, segments_max=9)
+SHORT = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=200, segments_max=9)
 
 
 def segments() -> None:

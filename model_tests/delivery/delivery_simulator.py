@@ -21,7 +21,7 @@ from typing import Any
 from lychgate.core.driver import run as drive_now
 from lychgate.core.op import Op, Program
 from lychgate.delivery.errors import DeliveryError, Result
-from lychgate.delivery.limits import Limits
+from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.results import Claimed, Enqueued
 from lychgate.delivery.segments import parse_segment_name
@@ -36,7 +36,7 @@ from lychgate_tools.simulator.stepped import SteppedCall
 
 PATH = "/q"
 LOCK_PATH = "q/queue.lock"
-LIMITS = Limits(items_max=9, payload_bytes_max=8, segment_bytes=280, segments_max=2)
+LIMITS = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=280, segments_max=2)
 
 Standing = tuple[str, int, str, bytes]
 """An item as found: state, attempts, reason, payload."""
@@ -135,7 +135,7 @@ class DeliveryExplorer:
     """Explores scripts; memory of recoveries and sets of crash states is shared by all of them."""
 
     def __init__(
-        self, limits: Limits = LIMITS, seconds_images: int = 3, after_fault: int = 8
+        self, limits: Capacity = LIMITS, seconds_images: int = 3, after_fault: int = 8
     ) -> None:
         self.limits = limits
         self.enumerator = Enumerator(PORTABLE)

@@ -9,7 +9,7 @@ from delivery.delivery_damage import CHECKS, made, opened
 from delivery.delivery_simulator import LIMITS, FoundItems
 
 from lychgate.delivery.errors import DeliveryLimits
-from lychgate.delivery.limits import Limits
+from lychgate.delivery.limits import Capacity
 
 
 @pytest.mark.parametrize("check", CHECKS, ids=lambda check: check.__name__)
@@ -23,10 +23,10 @@ def test_other_limits() -> None:
     files = made(["a", "b", "claim"])
     whole, _, _ = opened(files)
     assert isinstance(whole, FoundItems) and len(whole.items) == 2
-    small = Limits(items_max=9, payload_bytes_max=8, segment_bytes=200, segments_max=1)
+    small = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=200, segments_max=1)
     assert isinstance(opened(files, small)[0], DeliveryLimits)
-    assert isinstance(opened(files, Limits(1, 8, 280, 2))[0], DeliveryLimits)
-    narrow = Limits(items_max=9, payload_bytes_max=8, segment_bytes=140, segments_max=9)
+    assert isinstance(opened(files, Capacity(1, 8, 280, 2))[0], DeliveryLimits)
+    narrow = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=140, segments_max=9)
     found, queue, after = opened(files, narrow)
     assert found == whole
     assert max(len(v) for k, v in after.items() if "segment" in k) <= 140

@@ -16,11 +16,11 @@ from lychgate_conformance.crash.state import (
     cached_state,
     crash_state_of,
 )
-from lychgate_conformance.crash.state_sets import Limits
+from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_conformance.crash.micro_ops import (
     ROOT,
     Growth,
-    Kind,
+    OpKind,
     Recorder,
     Scope,
     SizeSet,
@@ -158,10 +158,10 @@ def test_a_bounded_set_is_part_of_the_whole(steps: list[tuple[object, ...]]) -> 
         whole = crash_states_after(disk, model)
         assert not whole.partial or "torn writes" in whole.partial
         cut = crash_states_after(
-            disk, model, limits=Limits(states_max=0, sample=20, torn_files_max=9)
+            disk, model, limits=SetLimits(states_max=0, sample=20, torn_files_max=9)
         )
         assert cut.partial
-        everything = crash_states_after(disk, model, limits=Limits(torn_files_max=9))
+        everything = crash_states_after(disk, model, limits=SetLimits(torn_files_max=9))
         assert set(cut.states()) <= set(everything.states()), name
         assert cached_state(disk) in set(cut.states())
 
@@ -171,7 +171,7 @@ def test_a_bounded_set_is_part_of_the_whole(steps: list[tuple[object, ...]]) -> 
 
 def contents(disk: Recorder, name: str = "f", **limits: int) -> set[object]:
     return {
-        i.get(name) for i in crash_states_after(disk, PORTABLE, limits=Limits(**limits)).states()
+        i.get(name) for i in crash_states_after(disk, PORTABLE, limits=SetLimits(**limits)).states()
     }
 
 
@@ -238,7 +238,7 @@ def test_a_rename_inside_a_directory_is_atomic_and_two_names_are_not() -> None:
 def test_a_file_is_lost_with_its_directory() -> None:
     """D22: every directory on the way must be durable in its parent."""
     disk = Recorder()
-    parent = disk.create(ROOT, "d", Kind.DIR).number
+    parent = disk.create(ROOT, "d", OpKind.DIR).number
     inode = disk.create(parent, "f").number
     disk.write(inode, 0, b"x")
     disk.sync(Scope.FILE, inode)
@@ -301,7 +301,7 @@ def test_a_set_over_the_bound_is_partial_and_says_what_was_tried() -> None:
         disk.create(ROOT, f"f{number}")
     whole = crash_states_after(disk, PORTABLE)
     assert not whole.partial and len(list(whole.states())) == 2**12 == whole.choices
-    cut = crash_states_after(disk, PORTABLE, limits=Limits(states_max=1000, sample=10))
+    cut = crash_states_after(disk, PORTABLE, limits=SetLimits(states_max=1000, sample=10))
     assert "1- and 2-omissions" in cut.partial and "12 pending" in cut.partial
     seen = {len(i.paths) for i in cut.states()}
     assert {0, 1, 2, 10, 11, 12} <= seen
@@ -311,7 +311,7 @@ def test_torn_lengths_over_the_bound_are_sampled_and_told() -> None:
     """F1."""
     disk = crash_state_of({"f": b""}).mount()
     disk.write(disk.nodes[ROOT].entries["f"], 0, b"x" * 3000)
-    cut = crash_states_after(disk, PORTABLE, limits=Limits(torn_max=10))
+    cut = crash_states_after(disk, PORTABLE, limits=SetLimits(torn_max=10))
     assert cut.partial == "10 of 2999 torn lengths"
     assert len(list(crash_states_after(disk, PORTABLE).states())) == 6001
 
@@ -320,7 +320,7 @@ def test_a_torn_write_touches_its_own_file_only() -> None:
     """F1: two files with equal bytes; only one of them was written."""
     disk = crash_state_of({"f": b"xyz"}).mount()
     disk.write(disk.create(ROOT, "g").number, 0, b"xyz")
-    cut = crash_states_after(disk, PORTABLE, limits=Limits(states_max=0, sample=5))
+    cut = crash_states_after(disk, PORTABLE, limits=SetLimits(states_max=0, sample=5))
     assert cut.partial and {image.get("f") for image in cut.states()} == {b"xyz"}
 
 
@@ -330,7 +330,7 @@ def test_torn_writes_in_two_files_are_taken_one_at_a_time_unless_asked() -> None
     for name in "fg":
         disk.write(disk.nodes[ROOT].entries[name], 0, b"xyz")
     one = crash_states_after(disk, PORTABLE)
-    both = crash_states_after(disk, PORTABLE, limits=Limits(torn_files_max=2))
+    both = crash_states_after(disk, PORTABLE, limits=SetLimits(torn_files_max=2))
     assert "1 file(s) at a time" in one.partial and not both.partial
     assert len(list(both.states())) == 7 * 7 and len(list(one.states())) == 9 + 2 * 3 * 4
 

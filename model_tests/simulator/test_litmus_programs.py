@@ -8,10 +8,10 @@ from dataclasses import replace
 import pytest
 
 from lychgate_conformance.crash.enumerate import Enumerator, crash_states_after
-from lychgate_conformance.crash.micro_ops import ROOT, Kind, Recorder
+from lychgate_conformance.crash.micro_ops import ROOT, OpKind, Recorder
 from lychgate_conformance.crash.models import GARBAGE, find_model
 from lychgate_conformance.crash.state import CrashState, crash_state_of
-from lychgate_conformance.crash.state_sets import Limits
+from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_tools.litmus.program import (
     Litmus,
     LitmusRun,
@@ -38,7 +38,7 @@ CASES = [
 ]
 
 
-def at_the_end(litmus: Litmus, model: str, limits: Limits = Limits()) -> set[CrashState]:
+def at_the_end(litmus: Litmus, model: str, limits: SetLimits = SetLimits()) -> set[CrashState]:
     found = simulate(litmus).allowed_after(
         len(litmus.program()), Enumerator(find_model(model), limits)
     )
@@ -73,7 +73,7 @@ def test_there_are_enough_programs_each_with_a_name_of_its_own() -> None:
 @pytest.mark.parametrize("litmus", LITMUS, ids=lambda litmus: litmus.name)
 def test_portable_holds_every_named_model(litmus: Litmus) -> None:
     """F1: a verdict under `portable` covers the deployments that it names (garbage apart)."""
-    widest = at_the_end(litmus, "portable", Limits(torn_files_max=2))
+    widest = at_the_end(litmus, "portable", SetLimits(torn_files_max=2))
     for model in (EXT4, XFS, BTRFS):
         narrow = at_the_end(litmus, model)
         assert narrow <= widest, (model, [shown(image) for image in narrow - widest])
@@ -152,7 +152,7 @@ def test_a_lying_flush_forces_nothing() -> None:
 def test_a_process_that_ends_loses_nothing_but_the_rest_of_its_write() -> None:
     """F1: SIGKILL in the middle of a write leaves a prefix of it."""
     disk = crash_state_of({"f": b"a"}).mount()
-    disk.create(ROOT, "x", Kind.FILE)
+    disk.create(ROOT, "x", OpKind.FILE)
     disk.write(inode(disk, "f"), 1, b"bc")
     seen = {shown(image) for image in crash_states_after(disk, find_model("process-kill")).states()}
     assert seen == {"f=1a x=", "f=1a+1b x=", "f=1a+1b+1c x="}

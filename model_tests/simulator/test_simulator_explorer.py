@@ -22,7 +22,7 @@ from lychgate.core.op import Op
 from lychgate_conformance.crash.enumerate import crash_states_after
 from lychgate_conformance.crash.models import MODELS, NUL, PORTABLE, find_model
 from lychgate_conformance.crash.state import CrashState
-from lychgate_conformance.crash.state_sets import Limits
+from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_tools.simulator.campaign import PARTS, CampaignPart, Search, run_part
 from lychgate_tools.simulator.explorer import EngineExplorer, EngineFinding, ExplorerBounds
 from lychgate_tools.simulator.fault_sweep import faults_of
@@ -162,7 +162,7 @@ def test_what_a_bound_cuts_is_named() -> None:
     """Never silently cut: preemptions, crash states, time."""
     totals = explored(SimulatedEngine(), "two;0;add:a|list", ExplorerBounds(preemptions=0)).totals
     assert totals.partial["0 preemptions"]
-    few = ExplorerBounds(limits=Limits(states_max=1, sample=5))
+    few = ExplorerBounds(limits=SetLimits(states_max=1, sample=5))
     cut = explored(SimulatedEngine(), "new;0;add:a", few).totals.partial
     assert any("omissions" in text for text in cut)
     assert explored(SimulatedEngine(), "new;0;add:a", ExplorerBounds(seconds=-1.0)).totals.partial[

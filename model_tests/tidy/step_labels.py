@@ -12,13 +12,13 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from lychgate_tools.check.manifest import Manifest
+from lychgate_tools.check.manifest import SpecManifest
 from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.tlc import cfg, sany
 from lychgate_tools.tlc.toolchain import Toolchain
 
 
-def spec_actions(tools: Toolchain, spec: Spec, manifest: Manifest) -> dict[str, set[str]]:
+def spec_actions(tools: Toolchain, spec: Spec, manifest: SpecManifest) -> dict[str, set[str]]:
     """Per module of the spec, the actions that the behaviour of some model of the design has.
 
     Not of rejected designs: a step that only they have is none of the spec.

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from lychgate_tools.check import manifest
-from lychgate_tools.check.manifest import Model
+from lychgate_tools.check.manifest import TlcModel
 from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.check.spec_text import Source
 from lychgate_tools.page.calls import engine_steps
@@ -36,7 +36,7 @@ def test_models_without_coverage_have_no_action_of_their_own() -> None:
     spec = Spec(ROOT / "spec")
     source = Source(spec.modules())
 
-    def actions(model: Model) -> set[tuple[str, str]]:
+    def actions(model: TlcModel) -> set[tuple[str, str]]:
         behaviour = cfg.parse(spec.config(model.config)).behaviour
         return {
             (module, name)

@@ -63,18 +63,18 @@ def test_no_import_cycles() -> None:
     assert cycle({"a": {"b"}, "b": {"a"}})
 
 
-def test_a_class_name_of_the_suite_has_one_meaning() -> None:
-    """Adapters are left out: users name their classes in commands, together with the module."""
-    suite = PACKAGES["lychgate_conformance"]
+def test_a_class_name_has_one_meaning() -> None:
+    """Users name the classes of `aio` and of adapters together with their modules. The names that
+    stand twice are part of the interface of the suite and of another package."""
     names = Counter(
         node.name
-        for path in suite.rglob("*.py")
-        if not path.is_relative_to(suite / "adapters")
+        for name, path in _modules().items()
+        if not {"aio", "adapters"} & set(name.split("."))
         for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
         if isinstance(node, ast.ClassDef)
     )
     assert len(names) > 150
-    assert not [name for name, count in names.items() if count > 1]
+    assert {name for name, count in names.items() if count > 1} == {"ExitCode", "Result"}
 
 
 BUDGET = {

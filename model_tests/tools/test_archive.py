@@ -13,7 +13,7 @@ import pytest
 from tools import tiny
 
 from lychgate_tools.tlc import archive, toolchain
-from lychgate_tools.tlc.runner import Runner, Task
+from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.toolchain import Toolchain
 
 ANSWERS = 'echo "Model checking completed. No error has been found."'
@@ -115,7 +115,7 @@ def test_tlc_answers_the_same_with_any(tmp_path: Path) -> None:
     tools = toolchain.find()
     (tmp_path / "none.jsa").write_bytes(b"no archive")
     config = "SPECIFICATION BadSpec\nINVARIANT Mutex\nCONSTANTS Workers = {a, b} Max = 1\n"
-    task = Task({"Tiny": tiny.MODULE}, "Tiny", config, coverage=False)
+    task = TlcTask({"Tiny": tiny.MODULE}, "Tiny", config, coverage=False)
     wrong = Toolchain(tools.jar, tools.java, tmp_path / "none.jsa")
     with Runner(tools) as good, Runner(wrong) as bad:
         runs = [runner.run(task) for runner in (good, bad)]
@@ -135,7 +135,7 @@ def test_a_series_answers_like_separate_processes() -> None:
     other = tiny.MODULE.replace("MODULE Tiny", "MODULE Other").replace("held", "among")
     modules = {"Tiny": tiny.MODULE, "Other": other}
     config = f"SPECIFICATION Spec\nINVARIANT Mutex\n{constants}"
-    good = Task(modules, "Tiny", config, coverage=False)
+    good = TlcTask(modules, "Tiny", config, coverage=False)
     barged = replace(good, config=good.config.replace("Spec", "BadSpec", 1))
     lazy = f"SPECIFICATION LazySpec\nPROPERTY Ends\n{constants}"
     tasks = [

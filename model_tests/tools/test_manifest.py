@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from lychgate_tools.check import manifest as manifests
-from lychgate_tools.check.manifest import Model, parse, rewritten, with_efforts
+from lychgate_tools.check.manifest import TlcModel, parse, rewritten, with_efforts
 from lychgate_tools.check.models import compare, measurements
-from lychgate_tools.tlc.output import TraceState, Verdict
+from lychgate_tools.tlc.output import TraceState, TlcVerdict
 from lychgate_tools.ui import ExitCode, UserError
 
 TEXT = '''# What TLC must say.
@@ -38,7 +38,7 @@ about = "new"
 step = "MakeDir"
 reason = "directories are made once"
 '''
-OK = Verdict("ok", distinct=10, depth=7)
+OK = TlcVerdict("ok", distinct=10, depth=7)
 LOCK = parse(TEXT, "here").models[0]
 BROKEN = parse(TEXT, "here").models[1]
 
@@ -80,20 +80,21 @@ def test_agreement_is_silence() -> None:
         (LOCK, replace(OK, distinct=9), "distinct was 10, is 9"),
         (LOCK, replace(OK, depth=8), "depth was 7, is 8"),
         (replace(LOCK, depth=None), OK, "depth is 7 and not recorded"),
-        (LOCK, Verdict("violates", violated="Mutex"), "expected ok, got violates Mutex"),
+        (LOCK, TlcVerdict("violates", violated="Mutex"), "expected ok, got violates Mutex"),
         (BROKEN, OK, "expected violates Mutex, got ok"),
-        (BROKEN, Verdict("violates", violated="TypeOK"), "got violates TypeOK"),
-        (BROKEN, Verdict("error", kind="parse", detail="at line 3"), "got error parse (at line 3)"),
+        (BROKEN, TlcVerdict("violates", violated="TypeOK"), "got violates TypeOK"),
+        (BROKEN, TlcVerdict("error", kind="parse", detail="at line 3"),
+         "got error parse (at line 3)"),
     ],
 )
-def test_every_drift_is_named(model: Model, verdict: Verdict, says: str) -> None:
+def test_every_drift_is_named(model: TlcModel, verdict: TlcVerdict, says: str) -> None:
     """A spec that quietly shrinks, and a negative model that fails for another reason."""
     assert any(says in problem for problem in compare(model, verdict))
 
 
 def test_length_of_a_counter_example() -> None:
     trace = tuple(TraceState("A", "M", {}) for _ in range(5))
-    verdict = Verdict("violates", violated="Mutex", distinct=99, trace=trace)
+    verdict = TlcVerdict("violates", violated="Mutex", distinct=99, trace=trace)
     assert measurements(BROKEN, verdict) == {"trace_length": 5}
     assert compare(replace(BROKEN, trace_length=5), verdict) == []
     assert compare(replace(BROKEN, trace_length=4), verdict) == ["trace_length was 4, is 5"]

@@ -10,13 +10,13 @@ import pytest
 from tools import tiny
 
 from lychgate_tools.check import mutants, switches
-from lychgate_tools.check.mutants import Mutant, replaced
+from lychgate_tools.check.mutants import Mutation, replaced
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.cli import main
 from lychgate_tools.main_job import MANY_MUTANTS
 from lychgate_tools.tlc import sany, toolchain
-from lychgate_tools.tlc.runner import Runner, Task
-from lychgate_tools.tlc.sany import Parsed, Place
+from lychgate_tools.tlc.runner import Runner, TlcTask
+from lychgate_tools.tlc.sany import Parsed, TextSpan
 from lychgate_tools.ui import ExitCode, UserError
 
 MODULES = {"Tiny": tiny.MODULE}
@@ -32,9 +32,9 @@ def parsed() -> Parsed:
 def test_replacement_keeps_columns() -> None:
     """What follows keeps its column, so that bullet lists stay what they are."""
     source = "A == /\\ x = 1 /\\ y = 2\nB == /\\ f[x]\n        = 3\n     /\\ z"
-    one = replaced(source, Place("M", 1, 9, 1, 13), "TRUE")
+    one = replaced(source, TextSpan("M", 1, 9, 1, 13), "TRUE")
     assert one.splitlines()[0] == "A == /\\ TRUE  /\\ y = 2"
-    two = replaced(source, Place("M", 2, 9, 3, 11), "TRUE")
+    two = replaced(source, TextSpan("M", 2, 9, 3, 11), "TRUE")
     assert two.splitlines()[1:] == ["B == /\\ TRUE", "", "     /\\ z"]
 
 
@@ -43,7 +43,7 @@ def test_actions_are_found_by_the_rule_of_tlc(parsed: Parsed) -> None:
     assert [action.name for action in parsed.actions("Next")] == ["LockTry", "Unlock", "Done"]
 
 
-def _mutants(parsed: Parsed) -> list[Mutant]:
+def _mutants(parsed: Parsed) -> list[Mutation]:
     return mutants.mutants(parsed, MODULES, ("Spec",), ("TypeOK", "Mutex", "Counts", "Ends"))
 
 
@@ -267,9 +267,11 @@ def test_switches_agree_with_plain_tlc() -> None:
     made = mutants.mutants(sany.parse(tools, modules, "Save"), modules, ("Next",), ("Saved",))
     found = [mutant for mutant in made if mutant.operator != "garbage"]
     with Runner(tools) as runner:
-        said = switches.outcomes(runner, Task(modules, "Save", config), dict.fromkeys(found, 100))
+        said = switches.outcomes(
+            runner, TlcTask(modules, "Save", config), dict.fromkeys(found, 100)
+        )
         outcomes = {mutant: outcome for mutant, outcome, _ in said}
-        tasks = (Task(it.applied(modules), "Save", config, coverage=False) for it in found)
+        tasks = (TlcTask(it.applied(modules), "Save", config, coverage=False) for it in found)
         verdicts = [run.verdict for run in runner.run_series(tasks)]
     for mutant, verdict in zip(found, verdicts, strict=True):
         assert verdict.kind != "parse", mutant.name

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from lychgate_tools.tlc.output import Output, Verdict, judge
+from lychgate_tools.tlc.output import Output, TlcVerdict, judge
 
 
 def said(code: int, text: str, severity: int = 0) -> str:
@@ -30,7 +30,7 @@ BACK = said(2122, "2: Back to state: <B line 6, col 6 to line 6, col 35 of modul
 
 def verdict(
     text: str, code: int = 0, liveness: bool | None = False, stderr: str = "", temporal: str = ""
-) -> Verdict:
+) -> TlcVerdict:
     output = Output()
     for line in text.splitlines(keepends=True):
         output.feed(line)

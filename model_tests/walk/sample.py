@@ -20,7 +20,7 @@ from pathlib import Path
 
 from lychgate_tools.check.spec_text import Source
 from lychgate_tools.tlc import cfg, sany, toolchain
-from lychgate_tools.tlc.runner import Runner, Task
+from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.sany import Definition
 from lychgate_tools.ui import ExitCode, UserError
 from lychgate_tools.walk.graph import Graph, parse_dump
@@ -78,8 +78,8 @@ def load(modules: Mapping[str, str], root: str, config: str, walks: int, seed: i
             return _joined(parse_dump(lines), begins)
 
 
-def _task(modules: Mapping[str, str], root: str, config: str, extra: tuple[str, ...]) -> Task:
-    return Task(
+def _task(modules: Mapping[str, str], root: str, config: str, extra: tuple[str, ...]) -> TlcTask:
+    return TlcTask(
         modules=modules,
         root=root,
         config=config,

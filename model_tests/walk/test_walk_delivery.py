@@ -18,7 +18,7 @@ from lychgate.delivery.format import Manifest, encode_manifest
 from lychgate.delivery.lock import InstanceLock
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.segments import MANIFEST, Log, replace_meta
-from lychgate.delivery.state import Item, Ledger
+from lychgate.delivery.state import LiveItem, ItemIndex
 from lychgate_tools.check.manifest import config_of
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.walk import bindings, delivery_cells as cells, graph as graphs
@@ -101,7 +101,7 @@ async def _retire_or_fail(log: Log, stats: Stats) -> None:
 
 async def _compact_unpoisoned(self: DeliveryPrograms) -> None:
     """What ends a compaction early leaves an instance that goes on."""
-    await compaction.publish(self._log, self._ledger, self._limits)
+    await compaction.publish(self._log, self._index, self._limits)
     await compaction.retire(self._log, self._stats)
 
 
@@ -117,7 +117,7 @@ def _admits_what_fits(limits: object, worst: object) -> bool:
     return True
 
 
-def _asleep(self: Ledger, item: Item) -> None:
+def _asleep(self: ItemIndex, item: LiveItem) -> None:
     """A lease that a clock far ahead has begun is not looked at before that clock says so."""
     self.items[item.sequence] = item
     self._timed.append((item.until_ms, item.sequence))
@@ -158,5 +158,5 @@ def test_admission_without_headroom_ends_the_walk(space: Small) -> None:
 
 def test_a_clock_set_back_before_an_open_ends_the_walk(leases: Small) -> None:
     """L5: a lease counts from when it was made, also for an instance that did not make it."""
-    with mock.patch.object(Ledger, "_wake", _asleep):
+    with mock.patch.object(ItemIndex, "_wake", _asleep):
         assert "the engine would claim None" in leases.outcome()

@@ -18,7 +18,7 @@ from lychgate_conformance.blackbox import data_calls
 from lychgate_conformance.blackbox.descriptors import MAKERS
 from lychgate_conformance.blackbox.effects import Effects, NotUnderstood
 from lychgate_conformance.blackbox.strace import Syscall, TraceError, descriptor_of, path_of
-from lychgate_conformance.crash.micro_ops import Ack, EntryAdd, Kind, Rename, Scope, Sync
+from lychgate_conformance.crash.micro_ops import Ack, EntryAdd, OpKind, Rename, Scope, Sync
 from lychgate_conformance.crash.paths import dirty_units
 
 
@@ -84,7 +84,7 @@ def _symlink(effects: Effects, call: Syscall) -> None:
     if os.path.isabs(target):
         raise NotUnderstood(call, "a symlink to an absolute path")
     parent, last = effects.machine.parent_of(path)
-    effects.disk.create(parent, last, Kind.LINK, target)
+    effects.disk.create(parent, last, OpKind.LINK, target)
 
 
 def _mknod(effects: Effects, call: Syscall) -> None:
@@ -100,7 +100,7 @@ def _fsync(effects: Effects, call: Syscall) -> None:
     opened = effects.opened(call, call.args[0])
     if opened is None:
         return
-    if effects.disk.nodes[opened.inode].kind is Kind.DIR:
+    if effects.disk.nodes[opened.inode].kind is OpKind.DIR:
         effects.disk.sync(Scope.DIR, opened.inode, _is_hollow(effects, opened.inode))
         return
     effects.disk.sync(Scope.DATA if call.name == "fdatasync" else Scope.FILE, opened.inode)
@@ -135,7 +135,7 @@ def _lose(effects: Effects, call: Syscall) -> None:
     opened = effects.opened(call, call.args[0])
     if opened is None:
         return
-    if effects.disk.nodes[opened.inode].kind is Kind.DIR:
+    if effects.disk.nodes[opened.inode].kind is OpKind.DIR:
         effects.failed[opened.inode] = len(effects.disk.log)
         return
     units = frozenset(dirty_units(effects.disk, opened.inode))

@@ -32,7 +32,7 @@ from lychgate_conformance.blackbox.dialect import call_of, offered, parse_words
 from lychgate_conformance.blackbox.reboot import reboot_words
 from lychgate_conformance.blackbox.script import Script, canonical
 from lychgate_conformance.crash.state import CrashState
-from lychgate_conformance.harness.store import Call, value_of
+from lychgate_conformance.harness.store import StoreCall, value_of
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.oracle.after_crash import View
 from lychgate_conformance.oracle.task_history import result_of
@@ -183,7 +183,7 @@ class Checker:
         if "crash_check" in self._target.methods:
             requests = [{"do": "crash_check", "path": opened["path"], "options": opened["options"]}]
         else:
-            requests = [opened, *(Call(handle, it).request() for it in self._methods)]
+            requests = [opened, *(StoreCall(handle, it).request() for it in self._methods)]
         for request in requests:
             self.host.send(request)
 
@@ -204,7 +204,8 @@ class Checker:
 
     def _view(self, replies: Mapping[str, Json]) -> View:
         """What the replies show, by method. A backend may lack the one for dead tasks."""
-        values = (value_of(Call(0, it), replies.get(it, {"ok": []})) for it in self.READS.values())
+        verbs = self.READS.values()
+        values = (value_of(StoreCall(0, it), replies.get(it, {"ok": []})) for it in verbs)
         tasks, records = map(result_of, values)
         assert isinstance(tasks, tuple) and isinstance(records, tuple)
         if len(set(tasks)) != len(tasks):
@@ -256,7 +257,7 @@ class Checker:
         if not (_is_within(view, seen, self._rules) and has_dead and has_task):
             return f"after its recovery and two more adds it shows {seen}, not {view} and those"
         if "close" in self._methods:
-            self.host.ask(Call(handle, "close").request(), _LIMIT_S)
+            self.host.ask(StoreCall(handle, "close").request(), _LIMIT_S)
         else:
             self.host.ask({"do": "forget", "store": handle}, _LIMIT_S)
             self._end_host()

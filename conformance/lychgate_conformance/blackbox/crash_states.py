@@ -23,7 +23,7 @@ from lychgate_conformance.crash.micro_ops import Ack
 from lychgate_conformance.crash.models import MODELS, Model
 from lychgate_conformance.crash.ordered import read_log
 from lychgate_conformance.crash.state import Content, CrashState, crash_state_of
-from lychgate_conformance.crash.state_sets import Family, Limits, family_of
+from lychgate_conformance.crash.state_sets import Family, SetLimits, family_of
 
 _T = TypeVar("_T")
 
@@ -94,8 +94,8 @@ def host_crashes(
     recording: Recording, points: list[int], model: Model, bounds: Bounds, partial: Partial
 ) -> Iterator[StateAt]:
     """The crash states of one group, the later crash points first: they have the most to lose."""
-    complete = Enumerator(model, Limits(bounds.complete_max, bounds.torn_max))
-    some = Limits(states_max=4 * bounds.sample, sample=bounds.sample, seed=bounds.seed + 1)
+    complete = Enumerator(model, SetLimits(bounds.complete_max, bounds.torn_max))
+    some = SetLimits(states_max=4 * bounds.sample, sample=bounds.sample, seed=bounds.seed + 1)
     disk = recording.disk
     chance = random.Random(bounds.seed)
     seen: set[tuple[object, ...]] = set()

@@ -10,7 +10,7 @@ from __future__ import annotations
 from lychgate_conformance.blackbox.descriptors import Opened
 from lychgate_conformance.blackbox.effects import Effects, NotUnderstood
 from lychgate_conformance.blackbox.strace import Syscall, data_of, descriptor_of, number_of
-from lychgate_conformance.crash.micro_ops import Kind
+from lychgate_conformance.crash.micro_ops import OpKind
 
 
 def _flags(call: Syscall) -> frozenset[str]:
@@ -36,7 +36,7 @@ def open_(effects: Effects, call: Syscall) -> None:
         return
     machine = effects.machine
     node = machine.look_up(path)
-    if node is not None and node.kind is Kind.LINK:
+    if node is not None and node.kind is OpKind.LINK:
         path = machine.resolve(path)
         node = machine.look_up(path)
     if node is None:

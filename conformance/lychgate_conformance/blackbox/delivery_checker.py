@@ -17,7 +17,7 @@ from lychgate_conformance.blackbox.checker import Checker, Left
 from lychgate_conformance.blackbox.delivery_script import QueueScript, QueueView, seen
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.harness.delivery_queue import LeasedItem, items_of, result_of
-from lychgate_conformance.harness.store import Call, CallError
+from lychgate_conformance.harness.store import StoreCall, CallError
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.oracle.after_crash import View
 from lychgate_conformance.protocol.wire import Json, short
@@ -51,7 +51,7 @@ class QueueChecker(Checker):
         assert isinstance(view, QueueView)
 
         def make(method: str, *args: object) -> Any:
-            call = Call(handle, method, args)
+            call = StoreCall(handle, method, args)
             return result_of(call, self.host.ask(call.request(), _LIMIT_S))
 
         try:

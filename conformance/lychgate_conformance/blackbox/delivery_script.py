@@ -25,7 +25,7 @@ from lychgate_conformance.harness.delivery_queue import (
     ShownItem,
     result_of,
 )
-from lychgate_conformance.harness.store import Call, open_request
+from lychgate_conformance.harness.store import StoreCall, open_request
 from lychgate_conformance.oracle import delivery as oracle
 from lychgate_conformance.oracle.after_crash import View
 from lychgate_conformance.oracle.delivery import QueueCall, QueueState, Span
@@ -70,8 +70,8 @@ class QueueScript(Script):
         clock = {} if self.now_ms is None else {"now_ms": self.now_ms}
         return open_request(handle, world / STORE, **self.limits, **clock)
 
-    def call(self, word: Word, place: int, answered: Sequence[Answered]) -> Call:
-        return Call(1, *_call(word, place, answered))
+    def call(self, word: Word, place: int, answered: Sequence[Answered]) -> StoreCall:
+        return StoreCall(1, *_call(word, place, answered))
 
     def history(
         self, answered: Sequence[Answered], claims: Claims, initial: frozenset[Any] | None = None

@@ -13,7 +13,7 @@ import time
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
 
-from lychgate_conformance.harness.store import Call
+from lychgate_conformance.harness.store import StoreCall
 from lychgate_conformance.protocol.wire import ErrorText
 from lychgate_conformance.verdict import NotClaimed
 
@@ -76,29 +76,31 @@ def words_of(text: str, kinds: Sequence[str]) -> tuple[Word, ...]:
     return tuple(found)
 
 
-def call_of(word: Word, place: int, handle: int) -> Call:
+def call_of(word: Word, place: int, handle: int) -> StoreCall:
     """The facade's call for a word. `place` makes every payload different."""
     value = {"n": place, **({"pad": "x" * word.size} if word.size else {})}
     match word.kind:
         case "task":
             kwargs: dict[str, object] = {"publish_at": YEAR_9999, "task_id": word.keys[0]}
-            return Call(handle, "add_task", (value,), tuple(kwargs.items()))
+            return StoreCall(handle, "add_task", (value,), tuple(kwargs.items()))
         case "done":
-            return Call(handle, "remove_task", (word.keys[0],))
+            return StoreCall(handle, "remove_task", (word.keys[0],))
         case "dead":
             error = ErrorText(f"failed in step {place}")
-            return Call(handle, "add_dead_task", (word.keys[0], value, error, "shop.Ship", place))
+            return StoreCall(
+                handle, "add_dead_task", (word.keys[0], value, error, "shop.Ship", place)
+            )
         case "drop":
-            return Call(handle, "remove_dead_tasks", (list(word.keys),))
+            return StoreCall(handle, "remove_dead_tasks", (list(word.keys),))
         case "list":
-            return Call(handle, "list_dead_tasks", (), (("limit", None), ("offset", 0)))
+            return StoreCall(handle, "list_dead_tasks", (), (("limit", None), ("offset", 0)))
         case "pending":
-            return Call(handle, "pending_tasks")
+            return StoreCall(handle, "pending_tasks")
         case "tick":  # late enough for whatever the store does by the clock
-            return Call(handle, "tick", (time.time() + 3600.0,))
+            return StoreCall(handle, "tick", (time.time() + 3600.0,))
         case _:
             assert word.kind in ("sync", "close"), word.kind
-            return Call(handle, word.kind)
+            return StoreCall(handle, word.kind)
 
 
 def lacking(word: Word, methods: Container[str]) -> str | None:

@@ -31,7 +31,7 @@ from lychgate_conformance.crash.micro_ops import (
 )
 from lychgate_conformance.crash.models import MODELS
 from lychgate_conformance.crash.state import CrashState, Symlink
-from lychgate_conformance.crash.state_sets import Limits
+from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_conformance.verdict import signature_of
 
 _LINES_MAX = 12
@@ -268,7 +268,7 @@ def models_hit(failure: CrashFailure) -> tuple[list[str], list[str]]:
     those of which only a part of the crash states could be looked through, without it."""
     hit: list[str] = []
     undecided: list[str] = []
-    limits = Limits(states_max=_MODEL_STATES_MAX, sample=50)
+    limits = SetLimits(states_max=_MODEL_STATES_MAX, sample=50)
     for name in ("posix-min", "ext4-ordered", "ext4-writeback", "xfs", "btrfs", "prefix"):
         crash_states = crash_states_after(
             failure.recording.disk, MODELS[name], failure.met.point, limits

@@ -21,7 +21,7 @@ from lychgate_conformance.blackbox.pause import TracedWorkers, waits
 from lychgate_conformance.blackbox.recording import snapshot
 from lychgate_conformance.blackbox.schedule import Played, Schedule
 from lychgate_conformance.blackbox.script import Answered, Script, answer_of
-from lychgate_conformance.harness.store import Call, CallError
+from lychgate_conformance.harness.store import StoreCall, CallError
 from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.task_history import operation_of, result_of
 from lychgate_conformance.oracle.tasks import Did, Fate, Rules
@@ -69,7 +69,7 @@ class _Asked:
     """A word that was sent and has no answer yet."""
 
     word: Word
-    call: Call | None
+    call: StoreCall | None
     begun: int
 
 
@@ -116,7 +116,7 @@ class _Play:
 
     def _send(self, word: Word) -> _Asked:
         self._words += 1
-        call: Call | None = None
+        call: StoreCall | None = None
         if word.kind == "open":
             frequency = self._played.schedule.frequency
             request = Script((), frequency).opening(self._handle, self._world)

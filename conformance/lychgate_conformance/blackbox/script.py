@@ -23,7 +23,7 @@ from lychgate_conformance.blackbox.dialect import Word, call_of, parse_words
 from lychgate_conformance.claims import Claims
 from lychgate_conformance.harness.store import (
     PREFIX,
-    Call,
+    StoreCall,
     CallError,
     ok_of,
     open_request,
@@ -32,7 +32,7 @@ from lychgate_conformance.harness.store import (
 from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.after_crash import View, after_host_crash, fits, views
 from lychgate_conformance.oracle.task_history import operation_of, result_of
-from lychgate_conformance.oracle.tasks import Did, Fate, Operation, Rules, State
+from lychgate_conformance.oracle.tasks import Did, Fate, Operation, Rules, StoreState
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Failed
 
@@ -64,7 +64,7 @@ class Script:
 
     def request(
         self, word: Word, place: int, world: Path, answered: Sequence[Answered] = ()
-    ) -> tuple[Call | None, Json]:
+    ) -> tuple[StoreCall | None, Json]:
         """The call and the request of a word, after those that were told."""
         if word.kind == "open":
             return None, self.opening(1, world)
@@ -75,7 +75,7 @@ class Script:
         """The request that opens the store of a world."""
         return open_request(handle, world / STORE, prefix=PREFIX, fsync_frequency=self.frequency)
 
-    def call(self, word: Word, place: int, answered: Sequence[Answered]) -> Call:
+    def call(self, word: Word, place: int, answered: Sequence[Answered]) -> StoreCall:
         return call_of(word, place, 1)
 
     def history(
@@ -98,7 +98,7 @@ class Answered:
     """
 
     word: Word
-    call: Call | None
+    call: StoreCall | None
     reply: Json
     at: int = -1
     alone: bool = True
@@ -122,12 +122,12 @@ class Answered:
         return operation_of(self.call)
 
 
-def answer_of(call: Call | None, reply: Json) -> object:
+def answer_of(call: StoreCall | None, reply: Json) -> object:
     """The value of a call, or of an open. CallError when it raised."""
     return ok_of("open", reply) if call is None else value_of(call, reply)
 
 
-def checked(word: Word, call: Call | None, reply: Json) -> Answered:
+def checked(word: Word, call: StoreCall | None, reply: Json) -> Answered:
     """The told word. Failed when the call raised: no script gives a reason to."""
     try:
         answer_of(call, reply)
@@ -179,15 +179,15 @@ class ScriptHistory(ABC):
 class TaskScriptHistory(ScriptHistory):
     """Words of a task store."""
 
-    initial: frozenset[State] = frozenset((State(),))
-    late: frozenset[State] = frozenset()
+    initial: frozenset[StoreState] = frozenset((StoreState(),))
+    late: frozenset[StoreState] = frozenset()
     late_from: int = 1 << 30
     """Acknowledged words from which on `late` holds in place of `initial`: what somebody has seen
     as absent stays absent (D29)."""
-    _known: dict[tuple[int, bool], frozenset[State]] = field(default_factory=dict)
+    _known: dict[tuple[int, bool], frozenset[StoreState]] = field(default_factory=dict)
     _views: dict[tuple[int, bool], frozenset[View]] = field(default_factory=dict)
 
-    def states(self, acked: int, host_crash: bool) -> frozenset[State]:
+    def states(self, acked: int, host_crash: bool) -> frozenset[StoreState]:
         """The states that a crash may leave after `acked` words, with the next one in flight."""
         key = acked, host_crash
         if key not in self._known:
@@ -199,7 +199,7 @@ class TaskScriptHistory(ScriptHistory):
             )  # fmt: skip
         return self._known[key]
 
-    def left(self) -> frozenset[State]:
+    def left(self) -> frozenset[StoreState]:
         return self.states(len(self.answered), host_crash=False)
 
     def contradiction(self) -> oracle.Violation | None:
@@ -310,7 +310,7 @@ def _distance(a: View, b: View) -> int:
     return len(set(a.dead) ^ set(b.dead)) + len(a.pending ^ b.pending)
 
 
-def agreeing(states: frozenset[State], seen: View) -> frozenset[State]:
+def agreeing(states: frozenset[StoreState], seen: View) -> frozenset[StoreState]:
     """The states that hold nothing but what was seen."""
     pending = {it[:2] for it in seen.pending}
     return frozenset(

@@ -16,7 +16,7 @@ from lychgate_conformance.cases.tasks import YEAR_9999
 from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids, expect_order
 from lychgate_conformance.harness.case import BATCH_S, CaseGroup
 from lychgate_conformance.harness.context import Context, ProcessWorker
-from lychgate_conformance.harness.store import Call, Store
+from lychgate_conformance.harness.store import StoreCall, Store
 from lychgate_conformance.oracle.task_history import History
 from lychgate_conformance.protocol.wire import ErrorText
 
@@ -61,7 +61,7 @@ def removals_outlive(context: Context, worker: ProcessWorker) -> None:
     expect_ids("pending tasks", again.pending_ids(), tasks[3:])
 
 
-def kill_somewhere(context: Context, worker: ProcessWorker, calls: list[Call]) -> list[object]:
+def kill_somewhere(context: Context, worker: ProcessWorker, calls: list[StoreCall]) -> list[object]:
     """Kills a worker after any number of replies but all; the results, none of them an error."""
     return all_right(calls, kill_within(worker, calls, context.rng.randrange(1, len(calls) - 1)))
 
@@ -140,7 +140,7 @@ def look_and_judge(context: Context, history: History) -> None:
     history.judge()
 
 
-def handoff(store: Store, count: int) -> list[Call]:
+def handoff(store: Store, count: int) -> list[StoreCall]:
     """Dead-letters tasks: into the dead tasks first, then out of the waiting ones (U3)."""
     calls = []
     error = ErrorText("gave up")
@@ -183,7 +183,7 @@ def killed_in_handoff(context: Context) -> None:
 def killed_in_retry(context: Context, worker: ProcessWorker) -> None:
     store = worker.open()
     ids = fill(store, 20)
-    calls: list[Call] = []
+    calls: list[StoreCall] = []
     for task_id in ids:
         calls.append(
             store.call("add_task", {"again": task_id}, publish_at=None, task_id=f"new-{task_id}")

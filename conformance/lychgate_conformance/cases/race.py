@@ -23,7 +23,7 @@ from lychgate_conformance.cases.tasks import YEAR_9999
 from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context, ProcessWorker
-from lychgate_conformance.harness.store import Call, CallError, Store, value_of
+from lychgate_conformance.harness.store import StoreCall, CallError, Store, value_of
 from lychgate_conformance.oracle.task_history import History
 from lychgate_conformance.protocol.wire import Json
 
@@ -206,7 +206,7 @@ def lock_time_out(context: Context, store: Store) -> None:
     expect_ids("pending tasks", store.pending_ids(), [task_id])
 
 
-def expect_time_out(call: Call, reply: Json) -> None:
+def expect_time_out(call: StoreCall, reply: Json) -> None:
     try:
         value = value_of(call, reply)
     except CallError as error:

@@ -6,7 +6,7 @@ import random
 
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.harness.store import Call, Store
+from lychgate_conformance.harness.store import StoreCall, Store
 from lychgate_conformance.oracle.task_history import History
 from lychgate_conformance.protocol.wire import ErrorText
 from lychgate_conformance.verdict import NotClaimed
@@ -16,11 +16,11 @@ case = CaseGroup("stores, caller_ids, not pending_scope=due_unclaimed")
 IDS = [f"job-{n}" for n in range(6)]
 
 
-def random_call(store: Store, rng: random.Random, dead_only: bool = False) -> Call:
+def random_call(store: Store, rng: random.Random, dead_only: bool = False) -> StoreCall:
     """One call with ids from a small set, so that calls meet; of the methods that there are."""
 
-    def call(method: str, *args: object, **kwargs: object) -> Call:
-        return Call(store.handle, method, args, tuple(kwargs.items()))
+    def call(method: str, *args: object, **kwargs: object) -> StoreCall:
+        return StoreCall(store.handle, method, args, tuple(kwargs.items()))
 
     task_id = rng.choice(IDS)
     some = rng.sample(IDS, rng.randint(0, 3))

@@ -20,7 +20,7 @@ from lychgate_conformance.crash.state import Content
 from lychgate_conformance.crash.state_sets import (
     CrashStates,
     Family,
-    Limits,
+    SetLimits,
     Slot,
     family_of,
     fixed_slot,
@@ -39,7 +39,9 @@ def kill_set(disk: Recorder, end: int, state: OrderedState, model: Model) -> Cra
     return CrashStates(families, sum(family.size for family in families))
 
 
-def bounded_set(disk: Recorder, state: OrderedState, model: Model, limits: Limits) -> CrashStates:
+def bounded_set(
+    disk: Recorder, state: OrderedState, model: Model, limits: SetLimits
+) -> CrashStates:
     """So much of a set as fits into the limits; marked PARTIAL."""
     items = _items(state)
     families: dict[object, Family] = {}
@@ -81,7 +83,7 @@ def _pairs(items: list[Item]) -> int:
     return len(items) * (len(items) - 1)
 
 
-def _selections(items: list[Item], limits: Limits) -> Iterator[Iterable[Item]]:
+def _selections(items: list[Item], limits: SetLimits) -> Iterator[Iterable[Item]]:
     for end in range(len(items) + 1):
         yield items[:end]
     chance = random.Random(limits.seed)

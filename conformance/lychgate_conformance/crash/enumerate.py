@@ -1,10 +1,10 @@
 """Every crash state that a crash may leave after the first `upto` micro-ops of a recorded run.
 
 Rules of this file
-  * Nothing is cut silently. Where a set would be larger than `Limits.states_max`, it is replaced by
+  * Nothing is cut silently. Where a set would be larger than `states_max`, it is replaced by
     all prefixes, all 1- and 2-omissions, all 1- and 2-inclusions and a seeded sample (`bounded`),
     and `partial` says so. `choices` counts the legal choices before deduplication.
-  * With a torn last write in several files that are read together, `Limits.torn_files_max` of them
+  * With a torn last write in several files that are read together, `torn_files_max` of them
     are torn at a time, and `partial` says so.
   * A file's states are remembered by what they are made of, so that runs that differ elsewhere
     share them.
@@ -27,7 +27,7 @@ from lychgate_conformance.crash.file_states import (
 )
 from lychgate_conformance.crash.micro_ops import (
     EntryOp,
-    Kind,
+    OpKind,
     Recorder,
     Scope,
     SizeSet,
@@ -42,7 +42,7 @@ from lychgate_conformance.crash.ordered_sets import ordered_set
 from lychgate_conformance.crash.state_sets import (
     CrashStates,
     Family,
-    Limits,
+    SetLimits,
     Slot,
     Tree,
     family_of,
@@ -52,7 +52,7 @@ from lychgate_conformance.crash.state_sets import (
 
 
 def crash_states_after(
-    disk: Recorder, model: Model, upto: int | None = None, limits: Limits = Limits()
+    disk: Recorder, model: Model, upto: int | None = None, limits: SetLimits = SetLimits()
 ) -> CrashStates:
     """The crash states of a crash after `upto` micro-ops (all of them when None)."""
     return Enumerator(model, limits).at(disk, upto)
@@ -75,7 +75,7 @@ class Enumerator:
     def __init__(
         self,
         model: Model,
-        limits: Limits = Limits(),
+        limits: SetLimits = SetLimits(),
         part_of: Callable[[str], int] = lambda _path: 0,
     ) -> None:
         self.model = model
@@ -172,9 +172,9 @@ def read_free(disk: Recorder, upto: int, model: Model) -> FreeState:
     """What is forced and what is pending after the first `upto` micro-ops, without any order."""
     state = FreeState()
     for number, node in disk.nodes.items():
-        if node.kind is Kind.FILE:
+        if node.kind is OpKind.FILE:
             state.files[number] = FileState(node.base_raw, node.base_size)
-        elif node.kind is Kind.DIR:
+        elif node.kind is OpKind.DIR:
             state.dirs[number] = DirState(dict(node.base_entries))
     log = disk.log[:upto]
     for op in log:

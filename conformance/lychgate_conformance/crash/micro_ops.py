@@ -25,7 +25,7 @@ BLOCK_BYTES = 4096
 """The block of the modelled file systems: where growth inside and into new blocks part."""
 
 
-class Kind(enum.Enum):
+class OpKind(enum.Enum):
     """What an inode is."""
 
     FILE = "file"
@@ -182,7 +182,7 @@ class Node:
     """An inode as every process sees it, and as it was when the disk was mounted (`base_*`)."""
 
     number: int
-    kind: Kind
+    kind: OpKind
     label: str  # the name it was born with: the same in every interleaving
     data: bytearray = field(default_factory=bytearray)
     entries: dict[str, int] = field(default_factory=dict)
@@ -217,11 +217,11 @@ class Recorder:
         self.calls = 0
         self._next = ROOT
         self._born: dict[str, int] = {}
-        self.new_node(Kind.DIR, "").links = 1
+        self.new_node(OpKind.DIR, "").links = 1
 
     # --- building (also used by mounting a crash state) ------------------------------------------
 
-    def new_node(self, kind: Kind, name: str) -> Node:
+    def new_node(self, kind: OpKind, name: str) -> Node:
         """An inode without a name."""
         count = self._born[name] = self._born.get(name, 0) + 1
         node = Node(self._next, kind, f"{name}#{count}")
@@ -245,7 +245,7 @@ class Recorder:
 
     # --- names ----------------------------------------------------------------------------------
 
-    def create(self, parent: int, name: str, kind: Kind = Kind.FILE, target: str = "") -> Node:
+    def create(self, parent: int, name: str, kind: OpKind = OpKind.FILE, target: str = "") -> Node:
         """A new inode and its name: open with O_CREAT, mkdir, symlink."""
         node = self.new_node(kind, name)
         node.target = target

@@ -10,7 +10,7 @@ from lychgate_conformance.crash.file_states import Variants, apply_entry, joined
 from lychgate_conformance.crash.micro_ops import (
     BLOCK_BYTES,
     Growth,
-    Kind,
+    OpKind,
     Recorder,
     SizeSet,
     entry_of,
@@ -20,7 +20,7 @@ from lychgate_conformance.crash.ordered import OrderedState, version_bounds
 from lychgate_conformance.crash.state_sets import (
     CrashStates,
     Family,
-    Limits,
+    SetLimits,
     Slot,
     family_of,
     fixed_slot,
@@ -29,7 +29,7 @@ from lychgate_conformance.crash.state_sets import (
 
 
 def ordered_set(
-    disk: Recorder, state: OrderedState, model: Model, limits: Limits
+    disk: Recorder, state: OrderedState, model: Model, limits: SetLimits
 ) -> CrashStates | None:
     """All crash states of a crash under a model that orders things; None when there are too
     many."""
@@ -93,10 +93,10 @@ def settle(
     entries = {
         number: dict(node.base_entries)
         for number, node in disk.nodes.items()
-        if node.kind is Kind.DIR
+        if node.kind is OpKind.DIR
     }
     sizes = {
-        number: node.base_size for number, node in disk.nodes.items() if node.kind is Kind.FILE
+        number: node.base_size for number, node in disk.nodes.items() if node.kind is OpKind.FILE
     }
     for position in sorted(chosen):
         op = state.meta[position]
@@ -131,7 +131,7 @@ def _unnamed(disk: Recorder, state: OrderedState) -> set[int]:
     """Inodes that have lost their last name: their blocks are free."""
     entries, _ = settle(disk, state, set(range(len(state.meta))) - state.lost)
     named = {inode for names in entries.values() for inode in names.values()}
-    return {number for number, node in disk.nodes.items() if node.kind is Kind.FILE} - named
+    return {number for number, node in disk.nodes.items() if node.kind is OpKind.FILE} - named
 
 
 def _reused(state: OrderedState, chosen: set[int], unnamed: set[int]) -> dict[int, int]:

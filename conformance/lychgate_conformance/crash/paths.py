@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from lychgate_conformance.crash.micro_ops import (
     ROOT,
-    Kind,
+    OpKind,
     MicroOp,
     Node,
     Recorder,
@@ -44,7 +44,7 @@ class MountedDisk:
         parent = self._dirs.get(head)
         if parent is None:
             parent = self._walk(head)
-            if self.disk.nodes[parent].kind is not Kind.DIR:
+            if self.disk.nodes[parent].kind is not OpKind.DIR:
                 raise failure(errno.ENOTDIR, path)
             self._dirs[head] = parent
         if len(name) > 63 and len(os.fsencode(name)) > _NAME_BYTES_MAX:
@@ -67,7 +67,7 @@ class MountedDisk:
     def _has_links(self) -> bool:
         if self._nodes_seen != len(self.disk.nodes):
             self._nodes_seen = len(self.disk.nodes)
-            self._links = any(node.kind is Kind.LINK for node in self.disk.nodes.values())
+            self._links = any(node.kind is OpKind.LINK for node in self.disk.nodes.values())
         return self._links
 
     def forget_paths(self) -> None:
@@ -79,7 +79,7 @@ class MountedDisk:
         number = ROOT
         for part in filter(None, resolved.split("/")):
             node = self.disk.nodes[number]
-            if node.kind is not Kind.DIR:
+            if node.kind is not OpKind.DIR:
                 raise failure(errno.ENOTDIR, path)
             found = node.entries.get(part)
             if found is None:
@@ -105,7 +105,7 @@ class MountedDisk:
             number = numbers[-1]
             found = None if number is None else self.disk.nodes[number].entries.get(part)
             node = None if found is None else self.disk.nodes[found]
-            if node is not None and node.kind is Kind.LINK:
+            if node is not None and node.kind is OpKind.LINK:
                 links += 1
                 if links > _LINKS_MAX:
                     raise failure(errno.ELOOP, path)
@@ -132,16 +132,16 @@ class MountedDisk:
         here, there = f"{self._plain(old)}/", f"{self._plain(new)}/"
         if here.startswith(there) and source is not target:
             raise failure(errno.ENOTEMPTY, new)
-        if source.kind is Kind.DIR:
+        if source.kind is OpKind.DIR:
             self.forget_paths()
             if there.startswith(here) and source is not target:
                 raise failure(errno.EINVAL, old)
         if target is not None and target is not source:
-            if target.kind is Kind.DIR and source.kind is not Kind.DIR:
+            if target.kind is OpKind.DIR and source.kind is not OpKind.DIR:
                 raise failure(errno.EISDIR, new)
-            if target.kind is not Kind.DIR and source.kind is Kind.DIR:
+            if target.kind is not OpKind.DIR and source.kind is OpKind.DIR:
                 raise failure(errno.ENOTDIR, new)
-            if target.kind is Kind.DIR and target.entries:
+            if target.kind is OpKind.DIR and target.entries:
                 raise failure(errno.ENOTEMPTY, new)
         self.disk.rename(parent, name, to_parent, to_name)
 
@@ -150,9 +150,9 @@ class MountedDisk:
         inode = self.disk.nodes[parent].entries.get(name)
         if inode is None:
             raise failure(errno.ENOENT if name else errno.EISDIR, path)
-        if self.disk.nodes[inode].kind is Kind.DIR:
+        if self.disk.nodes[inode].kind is OpKind.DIR:
             raise failure(errno.EISDIR, path)
-        if self.disk.nodes[inode].kind is Kind.LINK:
+        if self.disk.nodes[inode].kind is OpKind.LINK:
             self.forget_paths()
         self.disk.unlink(parent, name)
 
@@ -160,7 +160,7 @@ class MountedDisk:
         parent, name = self.parent_of(path)
         if not name or name in self.disk.nodes[parent].entries:
             raise failure(errno.EEXIST, path)
-        self.disk.create(parent, name, Kind.DIR).mode = 0o700
+        self.disk.create(parent, name, OpKind.DIR).mode = 0o700
 
 
 def dirty_units(disk: Recorder, inode: int) -> list[int]:

@@ -20,7 +20,7 @@ from lychgate_conformance.crash.micro_ops import (
     Ack,
     Change,
     EntryOp,
-    Kind,
+    OpKind,
     MicroOp,
     Node,
     Recorder,
@@ -117,7 +117,7 @@ class Parts:
 
     def _node(self, number: int, kept: set[int]) -> Node:
         node = self._disk.nodes[number]
-        if node.kind is not Kind.DIR:
+        if node.kind is not OpKind.DIR:
             return node
         fresh = replace(node)
         fresh.entries = {name: it for name, it in node.entries.items() if it in kept}

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from lychgate_conformance.crash.micro_ops import BLOCK_BYTES, ROOT, Kind, Node, Recorder
+from lychgate_conformance.crash.micro_ops import BLOCK_BYTES, ROOT, OpKind, Node, Recorder
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,13 +88,13 @@ class CrashState:
             if path in links:
                 node = disk.nodes[inodes[links[path]]]
             elif type(content) is bytes:
-                node = disk.new_node(Kind.FILE, name)
+                node = disk.new_node(OpKind.FILE, name)
                 disk.fill(node, content, self.hidden.get(path, b""))
             elif isinstance(content, Symlink):
-                node = disk.new_node(Kind.LINK, name)
+                node = disk.new_node(OpKind.LINK, name)
                 node.target = content.target
             else:
-                node = disk.new_node(Kind.DIR, name)
+                node = disk.new_node(OpKind.DIR, name)
             disk.place(inodes[parent], name, node)
             inodes[path] = node.number
         return disk
@@ -148,7 +148,7 @@ def inodes_of(disk: Recorder) -> dict[str, int]:
         prefix, number = todo.pop()
         for name, inode in disk.nodes[number].entries.items():
             found[prefix + name] = inode
-            if disk.nodes[inode].kind is Kind.DIR:
+            if disk.nodes[inode].kind is OpKind.DIR:
                 todo.append((f"{prefix}{name}/", inode))
     return found
 
@@ -170,6 +170,6 @@ def groups_of(inodes: Iterable[object]) -> tuple[tuple[int, ...], ...]:
 
 
 def content_of(node: Node) -> Content:
-    if node.kind is Kind.FILE:
+    if node.kind is OpKind.FILE:
         return bytes(node.data)
-    return Symlink(node.target) if node.kind is Kind.LINK else DIRECTORY
+    return Symlink(node.target) if node.kind is OpKind.LINK else DIRECTORY

@@ -16,12 +16,12 @@ from itertools import product
 from math import prod
 from typing import NamedTuple
 
-from lychgate_conformance.crash.micro_ops import ROOT, Kind, Node
+from lychgate_conformance.crash.micro_ops import ROOT, OpKind, Node
 from lychgate_conformance.crash.state import Content, CrashState, content_of, groups_of
 
 
 @dataclass(frozen=True, slots=True)
-class Limits:
+class SetLimits:
     """Where enumeration stops being complete, each with its place in `CrashStates.partial`."""
 
     states_max: int = 50_000
@@ -118,7 +118,7 @@ def trees(bindings: Mapping[int, list[dict[str, int]]], nodes: Mapping[int, Node
         for entries in bindings[number]:
             parts: list[list[Tree]] = [[tuple((prefix + name, i) for name, i in entries.items())]]
             for name, inode in entries.items():
-                if nodes[inode].kind is Kind.DIR and inode not in above:
+                if nodes[inode].kind is OpKind.DIR and inode not in above:
                     inside = below(inode, f"{prefix}{name}/", above | {inode})
                     parts.append(list(inside))
             for chosen in product(*parts):
@@ -129,7 +129,7 @@ def trees(bindings: Mapping[int, list[dict[str, int]]], nodes: Mapping[int, Node
 
 def fixed_slot(node: Node) -> Slot | None:
     """The slot of a directory or symlink, None for a file."""
-    return None if node.kind is Kind.FILE else Slot((content_of(node),), {})
+    return None if node.kind is OpKind.FILE else Slot((content_of(node),), {})
 
 
 def family_of(tree: Tree, slots: Mapping[int, Slot]) -> Family:

@@ -17,7 +17,7 @@ from pathlib import Path
 from lychgate_conformance.claims import Claims
 from lychgate_conformance.harness.clock_behind import behind
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS, OpenQueue
-from lychgate_conformance.harness.store import OPTIONS, Call, Store, ok_of, open_request
+from lychgate_conformance.harness.store import OPTIONS, StoreCall, Store, ok_of, open_request
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.protocol.host import Host, HostPool, KillableHost, ProcessHost
 from lychgate_conformance.protocol.wire import Json
@@ -106,7 +106,7 @@ class CaseWorker:
     def umask(self, mask: int) -> int:
         return int(self._do("umask", mask=mask))
 
-    def parallel(self, plans: Sequence[Sequence[Call]]) -> list[list[Json]]:
+    def parallel(self, plans: Sequence[Sequence[StoreCall]]) -> list[list[Json]]:
         """Each plan in a thread of its own, all at once; the replies of each."""
         return list(self._do("parallel", plans=[[call.request() for call in it] for it in plans]))
 
@@ -118,7 +118,7 @@ class ProcessWorker(CaseWorker):
         super().__init__(host, clock, path, target)
         self.process = host
 
-    def send(self, call: Call) -> None:
+    def send(self, call: StoreCall) -> None:
         """Ask without waiting; `take` returns the replies in order."""
         self.process.send(call.request())
 
@@ -147,7 +147,7 @@ class ProcessWorker(CaseWorker):
         self.process.exit(self.clock.left())
 
     def fork(
-        self, theirs: Sequence[Call], mine: Sequence[Call] = (), linger: bool = False
+        self, theirs: Sequence[StoreCall], mine: Sequence[StoreCall] = (), linger: bool = False
     ) -> tuple[list[Json], list[Json]]:
         """Fork; the child makes `theirs` and ends (or lingers idle), the parent makes `mine`."""
         plans = [[call.request() for call in plan] for plan in (mine, theirs)]

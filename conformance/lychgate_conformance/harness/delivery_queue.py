@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from types import NoneType
 
-from lychgate_conformance.harness.store import Asked, Call, OpenBackend, field_of, value_of
+from lychgate_conformance.harness.store import Asked, StoreCall, OpenBackend, field_of, value_of
 from lychgate_conformance.protocol.wire import Json, decode, short
 from lychgate_conformance.verdict import Failed
 
@@ -55,7 +55,7 @@ class OpenQueue(OpenBackend):
         super().__init__(worker, handle)
         self._now_ms = now_ms
 
-    def make(self, call: Call) -> object:
+    def make(self, call: StoreCall) -> object:
         return result_of(call, self.ask(call))
 
     # --- the calls of the profile ---------------------------------------------------------------
@@ -133,7 +133,7 @@ class OpenQueue(OpenBackend):
 # --- shapes of answers ------------------------------------------------------------------------
 
 
-def result_of(call: Call, reply: Json) -> object:
+def result_of(call: StoreCall, reply: Json) -> object:
     """What a reply says, as the type that the method promises. CallError when it raised."""
     value = value_of(call, reply)
     match call.method:

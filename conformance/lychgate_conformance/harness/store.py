@@ -66,7 +66,7 @@ class Dead:
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class StoreCall:
     """A call to be made: by a thread, a forked child, or ahead of its answer."""
 
     handle: int
@@ -107,7 +107,7 @@ def ok_of(what: str, reply: Json) -> Json:
     return reply["ok"]
 
 
-def value_of(call: Call, reply: Json) -> object:
+def value_of(call: StoreCall, reply: Json) -> object:
     """What a reply says, as the type that the method promises. CallError when it raised."""
     if "error" in reply and reply["error"]["code"] == "unsupported":
         raise NotClaimed(f"not claimed: {reply['error']['text']}")
@@ -122,11 +122,11 @@ class OpenBackend:
         self._worker = worker
         self.handle = handle
 
-    def call(self, method: str, *args: object, **kwargs: object) -> Call:
+    def call(self, method: str, *args: object, **kwargs: object) -> StoreCall:
         """A call, not made yet. NotClaimed when the backend has no such method."""
         if not self.offers(method):
             raise NotClaimed(f"not claimed: the backend has no {method}()")
-        return Call(self.handle, method, args, tuple(kwargs.items()))
+        return StoreCall(self.handle, method, args, tuple(kwargs.items()))
 
     def offers(self, method: str) -> bool:
         return method in self._worker.methods
@@ -138,7 +138,7 @@ class OpenBackend:
             value_of(call, self.ask(call))
         self._worker.ask({"do": "forget", "store": self.handle})
 
-    def ask(self, call: Call) -> Json:
+    def ask(self, call: StoreCall) -> Json:
         """The reply to a call, whatever it is."""
         return self._worker.ask(call.request())
 
@@ -146,7 +146,7 @@ class OpenBackend:
 class Store(OpenBackend):
     """The calls of a task store."""
 
-    def make(self, call: Call, spoil: bool = False) -> Any:
+    def make(self, call: StoreCall, spoil: bool = False) -> Any:
         reply = self._worker.ask({**call.request(), "spoil": spoil})
         return value_of(call, reply)
 

@@ -20,10 +20,10 @@ from lychgate_conformance.oracle.tasks import (
     Fate,
     FindDead,
     ListDead,
-    Record,
+    KnownDead,
     Rules,
     SeeAbsent,
-    State,
+    StoreState,
     Violation,
     outcomes,
     pending_view,
@@ -35,8 +35,8 @@ def after_host_crash(
     history: Iterable[Did],
     rules: Rules,
     durable: Callable[[Did], bool],
-    initial: Iterable[State] = (State(),),
-) -> frozenset[State]:
+    initial: Iterable[StoreState] = (StoreState(),),
+) -> frozenset[StoreState]:
     """The states that a host crash at the end of the history may leave.
 
     A call that returned and of which `durable` is not true may be lost; so may one that was
@@ -54,7 +54,7 @@ def after_host_crash(
 def without_sights(history: Iterable[Did]) -> Iterator[Did]:
     """The history with every read weakened to what a host crash leaves of it: that a dead task
     whose add may have happened, and had ended, was not there (D29)."""
-    doubtful: list[tuple[int, Record]] = []
+    doubtful: list[tuple[int, KnownDead]] = []
     for did in sorted(history, key=lambda it: it.ended):
         operation = did.operation
         if isinstance(operation, AddDead) and did.fate is Fate.MAYBE:
@@ -68,7 +68,7 @@ def without_sights(history: Iterable[Did]) -> Iterator[Did]:
                 yield replace(did, operation=SeeAbsent(absent))
 
 
-def _shows_absent(did: Did, record: Record) -> bool:
+def _shows_absent(did: Did, record: KnownDead) -> bool:
     operation = did.operation
     if isinstance(operation, FindDead):
         return did.result is None and operation.task_id == record.task_id
@@ -80,7 +80,7 @@ def _shows_absent(did: Did, record: Record) -> bool:
 class View:
     """What somebody who opens the store, and is alone, sees of it."""
 
-    dead: tuple[Record, ...]
+    dead: tuple[KnownDead, ...]
     pending: frozenset[tuple[str, str, float | None]]
 
     def __str__(self) -> str:
@@ -88,7 +88,7 @@ class View:
         return f"dead={dead} waiting={tasks}"
 
 
-def views(states: Iterable[State], rules: Rules, worker: int = -1) -> frozenset[View]:
+def views(states: Iterable[StoreState], rules: Rules, worker: int = -1) -> frozenset[View]:
     """Everything that a new, lone worker may see after any of the states."""
     opened = Did(worker, Begin(), 0, 0)
     return frozenset(

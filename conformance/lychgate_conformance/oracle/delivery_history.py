@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from lychgate_conformance.harness.delivery_queue import result_of
-from lychgate_conformance.harness.store import Call, CallError
+from lychgate_conformance.harness.store import StoreCall, CallError
 from lychgate_conformance.oracle import delivery as oracle
 from lychgate_conformance.oracle.delivery import Operation, QueueCall, Span
 from lychgate_conformance.oracle.tasks import Fate
 from lychgate_conformance.protocol.wire import Json
 
 
-def operation_of(call: Call) -> Operation | None:
+def operation_of(call: StoreCall) -> Operation | None:
     """What a call means; None for one that changes and shows nothing."""
     args = call.args
     match call.method, args:
@@ -30,7 +30,7 @@ def operation_of(call: Call) -> Operation | None:
             return None
 
 
-def did_of(call: Call, reply: Json, when: Span) -> QueueCall | None:
+def did_of(call: StoreCall, reply: Json, when: Span) -> QueueCall | None:
     """A call with its reply; without one, it may have happened."""
     operation = operation_of(call)
     if operation is None:

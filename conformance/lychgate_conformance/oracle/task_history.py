@@ -11,9 +11,9 @@ import time
 from collections.abc import Sequence
 
 from lychgate_conformance.claims import Claims
-from lychgate_conformance.harness.store import Call, CallError, Dead, Pending, Store, value_of
+from lychgate_conformance.harness.store import StoreCall, CallError, Dead, Pending, Store, value_of
 from lychgate_conformance.oracle import tasks as oracle
-from lychgate_conformance.oracle.tasks import Did, Fate, Operation, Record
+from lychgate_conformance.oracle.tasks import Did, Fate, Operation, KnownDead
 from lychgate_conformance.protocol.wire import ErrorText, Json, encode
 from lychgate_conformance.verdict import Failed
 
@@ -23,13 +23,13 @@ def body_of(value: object) -> str:
     return json.dumps(encode(value), sort_keys=True, separators=(",", ":"))
 
 
-def record_of(dead: Dead) -> Record:
+def record_of(dead: Dead) -> KnownDead:
     error = dead.error_class.rpartition(".")[2]
     said = [dead.task_class, dead.attempts, dead.context, error, dead.error_message]
-    return Record(dead.task_id, body_of(said))
+    return KnownDead(dead.task_id, body_of(said))
 
 
-def operation_of(call: Call) -> Operation:
+def operation_of(call: StoreCall) -> Operation:
     """What a call means. Ids are given by the caller: a history needs to know them."""
     args, kwargs = call.args, dict(call.kwargs)
     match call.method:
@@ -46,7 +46,7 @@ def operation_of(call: Call) -> Operation:
             task_id, context, error, task_class, attempts = args
             assert isinstance(error, ErrorText)
             said = [task_class, attempts, context, error.class_name, error.message]
-            return oracle.AddDead(Record(str(task_id), body_of(said)))
+            return oracle.AddDead(KnownDead(str(task_id), body_of(said)))
         case "list_dead_tasks":
             limit, offset = kwargs["limit"], kwargs["offset"]
             assert (limit is None or isinstance(limit, int)) and isinstance(offset, int)
@@ -93,11 +93,11 @@ class History:
         now = time.monotonic_ns()
         self._dids.append(Did(worker, oracle.End(), now, now))
 
-    def make(self, worker: int, store: Store, *calls: Call) -> None:
+    def make(self, worker: int, store: Store, *calls: StoreCall) -> None:
         """Makes calls, one after the other, and notes them."""
         self.did_all(worker, calls, [store.ask(call) for call in calls])
 
-    def _did(self, worker: int, call: Call, reply: Json) -> None:
+    def _did(self, worker: int, call: StoreCall, reply: Json) -> None:
         begun, ended = reply["t"]
         self._last[worker] = ended
         try:
@@ -109,11 +109,11 @@ class History:
             raise Failed(f"add_task returned the id {value!r} for {call.kwargs!r}")
         self._dids.append(Did(worker, operation_of(call), begun, ended, result=result_of(value)))
 
-    def did_all(self, worker: int, calls: Sequence[Call], replies: Sequence[Json]) -> None:
+    def did_all(self, worker: int, calls: Sequence[StoreCall], replies: Sequence[Json]) -> None:
         for call, reply in zip(calls, replies, strict=True):
             self._did(worker, call, reply)
 
-    def killed(self, worker: int, calls: Sequence[Call], replies: Sequence[Json]) -> None:
+    def killed(self, worker: int, calls: Sequence[StoreCall], replies: Sequence[Json]) -> None:
         """A worker that was killed within `calls`: the first call without a reply may have
         happened, those after it have not."""
         self.did_all(worker, calls[: len(replies)], replies)

@@ -35,7 +35,7 @@ from lychgate_conformance.verdict import Inconclusive
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class KnownDead:
     """A dead task. `body` is all of it but times, in one canonical text."""
 
     task_id: str
@@ -43,7 +43,7 @@ class Record:
 
 
 @dataclass(frozen=True, slots=True)
-class Task:
+class KnownTask:
     """A task that waits, and which worker holds it."""
 
     holder: int
@@ -53,11 +53,11 @@ class Task:
 
 
 @dataclass(frozen=True, slots=True)
-class State:
+class StoreState:
     """The abstract store: dead tasks in order, waiting tasks, workers that are alive."""
 
-    dead: tuple[Record, ...] = ()
-    tasks: frozenset[Task] = frozenset()
+    dead: tuple[KnownDead, ...] = ()
+    tasks: frozenset[KnownTask] = frozenset()
     alive: frozenset[int] = frozenset()
 
 
@@ -66,7 +66,7 @@ class State:
 
 @dataclass(frozen=True, slots=True)
 class AddDead:
-    record: Record
+    record: KnownDead
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +78,7 @@ class RemoveDead:
 
 @dataclass(frozen=True, slots=True)
 class ListDead:
-    """Result: tuple of `Record`."""
+    """Result: tuple of `KnownDead`."""
 
     limit: int | None = None
     offset: int = 0
@@ -86,7 +86,7 @@ class ListDead:
 
 @dataclass(frozen=True, slots=True)
 class FindDead:
-    """Result: `Record` or None."""
+    """Result: `KnownDead` or None."""
 
     task_id: str
 
@@ -95,7 +95,7 @@ class FindDead:
 class SeeAbsent:
     """What is left of a read after a host crash: none of these records was there."""
 
-    records: frozenset[Record]
+    records: frozenset[KnownDead]
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,7 +184,7 @@ class Rules:
 # --- one step ---------------------------------------------------------------------------------
 
 
-def steps(state: State, did: Did, rules: Rules) -> Iterator[State]:
+def steps(state: StoreState, did: Did, rules: Rules) -> Iterator[StoreState]:
     """The states that `did` can lead to; none when its result cannot be seen in `state`."""
     operation = did.operation
     seen = did.result if did.fate is Fate.RETURNED else _UNKNOWN
@@ -212,8 +212,8 @@ _UNKNOWN = object()
 
 
 def _task_steps(
-    state: State, did: Did, operation: AddTask | RemoveTask | Begin | End, rules: Rules
-) -> Iterator[State]:
+    state: StoreState, did: Did, operation: AddTask | RemoveTask | Begin | End, rules: Rules
+) -> Iterator[StoreState]:
     if isinstance(operation, Begin):
         yield from _take_over(
             replace(state, alive=state.alive | {did.worker}), did.worker, operation
@@ -228,18 +228,18 @@ def _task_steps(
             if it.task_id != operation.task_id or not (shared or it.holder == did.worker)
         )
         if isinstance(operation, AddTask):
-            new = Task(did.worker, operation.task_id, operation.body, operation.publish_at)
+            new = KnownTask(did.worker, operation.task_id, operation.body, operation.publish_at)
             others = others | {new}
         yield replace(state, tasks=others)
 
 
-def _take_over(state: State, worker: int, operation: Begin) -> Iterator[State]:
+def _take_over(state: StoreState, worker: int, operation: Begin) -> Iterator[StoreState]:
     dead_holders = sorted({it.holder for it in state.tasks} - state.alive)
     parts = [tuple(dead_holders)] if operation.alone else _subsets(dead_holders)
     for part in parts:
         takes = {worker, *part}
         kept = frozenset(it for it in state.tasks if it.holder not in takes)
-        by_id: dict[str, set[Task]] = {}
+        by_id: dict[str, set[KnownTask]] = {}
         for it in state.tasks - kept:
             by_id.setdefault(it.task_id, set()).add(replace(it, holder=worker))
         for choice in itertools.product(*by_id.values()):  # one id in two files: either (W12)
@@ -250,7 +250,7 @@ def _subsets(items: Sequence[int]) -> list[tuple[int, ...]]:
     return [it for size in range(len(items) + 1) for it in itertools.combinations(items, size)]
 
 
-def _readable(state: State, did: Did, rules: Rules) -> bool:
+def _readable(state: StoreState, did: Did, rules: Rules) -> bool:
     operation, result = did.operation, did.result
     if isinstance(operation, FindDead):
         records = [it for it in state.dead if it.task_id == operation.task_id]
@@ -272,7 +272,7 @@ def _readable(state: State, did: Did, rules: Rules) -> bool:
 
 
 def pending_view(
-    state: State, worker: int, rules: Rules
+    state: StoreState, worker: int, rules: Rules
 ) -> frozenset[tuple[str, str, float | None]]:
     """What `pending_tasks` of a worker shows."""
     mine = rules.pending_scope == "owned_all"
@@ -291,7 +291,7 @@ class Violation:
     """The first call that no allowed order explains, and the states that were possible before."""
 
     did: Did
-    before: frozenset[State]
+    before: frozenset[StoreState]
     rules: Rules
 
     def __str__(self) -> str:
@@ -306,7 +306,7 @@ class Violation:
             f"dead={_cut(dead)} waiting={_cut(tasks)}{also}"
         )
 
-    def _lacks(self, state: State) -> bool:
+    def _lacks(self, state: StoreState) -> bool:
         """Whether a list is shorter than it must be in this state."""
         assert isinstance(self.did.result, tuple)
         if isinstance(self.did.operation, ListDead):
@@ -318,7 +318,7 @@ class Violation:
 def _shown(did: Did) -> str:
     result = did.result
     if isinstance(result, tuple):
-        result = [it.task_id if isinstance(it, Record) else it[0] for it in result]
+        result = [it.task_id if isinstance(it, KnownDead) else it[0] for it in result]
     return f"{did.operation} -> {_cut(result)}"
 
 
@@ -328,8 +328,8 @@ def _cut(value: object, limit: int = 300) -> str:
 
 
 def outcomes(
-    history: Iterable[Did], rules: Rules, initial: Iterable[State] = (State(),)
-) -> frozenset[State] | Violation:
+    history: Iterable[Did], rules: Rules, initial: Iterable[StoreState] = (StoreState(),)
+) -> frozenset[StoreState] | Violation:
     """The states in which the history can have left the store, or why it cannot have happened.
 
     Raises TooMany where too many calls may have happened or not.
@@ -359,7 +359,7 @@ class TooMany(Inconclusive):
     """More than CONFIGS_MAX states stayed possible: too much of the history is unknown."""
 
 
-_Config = tuple[State, frozenset[int]]
+_Config = tuple[StoreState, frozenset[int]]
 """A possible state, and which of the running calls have taken effect in it."""
 
 

@@ -23,7 +23,7 @@ from lychgate_conformance.crash.micro_ops import (
     Ack,
     EntryAdd,
     EntryDrop,
-    Kind,
+    OpKind,
     MicroOp,
     Recorder,
     Rename,
@@ -38,7 +38,7 @@ from lychgate_conformance.crash.state import (
     crash_state_of,
     inodes_of,
 )
-from lychgate_conformance.crash.state_sets import CrashStates, Limits
+from lychgate_conformance.crash.state_sets import CrashStates, SetLimits
 from lychgate_conformance.program.versions import Versions, versions_of
 
 FILE_SYSTEMS = {
@@ -50,8 +50,8 @@ FILE_SYSTEMS = {
 }
 """The models that say which deployments a finding hits."""
 
-_LIMITS = Limits(states_max=20_000, torn_max=64, sample=60)
-_MODEL_LIMITS = Limits(states_max=1_000, torn_max=16, sample=30)
+_LIMITS = SetLimits(states_max=20_000, torn_max=64, sample=60)
+_MODEL_LIMITS = SetLimits(states_max=1_000, torn_max=16, sample=30)
 _MOMENTS_MAX = 400
 _MODEL_MOMENTS_MAX = 3
 
@@ -249,7 +249,7 @@ class _Places:
     def files(self, inode: int) -> Iterator[tuple[str, int]]:
         """The paths of a file, or of all files below a directory, each with its inode."""
         node = self._disk.nodes[inode]
-        if node.kind is not Kind.DIR:
+        if node.kind is not OpKind.DIR:
             yield from ((path, inode) for path in self.paths(inode))
         for child in node.entries.values():
             yield from self.files(child)
@@ -268,6 +268,6 @@ def changed_files(disk: Recorder) -> dict[str, set[int]]:
         for path, inode in [*before, *(it for inode in inodes for it in places.files(inode))]:
             found[path].add(inode)
     ends = [*inodes_of(mounted(disk)).items(), *inodes_of(disk).items()]
-    stays = {path for path, inode in ends if disk.nodes[inode].kind is not Kind.DIR}
+    stays = {path for path, inode in ends if disk.nodes[inode].kind is not OpKind.DIR}
     stays = {path for path in stays if not path.endswith(SHARED_MEMORY)}
     return {path: inodes for path, inodes in sorted(found.items()) if path in stays}

@@ -22,11 +22,11 @@ from lychgate_conformance.crash.micro_ops import Ack
 from lychgate_conformance.crash.models import PORTABLE, Model
 from lychgate_conformance.crash.rewrite import calls
 from lychgate_conformance.crash.state import CrashState, cached_state
-from lychgate_conformance.crash.state_sets import Limits
+from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_conformance.program.record import run_function
 
 STATES_MAX = 3000
-_LIMITS = Limits(states_max=1000, torn_max=16, sample=100)
+_LIMITS = SetLimits(states_max=1000, torn_max=16, sample=100)
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,7 +26,7 @@ from lychgate_conformance.crash.micro_ops import (
     DataOp,
     EntryAdd,
     Growth,
-    Kind,
+    OpKind,
     MicroOp,
     Recorder,
     SizeSet,
@@ -157,7 +157,7 @@ def _named(recorded: Recorder, ops: list[MicroOp], inode: int | None) -> str:
         isinstance(op, UnitWrite) and op.inode == inode for op in recorded.log[: ops[0].index]
     )
     is_new = any(isinstance(op, EntryAdd) and op.inode == inode for op in ops)
-    return "created" if is_new and node.kind is Kind.FILE and not had_bytes else "renamed"
+    return "created" if is_new and node.kind is OpKind.FILE and not had_bytes else "renamed"
 
 
 def _written(recorded: Recorder, ops: list[MicroOp], inode: int) -> str:

@@ -11,7 +11,7 @@ from lychgate.core.driver import Observer
 from lychgate.core.op import Program
 from lychgate.core.os_fs import OsFs
 from lychgate.delivery.errors import Result
-from lychgate.delivery.limits import Limits
+from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DELAY_MS, LEASE_MS, DeliveryPrograms
 from lychgate.delivery.queue import Delivery
 from lychgate.delivery.recovery import Truncation
@@ -19,7 +19,7 @@ from lychgate.delivery.results import Claimed, Enqueued, ItemView, Payload
 
 R = TypeVar("R")
 
-_DEFAULTS = Limits()
+_DEFAULTS = Capacity()
 
 
 class DeliveryQueue:
@@ -44,7 +44,7 @@ class DeliveryQueue:
     ) -> Self:
         """Open or make the queue in a directory."""
         fs = OsFs(clock)
-        limits = Limits(items_max, payload_bytes_max, segment_bytes, segments_max)
+        limits = Capacity(items_max, payload_bytes_max, segment_bytes, segments_max)
         programs = DeliveryPrograms(path, limits, fs)
         try:
             await drive(programs.open(), fs, observe)

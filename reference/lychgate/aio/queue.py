@@ -29,7 +29,7 @@ from lychgate.queue.driver import Effect, Program, Run
 from lychgate.queue.errors import QueueBusy, QueueClosed
 from lychgate.queue.job import Item, Phase
 from lychgate.queue.log import log as _log
-from lychgate.queue.options import Enqueuer, Options, TaskCall, enqueue_within, split_options
+from lychgate.queue.options import Enqueuer, AddOptions, TaskCall, enqueue_within, split_options
 from lychgate.queue.policy import Limits
 from lychgate.queue.scheduler import Core, Wakeups
 from lychgate.queue.task import Registry, Task, registry
@@ -116,7 +116,9 @@ class Queue:
         transaction: object = None,
     ) -> Enqueuer[Coroutine[Any, Any, str]]:
         """The same `enqueue` with options, that cannot be taken for arguments of a task (U14)."""
-        return Enqueuer(partial(self._enqueue, Options(delay, delay_until, task_id, transaction)))
+        return Enqueuer(
+            partial(self._enqueue, AddOptions(delay, delay_until, task_id, transaction))
+        )
 
     async def enqueue_many(
         self,
@@ -131,7 +133,7 @@ class Queue:
             lifecycle.entry(core, it.task, it.args, it.kwargs, delay, delay_until) for it in calls
         ]
         if not self._abilities.add_tasks:
-            options = Options(delay, delay_until)
+            options = AddOptions(delay, delay_until)
             return [await self._enqueue(options, it.task, it.args, it.kwargs) for it in calls]
         if not entries:
             return []
@@ -141,7 +143,7 @@ class Queue:
         return task_ids
 
     async def _enqueue(
-        self, options: Options, task: object, args: tuple[object, ...], kwargs: dict[str, object]
+        self, options: AddOptions, task: object, args: tuple[object, ...], kwargs: dict[str, object]
     ) -> str:
         core = self._mine()
         spec, job, publish_at = lifecycle.entry(

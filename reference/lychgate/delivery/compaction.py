@@ -29,7 +29,7 @@ from lychgate.delivery.format import (
     encode_manifest,
     item_body,
 )
-from lychgate.delivery.limits import EMPTY, Limits, put
+from lychgate.delivery.limits import EMPTY, Capacity, put
 from lychgate.delivery.segments import (
     BATCH_BYTES,
     MANIFEST,
@@ -38,7 +38,7 @@ from lychgate.delivery.segments import (
     close_segment,
     replace_meta,
 )
-from lychgate.delivery.state import Item, Ledger
+from lychgate.delivery.state import LiveItem, ItemIndex
 from lychgate.delivery.steps import (
     CopyItems,
     CreateSegment,
@@ -90,7 +90,7 @@ async def select(log: Log, manifest: Manifest) -> None:
     await FsyncQueueDir(log.directory)
 
 
-async def record_end(log: Log, ledger: Ledger) -> None:
+async def record_end(log: Log, index: ItemIndex) -> None:
     """Let the manifest say where the log ends, so that a missing log is no empty one (L16).
 
     One byte of the last record is counted: this record may be torn, as after any end, and must not
@@ -99,36 +99,36 @@ async def record_end(log: Log, ledger: Ledger) -> None:
     last = next((segment for segment in reversed(log.segments) if segment.size), None)
     if last and log.boundary not in ((last.number, last.size), (last.number, last.last + 1)):
         log.boundary = (last.number, last.last + 1)
-        await select(log, Manifest(log.generation, *log.boundary, ledger.high))
+        await select(log, Manifest(log.generation, *log.boundary, index.high))
 
 
-async def publish(log: Log, ledger: Ledger, limits: Limits) -> None:
+async def publish(log: Log, index: ItemIndex, limits: Capacity) -> None:
     """Copy every item into a new generation and select it; then the old one is inactive."""
     staged = Staged(log.next_generation)
     await clean(log)
     await FsyncQueueDir(log.directory)
-    await with_undo(_stage(log, ledger, limits, staged), staged.close)
+    await with_undo(_stage(log, index, limits, staged), staged.close)
 
 
-async def _stage(log: Log, ledger: Ledger, limits: Limits, staged: Staged) -> None:
-    for group in split(limits, list(ledger.items.values())):
+async def _stage(log: Log, index: ItemIndex, limits: Capacity, staged: Staged) -> None:
+    for group in split(limits, list(index.items.values())):
         await _copy(log, group, staged)
     if staged.segments:
         await FsyncQueueDir(log.directory)
     last = staged.segments[-1] if staged.segments else None
     boundary = (last.number, last.size) if last else (0, 0)
-    await select(log, Manifest(staged.generation, *boundary, ledger.high))
+    await select(log, Manifest(staged.generation, *boundary, index.high))
     old, log.segments = log.segments, staged.segments
     log.inactive = [(log.generation, segment.number) for segment in old]
     log.generation, log.boundary = staged.generation, boundary
-    ledger.moved(staged.moves)
+    index.moved(staged.moves)
     for segment in old:
         await close_segment(segment.fd)
 
 
-def split(limits: Limits, items: list[Item]) -> list[list[Item]]:
+def split(limits: Capacity, items: list[LiveItem]) -> list[list[LiveItem]]:
     """The items of each segment of a snapshot, next fit."""
-    groups: list[list[Item]] = []
+    groups: list[list[LiveItem]] = []
     fill = EMPTY
     for item in items:
         fill = put(limits, fill, item.size)
@@ -138,7 +138,7 @@ def split(limits: Limits, items: list[Item]) -> list[list[Item]]:
     return groups
 
 
-async def _copy(log: Log, items: list[Item], staged: Staged) -> None:
+async def _copy(log: Log, items: list[LiveItem], staged: Staged) -> None:
     """One segment of the snapshot, durable but for its name."""
     number = len(staged.segments) + 1
     fd = await CreateSegment(log.segment_path(number, staged.generation))
@@ -164,7 +164,7 @@ async def _copy(log: Log, items: list[Item], staged: Staged) -> None:
     await FsyncSegment(fd)
 
 
-def body_of(item: Item, payload: bytes) -> ItemBody:
+def body_of(item: LiveItem, payload: bytes) -> ItemBody:
     """All that is known of an item, as its record says it."""
     return ItemBody(
         item.state, item.attempts, item.until_ms, item.length_ms, item.reason, payload

@@ -30,7 +30,7 @@ SPAN_MS_MAX = 100 * 366 * 24 * 3600 * 1000
 
 
 @dataclass(frozen=True, slots=True)
-class Limits:
+class Capacity:
     """What a queue may hold (L6). Sizes are bytes."""
 
     items_max: int = 10_000
@@ -77,7 +77,7 @@ class Fill(NamedTuple):
 EMPTY = Fill(0, 0)
 
 
-def put(limits: Limits, fill: Fill, size: int) -> Fill:
+def put(limits: Capacity, fill: Fill, size: int) -> Fill:
     """The log with one more record; more segments than there may be when it does not fit.
 
     pre: size >= 1 and fill.segments >= 0 and fill.last >= 0
@@ -91,11 +91,11 @@ def put(limits: Limits, fill: Fill, size: int) -> Fill:
     return Fill(fill.segments + 1, size)
 
 
-def fits(limits: Limits, fill: Fill) -> bool:
+def fits(limits: Capacity, fill: Fill) -> bool:
     return fill.segments <= limits.segments_max
 
 
-def pack(limits: Limits, sizes: Iterable[int], fill: Fill = EMPTY) -> Fill:
+def pack(limits: Capacity, sizes: Iterable[int], fill: Fill = EMPTY) -> Fill:
     """The log with records of these sizes, next fit."""
     for size in sizes:
         fill = put(limits, fill, size)
@@ -107,14 +107,14 @@ def item_size(payload: int, reason: int) -> int:
     return ITEM_BYTES + payload + reason
 
 
-def worst_size(limits: Limits, payload: int, reason: int, quarantined: bool) -> int:
+def worst_size(limits: Capacity, payload: int, reason: int, quarantined: bool) -> int:
     """What admission counts for an item."""
     if quarantined:
         return item_size(payload, reason)
     return item_size(payload, limits.reason_bytes_max) + CLAIM_BYTES
 
 
-def admits(limits: Limits, worst: Fill) -> bool:
+def admits(limits: Capacity, worst: Fill) -> bool:
     """Whether a packed worst case leaves room for any control record (L9)."""
     return fits(limits, worst) and fits(limits, put(limits, worst, limits.control_bytes_max))
 

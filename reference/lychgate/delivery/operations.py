@@ -45,7 +45,7 @@ from lychgate.delivery.format import (
 from lychgate.delivery.limits import (
     EMPTY,
     Fill,
-    Limits,
+    Capacity,
     admits,
     ends_at,
     fits,
@@ -69,7 +69,7 @@ from lychgate.delivery.results import (
     view,
 )
 from lychgate.delivery.segments import LOCK, Log, Segment
-from lychgate.delivery.state import Ledger, control_size
+from lychgate.delivery.state import ItemIndex, control_size
 from lychgate.delivery.steps import AppendEvent, CreateSegment, FsyncQueueDir, FsyncSegment
 from lychgate.disk.backend import _check_path
 from lychgate.errors import ClosedError, StorageError
@@ -83,7 +83,7 @@ DELAY_MS = 10_000
 class DeliveryPrograms:
     """The queue as programs over ops; every method but `__init__`, `stats` and `items` is one."""
 
-    def __init__(self, path: str | PurePath, limits: Limits, facts: Facts) -> None:
+    def __init__(self, path: str | PurePath, limits: Capacity, facts: Facts) -> None:
         limits.check()
         self._directory = facts.resolve(_check_path(path))
         self._limits = limits
@@ -93,7 +93,7 @@ class DeliveryPrograms:
         self._lock = InstanceLock(f"{self._directory}/{LOCK}", facts)
         self._stats = Stats()
         self._log = Log(self._directory)
-        self._ledger = Ledger()
+        self._index = ItemIndex()
         self._worst: Fill = EMPTY  # at least what admission counts; exact unless `_stale`
         self._stale = False
         self._poisoned = False  # an earlier change failed: what the disk holds is not known
@@ -131,9 +131,9 @@ class DeliveryPrograms:
 
     async def _load(self, trusted: bool, used: bool) -> None:
         found = await read_queue(self._directory, used)
-        self._log, self._ledger = found.log, found.ledger
+        self._log, self._index = found.log, found.index
         self._recount()
-        count = len(self._ledger.items)
+        count = len(self._index.items)
         room = admits(self._limits, self._worst) and count <= self._limits.items_max
         if count and not room:  # an empty queue that can take nothing is one that answers FULL
             raise DeliveryLimits(
@@ -170,7 +170,7 @@ class DeliveryPrograms:
     async def _record_end(self) -> bool:
         """Whether the next open will miss what is taken away until then (L16)."""
         try:
-            await record_end(self._log, self._ledger)
+            await record_end(self._log, self._index)
         except StepError:
             self._stats.count("ends_unrecorded")
             return False
@@ -233,7 +233,7 @@ class DeliveryPrograms:
             worst = self._admitted(worst_size(self._limits, len(payload), 0, quarantined=False))
             if worst is None or not await self._make_room(size):
                 return Enqueued(Result.FULL)
-            sequence = self._ledger.high + 1
+            sequence = self._index.high + 1
             item = ItemBody(State.PENDING, 0, 0, 0, b"", payload)
             await self._append(Kind.ITEM, sequence, item_body(item))
             self._worst = worst
@@ -246,7 +246,7 @@ class DeliveryPrograms:
             self._sound()
             now = self._now_ms()
             until = ends_at(now, span("lease_ms", lease_ms, 1))
-            item = self._ledger.choose(now)
+            item = self._index.choose(now)
             if item is None:
                 return Claimed(Result.EMPTY)
             attempt = item.attempts + 1
@@ -260,9 +260,9 @@ class DeliveryPrograms:
     async def read(self, sequence: int) -> Payload:
         async def body() -> Payload:
             self._sound()
-            item = self._ledger.items.get(number(sequence))
+            item = self._index.items.get(number(sequence))
             if item is None:
-                known = 0 < sequence <= self._ledger.high
+                known = 0 < sequence <= self._index.high
                 return Payload(Result.ALREADY_DONE if known else Result.NOT_FOUND)
             return Payload(Result.OK, self._log.payload(item, await self._log.record(item)))
 
@@ -288,8 +288,8 @@ class DeliveryPrograms:
 
         async def body() -> Result:
             self._sound()
-            item = self._ledger.items.get(number(sequence))
-            refusal = verdict(item, sequence, self._ledger.high, receipt)
+            item = self._index.items.get(number(sequence))
+            refusal = verdict(item, sequence, self._index.high, receipt)
             if refusal is not Result.OK:
                 return refusal
             event = make()
@@ -304,13 +304,13 @@ class DeliveryPrograms:
     # --- room ---------------------------------------------------------------------------------
 
     def _recount(self) -> None:
-        worsts = (item.worst(self._limits) for item in self._ledger.items.values())
+        worsts = (item.worst(self._limits) for item in self._index.items.values())
         self._worst, self._stale = pack(self._limits, worsts), False
 
     def _admitted(self, size: int) -> Fill | None:
         """The worst case with one more item, None if it has no room (L6, L9). What has ended since
         the last count is counted out only when it matters."""
-        if len(self._ledger.items) >= self._limits.items_max:
+        if len(self._index.items) >= self._limits.items_max:
             return None
         worst = put(self._limits, self._worst, size)
         if not admits(self._limits, worst) and self._stale:
@@ -323,7 +323,7 @@ class DeliveryPrograms:
         limits, log = self._limits, self._log
         if log.takes(size, limits) or fits(limits, put(limits, log.fill, size)):
             return True
-        sizes = list(self._ledger.sizes())
+        sizes = list(self._index.sizes())
         smaller = sum(sizes) < log.size
         if not smaller or not fits(limits, put(limits, pack(limits, sizes), size)):
             return False
@@ -332,7 +332,7 @@ class DeliveryPrograms:
 
     async def _compact(self) -> None:
         """Go over to a new generation that holds what is live, and nothing else."""
-        await self._change(publish(self._log, self._ledger, self._limits))
+        await self._change(publish(self._log, self._index, self._limits))
         await retire(self._log, self._stats)
         self._stats.count("compactions")
 
@@ -341,7 +341,7 @@ class DeliveryPrograms:
         await self._change(self._write(kind, sequence, body))
 
     async def _write(self, kind: Kind, sequence: int, body: bytes) -> None:
-        log, event = self._log, self._ledger.events + 1
+        log, event = self._log, self._index.events + 1
         size = control_size(len(body))
         if not log.takes(size, self._limits):
             number = len(log.segments) + 1
@@ -352,7 +352,7 @@ class DeliveryPrograms:
         fd = log.segments[-1].fd
         await append_all(AppendEvent, fd, encode(kind, sequence, event, body, place))
         await FsyncSegment(fd)
-        wrong = self._ledger.apply(Record(kind, sequence, event, body, place, size))
+        wrong = self._index.apply(Record(kind, sequence, event, body, place, size))
         assert wrong is None, "what is written can be read"
         log.segments[-1].grow(size)
 
@@ -366,15 +366,15 @@ class DeliveryPrograms:
         self._check_open()
         self._sound()
         now = self._now_ms()
-        return [view(item, now) for item in self._ledger.snapshot()]
+        return [view(item, now) for item in self._index.snapshot()]
 
     def stats(self) -> dict[str, int]:
         """Counters and sizes; also of a poisoned queue (L11)."""
         log = self._log
         return {
             **self._stats.snapshot(),
-            **self._ledger.counts(self._now_ms()),
-            "sequence_high": self._ledger.high,
+            **self._index.counts(self._now_ms()),
+            "sequence_high": self._index.high,
             "generation": log.generation,
             "segments": len(log.segments),
             "log_bytes": log.size,

@@ -10,14 +10,14 @@ from lychgate.core.driver import Observer, run
 from lychgate.core.op import Program
 from lychgate.core.os_fs import OsFs
 from lychgate.delivery.errors import Result
-from lychgate.delivery.limits import Limits
+from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DELAY_MS, LEASE_MS, DeliveryPrograms
 from lychgate.delivery.recovery import Truncation
 from lychgate.delivery.results import Claim, Claimed, Enqueued, ItemView, Payload
 
 R = TypeVar("R")
 
-_DEFAULTS = Limits()
+_DEFAULTS = Capacity()
 
 
 class Delivery(NamedTuple):
@@ -57,7 +57,7 @@ class DeliveryQueue:
         """Raises ConfigError, DeliveryLocked, DeliveryCorrupt, DeliveryLimits, StorageError."""
         self._fs = OsFs(clock)
         self._observe = observe
-        limits = Limits(items_max, payload_bytes_max, segment_bytes, segments_max)
+        limits = Capacity(items_max, payload_bytes_max, segment_bytes, segments_max)
         self._programs = DeliveryPrograms(path, limits, self._fs)
         try:
             self._run(self._programs.open())

@@ -32,7 +32,7 @@ from lychgate.delivery.format import (
     parse_manifest,
     records,
 )
-from lychgate.delivery.limits import Limits
+from lychgate.delivery.limits import Capacity
 from lychgate.delivery.segments import (
     FORMAT,
     MANIFEST,
@@ -43,7 +43,7 @@ from lychgate.delivery.segments import (
     read_segment,
     replace_meta,
 )
-from lychgate.delivery.state import Ledger
+from lychgate.delivery.state import ItemIndex
 from lychgate.delivery.steps import (
     FsyncQueueDir,
     ListQueue,
@@ -65,7 +65,7 @@ class Found:
     """What a directory holds. `manifest` is None where there is no queue yet."""
 
     log: Log
-    ledger: Ledger
+    index: ItemIndex
     manifest: Manifest | None = None
     torn: Truncation | None = None
 
@@ -82,7 +82,7 @@ async def read_queue(directory: str, used: bool) -> Found:
             raise DeliveryCorrupt(log.path(FORMAT), 0, "it is missing, and there are segments")
         if used:
             raise DeliveryCorrupt(log.path(FORMAT), 0, "it is missing, and a queue was closed here")
-        return Found(log, Ledger())
+        return Found(log, ItemIndex())
     if marker != FORMAT_MARKER:
         raise DeliveryCorrupt(log.path(FORMAT), 0, "it is not the marker that this engine writes")
     manifest = await _read_manifest(log)
@@ -90,7 +90,7 @@ async def read_queue(directory: str, used: bool) -> Found:
     log.boundary = (manifest.segment, manifest.offset)
     log.inactive = [place for place in places if place[0] != manifest.generation]
     numbers = [number for generation, number in places if generation == manifest.generation]
-    found = Found(log, Ledger(manifest.high), manifest)
+    found = Found(log, ItemIndex(manifest.high), manifest)
     await with_undo(_read_segments(found, numbers), log.close)
     return found
 
@@ -129,7 +129,7 @@ def replay(found: Found, segment: Segment, data: bytes, last: bool) -> Truncatio
     log = found.log
     path = log.segment_path(segment.number)
     for record in records(data, log.generation, segment.number):
-        bad = record if isinstance(record, Bad) else found.ledger.apply(record)
+        bad = record if isinstance(record, Bad) else found.index.apply(record)
         if bad is None:
             assert not isinstance(record, Bad)
             segment.grow(record.size)
@@ -160,9 +160,9 @@ def _judge_bad(
         raise DeliveryCorrupt(path, bad.offset, f"{bad.what}, and a record follows at {behind}")
 
 
-async def repair(found: Found, limits: Limits, trusted: bool, stats: Stats) -> None:
+async def repair(found: Found, limits: Capacity, trusted: bool, stats: Stats) -> None:
     """Make what was found the state of the disk, and drop what is torn."""
-    log, ledger = found.log, found.ledger
+    log, index = found.log, found.index
     if found.torn is not None:
         stats.count("records_truncated")
         stats.count("bytes_truncated", found.torn.size)
@@ -174,14 +174,14 @@ async def repair(found: Found, limits: Limits, trusted: bool, stats: Stats) -> N
     else:
         if log.inactive:  # what selects the generation may be in the cache only
             await select(log, found.manifest)
-        await publish(log, ledger, limits)
+        await publish(log, index, limits)
         stats.count("generations_recovered")
     await replace_meta(log.path(FORMAT), FORMAT_MARKER)
     await FsyncQueueDir(log.directory)
     await retire(log, stats)
 
 
-def _within(log: Log, limits: Limits) -> bool:
+def _within(log: Log, limits: Capacity) -> bool:
     """Whether the generation stays within limits that may be other ones than last time (L12)."""
     sizes = [segment.size for segment in log.segments]
     return len(sizes) <= limits.segments_max and max(sizes, default=0) <= limits.segment_bytes

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from lychgate.delivery.errors import Result
 from lychgate.delivery.format import State
 from lychgate.delivery.limits import SPAN_MS_MAX
-from lychgate.delivery.state import Item
+from lychgate.delivery.state import LiveItem
 from lychgate.errors import Refused
 
 
@@ -60,7 +60,7 @@ class ItemView:
     payload_bytes: int
 
 
-def verdict(item: Item | None, sequence: int, high: int, receipt: int | None) -> Result:
+def verdict(item: LiveItem | None, sequence: int, high: int, receipt: int | None) -> Result:
     """Whether a consumer may say something of an item. Without a receipt the first consumer may
     still finish after its lease ran out; with one, a late consumer is told (L5)."""
     if item is None:
@@ -84,7 +84,7 @@ def cut_reason(reason: str | bytes, size: int) -> bytes:
     return data[:size]
 
 
-def view(item: Item, now_ms: int) -> ItemView:
+def view(item: LiveItem, now_ms: int) -> ItemView:
     """The item as a caller sees it."""
     if item.state is State.QUARANTINED:
         state = "quarantined"

@@ -11,8 +11,8 @@ from lychgate.core.io import append_all, is_missing, read_all
 from lychgate.core.op import StepError, with_release, with_undo
 from lychgate.delivery.errors import DeliveryCorrupt
 from lychgate.delivery.format import Bad, Place, Record, decode, parse_item
-from lychgate.delivery.limits import EMPTY, Fill, Limits
-from lychgate.delivery.state import Item
+from lychgate.delivery.limits import EMPTY, Fill, Capacity
+from lychgate.delivery.state import LiveItem
 from lychgate.delivery.steps import (
     CloseMeta,
     CloseSegment,
@@ -89,7 +89,7 @@ class Log:
     def fill(self) -> Fill:
         return Fill(len(self.segments), self.segments[-1].size) if self.segments else EMPTY
 
-    def takes(self, size: int, limits: Limits) -> bool:
+    def takes(self, size: int, limits: Capacity) -> bool:
         """Whether the last segment has room for a record of this size."""
         return bool(self.segments) and self.segments[-1].size + size <= limits.segment_bytes
 
@@ -112,13 +112,13 @@ class Log:
         while self.segments:
             await close_segment(self.segments.pop().fd)
 
-    async def record(self, item: Item) -> bytes:
+    async def record(self, item: LiveItem) -> bytes:
         """The bytes of an item's record."""
         assert item.place.generation == self.generation, "places move with the generation"
         segment = self.segments[item.place.segment - 1]
         return await read_all(ReadSegment, segment.fd, item.place.offset, item.record_bytes)
 
-    def payload(self, item: Item, data: bytes) -> bytes:
+    def payload(self, item: LiveItem, data: bytes) -> bytes:
         """The payload in an item's record. Raises DeliveryCorrupt if it is another record."""
         found = decode(data, 0, item.place)
         body = parse_item(found.body) if isinstance(found, Record) else None

@@ -1,7 +1,7 @@
 """The items of a delivery queue, computed from its records, in the order of their numbers. No I/O.
 
-Only `apply` changes the ledger, at replay and after a change is durable alike, so that what a
-recovery finds is what the instance had. It puts a new `Item` in the place of the old one, because
+Only `apply` changes the index, at replay and after a change is durable alike, so that what a
+recovery finds is what the instance had. It puts a new item in the place of the old one, because
 other threads may be looking at the old one (L16).
 """
 
@@ -24,14 +24,14 @@ from lychgate.delivery.format import (
     parse_item,
     parse_retry,
 )
-from lychgate.delivery.limits import Limits, holds, item_size, worst_size
+from lychgate.delivery.limits import Capacity, holds, item_size, worst_size
 
 
 _STALE_MAX = 1000
 
 
 @dataclass(slots=True)
-class Item:
+class LiveItem:
     """One item. Its payload stays on the disk, in the record at `place`."""
 
     sequence: int
@@ -49,7 +49,7 @@ class Item:
         """Bytes of its record in a snapshot."""
         return item_size(self.payload_bytes, len(self.reason))
 
-    def worst(self, limits: Limits) -> int:
+    def worst(self, limits: Capacity) -> int:
         quarantined = self.state is State.QUARANTINED
         return worst_size(limits, self.payload_bytes, len(self.reason), quarantined)
 
@@ -60,11 +60,11 @@ class Item:
         return not holds(self.until_ms, self.length_ms, now_ms)
 
 
-class Ledger:
+class ItemIndex:
     """The items of a queue, and the highest number that was ever given."""
 
     def __init__(self, high: int = 0) -> None:
-        self.items: dict[int, Item] = {}
+        self.items: dict[int, LiveItem] = {}
         self.high = high
         self.events = 0
         self._ready: list[int] = []  # heaps; an entry counts only if the item agrees
@@ -118,7 +118,7 @@ class Ledger:
         self._wake(item)
         return ""
 
-    def _claim(self, item: Item, body: bytes) -> str:
+    def _claim(self, item: LiveItem, body: bytes) -> str:
         claim = parse_claim(body)
         if claim is None or claim[0] != item.attempts + 1:
             return f"a claim of item {item.sequence} that does not follow its last one"
@@ -134,7 +134,7 @@ class Ledger:
         )
         return ""
 
-    def _retry(self, item: Item, body: bytes) -> str:
+    def _retry(self, item: LiveItem, body: bytes) -> str:
         retry = parse_retry(body)
         if retry is None:
             return "a retry whose body makes no sense"
@@ -151,7 +151,7 @@ class Ledger:
 
     # --- choosing -----------------------------------------------------------------------------
 
-    def _wake(self, item: Item) -> None:
+    def _wake(self, item: LiveItem) -> None:
         """Note an item, and when to look at it again."""
         self.items[item.sequence] = item
         heappush(self._timed, (item.until_ms, item.sequence))
@@ -168,7 +168,7 @@ class Ledger:
         begins = (item.until_ms - item.length_ms for item in self.items.values())
         self._latest_ms = max(begins, default=0)
 
-    def choose(self, now_ms: int) -> Item | None:
+    def choose(self, now_ms: int) -> LiveItem | None:
         """The item with the lowest number among those that can be claimed."""
         if now_ms < self._latest_ms:  # the clock was set back: what holds must be looked at anew
             self._sort_anew()
@@ -189,7 +189,7 @@ class Ledger:
         """Bytes of each item's record in a snapshot, in order."""
         return (item.size for item in self.items.values())
 
-    def snapshot(self) -> list[Item]:
+    def snapshot(self) -> list[LiveItem]:
         """All items, for any thread: `list` makes the copy in one go."""
         return list(self.items.values())
 
@@ -209,8 +209,8 @@ class Ledger:
         return dict(found)
 
 
-def _item(record: Record, body: ItemBody) -> Item:
-    return Item(
+def _item(record: Record, body: ItemBody) -> LiveItem:
+    return LiveItem(
         record.sequence,
         body.state,
         body.attempts,

@@ -21,7 +21,7 @@ P = ParamSpec("P")
 R_co = TypeVar("R_co", covariant=True)
 
 
-class Options(NamedTuple):
+class AddOptions(NamedTuple):
     """What `queue.options` takes."""
 
     delay: float | timedelta | None = None
@@ -47,7 +47,7 @@ _NAMES = ("delay", "delay_until", "task_id")
 
 
 async def enqueue_within(
-    abilities: Abilities, options: Options, job: Job, publish_at: float | None
+    abilities: Abilities, options: AddOptions, job: Job, publish_at: float | None
 ) -> str:
     """Store a task in the application's own transaction (Q12). No back-pressure: while this waited
     for workers, they might wait for what the transaction has locked."""
@@ -57,7 +57,9 @@ async def enqueue_within(
     return await Call("add_task_within", args)
 
 
-def split_options(spec: TaskSpec, given: Mapping[str, Any]) -> tuple[Options, dict[str, object]]:
+def split_options(
+    spec: TaskSpec, given: Mapping[str, Any]
+) -> tuple[AddOptions, dict[str, object]]:
     """Options among the arguments of a task, and the rest. Raises TypeError where the task has
     a parameter of that name: nobody could tell which of the two is meant."""
     found = {name: given[name] for name in _NAMES if name in given}
@@ -67,7 +69,7 @@ def split_options(spec: TaskSpec, given: Mapping[str, Any]) -> tuple[Options, di
                 f"{spec.name} has a parameter {name!r} of its own: call "
                 f"queue.options().enqueue(...), whose arguments are all the task's"
             )
-    return Options(**found), {name: it for name, it in given.items() if name not in found}
+    return AddOptions(**found), {name: it for name, it in given.items() if name not in found}
 
 
 class Enqueuer(Generic[R_co]):

@@ -32,7 +32,7 @@ from lychgate.queue.driver import Effect, Program, Run, drive, run_here
 from lychgate.queue.errors import QueueBusy, QueueClosed
 from lychgate.queue.job import Item
 from lychgate.queue.log import log as _log
-from lychgate.queue.options import Enqueuer, Options, TaskCall, enqueue_within, split_options
+from lychgate.queue.options import Enqueuer, AddOptions, TaskCall, enqueue_within, split_options
 from lychgate.queue.policy import Limits
 from lychgate.queue.scheduler import Core, Wakeups
 from lychgate.queue.task import Registry, Task, registry
@@ -127,7 +127,9 @@ class Queue:
         `transaction` is a connection or cursor of your own to the database of an SQL backend: the
         task exists if and only if the transaction commits, which is up to you (Q12).
         """
-        return Enqueuer(partial(self._enqueue, Options(delay, delay_until, task_id, transaction)))
+        return Enqueuer(
+            partial(self._enqueue, AddOptions(delay, delay_until, task_id, transaction))
+        )
 
     def enqueue_many(
         self,
@@ -145,7 +147,7 @@ class Queue:
             lifecycle.entry(core, it.task, it.args, it.kwargs, delay, delay_until) for it in calls
         ]
         if not self._abilities.add_tasks:
-            options = Options(delay, delay_until)
+            options = AddOptions(delay, delay_until)
             return [self._enqueue(options, it.task, it.args, it.kwargs) for it in calls]
         if not entries:
             return []
@@ -155,7 +157,7 @@ class Queue:
         return task_ids
 
     def _enqueue(
-        self, options: Options, task: object, args: tuple[object, ...], kwargs: dict[str, object]
+        self, options: AddOptions, task: object, args: tuple[object, ...], kwargs: dict[str, object]
     ) -> str:
         core = self._mine()
         spec, job, publish_at = lifecycle.entry(

@@ -32,7 +32,7 @@ from lychgate.records import (
 from lychgate.retention import Sweeps, check_period
 from lychgate.sql.driver import Connection, pyformat
 from lychgate.sql.errors import SchemaError, SqlError
-from lychgate.sql.options import Options, driver_of
+from lychgate.sql.options import SqlOptions, driver_of
 from lychgate.sql.pool import Pool
 from lychgate.sql.rows import dead_row, dead_task, encoded, shown, stored_id
 from lychgate.sql.schema import check, version_of
@@ -77,7 +77,7 @@ class Sql:
         codec: Codec = JSON,
         dead_tasks_retention_period: float | None = None,
     ) -> None:
-        self._options = Options(
+        self._options = SqlOptions(
             batch_size, claim_interval, heartbeat_interval, stale_threshold, claims_max, pool_size
         )
         self.claim_interval = float(claim_interval)

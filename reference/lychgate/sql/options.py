@@ -16,7 +16,7 @@ CONNECT_TIMEOUT_S = 10
 
 
 @dataclass(frozen=True, slots=True)
-class Options:
+class SqlOptions:
     """Numbers that make sense together. Times are seconds."""
 
     batch_size: int

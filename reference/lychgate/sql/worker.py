@@ -32,7 +32,7 @@ from lychgate.core.stats import Stats
 from lychgate.records import Codec
 from lychgate.sql.driver import Connection
 from lychgate.sql.errors import SchemaError, SqlError
-from lychgate.sql.options import Options
+from lychgate.sql.options import SqlOptions
 from lychgate.sql.pool import Pool
 from lychgate.sql.rows import shown, unreadable, worn_out
 from lychgate.sql.statements import Statements, TaskRow, Token
@@ -45,7 +45,7 @@ counts against one of them, and the innocent of a batch are told from the guilty
 
 
 @dataclass(slots=True)
-class Held:
+class HeldClaim:
     """A task in this worker's hands.
 
     `unsure`: an end of it had no answer. `left`: its move to the dead-letter store failed. If no
@@ -61,7 +61,7 @@ class Worker:
     """This process as the database knows it."""
 
     def __init__(
-        self, pool: Pool, db: Statements, options: Options, facts: OsFs, stats: Stats
+        self, pool: Pool, db: Statements, options: SqlOptions, facts: OsFs, stats: Stats
     ) -> None:
         self._pool = pool
         self._db = db
@@ -75,7 +75,7 @@ class Worker:
         self._calm = threading.Condition()  # of the next two
         self._ends = 0  # ends that are under way
         self._claiming = False
-        self._held: dict[str, Held] = {}
+        self._held: dict[str, HeldClaim] = {}
         self._unsure = False  # the database may say that tasks are ours of which we do not know
         self._beaten_at = 0.0  # by the clock of the caller of `keep_alive`
         self._beaten = 0.0  # by the monotonic clock
@@ -169,8 +169,8 @@ class Worker:
         held = self._held.get(key)
         return held is not None and held.token == token and not held.left
 
-    def _hold(self, key: str, token: Token) -> Held:
-        held = Held(token)
+    def _hold(self, key: str, token: Token) -> HeldClaim:
+        held = HeldClaim(token)
         with self._guard:
             self._held[key] = held
         return held
@@ -179,7 +179,7 @@ class Worker:
         with self._guard:
             self._held.pop(key, None)
 
-    def _let_go(self, key: str, held: Held | None) -> None:
+    def _let_go(self, key: str, held: HeldClaim | None) -> None:
         """Drop this hold; one that a claim in another thread has put in its place stays."""
         with self._guard:
             if held is not None and self._held.get(key) is held:
@@ -312,7 +312,7 @@ class Worker:
         raise self.lost(key)
 
     def _fenced(
-        self, key: str, held: Held, step: str, work: Callable[[Connection, Token], bool]
+        self, key: str, held: HeldClaim, step: str, work: Callable[[Connection, Token], bool]
     ) -> str:
         def fenced(db: Connection) -> str:
             if work(db, held.token):

@@ -27,13 +27,13 @@ from lychgate_tools.bench import (
     store,
     suite,
 )
-from lychgate_tools.bench.measure import Result, surroundings
+from lychgate_tools.bench.measure import Figure, surroundings
 from lychgate_tools.bench.store import Plan
 from lychgate_tools.operate.doctor.mounts import mount_of
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, table, unknown
 
 EXAMPLE = "lychgate bench dead-add compaction --path /srv/queue --size 100000"
-BENCHES: dict[str, Callable[[Plan], list[Result]]] = {
+BENCHES: dict[str, Callable[[Plan], list[Figure]]] = {
     "goals": goals.goals,
     "callers": goals.callers,
     "dead-add": store.dead_add,
@@ -112,7 +112,7 @@ def _check_space(directory: str, names: list[str], size: int) -> None:
 
 def _measure(directory: Path, names: list[str], args: argparse.Namespace) -> int:
     where = surroundings(str(directory), [shlex.quote(word) for word in _words(args)])
-    results: list[tuple[str, Result]] = []
+    results: list[tuple[str, Figure]] = []
     missing: dict[str, str] = {}
     with Progress("bench", total=len(names), unit="benches") as progress:
         for done, name in enumerate(names):
@@ -144,7 +144,7 @@ def _words(args: argparse.Namespace) -> list[str]:
     return [*args.names, *place, "--size", str(args.size), "--count", str(args.count)]
 
 
-def _show(where: dict[str, str], results: list[tuple[str, Result]], notes: list[str]) -> None:
+def _show(where: dict[str, str], results: list[tuple[str, Figure]], notes: list[str]) -> None:
     for name, text in where.items():
         print(f"{name + ':':13}{text}")
     if results:
@@ -158,7 +158,7 @@ def _show(where: dict[str, str], results: list[tuple[str, Result]], notes: list[
         print(note)
 
 
-def _row(result: Result) -> tuple[object, ...]:
+def _row(result: Figure) -> tuple[object, ...]:
     goal = "-"
     if result.goal is not None:
         goal = f"{result.goal:g} {'met' if result.ratio <= result.goal else 'missed'}"

@@ -30,10 +30,10 @@ from lychgate.delivery.format import (
     encode_manifest,
     item_body,
 )
-from lychgate.delivery.limits import Limits
+from lychgate.delivery.limits import Capacity
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, parse_segment_name, segment_name
 from lychgate_tools.bench.child import SEGMENTS_MAX
-from lychgate_tools.bench.measure import Result, Side, compare, in_child, timed
+from lychgate_tools.bench.measure import Figure, Side, compare, in_child, timed
 from lychgate_tools.bench.store import Plan, read_files, scratch
 
 PAYLOAD = b"x" * 100
@@ -42,7 +42,7 @@ _WAITING = 1000
 _GOAL = 1.2  # the design's: enqueue within so many times write and fsync
 
 
-def delivery(plan: Plan) -> list[Result]:
+def delivery(plan: Plan) -> list[Figure]:
     with scratch(plan, "delivery") as base:
         return [_enqueue(plan, base), *_recovery(plan, base), _compaction(plan, base)]
 
@@ -50,7 +50,7 @@ def delivery(plan: Plan) -> list[Result]:
 # --- enqueue ----------------------------------------------------------------------------------
 
 
-def _enqueue(plan: Plan, base: Path) -> Result:
+def _enqueue(plan: Plan, base: Path) -> Figure:
     plan.note("enqueue")
     record = encode(Kind.ITEM, 1, 1, _body(), Place(1, 1, 0))
     fd = os.open(base / "bare", os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_EXCL, 0o600)
@@ -83,7 +83,7 @@ def write_queue(directory: Path, waiting: int, done: int = 0) -> Path:
     number, data = 1, bytearray()
     for event, (kind, sequence, body) in enumerate(_history(waiting, done), start=1):
         record = encode(kind, sequence, event, body, Place(0, number, len(data)))
-        if len(data) + len(record) > Limits().segment_bytes:
+        if len(data) + len(record) > Capacity().segment_bytes:
             (directory / segment_name(0, number)).write_bytes(data)
             number, data = number + 1, bytearray()
             record = encode(kind, sequence, event, body, Place(0, number, 0))
@@ -108,7 +108,7 @@ def _segments(directory: Path) -> list[Path]:
     return [path for path in sorted(directory.iterdir()) if parse_segment_name(path.name)]
 
 
-def _recovery(plan: Plan, base: Path) -> list[Result]:
+def _recovery(plan: Plan, base: Path) -> list[Figure]:
     waiting = min(_WAITING, plan.size)
     records = f"{plan.size:,} records"
     plan.note(f"recovery of {records}")
@@ -122,11 +122,11 @@ def _recovery(plan: Plan, base: Path) -> list[Result]:
     peak, least = (in_child("open-delivery", str(queue)).peak_bytes for queue in (big, few))
     return [
         found.row(f"recovery, {records}, {amount}", "reading the files"),
-        Result(
+        Figure(
             f"peak memory of it, {records}", peak, f"the same {waiting:,} items alone",
             least, peak / least, "bytes",
             note=f"{(peak - least) / 1e6:.1f} MB more; a segment, which is read as a whole, "
-            f"has {Limits().segment_bytes / 1e6:.1f} MB at most",
+            f"has {Capacity().segment_bytes / 1e6:.1f} MB at most",
         ),
     ]  # fmt: skip
 
@@ -135,8 +135,8 @@ def open_queue(path: Path) -> DeliveryQueue:
     return DeliveryQueue(path, segments_max=SEGMENTS_MAX)
 
 
-def _compaction(plan: Plan, base: Path) -> Result:
-    count = min(plan.size, Limits().items_max)
+def _compaction(plan: Plan, base: Path) -> Figure:
+    count = min(plan.size, Capacity().items_max)
     plan.note(f"compaction of {count:,} items")
     (source,) = _segments(write_queue(base / "full", count))
     with open_queue(base / "full") as queue:

@@ -19,14 +19,14 @@ from functools import partial
 from pathlib import Path
 
 from lychgate.core.lock import LOCK_SLEEP_S
-from lychgate_tools.bench.measure import Result, Side, compare, timed, together
+from lychgate_tools.bench.measure import Figure, Side, compare, timed, together
 from lychgate_tools.bench.store import Plan, read_files, scratch, write_dead
 
 _LINE = b"x" * 299 + b"\n"
 _ROUNDS = 3
 
 
-def designs(plan: Plan) -> list[Result]:
+def designs(plan: Plan) -> list[Figure]:
     with scratch(plan, "designs") as base:
         plan.note("journal next to rename")
         source = write_dead(base / "big", plan.size)

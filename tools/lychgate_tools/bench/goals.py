@@ -21,7 +21,7 @@ import lychgate
 from lychgate import DeadTask, Disk, JsonCodec, Limits, Queue, Registry
 from lychgate.disk.format import dead_line
 from lychgate.disk.names import dead_data_name, wal_name
-from lychgate_tools.bench.measure import Result, at_once, compare, timed, together
+from lychgate_tools.bench.measure import Figure, at_once, compare, timed, together
 from lychgate_tools.bench.peers import PEERS, run_huey, run_litequeue
 from lychgate_tools.bench.store import (
     PREFIX, TASK, Plan, compaction, dead_add, dead_adder, scratch, task_id, write_dead, write_wal,
@@ -62,7 +62,7 @@ def _rounds(plan: Plan, most: int = _ROUNDS) -> int:
     return min(most, plan.count)
 
 
-def goals(plan: Plan) -> list[Result]:
+def goals(plan: Plan) -> list[Figure]:
     """One row for each goal."""
     found = callers(plan)
     with scratch(plan, "goals") as base:
@@ -78,9 +78,9 @@ def goals(plan: Plan) -> list[Result]:
 # --- callers at the same time -------------------------------------------------------------------
 
 
-def callers(plan: Plan) -> list[Result]:
+def callers(plan: Plan) -> list[Figure]:
     """Threads that add tasks at the same time, next to other queues and next to one thread."""
-    found: list[Result] = []
+    found: list[Figure] = []
     with scratch(plan, "callers") as base:
         for number, goal in zip(CALLERS, (None, 1 / 3, 1 / 5), strict=True):
             plan.note(f"{number} callers next to other queues")
@@ -90,7 +90,7 @@ def callers(plan: Plan) -> list[Result]:
     return found
 
 
-def _next_to_peers(plan: Plan, base: Path, callers: int, goal: float | None) -> Result:
+def _next_to_peers(plan: Plan, base: Path, callers: int, goal: float | None) -> Figure:
     """`add_task` next to the fastest of the peers in each round."""
     base.mkdir()
     seconds: dict[str, list[float]] = {}
@@ -114,7 +114,7 @@ def _next_to_peers(plan: Plan, base: Path, callers: int, goal: float | None) -> 
     )  # fmt: skip
 
 
-def _threads(plan: Plan, place: Path) -> Iterator[Result]:
+def _threads(plan: Plan, place: Path) -> Iterator[Figure]:
     """`add_dead_task` of 64 threads next to one; a time-out would end the run."""
     waits: list[float] = []
     with Disk(place) as disk:
@@ -128,20 +128,20 @@ def _threads(plan: Plan, place: Path) -> Iterator[Result]:
         times = compare(many, lambda: together(add, 1, plan.count)[0], _rounds(plan))
     yield times.row("add_dead_task of 64 threads", "of one thread", goal=1.0)
     worst, median = max(waits), statistics.median(waits)
-    yield Result("the longest wait of the 64", worst, "their median wait", median,
+    yield Figure("the longest wait of the 64", worst, "their median wait", median,
                  worst / median, goal=10.0)  # fmt: skip
 
 
 # --- large stores -------------------------------------------------------------------------------
 
 
-def _large_stores(plan: Plan, base: Path) -> Iterator[Result]:
+def _large_stores(plan: Plan, base: Path) -> Iterator[Figure]:
     plan.note(f"finding one of {plan.size:,} dead tasks")
     write_dead(base / "find", plan.size)
     with Disk(base / "find") as disk:
         find = timed(lambda: disk.find_dead_task(task_id(plan.size // 2)))
         seconds = statistics.median(find() for _ in range(_rounds(plan)))
-    yield Result(f"find_dead_task, {plan.size:,} dead tasks", seconds, "0.1 s", 0.1,
+    yield Figure(f"find_dead_task, {plan.size:,} dead tasks", seconds, "0.1 s", 0.1,
                  seconds / 0.1, goal=1.0)  # fmt: skip
     many, few = max(2, plan.size * 64 // 1000), max(1, plan.size * 4 // 1000)
     plan.note(f"retrying {many:,} dead tasks")
@@ -175,7 +175,7 @@ def _work() -> None:
     """A task that does nothing."""
 
 
-def _lives(plan: Plan, base: Path) -> Iterator[Result]:
+def _lives(plan: Plan, base: Path) -> Iterator[Figure]:
     """Enqueue, run and finish, with the fsyncs that each makes when it need not be durable. The
     peers run their tasks in one thread."""
     tasks = Registry()
@@ -199,7 +199,7 @@ def _lives(plan: Plan, base: Path) -> Iterator[Result]:
 # --- version 0.1.0 ------------------------------------------------------------------------------
 
 
-def _next_to_before(plan: Plan, base: Path, before: Path) -> Iterator[Result]:
+def _next_to_before(plan: Plan, base: Path, before: Path) -> Iterator[Figure]:
     now = Path(lychgate.__file__).parents[1]
     adds = max(1, plan.count // PROCESSES)
     times = compare(

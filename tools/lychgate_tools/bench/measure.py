@@ -35,7 +35,7 @@ CHILD_TIMEOUT_S = 900.0
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class Figure:
     """One line of the table: `value` and `reference_value`, both in `unit` (seconds or bytes)."""
 
     what: str
@@ -56,8 +56,8 @@ class Comparison:
     second: float
     ratio: float
 
-    def row(self, what: str, reference: str, goal: float | None = None, note: str = "") -> Result:
-        return Result(what, self.first, reference, self.second, self.ratio, "s", goal, note)
+    def row(self, what: str, reference: str, goal: float | None = None, note: str = "") -> Figure:
+        return Figure(what, self.first, reference, self.second, self.ratio, "s", goal, note)
 
 
 def timed(action: Callable[[], object]) -> Side:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from lychgate import Disk
-from lychgate_tools.bench.measure import Result, Side, compare, timed, version_of
+from lychgate_tools.bench.measure import Figure, Side, compare, timed, version_of
 from lychgate_tools.bench.store import PREFIX, TASK, Plan, dead_adder, scratch
 
 INSTALL = 'not installed: pip install "lychgate[bench]"'
@@ -90,9 +90,9 @@ def run_litequeue(path: Path, work: Callable[[], object], count: int) -> Callabl
     return run
 
 
-def peers(plan: Plan) -> list[Result]:
+def peers(plan: Plan) -> list[Figure]:
     """The engine's durable calls next to those of the peers; PeerMissing when none is there."""
-    results: list[Result] = []
+    results: list[Figure] = []
     missing: list[str] = []
     with scratch(plan, "peers") as base:
         with Disk(base / "own") as dead, Disk(base / "each", PREFIX, 0) as each:

@@ -25,7 +25,7 @@ from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.program.checker import CommandChecker
 from lychgate_conformance.program.record import run_command
 from lychgate_conformance.program.states import PowerCut, states
-from lychgate_tools.bench.measure import Result, compare, timed
+from lychgate_tools.bench.measure import Figure, compare, timed
 from lychgate_tools.bench.peers import PeerMissing
 from lychgate_tools.bench.store import Plan
 
@@ -49,7 +49,7 @@ _STATES = 300
 _FIRST_S = 3.0
 
 
-def crash(plan: Plan) -> list[Result]:
+def crash(plan: Plan) -> list[Figure]:
     """All four, in a directory of its own."""
     if strace_path() is None:
         raise PeerMissing("strace is not installed: it records the program")
@@ -70,7 +70,7 @@ def crash(plan: Plan) -> list[Result]:
     return found
 
 
-def _first(rounds: int) -> Result:
+def _first(rounds: int) -> Figure:
     words = [sys.executable, "-m", "lychgate_tools.cli", "crash", "--", sys.executable, "-c", _SAVE]
 
     def find() -> None:
@@ -81,7 +81,7 @@ def _first(rounds: int) -> Result:
     before = _cpu_s()
     taken = compare(timed(find), lambda: _FIRST_S, rounds)
     note = f"{(_cpu_s() - before) / rounds:.1f} s of processor time"
-    return Result(
+    return Figure(
         "the first finding", taken.first, "the goal", _FIRST_S, taken.ratio, goal=1,
         note=note,
     )  # fmt: skip
@@ -89,7 +89,7 @@ def _first(rounds: int) -> Result:
 
 def _checked(
     name: str, words: Sequence[str], goal: int, some: Sequence[PowerCut], rounds: int
-) -> Result:
+) -> Figure:
     busy = 0.0
     crash_states = cycle(some)
 
@@ -111,13 +111,13 @@ def _checked(
         f"{1 / found.first:,.0f} crash states a second, {rounds * _STATES / busy:,.0f} a second of "
         f"processor time; the goal is {goal:,}"
     )
-    return Result(
+    return Figure(
         f"a crash state, a checker {name}", found.first, "a bare start of sh",
         found.second, found.ratio, note=note,
     )  # fmt: skip
 
 
-def _recorded(files: Path, rounds: int) -> Result:
+def _recorded(files: Path, rounds: int) -> Figure:
     words = [sys.executable, "-S", "-c", _INSERT]
     plain = ["strace", "-f", "-o", os.devnull, *words]
     found = compare(
@@ -125,7 +125,7 @@ def _recorded(files: Path, rounds: int) -> Result:
         _afresh(lambda: subprocess.run(plain, check=True)),
         rounds,
     )
-    return Result(
+    return Figure(
         "50 commits of SQLite recorded", found.first, "plain strace", found.second,
         found.ratio, goal=2,
     )  # fmt: skip

@@ -21,7 +21,7 @@ from itertools import count as counter
 from lychgate import Sql
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
-from lychgate_tools.bench.measure import Result, Side, at_once, compare
+from lychgate_tools.bench.measure import Figure, Side, at_once, compare
 from lychgate_tools.bench.store import Plan, scratch
 from lychgate_tools.sql_server import SERVERS
 from lychgate_tools.ui import UserError
@@ -47,9 +47,9 @@ FROM seq_0_to_9999999 WHERE seq <= :last""",
 }
 
 
-def sql(plan: Plan) -> list[Result]:
+def sql(plan: Plan) -> list[Figure]:
     """Both comparisons on each engine that is here."""
-    found: list[Result] = []
+    found: list[Figure] = []
     for engine in ("sqlite", *SERVERS):
         if engine in SERVERS and SERVERS[engine].missing() is not None:
             continue
@@ -88,7 +88,7 @@ def filled(url: str, count: int) -> str:
     return url
 
 
-def _backlog(engine: str, plan: Plan, places: Iterator[str]) -> Result:
+def _backlog(engine: str, plan: Plan, places: Iterator[str]) -> Figure:
     plan.note(f"{engine}, {plan.size:,} tasks")
     small = min(SMALL, plan.size)
     with Sql(filled(next(places), plan.size)) as big, Sql(filled(next(places), small)) as few:
@@ -110,7 +110,7 @@ def _claimer(worker: Sql) -> Side:
     return side
 
 
-def _processes(engine: str, plan: Plan, places: Iterator[str]) -> list[Result]:
+def _processes(engine: str, plan: Plan, places: Iterator[str]) -> list[Figure]:
     count = min(plan.size, _TASKS_MAX)
     numbers = PROCESSES if count == _TASKS_MAX else PROCESSES[:1]
     seconds = {}
@@ -118,7 +118,7 @@ def _processes(engine: str, plan: Plan, places: Iterator[str]) -> list[Result]:
         plan.note(f"{engine}, {processes} processes")
         seconds[processes] = _drained(filled(next(places), count), processes, count)
     return [
-        Result(
+        Figure(
             f"{engine}: {count:,} tasks by {processes} processes", seconds[processes],
             "by one", seconds[1], seconds[processes] / seconds[1],
             note=f"batches were disjoint: each of {count:,} tasks was claimed once",

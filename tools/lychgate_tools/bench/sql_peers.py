@@ -23,7 +23,7 @@ from uuid import uuid4
 from lychgate import Sql
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
-from lychgate_tools.bench.measure import Result, Side, compare, timed, version_of
+from lychgate_tools.bench.measure import Figure, Side, compare, timed, version_of
 from lychgate_tools.bench.peers import INSTALL, PeerMissing
 from lychgate_tools.bench.sql import filled
 from lychgate_tools.bench.store import Plan
@@ -45,11 +45,11 @@ class Peer:
     end: Callable[[Any], Awaitable[object]]
 
 
-def peers(plan: Plan) -> list[Result]:
+def peers(plan: Plan) -> list[Figure]:
     """PeerMissing when there is no server, or no peer."""
     if (why := PostgresServer.missing()) is not None:
         raise PeerMissing(why)
-    found: list[Result] = []
+    found: list[Figure] = []
     with PostgresServer() as server, asyncio.Runner() as runner:
         for name, make in (("procrastinate", _procrastinate), ("pgqueuer", _pgqueuer)):
             plan.note(f"next to {name}")
@@ -63,7 +63,7 @@ def peers(plan: Plan) -> list[Result]:
     return found
 
 
-def _beside(server: SqlServer, runner: asyncio.Runner, peer: Peer) -> list[Result]:
+def _beside(server: SqlServer, runner: asyncio.Runner, peer: Peer) -> list[Figure]:
     url = server.new_schema()
     apply(driver_of(url, str))
     filled(url, _BACKLOG)

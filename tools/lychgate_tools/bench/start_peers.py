@@ -18,7 +18,7 @@ from importlib import import_module
 from lychgate import Disk, Queue, Registry, Sql
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
-from lychgate_tools.bench.measure import Result, version_of
+from lychgate_tools.bench.measure import Figure, version_of
 from lychgate_tools.bench.peers import PeerMissing
 from lychgate_tools.bench.store import Plan, scratch
 from lychgate_tools.sql_server import PostgresServer
@@ -83,7 +83,7 @@ def _starts(name: str, place: str) -> list[float]:
     return found[1:]
 
 
-def peers(plan: Plan) -> list[Result]:
+def peers(plan: Plan) -> list[Figure]:
     """The engine's three kinds of store next to a peer; PeerMissing when none is there."""
     results = []
     with scratch(plan, "starts") as base, ExitStack() as stack:
@@ -103,7 +103,7 @@ def peers(plan: Plan) -> list[Result]:
                 continue
             ours = _starts("lychgate", place)
             first, second = statistics.median(ours), statistics.median(theirs)
-            results.append(Result(
+            results.append(Figure(
                 f"start of a task, {what}", first, f"{peer} {version_of(peer)}",
                 second, first / second, note=f"longest {max(ours):.2f} s, {max(theirs):.2f} s",
             ))  # fmt: skip

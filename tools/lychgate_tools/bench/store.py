@@ -1,7 +1,7 @@
 """Benchmarks of the disk store, each next to bare system calls.
 
 Rules
-  * A bench is a function of a `Plan` that gives `Result`s; it works inside `plan.directory` alone.
+  * A bench is a function of a `Plan` that gives `Figure`s; it works inside `plan.directory` alone.
   * The reference point does the least that gives the same durability, in the same language, on the
     same disk, with the same bytes.
   * Big stores are made from lines of the engine's own format, written without the engine.
@@ -25,7 +25,7 @@ from lychgate.core.lock import LOCK_ATTEMPTS_MAX, LOCK_SLEEP_S
 from lychgate.disk.lines import seal
 from lychgate.disk.names import dead_data_name, wal_name
 from lychgate_tools.bench.child import PAGE
-from lychgate_tools.bench.measure import Comparison, Result, Side, compare, in_child, timed
+from lychgate_tools.bench.measure import Comparison, Figure, Side, compare, in_child, timed
 
 PREFIX = "deferred-"
 CONTEXT = {"args": ["ada@example.org", 3], "kwargs": {}, "enqueued_at": 1767225600.25}
@@ -122,7 +122,7 @@ def dead_adder(disk: Disk) -> Callable[[], None]:
     return lambda: disk.add_dead_task(task_id(0), CONTEXT, ERROR, "mail.send", 21)
 
 
-def dead_add(plan: Plan) -> list[Result]:
+def dead_add(plan: Plan) -> list[Figure]:
     """add_dead_task next to its bare system calls, and in a big store next to a small one."""
     big_size = max(1, plan.size // 10)
     with scratch(plan, "dead-add") as base:
@@ -152,7 +152,7 @@ def dead_add(plan: Plan) -> list[Result]:
     ]  # fmt: skip
 
 
-def wal_add(plan: Plan) -> list[Result]:
+def wal_add(plan: Plan) -> list[Figure]:
     """add_task, batched and durable, next to a bare write and a bare write with fsync."""
     with scratch(plan, "wal-add") as base:
         bare_fd = os.open(base / "bare", os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
@@ -164,7 +164,7 @@ def wal_add(plan: Plan) -> list[Result]:
     return results
 
 
-def _wal_add(plan: Plan, base: Path, batched: Disk, each: Disk, bare_fd: int) -> list[Result]:
+def _wal_add(plan: Plan, base: Path, batched: Disk, each: Disk, bare_fd: int) -> list[Figure]:
     each.add_task(TASK)
     (file,) = (base / "each").glob(f"{PREFIX}0-*")
     data = file.read_bytes()
@@ -226,7 +226,7 @@ def _compare_compaction(base: Path, data: Path, size: int) -> tuple[Comparison, 
     return compare(remove, _copy_side(data, base / "copy"), _BIG_ROUNDS), max(peaks)
 
 
-def compaction(plan: Plan) -> list[Result]:
+def compaction(plan: Plan) -> list[Figure]:
     """remove_dead_tasks on a big store next to cp and fsync of its file; memory; lock time-out."""
     small_size = max(10, plan.size // 10)
     with scratch(plan, "compaction") as base:
@@ -242,13 +242,13 @@ def compaction(plan: Plan) -> list[Result]:
             f"remove_dead_tasks, {plan.size:,} records",
             f"cp, fsync of the same {size_bytes / 1e6:.0f} MB", goal=3.0,
         ),
-        Result(f"peak memory, {plan.size:,} records", peak,
+        Figure(f"peak memory, {plan.size:,} records", peak,
                f"peak memory, {small_size:,} records", small_peak, peak / small_peak,
                unit="bytes", goal=1.1, note="the whole process, interpreter included"),
     ]  # fmt: skip
 
 
-def lock_timeout(plan: Plan) -> list[Result]:
+def lock_timeout(plan: Plan) -> list[Figure]:
     """The store size at which a compaction makes a concurrent add time out (D14)."""
     patience = LOCK_ATTEMPTS_MAX * LOCK_SLEEP_S
     with scratch(plan, "lock-timeout") as base:
@@ -261,7 +261,7 @@ def lock_timeout(plan: Plan) -> list[Result]:
     rate = size_bytes / seconds
     records = int(plan.size * patience / seconds)
     return [
-        Result("bytes of a store whose compaction lasts as long as an add waits",
+        Figure("bytes of a store whose compaction lasts as long as an add waits",
                rate * patience, "bytes compacted in this run", size_bytes,
                patience / seconds, unit="bytes",
                note=f"extrapolated: {records:,} records like these, from {rate / 1e6:.0f} MB/s; "
@@ -269,7 +269,7 @@ def lock_timeout(plan: Plan) -> list[Result]:
     ]  # fmt: skip
 
 
-def first_page(plan: Plan) -> list[Result]:
+def first_page(plan: Plan) -> list[Figure]:
     """list_dead_tasks(limit=50) of a big store next to the same of a small one."""
     small_size = max(PAGE, plan.size // 1000)
     with scratch(plan, "first-page") as base:
@@ -289,13 +289,13 @@ def first_page(plan: Plan) -> list[Result]:
             f"list_dead_tasks(limit={PAGE}), {plan.size:,} records",
             f"the same, {small_size:,} records",
         ),
-        Result(f"peak memory, {plan.size:,} records", peak,
+        Figure(f"peak memory, {plan.size:,} records", peak,
                f"peak memory, {small_size:,} records", small_peak, peak / small_peak,
                unit="bytes", goal=1.1, note="the whole process, interpreter included"),
     ]  # fmt: skip
 
 
-def reads(plan: Plan) -> list[Result]:
+def reads(plan: Plan) -> list[Figure]:
     """What a long list costs somebody who adds (D36), and a look-up next to reading the file."""
     listed = max(10, plan.size // 10)
     with scratch(plan, "reads") as base:
@@ -318,7 +318,7 @@ def reads(plan: Plan) -> list[Result]:
             times = compare(find, timed(lambda: read_files(data)), 2 * _BIG_ROUNDS + 1)
     slowest, seconds = max(adds), listing.result().seconds
     return [
-        Result("slowest add_dead_task during a list", slowest,
+        Figure("slowest add_dead_task during a list", slowest,
                f"the list, {listed:,} records", seconds, slowest / seconds),
         times.row(
             f"find_dead_task, {plan.size:,} records",
@@ -336,7 +336,7 @@ def read_files(*paths: Path, into: int | None = None) -> None:
                     os.write(into, chunk)
 
 
-def recovery(plan: Plan) -> list[Result]:
+def recovery(plan: Plan) -> list[Figure]:
     """Opening a backend over a big orphan WAL next to reading that file."""
     with scratch(plan, "recovery") as base:
         plan.note(f"making a WAL of {plan.size:,} records")

@@ -36,7 +36,7 @@ from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.harness.target import Target, load_command
 from lychgate_conformance.protocol.host import HostPool
 from lychgate_conformance.protocol.session import Command
-from lychgate_tools.bench.measure import Result, compare, timed
+from lychgate_tools.bench.measure import Figure, compare, timed
 from lychgate_tools.bench.store import Plan
 
 SCRIPT = Script.of("open dead:a dead:b drop:a dead:c")
@@ -47,10 +47,10 @@ _IMAGES = 200
 _LIMIT_S = 60.0
 
 
-def suite(plan: Plan) -> list[Result]:
+def suite(plan: Plan) -> list[Figure]:
     """All four for each adapter."""
     rounds = min(_ROUNDS, plan.count)
-    found: list[Result] = []
+    found: list[Figure] = []
     for name, target in _targets(plan.directory):
         plan.note(name)
         pool = target.new_pool()
@@ -78,7 +78,7 @@ def _targets(directory: Path) -> Iterator[tuple[str, Target]]:
         yield "C adapter", load_command(Command((str(program),)), base=str(directory))
 
 
-def _kill(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitStack) -> Result:
+def _kill(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitStack) -> Figure:
     killer = KillRunner(target, pool, lambda: _LIMIT_S)
     stack.callback(killer.end)
     checker = Checker(target, SCRIPT)
@@ -89,7 +89,7 @@ def _kill(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitSta
     found = compare(first, second, rounds)
     note = f"{1 / found.first:,.0f} kills a second"
     goal = 1.5 if target.command is None else None
-    return Result(
+    return Figure(
         f"{name}: a kill and a look", found.first, "start, the words, SIGKILL",
         found.second, found.ratio, goal=goal, note=note,
     )  # fmt: skip
@@ -116,7 +116,7 @@ def _words(ask: Callable[..., object], directory: Path) -> None:
         shutil.rmtree(world, ignore_errors=True)
 
 
-def _record(name: str, target: Target, explorer: Explorer, rounds: int, directory: Path) -> Result:
+def _record(name: str, target: Target, explorer: Explorer, rounds: int, directory: Path) -> Figure:
     def plain() -> None:
         with closing(_Ended(target)) as one:
             _words(one.host.ask, directory)
@@ -125,7 +125,7 @@ def _record(name: str, target: Target, explorer: Explorer, rounds: int, director
     found = compare(timed(lambda: explorer.run(SCRIPT)), timed(plain), rounds)
     for trace in directory.glob("world-*"):
         trace.unlink()
-    return Result(
+    return Figure(
         f"{name}: a script recorded", found.first, "the same without strace",
         found.second, found.ratio,
     )  # fmt: skip
@@ -141,7 +141,7 @@ class _Ended:
         self.host.end()
 
 
-def _look(name: str, target: Target, explorer: Explorer, rounds: int, stack: ExitStack) -> Result:
+def _look(name: str, target: Target, explorer: Explorer, rounds: int, stack: ExitStack) -> Figure:
     images = cycle(_images(explorer))
     checkers = [Checker(target, SCRIPT) for _ in range(2)]
     for checker in checkers:
@@ -168,7 +168,7 @@ def _look(name: str, target: Target, explorer: Explorer, rounds: int, stack: Exi
     found = compare(looks, partial(many, checkers[1], empty), rounds)
     core = rounds * _IMAGES / max(busy, 0.01)
     note = f"{1 / found.first:,.0f} images a second, {core:,.0f} a second of processor time"
-    return Result(
+    return Figure(
         f"{name}: an image looked at", found.first, "an empty store",
         found.second, found.ratio, note=note,
     )  # fmt: skip
@@ -189,7 +189,7 @@ def _images(explorer: Explorer) -> list[CrashState]:
     return list({it.crash_state.digest(): it.crash_state for it in found}.values())
 
 
-def _stop(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitStack) -> Result:
+def _stop(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitStack) -> Figure:
     runner = ScheduleRunner(target, pool, lambda: _LIMIT_S)
     stack.callback(runner.end)
     for schedule in (_STOPPED, _UNSTOPPED):
@@ -198,7 +198,7 @@ def _stop(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitSta
     second = timed(lambda: runner.play(_UNSTOPPED))
     found = compare(first, second, rounds)
     note = f"{1 / found.first:,.0f} schedules a second"
-    return Result(
+    return Figure(
         f"{name}: a schedule", found.first, "the words in order",
         found.second, found.ratio, note=note,
     )  # fmt: skip

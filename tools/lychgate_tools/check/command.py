@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Any
 
 from lychgate_tools.check import manifest as manifests, trace_text
-from lychgate_tools.check.manifest import Manifest, Model
+from lychgate_tools.check.manifest import SpecManifest, TlcModel
 from lychgate_tools.check.models import (
-    Limits,
-    Result,
+    TlcLimits,
+    ModelResult,
     dead_actions,
     default_jobs,
     measurements,
@@ -139,16 +139,16 @@ def run(args: argparse.Namespace) -> int:
 
 def limits_for(
     time_class: str, jobs: int | None, memory: str | None, timeout_s: float | None
-) -> Limits:
+) -> TlcLimits:
     """The limits that were asked for, else those of the class."""
-    return Limits(
+    return TlcLimits(
         jobs or default_jobs(time_class),
         memory or ("1g" if time_class == "quick" else "2g"),
         timeout_s or _TIMEOUT_S[time_class],
     )
 
 
-def _limits(args: argparse.Namespace, chosen: list[Model]) -> Limits:
+def _limits(args: argparse.Namespace, chosen: list[TlcModel]) -> TlcLimits:
     largest = max((model.time_class for model in chosen), key=manifests.CLASSES.index)
     return limits_for(largest, args.jobs, args.memory, args.timeout)
 
@@ -156,7 +156,7 @@ def _limits(args: argparse.Namespace, chosen: list[Model]) -> Limits:
 # --- results ----------------------------------------------------------------------------------
 
 
-def _exit_code(results: list[Result], dead: list[tuple[str, str]]) -> int:
+def _exit_code(results: list[ModelResult], dead: list[tuple[str, str]]) -> int:
     """A check that fell short outweighs a fault, and that outweighs what could not be measured."""
     codes = {result.code for result in results}
     if ExitCode.SHORT in codes or dead:
@@ -167,7 +167,7 @@ def _exit_code(results: list[Result], dead: list[tuple[str, str]]) -> int:
     return ExitCode.OK
 
 
-def _report(results: list[Result], dead: list[tuple[str, str]], code: int) -> dict[str, Any]:
+def _report(results: list[ModelResult], dead: list[tuple[str, str]], code: int) -> dict[str, Any]:
     return {
         "schema": "lychgate-check-1",
         "exit_code": int(code),
@@ -180,7 +180,7 @@ def _report(results: list[Result], dead: list[tuple[str, str]], code: int) -> di
     }
 
 
-def _result_json(result: Result) -> dict[str, Any]:
+def _result_json(result: ModelResult) -> dict[str, Any]:
     return {
         "name": result.model.name,
         "class": result.model.time_class,
@@ -196,7 +196,7 @@ def _result_json(result: Result) -> dict[str, Any]:
     }
 
 
-def _print(results: list[Result], dead: list[tuple[str, str]], reports: str | None) -> None:
+def _print(results: list[ModelResult], dead: list[tuple[str, str]], reports: str | None) -> None:
     rows = [
         (
             result.model.name,
@@ -224,7 +224,7 @@ def _print(results: list[Result], dead: list[tuple[str, str]], reports: str | No
         print(f"report: {Path(reports) / 'check.json'}")
 
 
-def _list(manifest: Manifest, as_json: bool) -> int:
+def _list(manifest: SpecManifest, as_json: bool) -> int:
     rows = [(m.name, m.time_class, m.expect, m.about) for m in manifest.models]
     if as_json:
         keys = ("name", "class", "expect", "about")
@@ -234,7 +234,7 @@ def _list(manifest: Manifest, as_json: bool) -> int:
     return ExitCode.OK
 
 
-def _print_trace(result: Result, as_json: bool) -> int:
+def _print_trace(result: ModelResult, as_json: bool) -> int:
     if as_json:
         print_json(trace_text.as_json(result.verdict))
         return result.code
@@ -248,13 +248,13 @@ def _print_trace(result: Result, as_json: bool) -> int:
     return result.code
 
 
-def _write_page(spec: Spec, result: Result, path: str) -> None:
+def _write_page(spec: Spec, result: ModelResult, path: str) -> None:
     from lychgate_tools.page import from_tlc, output  # nobody else needs the simulator
 
     output.write(from_tlc.document(spec, result.model, result.verdict), Path(path))
 
 
-def _record(spec: Spec, results: list[Result]) -> int:
+def _record(spec: Spec, results: list[ModelResult]) -> int:
     """Write the numbers of every model whose verdict is the expected one; complain of the rest."""
     good = [result for result in results if result.verdict.said == result.model.expect]
     numbers = {result.model.name: measurements(result.model, result.verdict) for result in good}

@@ -61,7 +61,7 @@ _REQUIRED = ("name", "module", "config", "expect", "class")
 
 
 @dataclass(frozen=True)
-class Model:
+class TlcModel:
     name: str
     module: str
     config: str
@@ -87,12 +87,12 @@ class Model:
 
 
 @dataclass(frozen=True)
-class Manifest:
-    models: tuple[Model, ...]
+class SpecManifest:
+    models: tuple[TlcModel, ...]
     unmodelled: Mapping[str, str]  # step -> reason
     environment: Mapping[str, str]  # action that is no engine step -> what it stands for
 
-    def chosen(self, names: list[str], time_class: str) -> list[Model]:
+    def chosen(self, names: list[str], time_class: str) -> list[TlcModel]:
         """The models of a command line: those named, else those of the class."""
         by_name = {model.name: model for model in self.models}
         for name in names:
@@ -104,7 +104,7 @@ class Manifest:
         return [model for model in self.models if model.time_class == time_class]
 
 
-def load(path: Path) -> Manifest:
+def load(path: Path) -> SpecManifest:
     """Read and check the manifest; a slip in it is one line with the place."""
     return parse(read(path), str(path))
 
@@ -114,7 +114,7 @@ def config_of(spec: Spec, name: str) -> str:
     return spec.config(load(spec.manifest).chosen([name], "")[0].config)
 
 
-def parse(text: str, where: str) -> Manifest:
+def parse(text: str, where: str) -> SpecManifest:
     try:
         data = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
@@ -129,14 +129,14 @@ def parse(text: str, where: str) -> Manifest:
         if model.name in seen:
             raise UserError(f"{where}: two models are named {model.name}")
         seen.add(model.name)
-    return Manifest(
+    return SpecManifest(
         models,
         _reasons(data.get("unmodelled", []), "step", "reason", where),
         _reasons(data.get("environment", []), "action", "about", where),
     )
 
 
-def _model(entry: Mapping[str, Any], where: str) -> Model:
+def _model(entry: Mapping[str, Any], where: str) -> TlcModel:
     name = entry.get("name", "?")
     for key, value in entry.items():
         kind = _KINDS.get(key)
@@ -152,7 +152,7 @@ def _model(entry: Mapping[str, Any], where: str) -> Model:
     if entry["expect"] != "ok" and not re.fullmatch(r"violates \w+", entry["expect"]):
         raise UserError(f'{where}: model {name}: expect is "ok" or "violates NAME"')
     known = {key: entry[key] for key in _KINDS if key in entry and key != "class"}
-    return Model(time_class=entry["class"], **known)
+    return TlcModel(time_class=entry["class"], **known)
 
 
 def _reasons(entries: Any, key: str, reason: str, where: str) -> dict[str, str]:

@@ -9,12 +9,12 @@ from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass
 from typing import TypeVar
 
-from lychgate_tools.check.manifest import MEASURED, Model
+from lychgate_tools.check.manifest import MEASURED, TlcModel
 from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.check.spec_text import Source
 from lychgate_tools.tlc import cfg
-from lychgate_tools.tlc.output import Coverage, Verdict
-from lychgate_tools.tlc.runner import Runner, Task
+from lychgate_tools.tlc.output import Coverage, TlcVerdict
+from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.ui import ExitCode, Progress, UserError
 
 Item = TypeVar("Item")
@@ -22,7 +22,7 @@ Answer = TypeVar("Answer")
 
 
 @dataclass(frozen=True)
-class Limits:
+class TlcLimits:
     """What a run may use: processes at once, memory of each, seconds of each."""
 
     jobs: int
@@ -31,11 +31,11 @@ class Limits:
 
 
 @dataclass(frozen=True)
-class Result:
+class ModelResult:
     """One model, run and compared. No problems means that TLC said what the manifest says."""
 
-    model: Model
-    verdict: Verdict
+    model: TlcModel
+    verdict: TlcVerdict
     seconds: float
     problems: tuple[str, ...]
     cpu_s: float | None = None
@@ -64,14 +64,14 @@ def default_jobs(time_class: str) -> int:
     return min(4, 1 + (os.cpu_count() or 1)) if time_class == "quick" else 1
 
 
-def task_of(spec: Spec, modules: dict[str, str], model: Model, limits: Limits) -> Task:
+def task_of(spec: Spec, modules: dict[str, str], model: TlcModel, limits: TlcLimits) -> TlcTask:
     if model.module not in modules:
         raise UserError(f"model {model.name}: no module {model.module}.tla in {spec.root}")
     config = spec.config(model.config)
     wrong = cfg.parse(config).unsound(model.liveness)
     if wrong:
         raise UserError(f"model {model.name}: {wrong}", ExitCode.SHORT)
-    return Task(
+    return TlcTask(
         modules=modules,
         root=model.module,
         config=config,
@@ -87,33 +87,33 @@ def task_of(spec: Spec, modules: dict[str, str], model: Model, limits: Limits) -
 def run_models(
     spec: Spec,
     modules: dict[str, str],
-    models: Sequence[Model],
+    models: Sequence[TlcModel],
     runner: Runner,
-    limits: Limits,
+    limits: TlcLimits,
     progress: Progress,
-) -> list[Result]:
+) -> list[ModelResult]:
     """Run all models and return the results in the manifest's order."""
     source = Source(modules)
     tasks = {model.name: task_of(spec, modules, model, limits) for model in models}
     states = _StateCount(models, progress)
 
-    def series(group: Sequence[Model]) -> list[Result]:
+    def series(group: Sequence[TlcModel]) -> list[ModelResult]:
         """Run models of one root module, one after another."""
         running = list(group[:1])
 
-        def begun() -> Iterator[Task]:
+        def begun() -> Iterator[TlcTask]:
             for model in group:
                 running[0] = model
                 yield tasks[model.name]
 
-        results: list[Result] = []
+        results: list[ModelResult] = []
         for run in runner.run_series(begun(), lambda found: states.partly(running[0], found)):
             [model] = running
             states.done(model, run.verdict.distinct)
             checked = cfg.parse(tasks[model.name].config).properties
             verdict = _named(run.verdict, source, model.module, checked)
             problems = tuple(compare(model, verdict))
-            results.append(Result(model, verdict, run.seconds, problems, run.cpu_s))
+            results.append(ModelResult(model, verdict, run.seconds, problems, run.cpu_s))
         return results
 
     groups = in_parallel(series, _groups(models), limits.jobs, runner, states.show)
@@ -121,9 +121,9 @@ def run_models(
     return [found[model.name] for model in models]
 
 
-def _groups(models: Sequence[Model]) -> list[list[Model]]:
+def _groups(models: Sequence[TlcModel]) -> list[list[TlcModel]]:
     """What one Java process runs after another, the longest first. A liveness model has its own."""
-    groups: dict[tuple[str, ...], list[Model]] = {}
+    groups: dict[tuple[str, ...], list[TlcModel]] = {}
     for model in models:
         own = (model.name,) if model.liveness else ()
         groups.setdefault((model.module, str(model.coverage), *own), []).append(model)
@@ -159,17 +159,17 @@ def in_parallel(
 
 
 def _named(
-    verdict: Verdict, source: Source, root: str, properties: Sequence[str]
-) -> Verdict:
+    verdict: TlcVerdict, source: Source, root: str, properties: Sequence[str]
+) -> TlcVerdict:
     """The verdict with the violated property's name in place of its place in the source."""
     if verdict.outcome != "violates" or verdict.violated.isidentifier():
         return verdict
     name = verdict.violated
     name = source.property_at(name, root, properties) if name else " or ".join(properties)
-    return Verdict(**{**vars(verdict), "violated": name})
+    return TlcVerdict(**{**vars(verdict), "violated": name})
 
 
-def compare(model: Model, verdict: Verdict) -> list[str]:
+def compare(model: TlcModel, verdict: TlcVerdict) -> list[str]:
     """What differs from the manifest, one line each."""
     if verdict.said != model.expect:
         detail = f" ({verdict.detail})" if verdict.detail else ""
@@ -188,7 +188,7 @@ def compare(model: Model, verdict: Verdict) -> list[str]:
     return problems
 
 
-def measurements(model: Model, verdict: Verdict) -> dict[str, int]:
+def measurements(model: TlcModel, verdict: TlcVerdict) -> dict[str, int]:
     """The numbers that the manifest keeps of such a model: the size of a graph that was searched
     to its end, the length of a counter-example."""
     if verdict.outcome == "ok":
@@ -198,7 +198,7 @@ def measurements(model: Model, verdict: Verdict) -> dict[str, int]:
     return {key: value for key, value in pairs.items() if value is not None}
 
 
-def dead_actions(results: Iterable[Result]) -> list[tuple[str, str]]:
+def dead_actions(results: Iterable[ModelResult]) -> list[tuple[str, str]]:
     """Module and action of every action that some quick model has and none ever takes. Models that
     must fail do not count: a step that only a rejected design takes would go unnoticed."""
     taken: dict[tuple[str, str], int] = {}
@@ -209,7 +209,7 @@ def dead_actions(results: Iterable[Result]) -> list[tuple[str, str]]:
     return sorted(key for key, count in taken.items() if count == 0)
 
 
-def merged_coverage(results: Iterable[Result]) -> list[Coverage]:
+def merged_coverage(results: Iterable[ModelResult]) -> list[Coverage]:
     """Per action, over all models."""
     found: dict[tuple[str, str], Coverage] = {}
     for result in results:
@@ -232,7 +232,7 @@ class _StateCount:
     models are like: a state of one may cost twenty times as much as a state of another.
     """
 
-    def __init__(self, models: Sequence[Model], progress: Progress) -> None:
+    def __init__(self, models: Sequence[TlcModel], progress: Progress) -> None:
         self._progress = progress
         self._models = {model.name: model for model in models}
         self._found = dict.fromkeys(self._models, 0)
@@ -240,13 +240,13 @@ class _StateCount:
         self._ended: set[str] = set()
         self._guard = threading.Lock()
 
-    def partly(self, model: Model, distinct: int) -> None:
+    def partly(self, model: TlcModel, distinct: int) -> None:
         with self._guard:
             self._running[model.name] = None
             self._found[model.name] = distinct
         self.show()
 
-    def done(self, model: Model, distinct: int | None) -> None:
+    def done(self, model: TlcModel, distinct: int | None) -> None:
         with self._guard:
             self._running.pop(model.name, None)
             self._found[model.name] = distinct or 0

@@ -25,14 +25,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from lychgate_tools.check.manifest import Model
-from lychgate_tools.check.models import Limits, default_jobs, in_parallel, task_of
-from lychgate_tools.check.mutants import Mutant, mutants
+from lychgate_tools.check.manifest import TlcModel
+from lychgate_tools.check.models import TlcLimits, default_jobs, in_parallel, task_of
+from lychgate_tools.check.mutants import Mutation, mutants
 from lychgate_tools.check.spec_dir import Spec, reports_dir
 from lychgate_tools.check.spec_text import Source
 from lychgate_tools.tlc import cfg, sany, toolchain
-from lychgate_tools.tlc.output import Verdict
-from lychgate_tools.tlc.runner import Run, Runner, Task
+from lychgate_tools.tlc.output import TlcVerdict
+from lychgate_tools.tlc.runner import TlcRun, Runner, TlcTask
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, seconds, table
 
 KILLED, SURVIVED, BROKEN, UNDECIDED = "killed", "survived", "broken", "undecided"
@@ -44,10 +44,10 @@ Key = tuple[str, str]  # the module that defines a property, and its name
 
 
 @dataclass
-class Trial:
+class MatrixTrial:
     """One mutant in one model: what each property that was tried said."""
 
-    mutant: Mutant
+    mutant: Mutation
     model: str
     outcome: dict[Key, str] = field(default_factory=dict)
     note: str = ""
@@ -59,7 +59,7 @@ class Matrix:
 
     properties: dict[Key, str]  # -> the model that it is tried in first
     killers: dict[Key, str] = field(default_factory=dict)
-    trials: list[Trial] = field(default_factory=list)
+    trials: list[MatrixTrial] = field(default_factory=list)
     not_run: int = 0
     runs: int = 0
     guard: threading.Lock = field(default_factory=threading.Lock)
@@ -70,11 +70,11 @@ class Matrix:
             return [key for key in keys if key not in self.killers]
 
 
-def run(args: argparse.Namespace, spec: Spec, models: list[Model]) -> int:
+def run(args: argparse.Namespace, spec: Spec, models: list[TlcModel]) -> int:
     if not models:
         raise UserError("no model that is expected to pass: nothing to mutate", ExitCode.USAGE)
     reports = reports_dir(args.reports)
-    limits = Limits(args.jobs or default_jobs("quick"), args.memory or "1g", args.timeout)
+    limits = TlcLimits(args.jobs or default_jobs("quick"), args.memory or "1g", args.timeout)
     deadline = time.monotonic() + args.budget
     source = Source(spec.modules())
     ordered = sorted(models, key=lambda model: model.distinct or 0)
@@ -111,7 +111,7 @@ def run(args: argparse.Namespace, spec: Spec, models: list[Model]) -> int:
     return int(report["exit_code"])
 
 
-def _keys(spec: Spec, source: Source, model: Model) -> list[Key]:
+def _keys(spec: Spec, source: Source, model: TlcModel) -> list[Key]:
     """The properties of a model, by the module that defines each."""
     checked = cfg.parse(spec.config(model.config)).checked
     return [(source.defining(model.module, name) or model.module, name) for name in checked]
@@ -127,8 +127,8 @@ class _Deck:
         "other": ("guard", "condition", "frozen", "kept", "lost", "bound", "garbage"),
     }
 
-    def __init__(self, found: Sequence[Mutant], potent: Collection[str]) -> None:
-        self._kinds: dict[str, deque[Mutant]] = {"potent": deque()}
+    def __init__(self, found: Sequence[Mutation], potent: Collection[str]) -> None:
+        self._kinds: dict[str, deque[Mutation]] = {"potent": deque()}
         for mutant in found:
             kind = "potent" if mutant.name in potent else mutant.operator
             self._kinds.setdefault(kind, deque()).append(mutant)
@@ -138,7 +138,7 @@ class _Deck:
     def __len__(self) -> int:
         return sum(len(dealt) for dealt in self._kinds.values())
 
-    def deal(self, wanted: Sequence[Key], properties: Sequence[str]) -> Mutant:
+    def deal(self, wanted: Sequence[Key], properties: Sequence[str]) -> Mutation:
         """The next mutant for one of the wanted properties, each in its turn."""
         with self._guard:
             round_, index = divmod(self._turn, len(wanted))
@@ -163,9 +163,9 @@ class _Campaign:
     def __init__(
         self,
         spec: Spec,
-        model: Model,
+        model: TlcModel,
         runner: Runner,
-        limits: Limits,
+        limits: TlcLimits,
         matrix: Matrix,
         keys: list[Key],
     ) -> None:
@@ -225,10 +225,10 @@ class _Campaign:
 
         in_parallel(one, range(len(deck)), self.limits.jobs, self.runner, tick)
 
-    def _try(self, mutant: Mutant, wanted: list[Key], every: bool) -> bool:
+    def _try(self, mutant: Mutation, wanted: list[Key], every: bool) -> bool:
         """Run a mutant until it violates none of the properties that are still of interest.
         Whether it violated any."""
-        trial = Trial(mutant, self.model.name)
+        trial = MatrixTrial(mutant, self.model.name)
         modules = mutant.applied(self.modules)
         left = {key[1]: key for key in wanted}
         while left:
@@ -250,7 +250,7 @@ class _Campaign:
         return KILLED in trial.outcome.values()
 
     def _violated(
-        self, verdict: Verdict, modules: dict[str, str], left: list[str], mutant: Mutant
+        self, verdict: TlcVerdict, modules: dict[str, str], left: list[str], mutant: Mutation
     ) -> list[str]:
         """Which of `left` the verdict kills. TLC does not name a temporal property: where there are
         several, each is asked alone."""
@@ -266,16 +266,16 @@ class _Campaign:
             name for name, said in zip(temporal, alone, strict=True) if said.outcome == "violates"
         ]
 
-    def _last_word(self, verdict: Verdict) -> str:
+    def _last_word(self, verdict: TlcVerdict) -> str:
         if verdict.outcome == "ok":
             return SURVIVED
         return UNDECIDED if verdict.kind in ("timeout", "memory", "killed") else BROKEN
 
-    def _tlc(self, modules: dict[str, str], names: list[str], mutant: Mutant | None) -> Run:
+    def _tlc(self, modules: dict[str, str], names: list[str], mutant: Mutation | None) -> TlcRun:
         """Run TLC on these properties; `None` is the control, which may take its time."""
         text = self.config.checking(frozenset(names)) + (mutant.constants if mutant else "")
         temporal = any(name in self.config.properties for name in names)
-        task = Task(
+        task = TlcTask(
             modules=modules,
             root=self.task.root,
             config=text,

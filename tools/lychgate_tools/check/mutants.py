@@ -27,7 +27,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from lychgate_tools.tlc.sany import ACTION, STATE, TEMPORAL, Definition, Node, Parsed, Place
+from lychgate_tools.tlc.sany import ACTION, STATE, TEMPORAL, Definition, Expr, Parsed, TextSpan
 
 GARBAGE = "LychgateGarbage"
 _CONJUNCTIONS = ("$ConjList", "\\land")
@@ -38,18 +38,18 @@ EXTENDS = re.compile(r"^EXTENDS\s+\w+(?:\s*,\s*\w+)*", re.M)
 
 
 @dataclass(frozen=True)
-class Mutant:
+class Mutation:
     """One fault: which operator, where, what text replaces the place."""
 
     operator: str
     definition: str
-    place: Place
+    place: TextSpan
     text: str
-    within: Place | None = None  # the expression that begins with `place`, if that is none itself
-    also: tuple[tuple[Place, str], ...] = ()  # further replacements in the same module
+    within: TextSpan | None = None  # the expression that begins with `place`, if that is none
+    also: tuple[tuple[TextSpan, str], ...] = ()  # further replacements in the same module
 
     @property
-    def edits(self) -> list[tuple[Place, str]]:
+    def edits(self) -> list[tuple[TextSpan, str]]:
         """All replacements, the last one first."""
         found = [(self.place, self.text), *self.also]
         return sorted(found, key=lambda edit: (edit[0].line, edit[0].column), reverse=True)
@@ -85,13 +85,13 @@ def mutants(
     modules: Mapping[str, str],
     behaviours: tuple[str, ...],
     properties: tuple[str, ...],
-) -> list[Mutant]:
+) -> list[Mutation]:
     """All mutants of the behaviours, in an order that visits every definition early."""
     used = parsed.reachable(*behaviours)
     actions = {uid for uid in used if parsed.definitions[uid].level == ACTION}
     yardstick = parsed.reachable(*properties, without=actions)  # not what ENABLED looks into
-    per_definition: list[list[Mutant]] = []
-    seen: set[tuple[tuple[Place, str], ...]] = set()
+    per_definition: list[list[Mutation]] = []
+    seen: set[tuple[tuple[TextSpan, str], ...]] = set()
     ordered = sorted(
         (parsed.definitions[uid] for uid in used),
         key=lambda one: (-one.level, one.place.module, one.place.line, one.place.column),
@@ -113,7 +113,7 @@ def mutants(
     return _spread(per_definition)
 
 
-def _spread(groups: list[list[Mutant]]) -> list[Mutant]:
+def _spread(groups: list[list[Mutation]]) -> list[Mutation]:
     """One of each definition, then the second of each, and so on."""
     longest = max((len(group) for group in groups), default=0)
     return [group[turn] for turn in range(longest) for group in groups if turn < len(group)]
@@ -121,7 +121,7 @@ def _spread(groups: list[list[Mutant]]) -> list[Mutant]:
 
 def _of(
     definition: Definition, modules: Mapping[str, str], steps: Mapping[str, set[str]]
-) -> Iterator[Mutant]:
+) -> Iterator[Mutation]:
     if definition.level == TEMPORAL:
         for node in definition.body.walk():
             if node.name in _FAIR:
@@ -139,7 +139,7 @@ def _of(
     yield from _disabled(definition)
 
 
-def _guards(definition: Definition, node: Node) -> Iterator[Mutant]:
+def _guards(definition: Definition, node: Expr) -> Iterator[Mutation]:
     if node.name in _CONJUNCTIONS:
         for part in node.operands:
             if part.level <= STATE and part.name not in (*_CONJUNCTIONS, "TRUE"):
@@ -149,7 +149,7 @@ def _guards(definition: Definition, node: Node) -> Iterator[Mutant]:
         yield _mutant("condition", definition, node.operands[0].place, "FALSE")
 
 
-def _updates(definition: Definition, node: Node) -> Iterator[Mutant]:
+def _updates(definition: Definition, node: Expr) -> Iterator[Mutation]:
     if node.name != "=" or not node.operands or node.operands[0].name != "'":
         return
     variable, value = node.operands[0].operands[0], node.operands[1]
@@ -160,7 +160,7 @@ def _updates(definition: Definition, node: Node) -> Iterator[Mutant]:
         yield _mutant("garbage", definition, value.place, GARBAGE)
 
 
-def _assigned(definition: Definition, node: Node) -> Iterator[Mutant]:
+def _assigned(definition: Definition, node: Expr) -> Iterator[Mutation]:
     """What `[f EXCEPT ![x] = e]` puts in, wherever it stands."""
     if node.name == "$Except":
         for pair in node.operands[1:]:
@@ -169,7 +169,7 @@ def _assigned(definition: Definition, node: Node) -> Iterator[Mutant]:
                 yield _mutant("garbage", definition, pair.operands[1].place, GARBAGE)
 
 
-def _weakened(definition: Definition, node: Node, modules: Mapping[str, str]) -> Iterator[Mutant]:
+def _weakened(definition: Definition, node: Expr, modules: Mapping[str, str]) -> Iterator[Mutation]:
     if len(node.operands) != 2:
         return
     left, right = node.operands
@@ -186,14 +186,16 @@ def _weakened(definition: Definition, node: Node, modules: Mapping[str, str]) ->
 
 
 def _quantified(
-    definition: Definition, node: Node, modules: Mapping[str, str]
-) -> Iterator[Mutant]:
+    definition: Definition, node: Expr, modules: Mapping[str, str]
+) -> Iterator[Mutation]:
     if node.name == "$BoundedForall" and text_at(modules, node.place).startswith("\\A"):
         sign = replace(node.place, end_line=node.place.line, end_column=node.place.column + 1)
-        yield Mutant("some", definition.name, sign, "\\E", within=node.place)
+        yield Mutation("some", definition.name, sign, "\\E", within=node.place)
 
 
-def _skipped(definition: Definition, node: Node, steps: Mapping[str, set[str]]) -> Iterator[Mutant]:
+def _skipped(
+    definition: Definition, node: Expr, steps: Mapping[str, set[str]]
+) -> Iterator[Mutation]:
     """`steps` says which labels the action at a label leads to."""
     if definition.level == ACTION and _is_string(node) and node.name in steps:
         if node.name not in _guarded(definition):
@@ -204,7 +206,7 @@ def _skipped(definition: Definition, node: Node, steps: Mapping[str, set[str]]) 
             yield _mutant("skips", definition, target.place, f'"{after}"')
 
 
-def _row(node: Node) -> list[Node]:
+def _row(node: Expr) -> list[Expr]:
     """In a program table, `step = "label" -> [ok |-> "next", …]`: the label, then the others."""
     is_row = [part.name for part in node.operands] == ["=", "$RcdConstructor"]
     return [part for part in node.walk() if _is_string(part)] if is_row else []
@@ -234,14 +236,14 @@ def _steps(definitions: Sequence[Definition]) -> dict[str, set[str]]:
     return {label: after & found.keys() for label, after in found.items()}
 
 
-def _is_string(node: Node) -> bool:
+def _is_string(node: Expr) -> bool:
     """SANY calls the name of a record's field a string, too. That one has no quotes."""
     return node.kind == "StringNode" and node.place.end_column - node.place.column > len(node.name)
 
 
 def _swapped(
     first: Definition, definitions: Iterable[Definition], steps: Mapping[str, set[str]]
-) -> Iterator[Mutant]:
+) -> Iterator[Mutation]:
     """`first` leads from label a to b, and another action from b to c. They change places."""
     a = _label(first)
     if a is None:
@@ -256,16 +258,16 @@ def _swapped(
                 edits += [(node, c) for node in _onward(first, steps) if node.name == b.name]
                 edits += [(node, b) for node in _onward(second, steps) if node.name == c.name]
                 also = tuple((old.place, f'"{new.name}"') for old, new in edits)
-                yield Mutant("swaps", first.name, a.place, f'"{b.name}"', also=also)
+                yield Mutation("swaps", first.name, a.place, f'"{b.name}"', also=also)
 
 
-def _onward(definition: Definition, steps: Mapping[str, set[str]]) -> list[Node]:
+def _onward(definition: Definition, steps: Mapping[str, set[str]]) -> list[Expr]:
     """The labels that an action may go to."""
     labels = steps.keys() - _guarded(definition)
     return [node for node in definition.body.walk() if _is_string(node) and node.name in labels]
 
 
-def _label(definition: Definition) -> Node | None:
+def _label(definition: Definition) -> Expr | None:
     """The string of an action that begins with `pc = "label"`."""
     guard = definition.body
     while guard.kind == "LetInNode" or guard.name in _CONJUNCTIONS:
@@ -275,7 +277,7 @@ def _label(definition: Definition) -> Node | None:
     return None
 
 
-def _disabled(definition: Definition) -> Iterator[Mutant]:
+def _disabled(definition: Definition) -> Iterator[Mutation]:
     body = definition.body
     while body.kind == "LetInNode":
         body = body.operands[0]
@@ -284,11 +286,11 @@ def _disabled(definition: Definition) -> Iterator[Mutant]:
             yield _mutant("never", definition, guard.place, "FALSE")
 
 
-def _mutant(operator: str, definition: Definition, place: Place, text: str) -> Mutant:
-    return Mutant(operator, definition.name, place, text)
+def _mutant(operator: str, definition: Definition, place: TextSpan, text: str) -> Mutation:
+    return Mutation(operator, definition.name, place, text)
 
 
-def _changes(mutant: Mutant, modules: Mapping[str, str]) -> bool:
+def _changes(mutant: Mutation, modules: Mapping[str, str]) -> bool:
     """Whether the text differs at all; `x' = x` frozen is no fault. For an `@`, SANY gives the
     place of its whole `!.x = e`, which cannot be replaced."""
     if mutant.place.module not in modules:
@@ -297,7 +299,7 @@ def _changes(mutant: Mutant, modules: Mapping[str, str]) -> bool:
     return before != mutant.text and not before.startswith("!")
 
 
-def text_at(modules: Mapping[str, str], place: Place) -> str:
+def text_at(modules: Mapping[str, str], place: TextSpan) -> str:
     lines = modules[place.module].split("\n")
     if place.line == place.end_line:
         return lines[place.line - 1][place.column - 1 : place.end_column]
@@ -306,7 +308,7 @@ def text_at(modules: Mapping[str, str], place: Place) -> str:
     return "\n".join([first, *lines[place.line : place.end_line - 1], last])
 
 
-def replaced(source: str, place: Place, text: str) -> str:
+def replaced(source: str, place: TextSpan, text: str) -> str:
     """The source with one place replaced. Later lines of the place are blanked, what follows it on
     its last line keeps its column where the text is not longer."""
     assert "\n" not in text, "a replacement is one line"

@@ -44,12 +44,12 @@ from pathlib import Path
 from typing import Any
 
 from lychgate_tools.check import switches
-from lychgate_tools.check.models import Limits, default_jobs, in_parallel
-from lychgate_tools.check.mutants import Mutant, mutants, text_at
+from lychgate_tools.check.models import TlcLimits, default_jobs, in_parallel
+from lychgate_tools.check.mutants import Mutation, mutants, text_at
 from lychgate_tools.check.options import duration, memory, positive
 from lychgate_tools.check.spec_dir import read
 from lychgate_tools.tlc import cfg, sany, toolchain
-from lychgate_tools.tlc.runner import Runner, Task
+from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, seconds, table
 
 EXAMPLE = """lychgate mutate My.tla My.cfg Live.cfg
@@ -72,11 +72,11 @@ class Pass:
     names: tuple[str, ...]  # the properties
     live: bool  # whether they are liveness properties, which need a process for each run
     deadlock: bool
-    limits: Limits
+    limits: TlcLimits
 
-    def task(self, timeout_s: float | None, mutant: Mutant | None = None) -> Task:
+    def task(self, timeout_s: float | None, mutant: Mutation | None = None) -> TlcTask:
         """Without symmetry and view: they merge states, and a mutant need not respect that."""
-        return Task(
+        return TlcTask(
             modules=mutant.applied(self.modules) if mutant else self.modules,
             root=self.root,
             config=self.config.without("SYMMETRY", "VIEW").checking(frozenset(self.names)),
@@ -169,7 +169,7 @@ def run(args: argparse.Namespace) -> int:
         ]
         if not found:
             raise UserError(f"{path}: nothing to break there", ExitCode.USAGE)
-        limits = Limits(args.jobs or default_jobs("quick"), args.memory, None)
+        limits = TlcLimits(args.jobs or default_jobs("quick"), args.memory, None)
         passes = [
             Pass(modules, root, config, names, live, not args.no_deadlock, limits)
             for live in (False, True)
@@ -179,7 +179,7 @@ def run(args: argparse.Namespace) -> int:
         ]
         tried = _untried(found, modules, notes, earlier)
         for one in passes:  # those with liveness last, since they cost most
-            Trial(runner, tried, args.states, started + args.budget, progress).run(one)
+            Passes(runner, tried, args.states, started + args.budget, progress).run(one)
     report = _report(list(tried.values()), time.monotonic() - started)
     if args.json:
         print_json(report)
@@ -209,11 +209,11 @@ def _is_live(parsed: sany.Parsed, name: str) -> bool:
 
 
 @dataclass(frozen=True)
-class Trial:
+class Passes:
     """Passes one after another, each with the mutants that nothing has noticed or explained yet."""
 
     runner: Runner
-    tried: dict[Mutant, Tried]
+    tried: dict[Mutation, Tried]
     states: int  # that a mutant may have and the specification has not
     deadline: float
     progress: Progress
@@ -228,7 +228,7 @@ class Trial:
         ]
         left = set(todo)
 
-        def share(mine: Sequence[Mutant]) -> None:
+        def share(mine: Sequence[Mutation]) -> None:
             for mutant, outcome, by in (self._liveness if one.live else self._safety)(one, mine):
                 left.remove(mutant)
                 self.tried[mutant].outcomes.add(outcome)
@@ -246,7 +246,7 @@ class Trial:
         for mutant in left:
             self.tried[mutant].late = True
 
-    def _safety(self, one: Pass, mine: Sequence[Mutant]) -> Iterator[tuple[Mutant, str, str]]:
+    def _safety(self, one: Pass, mine: Sequence[Mutation]) -> Iterator[tuple[Mutation, str, str]]:
         task = one.task(self.deadline - time.monotonic())
         states = {it: _GLANCE if self.tried[it].reason else self.states for it in mine}
         with closing(switches.outcomes(self.runner, task, states)) as results:
@@ -259,7 +259,7 @@ class Trial:
                     "give it more --memory, or choose definitions with --only"
                 )
 
-    def _liveness(self, one: Pass, mine: Sequence[Mutant]) -> Iterator[tuple[Mutant, str, str]]:
+    def _liveness(self, one: Pass, mine: Sequence[Mutation]) -> Iterator[tuple[Mutation, str, str]]:
         patience_s = max(_PATIENCE_MIN_S, _PATIENCE * self._control(one))
         for mutant in takewhile(lambda _: time.monotonic() < self.deadline, mine):
             verdict = self.runner.run(one.task(patience_s, mutant)).verdict
@@ -278,8 +278,11 @@ class Trial:
 
 
 def _untried(
-    found: Sequence[Mutant], modules: dict[str, str], notes: dict[str, Any], earlier: dict[str, str]
-) -> dict[Mutant, Tried]:
+    found: Sequence[Mutation],
+    modules: dict[str, str],
+    notes: dict[str, Any],
+    earlier: dict[str, str],
+) -> dict[Mutation, Tried]:
     """Each mutant with its written reason, and with what has noticed it in an earlier run."""
     reasons = _reasons(notes)
     tried = {}
@@ -302,7 +305,7 @@ def _noticed_in(report: Path) -> dict[str, str]:
         raise UserError(f"{report} is no report of mutate --json", ExitCode.USAGE) from error
 
 
-def _name(mutant: Mutant, modules: dict[str, str]) -> str:
+def _name(mutant: Mutation, modules: dict[str, str]) -> str:
     """What was done, without line numbers: a reason must still fit when the module grows."""
     before = " ".join(text_at(modules, mutant.place).split())
     return f"{mutant.operator} {mutant.definition}: {before} -> {mutant.text}"

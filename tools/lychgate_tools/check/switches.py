@@ -18,9 +18,9 @@ from collections.abc import Generator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
 
-from lychgate_tools.check.mutants import EXTENDS, HEADER, Mutant, text_at
-from lychgate_tools.tlc.runner import Runner, Task
-from lychgate_tools.tlc.sany import Place
+from lychgate_tools.check.mutants import EXTENDS, HEADER, Mutation, text_at
+from lychgate_tools.tlc.runner import Runner, TlcTask
+from lychgate_tools.tlc.sany import TextSpan
 
 _NAME = "LychgateSwitch"
 _ROOT = "LychgateRoot"
@@ -29,8 +29,8 @@ _RESULT = re.compile(r"@!@!@MUTANT (\d+) (\w+) ?(.*)")
 
 
 def outcomes(
-    runner: Runner, task: Task, mutants: Mapping[Mutant, int]
-) -> Generator[tuple[Mutant | None, str, str], None, None]:
+    runner: Runner, task: TlcTask, mutants: Mapping[Mutation, int]
+) -> Generator[tuple[Mutation | None, str, str], None, None]:
     """Mutant (None is the control), outcome, and what has noticed it. Ends early if Java does.
 
     Outcomes: `noticed`; the state graph is the `same` or `differs`; `unreached`, if TLC never
@@ -47,9 +47,9 @@ def outcomes(
             yield numbered[int(result[1])], result[2], result[3]
 
 
-def switched(modules: Mapping[str, str], mutants: Sequence[Mutant]) -> dict[str, str]:
+def switched(modules: Mapping[str, str], mutants: Sequence[Mutation]) -> dict[str, str]:
     """The modules with all these mutants in them, numbered from 1."""
-    variants: dict[Place, str] = defaultdict(str)
+    variants: dict[TextSpan, str] = defaultdict(str)
     for number, mutant in enumerate(mutants, start=1):
         for place, text in mutant.edits:
             whole = mutant.within or place
@@ -67,7 +67,7 @@ def _at(column: int) -> str:
     return "\n" + " " * (column - 1)
 
 
-def _wrapped(source: str, variants: Mapping[Place, str]) -> str:
+def _wrapped(source: str, variants: Mapping[TextSpan, str]) -> str:
     inserts: dict[tuple[int, int], str] = defaultdict(str)
     for place in variants:
         inserts[place.end_line, place.end_column + 1] += ")"

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from lychgate_tools.tlc.output import TraceState, Verdict
+from lychgate_tools.tlc.output import TraceState, TlcVerdict
 from lychgate_tools.tlc.values import Fn, render, to_json
 
 
-def lines(verdict: Verdict) -> Iterator[str]:
+def lines(verdict: TlcVerdict) -> Iterator[str]:
     """The first state in full, then per step the parts that changed."""
     before: Mapping[str, Any] | None = None
     for number, state in enumerate(verdict.trace, start=1):
@@ -48,7 +48,7 @@ def differences(old: Any, new: Any, path: str = "") -> Iterator[tuple[str, Any, 
         yield path, old, new
 
 
-def as_json(verdict: Verdict) -> dict[str, Any]:
+def as_json(verdict: TlcVerdict) -> dict[str, Any]:
     """The same for a program; values as in `values.to_json`."""
     return {
         "verdict": verdict.said,

@@ -9,12 +9,12 @@ from functools import cache
 from lychgate_conformance.crash.enumerate import Enumerator
 from lychgate_conformance.crash.models import find_model
 from lychgate_conformance.crash.state import CrashState
-from lychgate_conformance.crash.state_sets import Limits
+from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_tools.litmus.filesystems import FileSystem
 from lychgate_tools.litmus.jobs import VariantResult
 from lychgate_tools.litmus.program import Litmus, LitmusRun, matches, outside, shown, simulate
 
-_LIMITS = Limits(states_max=200_000, torn_files_max=2)
+_LIMITS = SetLimits(states_max=200_000, torn_files_max=2)
 
 
 @dataclass(frozen=True, slots=True)

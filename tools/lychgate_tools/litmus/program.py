@@ -23,7 +23,7 @@ from dataclasses import dataclass, field
 from itertools import groupby
 
 from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.micro_ops import ROOT, Kind, Recorder, Scope, Sync
+from lychgate_conformance.crash.micro_ops import ROOT, OpKind, Recorder, Scope, Sync
 from lychgate_conformance.crash.models import GARBAGE, Model
 from lychgate_conformance.crash.state import (
     DIRECTORY,
@@ -125,7 +125,7 @@ def apply(step: LitmusStep, disk: Recorder) -> None:
     """Take one step on a simulated disk."""
     verb, (parent, name) = step.verb, _place(disk, step.path)
     if verb in ("create", "mkdir"):
-        disk.create(parent, name, Kind.DIR if verb == "mkdir" else Kind.FILE)
+        disk.create(parent, name, OpKind.DIR if verb == "mkdir" else OpKind.FILE)
     elif verb in ("unlink", "rmdir"):
         disk.unlink(parent, name)
     elif verb == "link":

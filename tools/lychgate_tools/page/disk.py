@@ -12,7 +12,7 @@ from dataclasses import replace
 from itertools import islice
 
 from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.micro_ops import ROOT, Kind, Recorder
+from lychgate_conformance.crash.micro_ops import ROOT, OpKind, Recorder
 from lychgate_conformance.crash.state import DIRECTORY, CrashState, Symlink, cached_state
 from lychgate_conformance.crash.state_sets import CrashStates, Family
 from lychgate_tools.page.document import (
@@ -65,10 +65,10 @@ class DiskObserver:
         found: dict[str, Lanes] = {}
         for inode, node in disk.nodes.items():
             kept = inode in paths or inode in contents or inode in trees or inode in held
-            if not kept or node.kind is Kind.LINK:
+            if not kept or node.kind is OpKind.LINK:
                 continue
             memory = tuple(held.get(inode, ()))
-            if node.kind is Kind.DIR:
+            if node.kind is OpKind.DIR:
                 entries = names_of([(n, self._id(i)) for n, i in node.entries.items()])
                 found[self._object(inode, "directory")] = Lanes(
                     memory, entries, tuple(trees.get(inode, [None]))
@@ -113,7 +113,7 @@ class DiskObserver:
                 if shown not in listed:
                     listed.append(shown)
             for inode, slot in zip(family.inodes, family.slots, strict=True):
-                if disk.nodes[inode].kind is Kind.FILE:
+                if disk.nodes[inode].kind is OpKind.FILE:
                     known = contents.setdefault(inode, [])
                     known += [it for it in slot.contents if isinstance(it, bytes)]
         return trees, contents
@@ -194,7 +194,7 @@ def _paths(disk: Recorder) -> Iterator[tuple[int, str]]:
     while todo:
         for name, inode in disk.nodes[todo.pop()].entries.items():
             yield inode, name
-            if disk.nodes[inode].kind is Kind.DIR:
+            if disk.nodes[inode].kind is OpKind.DIR:
                 todo.append(inode)
 
 

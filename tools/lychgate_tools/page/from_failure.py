@@ -17,7 +17,7 @@ from lychgate_conformance.crash.micro_ops import Recorder
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.rewrite import carry, mounted
 from lychgate_conformance.crash.state import CrashState
-from lychgate_conformance.crash.state_sets import Limits
+from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_tools.page.disk import DiskObserver
 from lychgate_tools.page.document import (
     BROKEN,
@@ -31,7 +31,7 @@ from lychgate_tools.page.document import (
 )
 from lychgate_tools.page.file_contents import of_file
 
-_LIMITS = Limits(states_max=2_000, sample=200)
+_LIMITS = SetLimits(states_max=2_000, sample=200)
 _KINDS = {
     "write": ("write", "pwrite", "truncate", "fallocate", "sendfile", "copy_file"),
     "sync": ("sync",),

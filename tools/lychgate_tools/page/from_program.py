@@ -12,7 +12,7 @@ from lychgate_conformance.crash.micro_ops import Ack
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.rewrite import Part, calls, carry, mounted
 from lychgate_conformance.crash.state import CrashState
-from lychgate_conformance.crash.state_sets import Limits
+from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_conformance.program.report import DamagedFile, line_of
 from lychgate_conformance.program.states import reports_by
 from lychgate_tools.page.disk import DiskObserver
@@ -22,7 +22,7 @@ from lychgate_tools.page.from_failure import kind_of
 
 _JudgeAt = Callable[[int, CrashState], tuple[bool | None, str]]
 _CALLS_MAX = 30
-_LIMITS = Limits(states_max=2_000, torn_max=16, sample=60)
+_LIMITS = SetLimits(states_max=2_000, torn_max=16, sample=60)
 
 
 def document(recording: Recording, file: DamagedFile, words: Sequence[str]) -> Document:

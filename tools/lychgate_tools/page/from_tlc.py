@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from lychgate_tools.check.manifest import Model
+from lychgate_tools.check.manifest import TlcModel
 from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.check.trace_text import differences
 from lychgate_tools.page import file_contents as shown, tlc_crashes
@@ -29,19 +29,19 @@ from lychgate_tools.page.document import (
 )
 from lychgate_tools.page.tlc_crashes import entries, ordered
 from lychgate_tools.tlc import cfg
-from lychgate_tools.tlc.output import TraceState, Verdict
+from lychgate_tools.tlc.output import TraceState, TlcVerdict
 from lychgate_tools.tlc.values import Fn, mapping, render
 
 _CHANGES_MAX = 8
 _DIRECTORY = "dir"
 
 
-def document(spec: Spec, model: Model, verdict: Verdict) -> Document:
+def document(spec: Spec, model: TlcModel, verdict: TlcVerdict) -> Document:
     """The document of a model's counter-example."""
     return builder(spec, model, verdict).document()
 
 
-def builder(spec: Spec, model: Model, verdict: Verdict, config: str = "") -> Builder:
+def builder(spec: Spec, model: TlcModel, verdict: TlcVerdict, config: str = "") -> Builder:
     """The builder with all steps in it, for callers that add a lesson. `config` is the model file
     where it is not the model's own."""
     config = config or spec.config(model.config)

@@ -16,7 +16,7 @@ from lychgate_conformance.crash.enumerate import Enumerator
 from lychgate_conformance.crash.micro_ops import ROOT, Recorder, Scope
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.state import Content, crash_state_of
-from lychgate_conformance.crash.state_sets import Limits
+from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_conformance.program.judge import FILE_SYSTEMS
 from lychgate_tools.page.html import part
 
@@ -44,7 +44,7 @@ def page() -> str:
 def outcomes() -> dict[str, str]:
     """Calls in their order: a digit each for any POSIX file system, ext4, xfs and btrfs."""
     models = [PORTABLE, *FILE_SYSTEMS.values()]
-    enumerators = [Enumerator(model, Limits(torn_max=8)) for model in models]
+    enumerators = [Enumerator(model, SetLimits(torn_max=8)) for model in models]
     found = {}
     for count in range(len(CALLS) + 1):
         for order in permutations(CALLS, count):

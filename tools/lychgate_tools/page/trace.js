@@ -1,5 +1,5 @@
 // The trace itself: what stands where after a step, and where the page is. Knows nothing of the
-// page; whoever wants to show or to make a trace step by step uses this alone.
+// page; code that shows or makes a trace step by step uses this alone.
 "use strict";
 
 const LANES = ["memory", "cache", "disk"];

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from lychgate_conformance.crash.models import PORTABLE, Model, find_model
-from lychgate_conformance.crash.state_sets import Limits
+from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_tools.simulator.explorer import EngineExplorer, ExplorerBounds, Totals
 from lychgate_tools.simulator.fault_sweep import faults_of
 from lychgate_tools.simulator.starts import STARTS
@@ -74,7 +74,7 @@ _Part = CampaignPart
 _ALONE, _TWO_THREADS, _TWO_PROCESSES = ((1,),), ((2,),), ((1, 1),)
 _LARGER = (2, 1), (1, 1, 1)
 _CLOCK = "tick", "wait", "set-back", "reopen"
-_BYTES = ExplorerBounds(limits=Limits(states_max=300, sample=50))
+_BYTES = ExplorerBounds(limits=SetLimits(states_max=300, sample=50))
 _BESIDE = ExplorerBounds(preemptions=1, kills=1)
 _FAULTS_SMALL = "add:a", "add:b", "remove:p", "task:t", "done:t", "list"
 _NEW, _TWO = ("new",), ("new", "two")

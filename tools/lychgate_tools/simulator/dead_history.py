@@ -15,18 +15,18 @@ from collections.abc import Iterator, Sequence
 
 from lychgate_conformance.oracle import tasks as suite
 from lychgate_conformance.oracle.after_crash import without_sights
-from lychgate_conformance.oracle.tasks import Did, Fate, Rules, State, Violation
+from lychgate_conformance.oracle.tasks import Did, Fate, Rules, StoreState, Violation
 from lychgate_tools.simulator.oracle import ACKED, MAYBE, NO, Change, Record, StoreOracle
 
 _RULES = Rules()
 _FATES = {ACKED: Fate.RETURNED, MAYBE: Fate.MAYBE, NO: Fate.FAILED}
 
 
-def _word(record: Record) -> suite.Record:
-    return suite.Record(record[0], str(record[1]))
+def _word(record: Record) -> suite.KnownDead:
+    return suite.KnownDead(record[0], str(record[1]))
 
 
-def _back(record: suite.Record) -> Record:
+def _back(record: suite.KnownDead) -> Record:
     return record.task_id, int(record.body)
 
 
@@ -68,7 +68,7 @@ def _did(model: StoreOracle, change: Change, operation: suite.Operation) -> Did:
 def possible(model: StoreOracle, binding: bool, *reads: Did) -> frozenset[tuple[Record, ...]]:
     """What the store may hold now, oldest record first; empty when the run, with these further
     reads, contradicts itself."""
-    first = State(tuple(map(_word, model.first)))
+    first = StoreState(tuple(map(_word, model.first)))
     states = suite.outcomes([*history(model, binding), *reads], _RULES, (first,))
     if isinstance(states, Violation):
         return frozenset()

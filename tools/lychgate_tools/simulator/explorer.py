@@ -27,7 +27,7 @@ from dataclasses import dataclass, field
 from lychgate_conformance.crash.enumerate import Enumerator
 from lychgate_conformance.crash.models import PORTABLE, Model
 from lychgate_conformance.crash.state import CrashState, cached_state
-from lychgate_conformance.crash.state_sets import Family, Limits
+from lychgate_conformance.crash.state_sets import Family, SetLimits
 from lychgate_tools.simulator.calls import Violated
 from lychgate_tools.simulator.dead_history import state_contradiction
 from lychgate_tools.simulator.faults import SimulatedFault
@@ -56,7 +56,7 @@ class ExplorerBounds:
     second_states: int = 2
     """Crash states per crash point from which depth 2 starts (distinct outcomes first)."""
     seconds: float = 1e9
-    limits: Limits = Limits()
+    limits: SetLimits = SetLimits()
     revival: ThreadSteps = ()
     """What a new process does after a kill."""
     stop_at: str = ""

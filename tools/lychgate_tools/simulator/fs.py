@@ -20,7 +20,7 @@ from lychgate.core.fs import OpenMode, Status
 from lychgate.core.mutex import Bell
 from lychgate_conformance.crash.enumerate import read_free
 from lychgate_conformance.crash.file_states import assemble
-from lychgate_conformance.crash.micro_ops import Kind, Node, Scope
+from lychgate_conformance.crash.micro_ops import OpKind, Node, Scope
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.paths import dirty_units, failure
 from lychgate_tools.simulator.faults import NEVER, SYNC_CALLS, Lasting, Loss, SimulatedFault
@@ -224,12 +224,12 @@ class SimFs:
 
     def _fail_sync(self, node: Node, fault: SimulatedFault) -> None:
         disk = self._disk
-        if fault.loss is Loss.REVERTED and node.kind is Kind.FILE:
+        if fault.loss is Loss.REVERTED and node.kind is OpKind.FILE:
             state = read_free(disk, len(disk.log), PORTABLE).files[node.number]
             raw = assemble(state, {}, disk.unit)
             disk.sync_reverted(node.number, raw[: state.size].ljust(state.size, b"\0"))
         elif fault.loss is not Loss.KEPT:
-            if node.kind is Kind.DIR:
+            if node.kind is OpKind.DIR:
                 names = dirty_names(disk, node.number)
                 lost = frozenset(n for bit, n in enumerate(names) if fault.lost >> bit & 1)
                 disk.sync_failed(node.number, lost_names=lost)

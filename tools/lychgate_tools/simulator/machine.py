@@ -1,11 +1,11 @@
 """One simulated disk and the machine around it: paths, open descriptions, locks, clock, boot id.
 
 Rules of this file
-  * What a call does to bytes and names is the recorder's business; what it refuses, and whom a
+  * What a call does to bytes and names is the recorder's business; what it rejects, and whom a
     descriptor or a lock belongs to, is this file's. Source: the Linux manual pages.
   * A descriptor is bound to an inode, never to a path. A lock belongs to an open file description,
     which a fork shares; it stays with its inode through rename and unlink.
-  * A machine that has crashed refuses every later call with `Crashed`, which no program catches by
+  * A machine that has crashed rejects every later call with `Crashed`, which no program catches by
     accident: clean-up code cannot run.
 """
 
@@ -19,7 +19,7 @@ from lychgate_conformance.crash.file_states import names_of
 from lychgate_conformance.crash.micro_ops import (
     BLOCK_BYTES,
     EntryOp,
-    Kind,
+    OpKind,
     Node,
     Recorder,
     entry_of,
@@ -82,7 +82,7 @@ class Machine(MountedDisk):
     def has_dir(self, path: str) -> bool:
         """Whether a path names a directory."""
         try:
-            return self.directory(path).kind is Kind.DIR
+            return self.directory(path).kind is OpKind.DIR
         except OSError:
             return False
 
@@ -99,9 +99,9 @@ class Machine(MountedDisk):
         if mode is OpenMode.CREATE_NEW:
             raise failure(errno.EEXIST, path)
         node = disk.nodes[inode]
-        if node.kind is Kind.LINK:
+        if node.kind is OpKind.LINK:
             raise failure(errno.ELOOP, path)  # O_NOFOLLOW
-        if node.kind is Kind.DIR:
+        if node.kind is OpKind.DIR:
             raise failure(errno.EISDIR, path)
         return Description(node, mode, path)
 
@@ -116,11 +116,11 @@ class Machine(MountedDisk):
     def directory(self, path: str) -> Node:
         """The directory that a path names, symlinks followed."""
         node = self.look_up(path)
-        if node is not None and node.kind is Kind.LINK:
+        if node is not None and node.kind is OpKind.LINK:
             node = self.look_up(self.resolve(path))
         if node is None:
             raise failure(errno.ENOENT, path)
-        if node.kind is not Kind.DIR:
+        if node.kind is not OpKind.DIR:
             raise failure(errno.ENOTDIR, path)
         return node
 

@@ -11,7 +11,7 @@ from lychgate.core.op import Op
 from lychgate_conformance.crash.enumerate import Enumerator
 from lychgate_conformance.crash.models import find_model
 from lychgate_conformance.crash.state import CrashState, cached_state
-from lychgate_conformance.crash.state_sets import Limits
+from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_tools.simulator.calls import Violated
 from lychgate_tools.simulator.explorer import verdict
 from lychgate_tools.simulator.oracle import StoreOracle
@@ -41,7 +41,7 @@ class Playback:
         self.seen: RecoveryOutcome | None = None
         """What the process saw that opened the store after the last crash or end."""
         it = plan.setting
-        limits = Limits(it.images_max, it.torn_max, sample=it.sample, seed=it.seed)
+        limits = SetLimits(it.images_max, it.torn_max, sample=it.sample, seed=it.seed)
         self.enumerator = Enumerator(find_model(plan.model), limits, part_of)
         self._recovery = cache(partial(Recoverer, target))
         self._say = say

@@ -9,7 +9,7 @@ changed), TLC starts as it does without. Why it can do no harm:
   * its name holds its own SHA-256, so a damaged file is not used, and is made again;
   * it gets its name only after TLC has answered rightly with it, and by a rename, so several
     commands may make one at once;
-  * Java itself refuses one of another Java or jar, and goes on (-Xshare:auto).
+  * Java itself rejects one of another Java or jar, and goes on (-Xshare:auto).
 """
 
 from __future__ import annotations

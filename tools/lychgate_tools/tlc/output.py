@@ -107,7 +107,7 @@ class Output:
 
 
 @dataclass(frozen=True)
-class Verdict:
+class TlcVerdict:
     """`outcome` is `ok`, `violates` or `error`; the rest is what was measured on the way there."""
 
     outcome: str
@@ -143,7 +143,7 @@ _STACK = 1005
 
 def judge(
     output: Output, code: int, stderr: str, liveness: bool | None, temporal: str = ""
-) -> Verdict:
+) -> TlcVerdict:
     """The verdict of one run.
 
     `liveness` says whether a temporal property must have been checked; None takes what TLC did.
@@ -171,7 +171,7 @@ def judge(
     return _passed(output, measured, liveness)
 
 
-def _passed(output: Output, measured: Verdict, liveness: bool | None) -> Verdict:
+def _passed(output: Output, measured: TlcVerdict, liveness: bool | None) -> TlcVerdict:
     """The second half of the rule: nothing went wrong, but did TLC also finish?"""
     completed = output.first(2193)
     if completed is None or "No error has been found" not in completed.text:
@@ -214,12 +214,12 @@ def _trouble(
     return None
 
 
-def _measure(output: Output) -> Verdict:
+def _measure(output: Output) -> TlcVerdict:
     stats, depth = output.first(2199), output.first(2194)
     found = _STATS.search(stats.text) if stats is not None else None
     level = re.search(r"is (\d+)\.", depth.text) if depth is not None else None
     trace, loop_to = _trace(output)
-    return Verdict(
+    return TlcVerdict(
         outcome="",
         generated=_int(found[1]) if found else None,
         distinct=_int(found[2]) if found else None,
@@ -288,14 +288,14 @@ def complaint(said: str) -> str:
     return f"{lines[at]} {module}".strip()
 
 
-def _error(measured: Verdict, kind: str, detail: str) -> Verdict:
+def _error(measured: TlcVerdict, kind: str, detail: str) -> TlcVerdict:
     return _with(measured, outcome="error", kind=kind, detail=detail)
 
 
 def _with(
-    measured: Verdict, outcome: str, violated: str = "", kind: str = "", detail: str = ""
-) -> Verdict:
-    return Verdict(
+    measured: TlcVerdict, outcome: str, violated: str = "", kind: str = "", detail: str = ""
+) -> TlcVerdict:
+    return TlcVerdict(
         outcome,
         violated,
         kind,

@@ -39,14 +39,14 @@ from types import TracebackType
 from typing import IO
 
 from lychgate_tools.tlc import archive, cfg
-from lychgate_tools.tlc.output import Output, Verdict, judge
+from lychgate_tools.tlc.output import Output, TlcVerdict, judge
 from lychgate_tools.tlc.toolchain import Toolchain, environment
 
 _END_OF_RUN = re.compile(r"@!@!@ENDRUN (\d+) @!@!@")
 
 
 @dataclass(frozen=True)
-class Task:
+class TlcTask:
     """What to run: modules by name, the root module, a model file's text."""
 
     modules: Mapping[str, str]  # module name -> source
@@ -63,8 +63,8 @@ class Task:
 
 
 @dataclass(frozen=True)
-class Run:
-    verdict: Verdict
+class TlcRun:
+    verdict: TlcVerdict
     seconds: float
     output: Output
     cpu_s: float | None = None  # processor time, where the system tells it
@@ -102,14 +102,14 @@ class Runner:
         for child in children:
             _end(child)
 
-    def run(self, task: Task, on_progress: Callable[[int], None] | None = None) -> Run:
+    def run(self, task: TlcTask, on_progress: Callable[[int], None] | None = None) -> TlcRun:
         """Run one task to its end, its time-out or `stop`. `on_progress` gets distinct states."""
         [run] = self.run_series([task], on_progress)
         return run
 
     def run_series(
-        self, tasks: Iterable[Task], on_progress: Callable[[int], None] | None = None
-    ) -> Iterator[Run]:
+        self, tasks: Iterable[TlcTask], on_progress: Callable[[int], None] | None = None
+    ) -> Iterator[TlcRun]:
         """Run tasks one after another, in one Java process as long as that is sound.
 
         A new process begins with another root module (TLC keeps the places of variables in static
@@ -134,7 +134,7 @@ class Runner:
             if java is not None:
                 self._close(java)
 
-    def lines(self, task: Task, program: Sequence[str]) -> Generator[str, None, None]:
+    def lines(self, task: TlcTask, program: Sequence[str]) -> Generator[str, None, None]:
         """What another Java class of this folder prints, until it ends or the time is over."""
         java = self._open(task, program)
         timer = _timer(java.child, task.timeout_s, threading.Event())
@@ -145,8 +145,8 @@ class Runner:
             self._close(java)
 
     def _run_in(
-        self, java: _Java, task: Task, on_progress: Callable[[int], None] | None
-    ) -> Run:
+        self, java: _Java, task: TlcTask, on_progress: Callable[[int], None] | None
+    ) -> TlcRun:
         start, used = time.monotonic(), java.cpu_s()
         output = Output(on_progress=on_progress)
         timed_out = threading.Event()
@@ -160,21 +160,23 @@ class Runner:
         output.finish()
         verdict = self._judge(task, output, code, java.complaints(), timed_out.is_set())
         cpu_s = None if used is None or used_then is None else used_then - used
-        return Run(verdict, time.monotonic() - start, output, cpu_s)
+        return TlcRun(verdict, time.monotonic() - start, output, cpu_s)
 
     def _judge(
-        self, task: Task, output: Output, code: int, stderr: str, timed_out: bool
-    ) -> Verdict:
+        self, task: TlcTask, output: Output, code: int, stderr: str, timed_out: bool
+    ) -> TlcVerdict:
         if self._stopped:
-            return Verdict("error", kind="stopped", detail="stopped before its end")
+            return TlcVerdict("error", kind="stopped", detail="stopped before its end")
         if timed_out:
-            return Verdict("error", kind="timeout", detail=f"no verdict in {task.timeout_s:.0f} s")
+            return TlcVerdict(
+                "error", kind="timeout", detail=f"no verdict in {task.timeout_s:.0f} s"
+            )
         properties = cfg.parse(task.config).properties
         only = properties[0] if len(properties) == 1 else ""
         liveness = None if task.lenient else task.liveness
         return judge(output, code, stderr, liveness, only)
 
-    def _open(self, task: Task, program: Sequence[str] = ("Series",)) -> _Java:
+    def _open(self, task: TlcTask, program: Sequence[str] = ("Series",)) -> _Java:
         """Start Java with a private directory for its files."""
         private = Path(tempfile.mkdtemp(prefix="lychgate-tlc-"))
         _lay_out(private, task)
@@ -231,7 +233,7 @@ class Runner:
         shutil.rmtree(java.private, ignore_errors=True)
 
 
-def _kind(task: Task) -> tuple[object, ...]:
+def _kind(task: TlcTask) -> tuple[object, ...]:
     """Tasks of one kind may share a process. A liveness model is the only one of its kind."""
     own = object() if task.liveness else None
     return task.root, task.coverage, task.small, task.memory, task.extra, own
@@ -248,7 +250,7 @@ class _Java:
     runs: int = 0
     idle: bool = False  # whether the last run has ended
 
-    def begin(self, task: Task) -> None:
+    def begin(self, task: TlcTask) -> None:
         self.idle = False
         if self.runs:
             _lay_out(self.private, task)
@@ -291,7 +293,7 @@ class _Java:
         return self.stderr.read()
 
 
-def _lay_out(private: Path, task: Task) -> None:
+def _lay_out(private: Path, task: TlcTask) -> None:
     place(private / "spec", task.modules)
     (private / "spec" / "MODEL.cfg").write_text(task.config, encoding="utf-8")
 

@@ -28,7 +28,7 @@ _TIMEOUT_S = 600
 
 
 @dataclass(frozen=True)
-class Place:
+class TextSpan:
     """Lines and columns from 1, both ends included."""
 
     module: str
@@ -42,7 +42,7 @@ class Place:
 
 
 @dataclass(frozen=True)
-class Node:
+class Expr:
     """An expression: an operator applied, a literal, a LET, …
 
     `name` is the operator's: `$ConjList`, `\\land`, `=`, `'`, `UNCHANGED`, a variable's, a
@@ -53,10 +53,10 @@ class Node:
     name: str
     uid: str
     level: int
-    place: Place
-    operands: tuple[Node, ...]
+    place: TextSpan
+    operands: tuple[Expr, ...]
 
-    def walk(self) -> Iterator[Node]:
+    def walk(self) -> Iterator[Expr]:
         yield self
         for operand in self.operands:
             yield from operand.walk()
@@ -65,9 +65,9 @@ class Node:
 @dataclass(frozen=True)
 class Definition:
     name: str  # with its instance: `Abs!Next`
-    place: Place
+    place: TextSpan
     level: int
-    body: Node
+    body: Expr
 
 
 @dataclass(frozen=True)
@@ -120,7 +120,7 @@ class Parsed:
                     self._split(self.definitions[uid], node.operands[0], found)
         return list(found.values())
 
-    def _split(self, home: Definition, node: Node, found: dict[str, Definition]) -> None:
+    def _split(self, home: Definition, node: Expr, found: dict[str, Definition]) -> None:
         if node.name in ("$DisjList", "\\lor", "$BoundedExists"):
             for operand in node.operands:
                 if operand.level == ACTION:  # the others are the sets that are quantified over
@@ -174,11 +174,11 @@ def read(xml: bytes, visible: Sequence[str]) -> Parsed:
     return Parsed(top.findtext("RootModule", ""), definitions, visible)
 
 
-def _place(element: ElementTree.Element) -> Place:
+def _place(element: ElementTree.Element) -> TextSpan:
     def number(path: str) -> int:
         return int(element.findtext(f"location/{path}", "0"))
 
-    return Place(
+    return TextSpan(
         element.findtext("location/filename", ""),
         number("line/begin"),
         number("column/begin"),
@@ -191,13 +191,13 @@ _SKIPPED = {"location", "level", "operator", "params", "uniquename", "arity"}
 _VALUES = {"StringNode": "StringValue", "NumeralNode": "IntValue", "DecimalNode": "mantissa"}
 
 
-def _node(element: ElementTree.Element, names: Mapping[str, str]) -> Node:
+def _node(element: ElementTree.Element, names: Mapping[str, str]) -> Expr:
     operator = element.find("operator")
     uid = "" if operator is None or not len(operator) else operator[0].findtext("UID", "")
     name = names.get(uid, "")
     if element.tag in _VALUES:
         name = element.findtext(_VALUES[element.tag], "")
-    return Node(
+    return Expr(
         kind=element.tag,
         name=name,
         uid=uid,
@@ -207,7 +207,7 @@ def _node(element: ElementTree.Element, names: Mapping[str, str]) -> Node:
     )
 
 
-def _children(element: ElementTree.Element, names: Mapping[str, str]) -> Iterator[Node]:
+def _children(element: ElementTree.Element, names: Mapping[str, str]) -> Iterator[Expr]:
     """The expressions below, whatever wraps them: operands, bounds, bodies, LET definitions."""
     for child in element:
         if child.tag in _SKIPPED or child.tag.endswith("Ref"):

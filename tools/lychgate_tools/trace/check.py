@@ -14,7 +14,7 @@ from functools import cached_property
 
 from lychgate_tools.check.spec_dir import Spec, in_words
 from lychgate_tools.tlc import sany
-from lychgate_tools.tlc.runner import Run, Runner, Task
+from lychgate_tools.tlc.runner import TlcRun, Runner, TlcTask
 from lychgate_tools.tlc.sany import Parsed
 from lychgate_tools.trace import module
 from lychgate_tools.trace.dead_tasks_spec import DEAD
@@ -136,7 +136,7 @@ class TraceChecker:
         tree: TraceTree,
         watch: str = "",
         on_progress: Callable[[int], None] | None = None,
-    ) -> Run:
+    ) -> TlcRun:
         """Run TLC with the constants of the whole batch. `watch` defines `WatchNext`, which is the
         next-state relation then. Raises UserError if TLC has not judged the traces."""
         kind = batch.kind
@@ -145,7 +145,7 @@ class TraceChecker:
         config += ["INIT RunInit", "NEXT WatchNext" if watch else "NEXT RunNext"]
         if self.invariants and not watch:
             config.append(f"INVARIANTS {' '.join(kind.invariants)}")
-        task = Task(
+        task = TlcTask(
             modules=self.modules | module.sources(tree, kind, self.arms(kind), definitions, watch),
             root=module.ROOT,
             config="\n".join(config) + "\n",

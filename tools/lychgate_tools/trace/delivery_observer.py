@@ -20,7 +20,7 @@ from lychgate.core.op import Op
 from lychgate.core.steps import ReadMark
 from lychgate.delivery import steps
 from lychgate.delivery.format import State
-from lychgate.delivery.limits import Limits
+from lychgate.delivery.limits import Capacity
 from lychgate.delivery.segments import LOCK, parse_segment_name
 from lychgate_tools.trace.format import Seen
 from lychgate_tools.trace.recorder import TraceRecorder
@@ -56,7 +56,7 @@ class DeliveryRecorder(TraceRecorder):
 
     @staticmethod
     def store(directory: str, fs: Fs) -> UnlimitedQueue:
-        return UnlimitedQueue(directory, Limits(9, 8, segment_bytes(ROOM), SEGMENTS), fs)
+        return UnlimitedQueue(directory, Capacity(9, 8, segment_bytes(ROOM), SEGMENTS), fs)
 
     @staticmethod
     def calls(chance: Random, name: str) -> Iterator[tuple[str, str]]:
@@ -72,11 +72,11 @@ class DeliveryRecorder(TraceRecorder):
         elif store._log.generation >= _GENERATIONS_MAX:
             return
         elif op == "enqueue":
-            if len(store._ledger.items) < _LIVE_MAX and store._ledger.high < _NUMBERS_MAX:
-                await store.enqueue(payload_of(store._ledger.high + 1))
+            if len(store._index.items) < _LIVE_MAX and store._index.high < _NUMBERS_MAX:
+                await store.enqueue(payload_of(store._index.high + 1))
         elif claim := (await store.claim(60_000)).claim:
             await store.read(claim.sequence)
-            aside = any(item.state is State.QUARANTINED for item in store._ledger.items.values())
+            aside = any(item.state is State.QUARANTINED for item in store._index.items.values())
             if record == "p":
                 await store.retry(claim.sequence, 0, claim.receipt)
             elif record == "-" or aside:

@@ -13,7 +13,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from lychgate_tools.tlc.sany import ACTION, Definition, Node, Place
+from lychgate_tools.tlc.sany import ACTION, Definition, Expr, TextSpan
 from lychgate_tools.tlc.values import ValueSyntaxError, parse, render
 from lychgate_tools.trace import module
 from lychgate_tools.trace.check import Batch, TraceChecker
@@ -50,7 +50,7 @@ def said(event: Event) -> str:
 class _Conjunct:
     text: str  # as a definition's body, in its columns, with the LETs around it
     plain: str  # in one line, as it stands in the spec
-    place: Place
+    place: TextSpan
     guards: bool  # whether it speaks of the state alone
     left: str = ""  # what is compared, to show its value
 
@@ -89,7 +89,7 @@ def _conjuncts(checker: TraceChecker, action: Definition) -> list[_Conjunct]:
     return list(_split(action.body, lines, ""))
 
 
-def _split(node: Node, lines: list[str], lets: str) -> list[_Conjunct]:
+def _split(node: Expr, lines: list[str], lets: str) -> list[_Conjunct]:
     if node.name in ("$ConjList", "\\land"):
         return [one for operand in node.operands for one in _split(operand, lines, lets)]
     if node.kind == "LetInNode" and node.operands:

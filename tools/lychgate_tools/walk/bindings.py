@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 
 from lychgate.disk.wal import ROTATE_BYTES
-from lychgate_tools.check.manifest import Model
+from lychgate_tools.check.manifest import TlcModel
 from lychgate_tools.simulator.target import ENGINE, SimulatedEngine
 from lychgate_tools.tlc import cfg
 from lychgate_tools.walk import (
@@ -51,12 +51,12 @@ _WITHOUT_ENGINE = {
 }
 
 
-def possible(models: tuple[Model, ...]) -> list[Model]:
+def possible(models: tuple[TlcModel, ...]) -> list[TlcModel]:
     """The quick models that must hold: those that a test is asked for."""
     return [model for model in models if model.positive and model.time_class == "quick"]
 
 
-def excluded(model: Model) -> str:
+def excluded(model: TlcModel) -> str:
     """Why a model is not tested; empty if it is."""
     if not model.positive:
         return "it must fail, and the engine must not"

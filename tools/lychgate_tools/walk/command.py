@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from lychgate_tools.check import manifest as manifests
-from lychgate_tools.check.manifest import Model
+from lychgate_tools.check.manifest import TlcModel
 from lychgate_tools.check.models import default_jobs
 from lychgate_tools.check.spec_dir import Spec, locate
 from lychgate_tools.parallel import each
@@ -63,7 +63,7 @@ def run(args: argparse.Namespace) -> int:
     return code
 
 
-def _chosen(spec: Spec, names: list[str], states_max: int) -> tuple[list[Model], dict[str, str]]:
+def _chosen(spec: Spec, names: list[str], states_max: int) -> tuple[list[TlcModel], dict[str, str]]:
     """The models to test, and why others are not."""
     manifest = manifests.load(spec.manifest)
     reasons = {model.name: bindings.excluded(model) for model in manifest.models}
@@ -82,7 +82,7 @@ def _chosen(spec: Spec, names: list[str], states_max: int) -> tuple[list[Model],
     return chosen, {}
 
 
-def _test(spec: Spec, model: Model) -> dict[str, Any]:
+def _test(spec: Spec, model: TlcModel) -> dict[str, Any]:
     """Test one model to its end, or to the first edge on which engine and model part ways."""
     begun = time.monotonic()
     root, config = bindings.plain(model.module, spec.config(model.config))

@@ -33,7 +33,7 @@ from lychgate import StorageError
 from lychgate.core.op import Op
 from lychgate.core.steps import CheckLock, CloseLock, FsyncParent, LockTry, MakeDir, OpenLock
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryPoisoned, Result
-from lychgate.delivery.limits import Limits
+from lychgate.delivery.limits import Capacity
 from lychgate.delivery.segments import LOCK
 from lychgate.delivery.steps import (
     AppendEvent,
@@ -90,7 +90,7 @@ class DeliveryWorld:
     def step(self, source: int, action: str, target: int) -> None:
         pc = self._model.pc(source)
         if action == "ReadMark":
-            limits = Limits(9, 8, segment_bytes(self._model.room), self._model.segments_max)
+            limits = Capacity(9, 8, segment_bytes(self._model.room), self._model.segments_max)
             self._worker = DeliveryWorker(SimFs(self._machine), limits)
         worker = self._worker
         if worker is None:
@@ -202,7 +202,7 @@ class DeliveryWorld:
         if queue is None or worker is None:
             wanted.pop("memory", None)  # an open has failed, see above
         elif pc not in LOADING:
-            shown["memory"] = engine_memory(model, queue._log, queue._ledger, worker.fs)
+            shown["memory"] = engine_memory(model, queue._log, queue._index, worker.fs)
         compare_views(shown, wanted)
         if worker is None or queue is None:
             return
@@ -211,7 +211,7 @@ class DeliveryWorld:
         if pc == "poisoned":
             _check_poisoned(queue)
         elif pc == "idle" and worker.call is None:
-            self._look_around(state, worker, queue._ledger.high)
+            self._look_around(state, worker, queue._index.high)
 
     def _at(self, pc: str) -> tuple[Op[object] | None, str]:
         """The engine's next step, and how it stands without one."""

@@ -28,7 +28,7 @@ from lychgate.delivery.format import (
     encode_manifest,
     item_body,
 )
-from lychgate.delivery.limits import Limits
+from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.results import Claim, Claimed, Enqueued
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, segment_name
@@ -54,7 +54,7 @@ class LeasesWorld:
         self._machine = machine_with(self._files(state))
         self._set_clock(state)
         self._fs = SimFs(self._machine)
-        self._queue = DeliveryPrograms(PATH, Limits(), self._fs)
+        self._queue = DeliveryPrograms(PATH, Capacity(), self._fs)
         run(self._queue.open(), self._fs)
 
     def close(self) -> None:
@@ -122,13 +122,13 @@ class LeasesWorld:
     def compare(self, state: int) -> None:
         side = self._side
         model: dict[str, object] = {"next": side.value(state, "next")}
-        engine: dict[str, object] = {"next": self._queue._ledger.high + 1}
+        engine: dict[str, object] = {"next": self._queue._index.high + 1}
         for s, item in side.items(state).items():
             is_there = item["st"] in _STATES
             model[f"item {s}"] = tuple(item.values()) if is_there else item["st"]
             engine[f"item {s}"] = self._shown(s)
         compare_views(engine, model)
-        chosen = self._queue._ledger.choose(self._queue._now_ms())
+        chosen = self._queue._index.choose(self._queue._now_ms())
         wanted = side.claimable(state)
         if wanted is None and chosen is not None and chosen.attempts >= side.attempts_max:
             chosen = None  # the model makes an end of it there
@@ -137,9 +137,9 @@ class LeasesWorld:
         self._check_refusals(state)
 
     def _shown(self, s: int) -> object:
-        item = self._queue._ledger.items.get(s)
+        item = self._queue._index.items.get(s)
         if item is None:
-            return "a" if s <= self._queue._ledger.high else "-"
+            return "a" if s <= self._queue._index.high else "-"
         until, length = item.until_ms // _TICK_MS, item.length_ms // _TICK_MS
         return STANDINGS[item.state], item.attempts, until, length, item.reason.decode("ascii")
 

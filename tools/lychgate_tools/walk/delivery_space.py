@@ -18,11 +18,11 @@ from lychgate.core.driver import run
 from lychgate.core.op import Program
 from lychgate.delivery.errors import Result
 from lychgate.delivery.format import CLAIM_BYTES, ITEM_BYTES, OVERHEAD_BYTES, retry_body
-from lychgate.delivery.limits import Limits
+from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.results import Claimed, Enqueued
 from lychgate.delivery.segments import segment_name
-from lychgate.delivery.state import Item, Ledger
+from lychgate.delivery.state import LiveItem, ItemIndex
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.starts import files_on, machine_with
 from lychgate_tools.simulator.target import PATH
@@ -67,7 +67,7 @@ class SpaceWorld:
         return _changed(before, after) if before != after else claimed[0]
 
     def _program(self, action: str, k: int, after: tuple[Any, ...]) -> Program[Any]:
-        item = list(self._queue._ledger.items.values())[k]
+        item = list(self._queue._index.items.values())[k]
         self._chosen = item
         if action == "Claim":
             return self._queue.claim(1000)
@@ -78,17 +78,17 @@ class SpaceWorld:
         return self._queue.quarantine(item.sequence, bytes(after[k]["reason"]), None)
 
     def _run(self, program: Program[Any]) -> object:
-        with mock.patch.object(Ledger, "choose", lambda ledger, now: self._chosen):
+        with mock.patch.object(ItemIndex, "choose", lambda index, now: self._chosen):
             return run(program, self._fs)
 
-    _chosen: Item | None = None
+    _chosen: LiveItem | None = None
 
     # --- comparing ------------------------------------------------------------------------------
 
     def compare(self, state: int) -> None:
         log = self._queue._log
         engine: View = {
-            "items": tuple(map(_shown, self._queue._ledger.items.values())),
+            "items": tuple(map(_shown, self._queue._index.items.values())),
             "log": tuple(log.fill),
             "bytes": log.size,
             "bytes on the disk": self._on_disk(),
@@ -133,7 +133,7 @@ def _changed(before: tuple[Any, ...], after: tuple[Any, ...]) -> int:
     return next((k for k, (old, new) in pairs if old != new), len(after))
 
 
-def _shown(item: Item) -> tuple[int, str, int]:
+def _shown(item: LiveItem) -> tuple[int, str, int]:
     return item.payload_bytes, STANDINGS[item.state], len(item.reason)
 
 
@@ -155,7 +155,7 @@ class DeliverySpaceBinding(EngineBinding):
         reason, segment, segments, items = (
             int(constant(config, name)) for name in ("ReasonMax", "SegBytes", "SegMax", "ItemsMax")
         )
-        self.limits = Limits(items, reason, segment, segments)
+        self.limits = Capacity(items, reason, segment, segments)
         payloads: Any = parse(constant(config, "Payloads"))
         self.payloads: frozenset[int] = payloads
 

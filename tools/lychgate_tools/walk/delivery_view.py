@@ -9,7 +9,7 @@ from lychgate.core.lock import UNFINISHED_MARK, clean_mark
 from lychgate.core.op import Op
 from lychgate.delivery.format import Manifest
 from lychgate.delivery.segments import FORMAT, LOCK, Log
-from lychgate.delivery.state import Ledger
+from lychgate.delivery.state import ItemIndex
 from lychgate.delivery.steps import (
     AppendEvent,
     CopyItems,
@@ -283,7 +283,7 @@ class DeliveryModel(EngineBinding):
         return not any(name.startswith(f"g{word[1]}s") for name in self.names(state))
 
 
-def engine_memory(model: DeliveryModel, log: Log, ledger: Ledger, fs: SimFs) -> View:
+def engine_memory(model: DeliveryModel, log: Log, index: ItemIndex, fs: SimFs) -> View:
     """What an instance knows, in the model's terms."""
     last = 0
     if log.segments:
@@ -291,11 +291,11 @@ def engine_memory(model: DeliveryModel, log: Log, ledger: Ledger, fs: SimFs) -> 
         data = bytes(fs._fds[segment.fd].node.data)[: segment.size]
         last = len(segment_cells(data, log.generation, segment.number)) // 2
     standing = {s: "-" for s in model.sequences}
-    standing.update((i.sequence, letter_of(i.state, i.reason)) for i in ledger.items.values())
+    standing.update((i.sequence, letter_of(i.state, i.reason)) for i in index.items.values())
     return {
         **{f"item {s}": letter for s, letter in standing.items()},
         "gen": log.generation,
         "segs": len(log.segments),
         "last": last,
-        "high": ledger.high,
+        "high": index.high,
     }

@@ -9,10 +9,10 @@ from unittest import mock
 from lychgate.core.op import Program
 from lychgate.delivery.errors import Result
 from lychgate.delivery.format import State
-from lychgate.delivery.limits import EMPTY, Fill, Limits
+from lychgate.delivery.limits import EMPTY, Fill, Capacity
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.results import Claimed, Enqueued
-from lychgate.delivery.state import Ledger
+from lychgate.delivery.state import ItemIndex
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.stepped import SteppedCall
 from lychgate_tools.simulator.target import PATH
@@ -60,7 +60,7 @@ def result_of(answer: object) -> object:
 class DeliveryWorker:
     """A process that runs. `queue` is None where it has no instance: none yet, or none any more."""
 
-    def __init__(self, fs: SimFs, limits: Limits) -> None:
+    def __init__(self, fs: SimFs, limits: Capacity) -> None:
         self.fs = fs
         self._limits = limits
         self.queue: UnlimitedQueue | None = None
@@ -86,10 +86,10 @@ class DeliveryWorker:
         """Begin the call that makes a change; its answer if it takes no step."""
         s, t = change
         queue = self._instance()
-        item = queue._ledger.items.get(s)
+        item = queue._index.items.get(s)
         chosen = None if item is None or item.state is State.QUARANTINED else item
-        with mock.patch.object(Ledger, "choose", return_value=chosen):
-            if s > queue._ledger.high:
+        with mock.patch.object(ItemIndex, "choose", return_value=chosen):
+            if s > queue._index.high:
                 return self._begin("enqueue", change, queue.enqueue(payload_of(s)))
             if t == "c":
                 return self._begin("claim", change, queue.claim(1))

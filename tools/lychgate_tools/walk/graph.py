@@ -24,7 +24,7 @@ from pathlib import Path
 
 from lychgate_tools.check.spec_dir import in_words
 from lychgate_tools.tlc import cfg, toolchain
-from lychgate_tools.tlc.runner import Runner, Task
+from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.values import Value, parse
 from lychgate_tools.ui import ExitCode, UserError
 
@@ -83,7 +83,7 @@ def _digest(modules: Mapping[str, str], root: str, config: str) -> str:
 def _from_tlc(modules: Mapping[str, str], root: str, config: str) -> Graph:
     with tempfile.TemporaryDirectory(prefix="lychgate-graph-") as place:
         dump = Path(place) / "graph"
-        task = Task(
+        task = TlcTask(
             modules=modules,
             root=root,
             config=cfg.parse(config).checking(frozenset()),  # `lychgate check` checks properties

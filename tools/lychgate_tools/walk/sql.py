@@ -33,7 +33,7 @@ from lychgate.sql.options import driver_of
 from lychgate.sql.pool import Pool
 from lychgate.sql.schema import apply
 from lychgate.sql.statements import Token
-from lychgate.sql.worker import Held, Worker
+from lychgate.sql.worker import HeldClaim, Worker
 from lychgate_tools.tlc import cfg
 from lychgate_tools.walk.compare import EngineBinding, Mismatch, changed, compare_views
 from lychgate_tools.walk.graph import Graph
@@ -65,7 +65,7 @@ class SqlWorld:
             sql._worker._unsure = w in self._value(state, "unsure")
             for i, count in self._value(state, "held")[w].items():
                 if count:
-                    sql._worker._held[str(i)] = Held(Token(self._names[w], count))
+                    sql._worker._held[str(i)] = HeldClaim(Token(self._names[w], count))
         for i in self._value(state, "here"):
             self._side.do(
                 "INSERT INTO lychgate_tasks (id, owner_id, serialized_task, codec, due_at, "

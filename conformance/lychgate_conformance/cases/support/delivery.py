@@ -13,7 +13,7 @@ from lychgate_conformance.harness.delivery_queue import (
     ShownItem,
     result_of,
 )
-from lychgate_conformance.harness.store import Call
+from lychgate_conformance.harness.store import StoreCall
 from lychgate_conformance.oracle.delivery import QueueCall, QueueViolation, Span, outcomes
 from lychgate_conformance.oracle.delivery_history import did_of
 from lychgate_conformance.protocol.wire import Json
@@ -69,7 +69,7 @@ class Consumer:
         self.claims: list[LeasedItem] = []
         """Every claim that was ever given, old ones included."""
 
-    def call(self, queue: OpenQueue) -> Call:
+    def call(self, queue: OpenQueue) -> StoreCall:
         """The next call."""
         self._made += 1
         kind = self._choose(10)
@@ -98,13 +98,13 @@ class Consumer:
     def look(self, queue: OpenQueue) -> None:
         self._make(queue, queue.call("items"))
 
-    def _make(self, queue: OpenQueue, call: Call) -> object:
+    def _make(self, queue: OpenQueue, call: StoreCall) -> object:
         before = queue.now_ms
         reply = queue.ask(call)
         self.note([call], [reply], (before, queue.now_ms))
         return result_of(call, reply)
 
-    def note(self, calls: Sequence[Call], replies: Sequence[Json], when: Span) -> None:
+    def note(self, calls: Sequence[StoreCall], replies: Sequence[Json], when: Span) -> None:
         """The first call without a reply may have happened, those after it have not."""
         self._history += [did_of(*it, when) for it in zip(calls, [*replies, None], strict=False)]
 

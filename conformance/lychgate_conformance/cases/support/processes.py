@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from lychgate_conformance.cases.tasks import YEAR_9999
 from lychgate_conformance.harness.assertions import expect_ids
 from lychgate_conformance.harness.context import Context, ProcessWorker
-from lychgate_conformance.harness.store import Call, Store, value_of
+from lychgate_conformance.harness.store import StoreCall, Store, value_of
 from lychgate_conformance.protocol.wire import ErrorText, Json
 
 
@@ -17,7 +17,9 @@ def open_all(context: Context, count: int) -> tuple[list[ProcessWorker], list[St
     return workers, [worker.open() for worker in workers]
 
 
-def race(workers: Sequence[ProcessWorker], plans: Sequence[Sequence[Call]]) -> list[list[Json]]:
+def race(
+    workers: Sequence[ProcessWorker], plans: Sequence[Sequence[StoreCall]]
+) -> list[list[Json]]:
     """Each worker makes its calls as fast as it can, all of them at once; the replies of each."""
     for round_of in range(max(map(len, plans))):
         for worker, plan in zip(workers, plans, strict=True):
@@ -26,7 +28,7 @@ def race(workers: Sequence[ProcessWorker], plans: Sequence[Sequence[Call]]) -> l
     return [[worker.take() for _ in plan] for worker, plan in zip(workers, plans, strict=True)]
 
 
-def kill_within(worker: ProcessWorker, calls: Sequence[Call], after: int) -> list[Json]:
+def kill_within(worker: ProcessWorker, calls: Sequence[StoreCall], after: int) -> list[Json]:
     """Makes calls and kills the process after `after` replies; all replies that it returned."""
     for call in calls:
         worker.send(call)
@@ -49,12 +51,12 @@ def started(context: Context, count: int) -> list[ProcessWorker]:
     return workers
 
 
-def task_calls(store: Store, count: int) -> list[Call]:
+def task_calls(store: Store, count: int) -> list[StoreCall]:
     """Adds of delayed tasks without ids."""
     return [store.call("add_task", {"n": n}, publish_at=YEAR_9999) for n in range(count)]
 
 
-def dead_calls(store: Store, mark: str, count: int) -> list[Call]:
+def dead_calls(store: Store, mark: str, count: int) -> list[StoreCall]:
     """Adds of dead tasks, each with its own id."""
     error = ErrorText("out of stock")
     return [
@@ -63,18 +65,18 @@ def dead_calls(store: Store, mark: str, count: int) -> list[Call]:
     ]
 
 
-def all_right(calls: Sequence[Call], replies: Sequence[Json]) -> list[object]:
+def all_right(calls: Sequence[StoreCall], replies: Sequence[Json]) -> list[object]:
     """The values of replies, none of which may be an error."""
     return [value_of(call, reply) for call, reply in zip(calls, replies, strict=False)]
 
 
-def results(plans: Sequence[Sequence[Call]], answers: Sequence[Sequence[Json]]) -> list[str]:
+def results(plans: Sequence[Sequence[StoreCall]], answers: Sequence[Sequence[Json]]) -> list[str]:
     """The same for several plans, as one list of texts."""
     return [str(it) for pair in zip(plans, answers, strict=True) for it in all_right(*pair)]
 
 
 def expect_all_added(
-    stores: Sequence[Store], plans: Sequence[Sequence[Call]], answers: Sequence[Sequence[Json]]
+    stores: Sequence[Store], plans: Sequence[Sequence[StoreCall]], answers: Sequence[Sequence[Json]]
 ) -> None:
     """No add of a dead task raised, and each store lists exactly these."""
     results(plans, answers)

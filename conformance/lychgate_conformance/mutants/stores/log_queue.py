@@ -128,7 +128,7 @@ class LogQueue(DurableCalls):
     # --- the facade ---------------------------------------------------------------------------
 
     def sound(self) -> None:
-        """Refuses everything once a write has failed: what the disk holds is not known (L11)."""
+        """Rejects everything once a write has failed: what the disk holds is not known (L11)."""
         if self.poisoned:
             raise QueueError("poisoned", "a write failed; open the queue anew")
 

@@ -29,7 +29,7 @@ from lychgate_conformance.crash.micro_ops import ROOT, Recorder
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.paths import dirty_units
 from lychgate_conformance.crash.state import CrashState, cached_state, crash_state_of
-from lychgate_conformance.crash.state_sets import Limits
+from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_conformance.program.judge import FILE_SYSTEMS
 from lychgate_tools.litmus.program import apply, bytes_of, shown, start_of, step_of
 from lychgate_tools.simulator.fs import SimFs
@@ -143,7 +143,7 @@ def words(call: str) -> str:
 def _states(files: str, calls: tuple[tuple[str, str], ...], cut: str) -> dict[str, list[str]]:
     """What may be left, for each file system; one column where no power cut is involved."""
     machine = Machine(start_of(files))
-    enumerators = {name: Enumerator(it, Limits(torn_max=8)) for name, it in MODELS.items()}
+    enumerators = {name: Enumerator(it, SetLimits(torn_max=8)) for name, it in MODELS.items()}
     found: dict[str, dict[str, None]] = {name: {} for name in (enumerators if cut else [""])}
     actors = _Actors(machine)
     recovery = [call for who, call in calls if who == NEXT]

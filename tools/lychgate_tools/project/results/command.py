@@ -12,7 +12,7 @@ from pathlib import Path
 from lychgate_conformance.adapters.third_party import all_stores, spec
 from lychgate_tools.parallel import each
 from lychgate_tools.project.results import mutants, page
-from lychgate_tools.project.results.stores import Held, hold
+from lychgate_tools.project.results.stores import ListedStore, hold
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, unknown
 
 PARTS = ("stores", "mutants")
@@ -76,8 +76,8 @@ def _names(wanted: list[str]) -> list[str]:
     return [short.get(name, name) for name in wanted] or known
 
 
-def _hold(names: list[str], jobs: int) -> list[Held]:
-    found: dict[str, Held] = {}
+def _hold(names: list[str], jobs: int) -> list[ListedStore]:
+    found: dict[str, ListedStore] = {}
     with Progress("results", len(names), "stores") as progress:
         for done, held in enumerate(each(names, hold, jobs, None)):
             found[held.spec] = held

@@ -24,7 +24,7 @@ from lychgate_conformance.mutants import every_mutant
 from lychgate_conformance.runner.answer import effect_of
 from lychgate_tools.operate.doctor.mounts import mount_of
 from lychgate_tools.project.results.mutants import HEADERS, Score, control_rows
-from lychgate_tools.project.results.stores import CASES, SEED, Held, Observation, store_named
+from lychgate_tools.project.results.stores import CASES, SEED, ListedStore, Observation, store_named
 
 Data = dict[str, Any]
 """The parts "stores" and "mutants", as plain values."""
@@ -74,7 +74,7 @@ def environment() -> str:
     )
 
 
-def stores_data(held: Sequence[Held], before: Data | None = None) -> Data:
+def stores_data(held: Sequence[ListedStore], before: Data | None = None) -> Data:
     """These stores, measured now, and those of the data from `before` that are not among them."""
     found = {it["spec"]: it for it in (before or {}).get("held", ())}
     found |= {it.spec: asdict(replace(it, measured=it.measured or environment())) for it in held}
@@ -158,10 +158,10 @@ QUESTIONS = {
 """What a user asks, and the beginnings of the cases that answer."""
 
 
-def _held(values: Mapping[str, Any]) -> Held:
+def _held(values: Mapping[str, Any]) -> ListedStore:
     """What `asdict` made of it, as it was."""
     lists = {key: tuple(Observation(**it) for it in values[key]) for key in _OBSERVED}
-    return Held(**{**values, **lists})
+    return ListedStore(**{**values, **lists})
 
 
 _OBSERVED = ("observations", "beyond")
@@ -188,7 +188,7 @@ def _stores(part: Data) -> Iterator[str]:
     yield _table(("name", "documented"), rows)
 
 
-def _measured(held: Sequence[Held]) -> Iterator[str]:
+def _measured(held: Sequence[ListedStore]) -> Iterator[str]:
     """When and where; with the names of the stores where that differs."""
     texts = dict.fromkeys(it.measured for it in held)
     for text in texts:
@@ -196,15 +196,15 @@ def _measured(held: Sequence[Held]) -> Iterator[str]:
         yield text if len(texts) == 1 else f"- {', '.join(names)}: {text}"
 
 
-def _peer(held: Held) -> Peer:
+def _peer(held: ListedStore) -> Peer:
     return store_named(held.spec).peer
 
 
-def _setting(held: Held) -> str:
+def _setting(held: ListedStore) -> str:
     return _peer(held).setting.partition(":")[0].partition(";")[0]
 
 
-def _worst(held: Held, question: str) -> tuple[Observation, bool] | None:
+def _worst(held: ListedStore, question: str) -> tuple[Observation, bool] | None:
     """The first finding that answers a question, and whether the documentation rules it out.
 
     No package documents what failed calls do. Where it promises durable writes, they are to hold
@@ -217,7 +217,7 @@ def _worst(held: Held, question: str) -> tuple[Observation, bool] | None:
     return None
 
 
-def _fate(held: Held, question: str) -> str:
+def _fate(held: ListedStore, question: str) -> str:
     """What happens to tasks then, with a link to the finding."""
     if held.version is None:
         return "-"
@@ -235,7 +235,7 @@ def _fate(held: Held, question: str) -> str:
     return "not promised" if held.counts[level]["not claimed"] else "not tried"
 
 
-def _findings(held: Held) -> Iterator[str]:
+def _findings(held: ListedStore) -> Iterator[str]:
     for question in QUESTIONS:
         if worst := _worst(held, question):
             it, _ = worst

@@ -58,7 +58,7 @@ class Observation:
 
 
 @dataclass(frozen=True, slots=True)
-class Held:
+class ListedStore:
     """One store under one setting."""
 
     spec: str
@@ -78,11 +78,11 @@ def store_named(name: str) -> type[MappedStore]:
     return next(it for it in all_stores() if spec(it) == name)
 
 
-def hold(name: str) -> Held:
+def hold(name: str) -> ListedStore:
     """Run the cases on the store of this name."""
     store = store_named(name)
     if store.peer.version is None:
-        return Held(name, None, "", {}, (), (), -1)
+        return ListedStore(name, None, "", {}, (), (), -1)
     chosen = tuple(it.id for it in all_cases() if _is_chosen(it.id, store))
     target = load_target(name)
     report = _run(
@@ -92,7 +92,7 @@ def hold(name: str) -> Held:
         ),
     )
     beyond = _beyond(name, store) if not target.claims.survives_host_crash else None
-    return Held(
+    return ListedStore(
         name,
         store.peer.version,
         _claims(report),
