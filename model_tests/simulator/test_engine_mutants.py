@@ -17,6 +17,7 @@ from lychgate_tools.simulator.mutant import MUTANTS, EngineMutant, codes_of, fin
 from lychgate_tools.simulator.mutant_search import control, free, led, shrunk
 from lychgate_tools.simulator.plan import parse_plan
 from lychgate_tools.simulator.replay import command, replay
+from lychgate_tools.simulator.starts import DATA, find_start
 from lychgate_tools.ui import UserError
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -91,6 +92,14 @@ def test_every_negative_model_of_store_and_queue_has_its_mutant() -> None:
     stores = ("LockBroken", "DeadTasksBroken", "WalBroken", "WalRefinesBroken", "QueueBroken")
     wanted = {name for name, module in broken.items() if module in stores}
     assert wanted - embodied == set(NOT_HERE)
+
+
+def test_no_mutant_writes_the_files_of_a_start() -> None:
+    """D20: starts are cached, so a later run of the sound engine would be accused of the loss."""
+    find_start.cache_clear()
+    with injected(find_mutant("repair-too-far")):
+        data = find_start("old").state.files()[DATA]
+    assert isinstance(data, bytes) and data.count(b"\n") == 2
 
 
 def test_a_mutant_is_put_in_and_taken_out() -> None:

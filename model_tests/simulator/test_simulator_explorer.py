@@ -31,8 +31,8 @@ from lychgate_tools.simulator.recovery import Recoverer, RecoveryOutcome
 from lychgate_tools.simulator.replay import command, replay
 from lychgate_tools.simulator.run import SimulatedRun
 from lychgate_tools.simulator.shrink import shrink
-from lychgate_tools.simulator.starts import DATA, STARTS, find_start
-from lychgate_tools.simulator.target import PATH, PREFIX, SimulatedEngine, dead_record, task_record
+from lychgate_tools.simulator.starts import DATA, PATH, PREFIX, STARTS, find_start
+from lychgate_tools.simulator.target import SimulatedEngine, dead_record, task_record
 from lychgate_tools.simulator.throughput import measure
 from lychgate_tools.simulator.workload import generate, parse_workload
 

@@ -23,6 +23,7 @@ from pathlib import Path
 from types import CodeType, FunctionType
 
 from lychgate_conformance.mutants.patch import Edit, patched, read_patches
+from lychgate_tools.simulator.starts import STARTS, find_start
 from lychgate_tools.ui import named
 
 
@@ -66,6 +67,8 @@ def find_mutant(name: str) -> EngineMutant:
 @contextmanager
 def injected(mutant: EngineMutant) -> Iterator[None]:
     """The engine with the mutant's code in the place of its own."""
+    for name in STARTS:
+        find_start(name)  # they are cached, so the sound engine must write them
     changed = [(function, function.__code__, code) for function, code in codes_of(mutant)]
     try:
         for function, _, code in changed:

@@ -14,7 +14,7 @@ from lychgate_tools.simulator.calls import Calls, FacadeCall, calls_of
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.oracle import Change, StoreOracle
 from lychgate_tools.simulator.queue_calls import SimClock, new_queue, queue_calls
-from lychgate_tools.simulator.target import DEAD_CLASS
+from lychgate_tools.simulator.starts import DEAD_CLASS
 from lychgate_tools.simulator.workload import QUEUE_KINDS, WorkloadStep
 
 

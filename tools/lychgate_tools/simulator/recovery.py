@@ -27,7 +27,8 @@ from lychgate_tools.simulator.calls import Violated
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.oracle import Record
-from lychgate_tools.simulator.target import PREFIX, SimulatedEngine, dead_record, task_record
+from lychgate_tools.simulator.starts import PREFIX
+from lychgate_tools.simulator.target import SimulatedEngine, dead_record, task_record
 
 _CHECKED = 20
 _CHECK_EVERY = 100

@@ -26,9 +26,11 @@ from lychgate_conformance.crash.state import (
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.oracle import Record
-from lychgate_tools.simulator.target import DEAD_CLASS, PATH, PREFIX
 from lychgate_tools.simulator.workload import CLOCK_SET
 
+PATH = "/s"
+PREFIX = "p-"
+DEAD_CLASS = "T"
 BOOT = "boot-1"
 """The boot in which a run takes place."""
 

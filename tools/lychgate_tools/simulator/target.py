@@ -21,9 +21,8 @@ from lychgate.disk import wal
 from lychgate.disk.backend import DiskPrograms
 from lychgate.records import JSON, DeadTask
 from lychgate_tools.simulator.mutant import find_mutant, injected
+from lychgate_tools.simulator.starts import DEAD_CLASS, PATH, PREFIX
 
-PATH = "/s"
-PREFIX = "p-"
 ROTATE_NEVER = 1 << 40
 ATTEMPTS = 3
 ENGINE = "engine"
@@ -60,8 +59,6 @@ class SimulatedEngine:
             lock.LOCK_ATTEMPTS_MAX, wal.ROTATE_BYTES = before
             log.disabled = was_silent
 
-
-DEAD_CLASS = "T"
 
 CLOCK = 1_700_000_000.0
 """When every run begins."""

@@ -27,7 +27,8 @@ from lychgate.disk import turns
 from lychgate.disk.backend import DiskPrograms
 from lychgate.records import JSON
 from lychgate_conformance.blackbox.recording import snapshot
-from lychgate_tools.simulator.target import ENGINE, PREFIX, SimulatedEngine
+from lychgate_tools.simulator.starts import PREFIX
+from lychgate_tools.simulator.target import ENGINE, SimulatedEngine
 from lychgate_tools.trace.format import Event, Seen, TraceWriter
 
 TRIES = 40

@@ -24,9 +24,9 @@ from lychgate_conformance.crash.models import PORTABLE
 from lychgate_tools.simulator.faults import Loss, SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
-from lychgate_tools.simulator.starts import BOOT, files_on, happen, machine_with
 from lychgate_tools.simulator.stepped import SteppedCall, kill
-from lychgate_tools.simulator.target import PATH, SimulatedEngine
+from lychgate_tools.simulator.starts import BOOT, PATH, files_on, happen, machine_with
+from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.trace.dead_tasks_observer import DeadTasksRecorder
 from lychgate_tools.trace.delivery_observer import DeliveryRecorder
 from lychgate_tools.trace.recorder import TraceRecorder, outcome_of, settings

@@ -15,7 +15,7 @@ from lychgate.core import steps
 from lychgate.core.op import Op, Program
 from lychgate.disk.backend import DiskPrograms
 from lychgate.disk.names import is_wal_name
-from lychgate_tools.simulator.target import PREFIX
+from lychgate_tools.simulator.starts import PREFIX
 from lychgate_tools.trace.format import Seen
 from lychgate_tools.trace.recorder import TraceRecorder
 from lychgate_tools.walk.dead_tasks_cells import UNKNOWN

@@ -15,7 +15,7 @@ from lychgate.core.lock import clean_mark
 from lychgate.disk.format import record_id
 from lychgate.disk.lines import LineScanner, seal, unseal
 from lychgate.disk.names import dead_data_name, dead_lock_name, staging_name
-from lychgate_tools.simulator.target import PREFIX
+from lychgate_tools.simulator.starts import PREFIX
 
 CELL = 64
 UNKNOWN = "!"

@@ -33,8 +33,7 @@ from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.results import Claim, Claimed, Enqueued
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, segment_name
 from lychgate_tools.simulator.fs import SimFs
-from lychgate_tools.simulator.starts import BOOT, machine_with
-from lychgate_tools.simulator.target import PATH
+from lychgate_tools.simulator.starts import BOOT, PATH, machine_with
 from lychgate_tools.tlc.cfg import constant
 from lychgate_tools.tlc.values import mapping
 from lychgate_tools.walk.compare import EngineBinding, Mismatch, compare_views

@@ -24,8 +24,7 @@ from lychgate.delivery.results import Claimed, Enqueued
 from lychgate.delivery.segments import segment_name
 from lychgate.delivery.state import LiveItem, ItemIndex
 from lychgate_tools.simulator.fs import SimFs
-from lychgate_tools.simulator.starts import files_on, machine_with
-from lychgate_tools.simulator.target import PATH
+from lychgate_tools.simulator.starts import PATH, files_on, machine_with
 from lychgate_tools.tlc.cfg import constant
 from lychgate_tools.tlc.values import parse
 from lychgate_tools.walk.compare import EngineBinding, Mismatch, View, compare_views

@@ -20,8 +20,7 @@ from lychgate.delivery.steps import (
 )
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
-from lychgate_tools.simulator.starts import files_on
-from lychgate_tools.simulator.target import PATH
+from lychgate_tools.simulator.starts import PATH, files_on
 from lychgate_tools.tlc.cfg import constant
 from lychgate_tools.tlc.values import mapping
 from lychgate_tools.walk.compare import EngineBinding, InodeLabels, View

@@ -15,7 +15,7 @@ from lychgate.delivery.results import Claimed, Enqueued
 from lychgate.delivery.state import ItemIndex
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.stepped import SteppedCall
-from lychgate_tools.simulator.target import PATH
+from lychgate_tools.simulator.starts import PATH
 from lychgate_tools.walk.delivery_cells import payload_of
 
 Change = tuple[int, str]

@@ -24,8 +24,7 @@ from lychgate.disk.names import wal_name
 from lychgate.disk.wal import Wal
 from lychgate.records import JSON
 from lychgate_tools.simulator.fs import SimFs
-from lychgate_tools.simulator.starts import files_on, machine_with
-from lychgate_tools.simulator.target import PATH, PREFIX
+from lychgate_tools.simulator.starts import PATH, PREFIX, files_on, machine_with
 from lychgate_tools.walk.compare import EngineBinding, Mismatch, changed, compare_views
 
 _TICK_S = 1e-6

@@ -33,8 +33,7 @@ from lychgate.disk.wal_file import Replay
 from lychgate.records import JSON
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
-from lychgate_tools.simulator.starts import files_on, machine_with
-from lychgate_tools.simulator.target import PATH, PREFIX
+from lychgate_tools.simulator.starts import PATH, PREFIX, files_on, machine_with
 from lychgate_tools.walk.compare import EngineBinding, Mismatch, View, changed, compare_views
 from lychgate_tools.walk.dead_tasks_cells import FILES, ids_in
 from lychgate_tools.walk.graph import Graph

@@ -48,9 +48,8 @@ from lychgate.core.steps import (
 from lychgate.disk.names import wal_name
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
-from lychgate_tools.simulator.starts import files_on, machine_with
 from lychgate_tools.simulator.stepped import kill
-from lychgate_tools.simulator.target import PATH, PREFIX
+from lychgate_tools.simulator.starts import PATH, PREFIX, files_on, machine_with
 from lychgate_tools.tlc.values import mapping
 from lychgate_tools.walk.compare import Mismatch, changed, compare_views
 from lychgate_tools.walk.wal_cells import TORN, line_of

@@ -8,7 +8,7 @@ from typing import Any
 
 from lychgate.core.steps import AppendWal, CloseWal, CreateWal
 from lychgate_tools.simulator.machine import Machine
-from lychgate_tools.simulator.target import PATH
+from lychgate_tools.simulator.starts import PATH
 from lychgate_tools.tlc.cfg import constant
 from lychgate_tools.tlc.values import Fn, mapping
 from lychgate_tools.walk.compare import EngineBinding, InodeLabels, Mismatch, View, changed
