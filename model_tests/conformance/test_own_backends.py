@@ -40,6 +40,14 @@ def test_disk(area: str, monkeypatch: pytest.MonkeyPatch) -> None:
     assert left == (list(ids) if area == "L0-NIL" else [])
 
 
+@pytest.mark.slow
+def test_an_open_that_fails_keeps_no_task() -> None:
+    """W2, F2: `test_disk` tries too few faults to reach the end of a take-over."""
+    if strace_path() is None:
+        pytest.skip("needs strace: install the package of that name")
+    assert trouble(run(load_target("disk"), Options(case_ids=("L4-OPEN-002",)))) == []
+
+
 def test_aio_disk() -> None:
     """D31: asyncio tasks in place of threads, and a fork."""
     ids = ("L1-THR-001", "L1-THR-004", "L1-THR-005", "L1-FORK-001", "L1-KILL-001", "L0-SEQ-002")

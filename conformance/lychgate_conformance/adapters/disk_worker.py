@@ -16,4 +16,8 @@ class Disk(lychgate.Disk):
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
-        self.set_running(True)
+        try:
+            self.set_running(True)
+        except BaseException:
+            self._fs.close_all()  # nobody gets this object, so its locks would keep the tasks
+            raise
