@@ -228,3 +228,17 @@ def test_ctrl_c_ends_the_main_job_and_all_that_it_has_started(tmp_path: Path) ->
     _, err = job.communicate(timeout=120)
     assert (job.returncode, err) == (130, b"lychgate: interrupted\n")
     assert processes_below(tmp_path) == []
+
+
+@pytest.mark.parametrize(
+    ("line", "name", "value"),
+    [
+        ("mutants engine --quick a b", "names", ["a", "b"]),
+        ("check A --json B", "models", ["A", "B"]),
+        ("trace check a --json b", "files", ["a", "b"]),
+        ("sql status --json sqlite:///a", "url", "sqlite:///a"),
+    ],
+)
+def test_a_name_may_follow_an_option(line: str, name: str, value: object) -> None:
+    words = line.split()
+    assert getattr(build_parser(words[0]).parse_args(words), name) == value
