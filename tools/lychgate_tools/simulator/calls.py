@@ -46,6 +46,8 @@ def calls_of(step: WorkloadStep, serial: int) -> Calls:
     elif step.kind == "reopen":
         try:
             yield FacadeCall("close")
+        except GeneratorExit:  # perhaps at exit, when the names below are gone
+            raise
         except (LychgateError, CancelledError):
             pass  # closed all the same
         yield FacadeCall("open")

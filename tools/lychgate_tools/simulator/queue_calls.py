@@ -109,6 +109,8 @@ def queue_calls(core: Core, step: WorkloadStep) -> Calls:
             continue
         try:
             value = yield _call(effect, step)
+        except GeneratorExit:  # perhaps at exit, when the names below are gone
+            raise
         except (LychgateError, CancelledError) as raised:
             error = raised
         if effect.method == "add_task":
