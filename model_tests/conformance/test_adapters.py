@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from conformance.languages import LANGUAGES, adapter, python_adapter
-from lychgate_conformance import Options, Report, Verdict, all_cases, run
+from lychgate_conformance import Options, Report, Verdict, all_cases, load_target, run
 from lychgate_conformance.adapters import HOME
 from lychgate_conformance.cases.support import faults
 from lychgate_conformance.harness.target import load_command
@@ -123,3 +123,10 @@ def test_a_fault_of_a_backend_shows_over_stdio_as_well(spec: str) -> None:
     assert result.verdict is Verdict.FAIL
     assert result.replay[:4] == ("lychgate", "conform", "--case", MUTANTS[spec])
     assert result.replay[result.replay.index("--") + 1 :][-1] == spec
+
+
+@pytest.mark.slow
+def test_example_in_python_bears_a_failed_fsync() -> None:
+    """F2: also that of the directory above, in an earlier attempt to open the store."""
+    target = load_target("lychgate_conformance.adapters.sqlite_store:Rollback")
+    assert trouble(run(target, Options(case_ids=("L4-SYNC-002",)))) == []

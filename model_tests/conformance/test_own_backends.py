@@ -9,7 +9,7 @@ import pytest
 from lychgate_conformance import Options, Report, Verdict, all_cases, load_target, run
 from lychgate_conformance.blackbox.crash_states import Bounds
 from lychgate_conformance.blackbox.strace import strace_path
-from lychgate_conformance.cases.support import crash, faults
+from lychgate_conformance.cases.support import crash
 
 AREAS = [
     pytest.param(area, marks=[] if area[1] == "0" else [pytest.mark.slow])
@@ -32,20 +32,10 @@ def test_disk(area: str, monkeypatch: pytest.MonkeyPatch) -> None:
     ids = tuple(case.id for case in all_cases() if case.id[:-4] == area)
     if "LYCHGATE_EXAMPLES" not in os.environ:
         monkeypatch.setattr(crash, "BOUNDS", FEWER)
-        monkeypatch.setattr(faults, "FAULTS_MAX", 4)
-        ids = ids[:1] if area[1] == "4" else ids
     report = run(load_target("disk", in_process=area[1] in "01"), Options(case_ids=ids))
     assert trouble(report) == []
     left = [it.case.id for it in report.results if it.verdict is Verdict.NOT_CLAIMED]
     assert left == (list(ids) if area == "L0-NIL" else [])
-
-
-@pytest.mark.slow
-def test_an_open_that_fails_keeps_no_task() -> None:
-    """W2, F2: `test_disk` tries too few faults to reach the end of a take-over."""
-    if strace_path() is None:
-        pytest.skip("needs strace: install the package of that name")
-    assert trouble(run(load_target("disk"), Options(case_ids=("L4-OPEN-002",)))) == []
 
 
 def test_aio_disk() -> None:
@@ -60,7 +50,7 @@ def test_aio_disk() -> None:
     ("store", "case_ids"),
     [
         ("KeyValue", ("L0-ADD-005", "L0-REM-001", "L1-KILL-001", "L1-OPEN-001", "L3-WAL-001")),
-        ("Fifo", ("L0-ADD-001", "L1-KILL-001", "L1-OPEN-001", "L3-WAL-001")),
+        ("Fifo", ("L0-ADD-001", "L1-KILL-001", "L1-OPEN-001", "L3-WAL-001", "L4-OPEN-002")),
     ],
 )
 def test_plain_stores(store: str, case_ids: tuple[str, ...]) -> None:

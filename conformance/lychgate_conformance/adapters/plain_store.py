@@ -92,9 +92,10 @@ class Queue(KeyValue):
     def read(self) -> list[str]:
         """Every item, oldest first, from a copy of the files."""
         with _scratch() as directory:
-            for file in Path(self.path).parent.glob(f"{Path(self.path).name}*"):
-                copy = shutil.copytree if file.is_dir() else shutil.copyfile
-                copy(file, Path(directory, file.name))
+            for file in Path(self.path).parent.iterdir():  # `glob` would hide an error
+                if str(file).startswith(self.path):
+                    copy = shutil.copytree if file.is_dir() else shutil.copyfile
+                    copy(file, Path(directory, file.name))
             store = self.factory(os.path.join(directory, Path(self.path).name))
             found: dict[str, None] = {}
             while (text := self.pop(store)) is not None:

@@ -55,7 +55,8 @@ class SqliteQueue:
         segments_max: int = 16,
     ) -> None:
         directory = Path(path).absolute()
-        for parent in reversed([it for it in (directory, *directory.parents) if not it.exists()]):
+        # Also if it exists: its creator may have died or failed before the fsync.
+        for parent in reversed([directory, *(it for it in directory.parents if not it.exists())]):
             parent.mkdir(exist_ok=True)
             fd = os.open(parent.parent, os.O_RDONLY)
             os.fsync(fd)  # SQLite makes the directory entries of its own files durable, no others

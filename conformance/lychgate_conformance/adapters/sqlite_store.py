@@ -31,8 +31,9 @@ def _fsync(directory: Path) -> None:
 
 
 def make_directory(directory: Path) -> None:
-    """Creates it with its parents, and makes each new directory entry durable."""
-    for parent in reversed([it for it in (directory, *directory.parents) if not it.exists()]):
+    """Creates it with its parents, and makes each new directory entry durable. If it exists,
+    its creator may have died or failed before the fsync."""
+    for parent in reversed([directory, *(it for it in directory.parents if not it.exists())]):
         parent.mkdir(exist_ok=True)
         _fsync(parent.parent)
 
