@@ -52,10 +52,35 @@ def counts_as(
 
 _NUMBER = re.compile(r"0x[0-9a-f]+|\b[0-9a-f]*[0-9][0-9a-f]{7,}\b|\d+(\.\d+)?", re.IGNORECASE)
 _LONG_NUMBER = re.compile(r"\b[0-9a-f]*[0-9][0-9a-f]{7,}\b|\d{6,}(\.\d+)?", re.IGNORECASE)
+_UNEXPLAINED = re.compile(r"worker \d+: (\w+)\(.* cannot follow from .*?(: a task is lost)?$")
 
 
 ANOTHER_FAULT = "\nanother fault: "
 """Stands between the faults of one message. Its signature has one line for each of them."""
+THROUGH = "; through "
+"""Stands between the effect and the cause in a signature, if the cause is known."""
+NO_MISSING_CALL = "its recovery or the order of its calls"
+"""The cause of a crash fault that no inserted call cures."""
+
+EFFECTS = {
+    "hangs": r"waits? for ever|does not end|within its time",
+    "cannot be opened afterwards": r"open(ed)?( and read it)? raised|not be opened",
+    "dies": r"(process|adapter) .*ended|died",
+    "loses tasks": r"(?<!connection )\blost\b|(?<!:)\bmissing\b",
+    "shows what is gone": r"came back|never added|too many|twice",
+    "keeps a lock": r"lock was left",
+    "misreports errors": r"told as a fault|says that nothing happened",
+    "raises errors": r"\braised\b",
+    "wrong results": r"",
+}
+"""What a failure means to a user, the worst first: words of its first line."""
+
+
+def effect_of(message: str) -> str:
+    """What a failure with this message or signature means, in two or three words."""
+    first = message.partition("\n")[0]
+    named = [it for it in EFFECTS if first.startswith(it)]
+    return (named or [it for it, words in EFFECTS.items() if re.search(words, first)])[0]
 
 
 def signature_of(message: str, exact: bool) -> str:
@@ -64,6 +89,7 @@ def signature_of(message: str, exact: bool) -> str:
     `exact`: nothing is left to chance in the case, so that short numbers tell faults apart.
     """
     first = re.sub(r"/[^\s'\"]*/", "…/", message.partition("\n")[0])
+    first = _UNEXPLAINED.sub(r"the result of \1 fits no order of the calls\2", first)
     return (_LONG_NUMBER if exact else _NUMBER).sub("#", first)[:300]
 
 

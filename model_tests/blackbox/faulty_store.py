@@ -1,17 +1,135 @@
-"""A store with one fault, and a store with a second fault behind that one."""
+"""Small key-value stores whose faults are known, and are not those of the suite's mutants."""
 
 import os
-from collections.abc import Iterable
-
-from lychgate_conformance.mutants.stores.durable import Durable, Row
-
-
-class One(Durable):
-    def sync_file(self, fd: int) -> None:
-        """Files are not synced."""
+from contextlib import suppress
+from pathlib import Path
 
 
-class Two(One):
-    def replace(self, file: str, rows: Iterable[Row]) -> None:
-        """The directory is not synced."""
-        os.rename(self.staged(file, rows), file)
+def fsync(path: Path) -> None:
+    fd = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(fd)
+    finally:
+        os.close(fd)
+
+
+class Spool:
+    """One file for each key. It survives every crash."""
+
+    claims = {"survives_host_crash": True}
+
+    def __init__(self, path: str) -> None:
+        self.home = Path(path)
+        self.home.mkdir(exist_ok=True)
+        fsync(self.home.parent)
+        fsync(self.home)
+
+    def file(self, key: str) -> Path:
+        return self.home / f"{key.encode().hex()}.job"
+
+    def save(self, file: Path, text: str) -> None:
+        staging = self.home / f"{os.urandom(8).hex()}.new"
+        staging.write_text(text)
+        fsync(staging)
+        staging.rename(file)
+        fsync(self.home)
+
+    def put(self, key: str, text: str) -> None:
+        self.save(self.file(key), text)
+
+    def get(self, key: str) -> str:
+        return self.file(key).read_text()
+
+    def delete(self, key: str) -> None:
+        self.file(key).unlink(missing_ok=True)
+        fsync(self.home)
+
+    def is_job(self, name: str) -> bool:
+        return name.endswith(".job")
+
+    def list(self) -> list[str]:
+        return [bytes.fromhex(it[:-4]).decode() for it in os.listdir(self.home) if self.is_job(it)]
+
+
+class TwoRenames(Spool):
+    """Two faults of one kind: neither method syncs the directory after its rename."""
+
+    def save(self, file: Path, text: str) -> None:
+        (self.home / "new").write_text(text)
+        fsync(self.home / "new")
+        (self.home / "new").rename(file)
+
+    def delete(self, key: str) -> None:
+        with suppress(FileNotFoundError):
+            self.file(key).rename(self.home / "done")
+
+
+class InPlace(Spool):
+    def save(self, file: Path, text: str) -> None:
+        file.write_text(text)
+        fsync(file)
+        fsync(self.home)
+
+
+class ReadsEveryFile(InPlace):
+    def is_job(self, name: str) -> bool:
+        return True
+
+
+class Buffered(Spool):
+    """New values stay in memory until the store is closed."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(path)
+        self.buffer: dict[str, str] = {}
+
+    def put(self, key: str, text: str) -> None:
+        self.buffer[key] = text
+
+    def delete(self, key: str) -> None:
+        self.close()
+        super().delete(key)
+
+    def list(self) -> list[str]:
+        self.close()
+        return super().list()
+
+    def close(self) -> None:
+        while self.buffer:
+            super().put(*self.buffer.popitem())
+
+
+class HidesAll(InPlace):
+    """A second fault: all files are out of sight while one is deleted."""
+
+    def delete(self, key: str) -> None:
+        away = self.home.rename(f"{self.home}.away")
+        away.rename(self.home)
+        fsync(self.home.parent)
+        super().delete(key)
+
+
+class Careless(Spool):
+    """Two faults: errors of a rename and of an unlink are ignored."""
+
+    def put(self, key: str, text: str) -> None:
+        self.save(self.home / "next", text)
+        with suppress(OSError):
+            (self.home / "next").rename(self.file(key))
+        fsync(self.home)
+
+    def delete(self, key: str) -> None:
+        with suppress(OSError):
+            self.file(key).unlink()
+        fsync(self.home)
+
+
+class SharedName(TwoRenames):
+    """All processes write to one temporary file."""
+
+    claims = {"multi_process": True}
+
+    def put(self, key: str, text: str) -> None:
+        """A second fault: it writes the other keys again, with the values that it has read."""
+        for name, value in {**{it: self.get(it) for it in self.list()}, key: text}.items():
+            super().put(name, value)

@@ -14,8 +14,7 @@ import pytest
 from lychgate_conformance.adapters import HOME
 from lychgate_conformance.blackbox import strace
 from lychgate_conformance.blackbox.crash_states import Bounds
-from lychgate_conformance.blackbox.cure import advice
-from lychgate_conformance.blackbox.distinct import distinct_faults
+from lychgate_conformance.blackbox.cure import diagnose
 from lychgate_conformance.blackbox.explain import crash_state_lines, explain
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.kill_runner import KillRunner
@@ -97,28 +96,9 @@ def test_a_cure_is_proven(name: str, text: str, said: str, explorers: Explorers)
     explorer = explorers(load_target(f"lychgate_conformance.mutants:{name}"))
     failure = explorer.host_crashes(Script.of(text))
     assert failure is not None
-    found = advice(explorer, failure)
-    assert said in found and found.startswith("\ncure: ") == bool(said)
+    _, found = diagnose(explorer, failure)
+    assert said in found and found.startswith("cure: ") == bool(said)
     assert not said or int(found.rpartition(", all ")[2].split()[0]) > 20
-
-
-def test_a_call_that_wrote_nothing_gets_a_hint(explorers: Explorers) -> None:
-    explorer = explorers(load_target("lychgate_conformance.mutants:answered-before-written"))
-    failure = explorer.process_kills(Script.of("open dead:a dead:b"))
-    assert failure is not None and "hint: dead:a wrote nothing" in advice(explorer, failure)
-
-
-@pytest.mark.parametrize("name, losses", [("One", ["bytes"]), ("Two", ["bytes", "the rename"])])
-def test_one_fault_does_not_hide_the_next(
-    name: str, losses: list[str], explorers: Explorers, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Each missing fsync counts once, however many crash states show it."""
-    monkeypatch.syspath_prepend(str(Path(__file__).parent))
-    explorer = explorers(load_target(f"faulty_store:{name}"))
-    failure = explorer.host_crashes(Script.of("open dead:a dead:b drop:a"))
-    assert failure is not None
-    for fault, loss in zip(distinct_faults(explorer, failure), losses, strict=True):
-        assert f"lost with the crash:\n  {loss}" in explain(fault)
 
 
 def test_a_failure_is_found_over_stdio_as_well(explorers: Explorers) -> None:
@@ -142,6 +122,8 @@ def test_a_successor_builds_on_a_name_that_is_not_durable(explorers: Explorers) 
     assert lines[place - 1].startswith("rename(") and lines[place + 1] == "2/open"
     lost = lines[lines.index("lost with the crash:") + 1]
     assert lost.startswith("the rename to store/deferred-dead: rename(")
+    (signature,), cure = diagnose(explorer, failure)
+    assert "fsync of the directory after a rename in open" in signature and "are good" in cure
 
 
 def test_a_worker_whose_threads_take_turns_is_killed(

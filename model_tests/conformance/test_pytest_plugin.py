@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import html
 import json
 import os
 import shlex
@@ -13,6 +14,7 @@ import pytest
 
 from conformance.languages import python_adapter
 from lychgate_conformance.runner.known_failures import SCHEMA
+from lychgate_tools.cli import main
 
 OVERRIDE = """
 import pytest
@@ -94,6 +96,22 @@ def test_a_failure_shows_the_case_and_its_replay(project: Path) -> None:
     assert done.returncode == 1
     assert "the same id again replaces payload and time" in done.stdout
     assert f"replay: lychgate conform {backend} --case L0-ADD-005 --seed 0" in done.stdout
+
+
+def test_all_forms_of_the_report_say_the_same(project: Path) -> None:
+    """The answer, the faults, and the capabilities that no case has used."""
+    backend, ids = "lychgate_conformance.mutants:first-wins", ("L0-ADD-005", "L0-OPT-001")
+    cases = [f"--case={it}" for it in ids]
+    assert main(["conform", backend, *cases, "--jobs=1", "--report", str(project)]) == 1
+    forms = {it.suffix: html.unescape(it.read_text()) for it in project.glob("conform-*")}
+    said = json.loads(forms.pop(".json"))
+    done = run_pytest(project, f"--lychgate-backend={backend}", "-k", " or ".join(ids))
+    lines = forms[".txt"].splitlines()[:3]
+    assert lines[1].startswith("fault 1, calls: the retried task") and len(said["faults"]) == 1
+    assert lines[2] == "offered and not exercised: stats, sync"
+    assert said["unexercised"] == ["stats", "sync"]
+    for text in (forms[".html"], forms[".xml"], done.stdout):
+        assert [it for it in lines if it not in text] == []
 
 
 def test_the_fixture_can_be_overridden(project: Path) -> None:

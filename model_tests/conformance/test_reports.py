@@ -196,6 +196,8 @@ def _invent(said: Any) -> None:
 
 
 FORGED = {
+    "answer is {'calls': 'safe'}": lambda said: said["answer"].update(calls="safe"),
+    "faults is []": lambda said: said["faults"].clear(),
     "exit_code is 0": _pass,
     "1 cases are missing, L0-DEAD-005": _hide,
     "its expectation is not the one of the run": _excuse,
@@ -300,9 +302,8 @@ def test_each_fault_of_a_case_counts(report: Report) -> None:
     again = replace(failed, case=other, message="'b' lost\nits history", signature="lost")
     found = [(it.effect, len(it.case_ids)) for it in faults_of([both, again])]
     assert found == [("loses tasks", 2), ("dies", 1)]
-    two = replace(report, results=(both, again), unexercised=("lifecycle",))
-    assert "its history" not in as_text(two) and "offers lifecycle" in as_text(two)
-    assert "fault 2, calls: it died" in as_text(two) and "Fault: calls: it died" in as_html(two)
+    two = replace(report, results=(both, replace(again, message=again.message * 2)))
+    assert "its history" not in as_text(two) and "fault 2, calls: it died" in as_text(two)
     assert Known("", both.signature).covers("died") and not Known("", "lost").covers(both.signature)
 
 
@@ -324,6 +325,13 @@ def test_the_report_opens_with_the_answer(report: Report) -> None:
     assert answer == f"calls: {fault.effect}" == as_text(report).splitlines()[0]
     assert answer in as_html(report) and answer in as_junit(report)
     assert as_json(report)["answer"] == {"calls": fault.effect}
+
+
+def test_every_form_shows_a_partial_pass(report: Report) -> None:
+    cut = replace(report, results=(replace(report.results[0], partial="3 of 9 faults"),))
+    for form in (as_text, as_html, as_junit, as_json):
+        text = str(form(cut)).partition("<script")[0]
+        assert "3 of 9 faults" in text and "safe in what was tried" in text
 
 
 def test_quick_answers_for_each_guarantee() -> None:

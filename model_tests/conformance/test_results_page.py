@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from lychgate_conformance.harness.case import LEVELS
+from lychgate_conformance.runner.case_runner import CaseRunner
 from lychgate_tools.cli import main
 from lychgate_tools.project.results import page as results_page
 from lychgate_tools.project.results.mutants import Score
@@ -70,6 +72,13 @@ def test_a_failed_call_breaks_only_what_is_documented(store: str, is_broken: boo
     assert ("(not promised)" in text) != is_broken
 
 
+def test_a_case_without_an_answer_is_not_safe() -> None:
+    silent = Observation("L4-SHORT-001", "a short write", "inconclusive", "no answer", "", "", "x")
+    found = replace(held("1.0"), observations=(silent,), beyond=())
+    text = results_page.render({"stores": results_page.stores_data([found])})
+    assert "| safe | safe | no verdict |" in text
+
+
 def test_a_store_that_is_not_installed_is_listed_as_such() -> None:
     text = results_page.render({"stores": results_page.stores_data([held(None)])})
     assert "| not installed |" in text
@@ -94,3 +103,10 @@ def test_one_store_can_be_measured_alone() -> None:
     assert {it["spec"]: it["version"] for it in after["held"]} == {**versions, NAME: "0.10"}
     text = results_page.render({"stores": after})
     assert "- litequeue LiteQueue: Measured on " in text and "| 0.10 |" in text
+
+
+def test_an_interrupted_run_writes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    pytest.importorskip("litequeue")
+    monkeypatch.setattr(CaseRunner, "run_case", Mock(side_effect=KeyboardInterrupt))
+    assert main(["results", "--write", str(tmp_path / "page.md"), "--store", NAME]) == 130
+    assert list(tmp_path.iterdir()) == []

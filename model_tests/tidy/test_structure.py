@@ -85,12 +85,12 @@ BUDGET = {
     "lychgate/disk": 2_280,  # files that somebody else changes (D37), and snapshots
     "lychgate/queue": 2_330,
     "lychgate/sql": 3_100,
-    "lychgate_conformance": 550,
+    "lychgate_conformance": 570,  # the effects of faults came from the runner
     "lychgate_conformance/adapters": 1_260,  # the SQLite example passes level 0, too
     "lychgate_conformance/adapters/third_party": 870,
-    "lychgate_conformance/blackbox": 6_060,  # faults that count the calls of all threads (F2)
+    "lychgate_conformance/blackbox": 6_200,  # flushes and temporary files are proven cures
     "lychgate_conformance/cases": 3_810,
-    "lychgate_conformance/cases/support": 780,  # races and histories came from cases and oracle
+    "lychgate_conformance/cases/support": 860,  # cases go on behind their first fault
     "lychgate_conformance/crash": 2_380,
     "lychgate_conformance/harness": 1_220,
     "lychgate_conformance/mutants": 440,  # the reader of patches, which the engine's mutants share
@@ -111,7 +111,7 @@ BUDGET = {
     "lychgate_tools/page/small": 450,  # the smallest program of each lesson, and recovery
     "lychgate_tools/play": 650,  # levels: a game with a goal
     "lychgate_tools/project": 500,
-    "lychgate_tools/project/results": 800,
+    "lychgate_tools/project/results": 810,  # a finding shows its crash
     "lychgate_tools/project/site": 650,  # lessons, and what file systems guarantee
     "lychgate_tools/project/soak": 450,
     "lychgate_tools/simulator": 4_250,  # the simulated machine came from the suite

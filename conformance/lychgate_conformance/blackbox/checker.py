@@ -87,6 +87,7 @@ class Checker:
         self._host: KillableHost | None = None
         self._made = 0
         self._known: dict[CrashState, Reading] = {}
+        self._usable: set[Left] = set()
         self.done = 0
         """Crash states that an adapter has really looked at."""
         self.pool: HostPool | None = None
@@ -149,6 +150,7 @@ class Checker:
     def forget(self) -> None:
         """Look at every crash state anew, also at those whose outcome is known."""
         self._known.clear()
+        self._usable.clear()
 
     def _next(self, waiting: deque[_AskedState]) -> tuple[CrashState, Reading]:
         asked = waiting.popleft()
@@ -216,17 +218,22 @@ class Checker:
 
     def further(self, left: Left, view: View) -> str:
         """What goes wrong when the store is used after its recovery; empty when nothing does."""
+        if left in self._usable:
+            return ""
         self._made += 1
         copy = self.base / str(self._made)
         if not isinstance(left, Path):
             left.write_to(copy)
         try:
-            return self._further(left if isinstance(left, Path) else copy, view)
+            problem = self._further(left if isinstance(left, Path) else copy, view)
         except (BackendDied, ProtocolFault) as error:
             self._end_host()
             return f"used after its recovery: {error}"
         finally:
             shutil.rmtree(copy, ignore_errors=True)
+        if not problem:
+            self._usable.add(left)
+        return problem
 
     def _further(self, directory: Path, view: View) -> str:
         handle = self._made % 9000 + 1

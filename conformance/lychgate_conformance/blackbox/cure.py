@@ -1,192 +1,175 @@
-"""The smallest set of missing syncs after which no power cut breaks a store, proven by trying it.
+"""The distinct faults of a recording, and the smallest cure for them, proven by trying it.
 
-    the recording  ──>  a sync after the call whose effect was lost  ──>  every crash state again
+    the recording ──> with every remedy ──> without each of them in turn ──> with the needed ones
 
 Rules of this file
-  * What a failing crash state has lost names the next sync. Each set of them is put into the
-    recording, its crash states are built anew, and the same store opens them.
-  * In the end each sync is left out once: one that is not needed goes.
-  * No sync helps a file that is emptied and written anew. A temporary file with a rename leaves the
-    old or the new content, so these calls are tried as one durable step. A temporary file that a
-    crash leaves behind is not part of the proof.
+  * After each change the crash states are built anew, and the same store opens them.
+  * A remedy that cannot be left out is a fault. Its example has the other remedies in it, so one
+    fault does not hide the next.
+  * States that are bad with every remedy are faults as well, one for each effect. No remedy is
+    blamed for such an effect.
+  * No recording shows the bytes in a buffer. To try a flush, the script is recorded again, and the
+    store's own `sync` or `close` comes before each acknowledgement.
 """
 
 from __future__ import annotations
 
-import time
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
-from itertools import pairwise
+from collections.abc import Container, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from itertools import accumulate, chain
 
 from lychgate_conformance.blackbox.crash_states import Partial
-from lychgate_conformance.blackbox.distinct import by_loss
-from lychgate_conformance.blackbox.explain import lost_ops
+from lychgate_conformance.blackbox.dialect import CHANGES, Word
+from lychgate_conformance.blackbox.explain import effect
 from lychgate_conformance.blackbox.explorer import CrashFailure, Explorer, Recorded
-from lychgate_conformance.blackbox.recording import Recording
-from lychgate_conformance.blackbox.script import ScriptHistory
-from lychgate_conformance.crash.micro_ops import (
-    Ack,
-    DataOp,
-    EntryAdd,
-    EntryOp,
-    MicroOp,
-    Rename,
-    Scope,
-    SizeSet,
-    entry_of,
+from lychgate_conformance.blackbox.remedy import (
+    FSYNC,
+    TEMPORARY,
+    Insertion,
+    Remedies,
+    patched,
+    remedies,
 )
-from lychgate_conformance.crash.rewrite import Missing, with_syncs
-from lychgate_conformance.verdict import Inconclusive, NotMeasured
+from lychgate_conformance.crash.micro_ops import DataOp, Scope
+from lychgate_conformance.verdict import NO_MISSING_CALL, THROUGH, Failed, Inconclusive
 
-_SYNCS_MAX = 8
-_LIMIT_S = 15.0
-"""No further set of syncs is tried after so long."""
-_BOUNDS = {"states_max": 600, "family_max": 100, "complete_max": 2000, "further_max": 1}
-
-
-@dataclass(frozen=True, slots=True)
-class StoreCure:
-    """Syncs that a store does not make, and the crash states that are good with them."""
-
-    missing: tuple[Missing, ...]
-    states: int
-    is_sample: bool
+_SEARCH = {"states_max": 600, "family_max": 100, "complete_max": 2000, "further_max": 4}
+"""Bounds of the search. The proof has those of the case."""
+_FLUSHES = (("sync",), ("close", "open"))
+_NO_FLUSH = "a missing flush before the acknowledgement"
 
 
-def advice(explorer: Explorer, failure: CrashFailure) -> str:
-    """A further line for the message of a failure: a proven cure, a hint, or nothing."""
-    if not failure.bad or failure.depth > 1:
-        return ""
-    if failure.host_crash and (cure := cure_of(explorer, failure)):
-        return f"\ncure: {cure_text(cure, failure.recording)}"
-    atomic, names = _with_temporary_files(failure)
-    if names and (cure := cure_of(explorer, atomic)):
-        how = "written to a temporary file, then fsync, rename and fsync of the directory"
-        return f"\ncure: {cure_text(cure, atomic.recording, [f'{it} {how}' for it in names])}"
-    log = failure.recording.disk.log
-    for before, it in pairwise(failure.history.answered[: failure.acked]):
-        adds = it.word.kind in ("task", "dead", "put") and it.reply is not None
-        if adds and not any(isinstance(op, DataOp) for op in log[before.at : it.at]):
-            return f"\nhint: {it.word} wrote nothing. Flush your buffer before the call returns"
-    return ""
-
-
-def _with_temporary_files(failure: CrashFailure) -> tuple[CrashFailure, list[str]]:
-    """The same run, had it replaced the files that it overwrites; and their names."""
-    disk = failure.recording.disk
-    renamed = {op.inode for op in disk.log if isinstance(op, Rename)}
-    spans, names = [], []
-    missing: list[Missing] = []
-    for step in failure.recording.steps:
-        op = disk.log[step.end - 1]
-        empties = isinstance(op, SizeSet) and op.size == 0
-        creates = isinstance(op, EntryAdd) and "O_TRUNC" in step.text and op.inode not in renamed
-        if isinstance(op, (SizeSet, EntryAdd)) and (empties or creates):
-            end = _end_of_writes(disk.log, step.end, op.inode)
-            syncs = [Missing(end, Scope.FILE, op.inode)]
-            syncs += [Missing(end, Scope.DIR, op.parent)] if isinstance(op, EntryAdd) else []
-            spans.append(range(step.begin + len(missing) + 1, end + len(missing) + len(syncs)))
-            missing += syncs
-            names.append(step.text.partition("(")[2].partition(",")[0])
-    recording, history = _with(failure, missing)
-    for span in spans:  # crashes happen between steps, so none happens within a span
-        recording.steps = [
-            replace(it, end=span.stop) if it.end in span else it
-            for it in recording.steps
-            if it.begin not in span
-        ]
-    return replace(failure, recording=recording, history=history, bad=()), names
-
-
-def cure_of(explorer: Explorer, failure: CrashFailure) -> StoreCure | None:
-    """The syncs that its recording lacks; None where no set of them was found."""
-    missing: list[Missing] = []
-    end = time.monotonic() + _LIMIT_S
-    explorer.bounds = replace(explorer.bounds, **_BOUNDS)
+def diagnose(explorer: Explorer, first: CrashFailure) -> tuple[dict[str, CrashFailure], str]:
+    """An example for the signature of each fault, the earliest first; and the cure, if any."""
+    bounds = explorer.bounds
     try:
-        found = failure if failure.bad else _judged(explorer, failure, ())
-        while found is not None:
-            new = _next(found, missing, failure.recording)
-            if new is None or len(missing) == _SYNCS_MAX or time.monotonic() > end:
-                return None
-            missing.append(new)
-            found = _judged(explorer, failure, missing)
-        for one in list(missing):
-            rest = [it for it in missing if it != one]
-            if rest and time.monotonic() < end and _judged(explorer, failure, rest) is None:
-                missing = rest
-        before, explorer.tally.partial = explorer.tally.met, Partial()
-        assert _judged(explorer, failure, missing) is None, "it was good a moment ago"
-    except (Inconclusive, NotMeasured):  # the failure stands without its cure
+        explorer.bounds = replace(bounds, **_SEARCH)
+        search = _CureSearch(explorer, first, Recorded(first.recording, first.history))
+        faults: dict[str, CrashFailure] = {}
+        if search.left and (flushed := search.with_flush()):
+            cured = next(it for name, it in search.left.items() if name not in flushed.left)
+            faults[effect(cured) + THROUGH + _NO_FLUSH] = cured
+            search = flushed
+        faults |= search.shrink()
+        explorer.bounds = bounds
+        cure = search.prove() if faults else ""
+    except Inconclusive as error:  # the failure stands without its cure
+        return {effect(first): first}, f"no cure was found in time: {error}"
+    finally:
+        explorer.bounds = bounds
+    left = search.left if faults else search.left | {effect(first): first}
+    faults |= {name + THROUGH + NO_MISSING_CALL: it for name, it in left.items()}
+    order = sorted(faults, key=lambda it: (faults[it].acked, effect(faults[it]) != effect(first)))
+    if (faults[order[0]].acked, effect(faults[order[0]])) == (first.acked, effect(first)):
+        faults[order[0]] = first  # it needs no inserted call
+    return {it: faults[it] for it in order}, cure
+
+
+class _CureSearch:
+    """One recording, the remedies that are in it, and what is `left` wrong with them."""
+
+    def __init__(self, explorer: Explorer, first: CrashFailure, recorded: Recorded) -> None:
+        self._explorer, self._first, self._recorded = explorer, first, recorded
+        self._flushed: dict[str, str] = {}  # method: the calls that stand for its flush
+        every = remedies(recorded)
+        staging = {it: at for it, at in every.items() if it.what == TEMPORARY}
+        self._chosen = {it: every[it] for it in every if it not in staging and first.host_crash}
+        self.left = self._effects()
+        if self.left and staging:
+            self._chosen = staging | self._chosen
+            self.left = self._effects()
+
+    def _bad(self, chosen: Remedies, since: int = 0, tidy: bool = True) -> Iterator[CrashFailure]:
+        first, recorded = self._first, patched(self._recorded, chain(*chosen.values()), tidy)
+        for it in self._explorer.failures(first.script, recorded, first.boot, since):
+            yield replace(it, start=first.start)
+
+    def _effects(self, tidy: bool = True) -> dict[str, CrashFailure]:
+        found: dict[str, CrashFailure] = {}
+        for it in self._bad(self._chosen, tidy=tidy):
+            found.setdefault(effect(it), it)
+        return found
+
+    def shrink(self) -> dict[str, CrashFailure]:
+        """Drops the remedies that are not needed. Returns the faults that the others cure."""
+        faults = {}
+        for remedy, insertions in list(self._chosen.items()):
+            rest = {it: at for it, at in self._chosen.items() if it != remedy}
+            bad = self._bad(rest, since=self._recorded.history.acked(insertions[0].at))
+            found = next((it for it in bad if effect(it) not in self.left), None)
+            if found is None:
+                self._chosen = rest
+            elif not (remedy.what == FSYNC and remedy.method in self._flushed):  # part of a flush
+                faults[f"{effect(found)}{THROUGH}{remedy}"] = found
+        return faults
+
+    # --- flushes ------------------------------------------------------------------------------
+
+    def with_flush(self) -> _CureSearch | None:
+        """The search on a run with flushes, if less is wrong with it."""
+        if not self._first.is_repeatable:
+            return None
+        for flush in (it for it in _FLUSHES if it[0] in self._explorer.target.methods):
+            with suppress(Failed):  # this script cannot be done with these words in it
+                if writing := self._record(flush, CHANGES)[1]:
+                    found = _CureSearch(
+                        self._explorer, self._first, self._record(flush, writing)[0]
+                    )
+                    found._flushed = dict.fromkeys(writing.values(), " and ".join(flush))
+                    if found.left.keys() < self.left.keys():
+                        return found
         return None
-    count = explorer.tally.met - before
-    return StoreCure(tuple(missing), count, bool(str(explorer.tally.partial)))
 
+    def _record(
+        self, flush: Sequence[str], kinds: Container[str]
+    ) -> tuple[Recorded, dict[str, str]]:
+        """A run in which words of these kinds end with a flush. Also returns the kinds whose flush
+        wrote something, with their methods."""
+        script = self._first.script
+        groups = [
+            [it.word, *(Word(it.word.worker, kind) for kind in flush if it.word.kind in kinds)]
+            for it in self._first.history.answered
+        ]
+        run = self._explorer.run(replace(script, words=tuple(chain(*groups))))
+        answered, writing = [], {}
+        for group, end in zip(groups, accumulate(map(len, groups)), strict=True):
+            own = run.history.answered[end - len(group) : end]
+            answered.append(replace(own[0], at=own[-1].at))
+            flushed = run.recording.disk.log[own[0].at : own[1].at] if own[1:] else []
+            if any(isinstance(op, DataOp) for op in flushed):
+                writing[own[0].word.kind] = own[0].method
+        return Recorded(run.recording, script.history(answered, run.history.claims)), writing
 
-def _judged(
-    explorer: Explorer, failure: CrashFailure, missing: Sequence[Missing]
-) -> CrashFailure | None:
-    """The first failure of the same run with more syncs."""
-    recorded = Recorded(*_with(failure, missing))
-    return explorer.judge(failure.script, recorded, boot=failure.host_crash)
+    # --- the proof ----------------------------------------------------------------------------
 
+    def prove(self) -> str:
+        """Judges the run with the chosen remedies once more, and says what came of it."""
+        tally, known = self._explorer.tally, set(self.left)
+        for tidy in (False, True):
+            before, tally.partial = tally.met, Partial()
+            found = self._effects(tidy)
+            if found.keys() <= known:
+                break
+        else:  # the search has missed these
+            self.left = found | self.left
+            return ""
+        self.left |= found  # these examples have fewer inserted calls
+        texts = [f"a flush before {it} returns (tried: {how})" for it, how in self._flushed.items()]
+        for remedy, at in sorted(self._chosen.items(), key=lambda it: it[1][0].at):
+            texts.append(f"{self._text(at[0], tidy)} in {remedy.method}")
+        states = f"{tally.met - before:,} crash states"
+        states += " that were tried" if str(tally.partial) else ""
+        rest = f", apart from another fault ({', '.join(self.left)})" if self.left else ""
+        return f"cure: with {', and '.join(texts)}, all {states} are good{rest}"
 
-def _with(failure: CrashFailure, missing: Sequence[Missing]) -> tuple[Recording, ScriptHistory]:
-    recording, history = failure.recording, failure.history
-
-    def behind(at: int, inclusive: bool = True) -> int:
-        """The place of a micro-op that stood at `at`."""
-        return at + sum(it.at < at or (inclusive and it.at == at) for it in missing)
-
-    steps = [
-        replace(it, begin=behind(it.begin), end=behind(it.end, inclusive=False))
-        for it in recording.steps
-    ]
-    disk = with_syncs(recording.disk, missing)
-    answered = [replace(it, at=behind(it.at)) for it in history.answered]
-    return Recording(disk, steps, rebuilt=recording.rebuilt), replace(history, answered=answered)
-
-
-def _next(found: CrashFailure, missing: Sequence[Missing], source: Recording) -> Missing | None:
-    """A sync for the first loss that has none yet, in places of the source's log."""
-    for op in lost_ops(by_loss(found)[0], hidden=True):
-        at = next(it.index for it in source.disk.log if it.call == op.call and _same(it, op))
-        new = _sync_for(source.disk.log, at)
-        if new not in missing:
-            return new
-    return None
-
-
-def _same(one: MicroOp, other: MicroOp) -> bool:
-    return replace(one, index=0) == replace(other, index=0)
-
-
-def _sync_for(log: Sequence[MicroOp], place: int) -> Missing:
-    """The sync that makes a micro-op durable: of a file after its last write in a row, of a
-    directory after the call."""
-    op = log[place]
-    end = place + 1
-    if isinstance(op, DataOp):
-        return Missing(_end_of_writes(log, end, op.inode), Scope.FILE, op.inode)
-    while end < len(log) and log[end].call == op.call and not isinstance(log[end], Ack):
-        end += 1
-    assert isinstance(op, EntryOp), op
-    return Missing(end, Scope.DIR, entry_of(op)[0])
-
-
-def _end_of_writes(log: Sequence[MicroOp], end: int, inode: int) -> int:
-    while end < len(log) and isinstance(op := log[end], DataOp) and op.inode == inode:
-        end += 1
-    return end
-
-
-def cure_text(cure: StoreCure, recording: Recording, other_changes: Sequence[str] = ()) -> str:
-    """One sentence with the proof."""
-    texts = dict.fromkeys(other_changes)
-    for it in sorted(cure.missing, key=lambda it: it.at):
+    def _text(self, it: Insertion, tidy: bool) -> str:
+        recording = self._recorded.recording
         name = recording.disk.nodes[it.inode].first_name or "/"
+        if it.since is not None:
+            where = " (open must delete a leftover one)" if tidy else ""
+            then = "then fsync, rename and fsync of the directory"
+            return f"{name} written to a temporary file{where}, {then}"
         what = f"fsync of the directory {name}" if it.scope is Scope.DIR else f"fsync({name})"
         step = recording.step_of(it.at - 1)
-        texts[f"{what} after {step.text}" if step is not None else what] = None
-    which = f"all {cure.states:,} crash states" + (" that were tried" if cure.is_sample else "")
-    return f"with {', and '.join(texts)}, {which} are good"
+        return what if step is None else f"{what} after {step.text}"

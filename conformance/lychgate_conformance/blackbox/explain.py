@@ -32,7 +32,7 @@ from lychgate_conformance.crash.micro_ops import (
 from lychgate_conformance.crash.models import MODELS
 from lychgate_conformance.crash.state import CrashState, Symlink
 from lychgate_conformance.crash.state_sets import SetLimits
-from lychgate_conformance.verdict import signature_of
+from lychgate_conformance.verdict import effect_of
 
 _LINES_MAX = 12
 _TEXT_MAX = 150
@@ -67,27 +67,9 @@ def explain(failure: CrashFailure) -> str:
     return "\n".join(lines)
 
 
-def signature(failure: CrashFailure) -> str:
-    """The fault behind a failure, whatever the ids and the history: what happens to the tasks, and
-    which lost call or interrupted word it comes from."""
-    said = effect(failure)
-    if failure.host_crash:
-        through = next((it.partition(":")[0] for it in lost(failure)), "nothing that was lost")
-        return signature_of(f"power cut: {said}; through {through}", exact=False)
-    words = [it.word.kind for it in failure.history.answered[failure.acked :]]
-    return signature_of(f"process kill in {(words or ['the end'])[0]}: {said}", exact=False)
-
-
 def effect(failure: CrashFailure) -> str:
-    """What happens to the tasks, without their ids."""
-    said = failure.outcome.error.rpartition(": ")[2]
-    if said and said != NOT_ACKNOWLEDGED:
-        return said
-    text = failure.history.difference(failure.outcome.view, failure.acked, failure.host_crash)
-    return "tasks are lost" if " lost" in text else "tasks are there that should not be"
-
-
-NOT_ACKNOWLEDGED = "what is there is not what was acknowledged"
+    """What the store does wrong, whatever the ids and the history."""
+    return effect_of(problem(failure))
 
 
 def problem(failure: CrashFailure) -> str:
@@ -152,27 +134,13 @@ def _indent(lines: list[str]) -> list[str]:
 
 def lost(failure: CrashFailure) -> list[str]:
     """What was pending at the crash and the crash state does not show, by its call."""
-    found = []
-    for op in lost_ops(failure):
-        step = failure.recording.step_of(op.index)
-        if step is not None:
-            text = _missing(op, failure.recording, failure.met.crash_state)
+    recording, found = failure.recording, []
+    pending = pending_ops(recording, failure.met.point) if failure.host_crash else []
+    for place, op in enumerate(pending):
+        step, text = recording.step_of(op.index), _missing(op, recording, failure.met.crash_state)
+        if step and text and not any(_hides(later, op) for later in pending[place + 1 :]):
             found.append(f"{text}: {step.text}")
     return found
-
-
-def lost_ops(failure: CrashFailure, hidden: bool = False) -> list[MicroOp]:
-    """The micro-ops that a power cut has lost; `hidden`: also those that a later one covers."""
-    if not failure.host_crash:
-        return []
-    recording, crash_state = failure.recording, failure.met.crash_state
-    pending = _pending(recording, failure.met.point)
-    return [
-        op
-        for place, op in enumerate(pending)
-        if (hidden or not any(_hides(later, op) for later in pending[place + 1 :]))
-        and _missing(op, recording, crash_state)
-    ]
 
 
 def _hides(later: MicroOp, op: MicroOp) -> bool:
@@ -187,7 +155,7 @@ def _hides(later: MicroOp, op: MicroOp) -> bool:
     return False
 
 
-def _pending(recording: Recording, end: int) -> list[MicroOp]:
+def pending_ops(recording: Recording, end: int) -> list[MicroOp]:
     """The micro-ops before a crash that no sync has forced under `portable`."""
     pending: list[MicroOp] = []
     for op in recording.disk.log[:end]:

@@ -15,7 +15,7 @@ from __future__ import annotations
 import os
 import random
 import shutil
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -77,8 +77,16 @@ class CrashFailure:
     host_crash: bool
     depth: int = 1
     start: CrashState | None = None
-    bad: Sequence[tuple[StateAt, Reading]] = ()
-    """All bad crash states with as many acknowledged words, the smallest first."""
+
+    @property
+    def boot(self) -> int:
+        """How many host crashes came before its state was read."""
+        return self.depth if self.host_crash else 0
+
+    @property
+    def is_repeatable(self) -> bool:
+        """Whether its script alone leads to it: in an empty directory, and without a kill."""
+        return self.depth == 1 and all(it.reply is not None for it in self.history.answered)
 
     @classmethod
     def unrecorded(
@@ -220,7 +228,13 @@ class Explorer:
     def judge(
         self, script: Script, recorded: Recorded, boot: int, since: int = 0
     ) -> CrashFailure | None:
-        """The first failure after at least `since` acknowledged words.
+        """The first of its `failures`."""
+        return next(self.failures(script, recorded, boot, since), None)
+
+    def failures(
+        self, script: Script, recorded: Recorded, boot: int, since: int = 0
+    ) -> Iterator[CrashFailure]:
+        """Those after at least `since` acknowledged words: the earliest and smallest first.
 
         `boot` counts the host crashes: 0 for a process kill, 2 for a crash within a recovery.
         """
@@ -239,12 +253,8 @@ class Explorer:
                 met = kills(recording, points, self.bounds, self.tally.partial)
             chosen = self._distinct(met, share)
             budget -= len(chosen)
-            if bad := self._judge_group(checker, chosen, recorded, acked, host_crash):
-                first = CrashFailure(
-                    script, recording, history, bad[0][0], acked, bad[0][1], host_crash
-                )
-                return replace(first, depth=depth, bad=bad)
-        return None
+            for bad, seen in self._judge_group(checker, chosen, recorded, acked, host_crash):
+                yield CrashFailure(script, recording, history, bad, acked, seen, host_crash, depth)
 
     def _distinct(self, met: Iterator[StateAt], share: int) -> list[StateAt]:
         """So many distinct crash states: all, or half of them the first ones and half a sample."""
@@ -269,7 +279,7 @@ class Explorer:
         recorded: Recorded,
         acked: int,
         host_crash: bool,
-    ) -> list[tuple[StateAt, Reading]]:
+    ) -> Iterator[tuple[StateAt, Reading]]:
         firsts: dict[tuple[object, ...], tuple[StateAt, Reading]] = {}
         before = checker.done
         by_state = iter(chosen)
@@ -279,18 +289,17 @@ class Explorer:
             self.tally.met += 1
             if outcome.error or not recorded.history.allows(outcome.view, acked, host_crash):
                 bad.append((met, outcome))
+                continue
             firsts.setdefault(
                 (outcome, met.crash_state.paths, _tails(met.crash_state)), (met, outcome)
             )
         self.tally.distinct += checker.done - before
-        if bad:
-            return sorted(bad, key=lambda it: _size(it[0].crash_state))
+        yield from sorted(bad, key=lambda it: _size(it[0].crash_state))
         for met, outcome in list(firsts.values())[: self.bounds.further_max]:
             self.tally.further += 1
             if problem := checker.further(met.crash_state, outcome.view):
-                return [(met, Reading(outcome.view, problem))]
+                yield met, Reading(outcome.view, problem)
         recorded.starts += [(met, acked) for met, _ in firsts.values()]
-        return []
 
     # --- depth 2 ------------------------------------------------------------------------------
 

@@ -43,7 +43,7 @@ from lychgate_conformance.blackbox.strace_attach import Attached, family
 from lychgate_conformance.crash.micro_ops import Recorder
 from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.protocol.host import HostPool, KillableHost
-from lychgate_conformance.verdict import Failed, Inconclusive, NotMeasured
+from lychgate_conformance.verdict import THROUGH, Failed, Inconclusive, NotMeasured
 
 OTHER = parse_words("2/open 2/dead:other 2/list 2/close")
 """What another process then does, while the first one idles."""
@@ -159,13 +159,21 @@ class FaultRunner:
         self.missed.append(fault.text)
         return None
 
+    def control(self, script: Script) -> Faulted:
+        """The same run without a fault."""
+        found = self._run(script, Fault("no call fails", (), 0))
+        assert found is not None, "there is no fault to be missed"
+        return found
+
     def _run(self, script: Script, fault: Fault) -> Faulted | None:
         session, injector = self._begin(script)
         with self._watched(session, injector, fault) as events:
             self._suffer(session, fault, injector)
             injector.disarm()
             session.go_on()
-        if fault.limit is None:
+        if fault.limit is None and not fault.strikes:
+            place: int | None = 0
+        elif fault.limit is None:
             place = injector.struck[0].place if injector.struck else None
         else:
             place = struck(events, fault, below(str(session.world)), session.host.output)
@@ -274,7 +282,7 @@ class FaultRunner:
             except Inconclusive as error:
                 self.explorer.left()  # Inconclusive all the same, when the case is out of time
                 text = f"{fault}: then another process waits for ever: {error}"
-                raise Failed(text) from error
+                raise Failed(text, f"hangs{THROUGH}{fault.cause}") from error
         if not self._can_close or session.answered[-1].reply is None:
             self._other.end()
             self._other = None

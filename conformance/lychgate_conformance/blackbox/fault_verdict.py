@@ -14,6 +14,7 @@ What is asked for, first to last:
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -24,7 +25,7 @@ from lychgate_conformance.blackbox.fault_runner import Faulted, Setup
 from lychgate_conformance.blackbox.script import Answered, ScriptHistory
 from lychgate_conformance.oracle.tasks import TooMany
 from lychgate_conformance.protocol.wire import Json
-from lychgate_conformance.verdict import Inconclusive
+from lychgate_conformance.verdict import THROUGH, Inconclusive, effect_of
 
 _NOT_THE_TASK = frozenset(("refused", "bad_option", "unsupported", "Refused", "ConfigError"))
 _LOCKED = frozenset(("lock_timeout", "locked", "DeadTasksLockTimeout"))
@@ -38,6 +39,17 @@ class FaultFailure:
     problem: str
     failure: CrashFailure | None = None
     """The crash state on which it shows, where it is one."""
+
+    @property
+    def effect(self) -> str:
+        return effect_of(self.problem)
+
+    @property
+    def signature(self) -> str:
+        """A store handles errors in one place, so the call does not tell such faults apart."""
+        if self.effect in ("dies", "keeps a lock", "misreports errors"):
+            return f"{self.effect} if a call fails"
+        return self.effect + THROUGH + self.faulted.fault.cause
 
     def __str__(self) -> str:
         answered = self.faulted.answered
@@ -69,22 +81,25 @@ def _said(error: Json) -> str:
     return f"raised {error['type']}: {error['text'][:120]} ({definite[error['definite']]})"
 
 
-def judge(explorer: Explorer, setup: Setup, found: Faulted) -> FaultFailure | None:
-    """The first thing that is wrong; None when all is well."""
+def failures(explorer: Explorer, setup: Setup, found: Faulted) -> Iterator[FaultFailure]:
+    """What is wrong with the run itself; if nothing is, with each of its crash states."""
     history = found.script.history(found.answered, explorer.target.claims, setup.states)
     try:
         if text := _live_problem(found, history):
-            return FaultFailure(found, text)
-        if (failure := _left(explorer, found, history)) is not None:
-            return FaultFailure(found, failure.outcome.error or problem(failure), failure)
+            yield FaultFailure(found, text)
+        elif (failure := _left(explorer, found, history)) is not None:
+            yield FaultFailure(found, problem(failure), failure)
+        elif found.recorded is not None:
+            since = min(found.struck, len(found.recorded.history.answered))
+            for it in explorer.failures(found.script, found.recorded, boot=1, since=since):
+                yield FaultFailure(found, f"and then the host crashes: {problem(it)}", it)
     except TooMany as error:
         raise Inconclusive(f"{found.fault}: {error}") from error
-    if found.recorded is not None:
-        since = min(found.struck, len(found.recorded.history.answered))
-        crashed = explorer.judge(found.script, found.recorded, boot=1, since=since)
-        if crashed is not None:
-            return FaultFailure(found, "and then the host crashes", crashed)
-    return None
+
+
+def judge(explorer: Explorer, setup: Setup, found: Faulted) -> FaultFailure | None:
+    """The first thing that is wrong; None when all is well."""
+    return next(failures(explorer, setup, found), None)
 
 
 def _live_problem(found: Faulted, history: ScriptHistory) -> str:

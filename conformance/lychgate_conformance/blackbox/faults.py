@@ -32,6 +32,7 @@ from lychgate_conformance.crash.micro_ops import SizeSet
 DESCRIPTORS = 3
 """The limit under which every open fails; waiting for three descriptors still works."""
 
+_SHORT = "a short write"
 _SYNCS = ("fsync", "fdatasync", "syncfs")
 WRITES = ("write", "writev", "pwrite64", "pwritev", "pwritev2")
 
@@ -90,6 +91,13 @@ class Fault:
 
     def __str__(self) -> str:
         return self.text
+
+    @property
+    def cause(self) -> str:
+        """What a store has to handle, whatever the file and the error."""
+        if self.limit is None:
+            return f"a failed {self.strikes[0].name}"
+        return {"EFBIG": "a failed write", "EMFILE": "a failed openat"}.get(self.error, _SHORT)
 
 
 def sites(events: Sequence[Event], about: About, stdout: str, verbs: Sequence[str]) -> list[Site]:

@@ -109,6 +109,10 @@ class Answered:
         """What it raised, None when it did not."""
         return None if self.reply is None else self.reply.get("error")
 
+    @property
+    def method(self) -> str:
+        return self.word.kind if self.call is None else self.call.method
+
     def operation(self) -> Operation | None:
         """What it means to the oracle; None for a sync."""
         match self.word.kind:

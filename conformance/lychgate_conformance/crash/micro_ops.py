@@ -215,7 +215,6 @@ class Recorder:
         self.log: list[MicroOp] = []
         self.writes: dict[int, WriteCall] = {}
         self.calls = 0
-        self._next = ROOT
         self._born: dict[str, int] = {}
         self.new_node(OpKind.DIR, "").links = 1
 
@@ -224,9 +223,8 @@ class Recorder:
     def new_node(self, kind: OpKind, name: str) -> Node:
         """An inode without a name."""
         count = self._born[name] = self._born.get(name, 0) + 1
-        node = Node(self._next, kind, f"{name}#{count}")
-        self.nodes[self._next] = node
-        self._next += 1
+        node = Node(ROOT + len(self.nodes), kind, f"{name}#{count}")
+        self.nodes[node.number] = node
         return node
 
     def place(self, parent: int, name: str, node: Node) -> None:

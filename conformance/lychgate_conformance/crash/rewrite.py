@@ -11,7 +11,7 @@ Rules of this file
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from lychgate_conformance.crash.file_states import apply_entry
@@ -19,6 +19,8 @@ from lychgate_conformance.crash.micro_ops import (
     ROOT,
     Ack,
     Change,
+    EntryAdd,
+    EntryDrop,
     EntryOp,
     OpKind,
     MicroOp,
@@ -63,6 +65,27 @@ def carry(disk: Recorder, log: Iterable[MicroOp]) -> None:
         elif isinstance(op, EntryOp):
             for parent in {op.parent, entry_of(op)[0]}:
                 apply_entry(op, parent, disk.nodes[parent].entries)
+
+
+def redo(disk: Recorder, last: MicroOp, source: Recorder, inodes: Mapping[int, int]) -> None:
+    """Make the call of `source` again that ends with this micro-op; `inodes` replaces files."""
+    if isinstance(last, Ack):
+        disk.ack(last.what)
+        return
+    inode = inodes.get(last.inode, last.inode)
+    if (write := source.writes.get(last.call)) is not None:
+        disk.write(inode, write.offset, write.data)
+    elif isinstance(last, SizeSet):
+        disk.truncate(inode, last.size)
+    elif isinstance(last, EntryAdd):
+        disk.link(last.parent, last.name, inode)
+    elif isinstance(last, EntryDrop):
+        disk.unlink(last.parent, last.name)
+    elif isinstance(last, Rename):
+        disk.rename(last.parent, last.name, last.to_parent, last.to_name)
+    else:
+        assert isinstance(last, Sync), "a run with a failed sync is not made again"
+        disk.sync(last.scope, inode)
 
 
 def calls(log: Sequence[MicroOp]) -> Iterator[tuple[int, int]]:

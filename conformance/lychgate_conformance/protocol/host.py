@@ -28,7 +28,7 @@ from lychgate_conformance.protocol.resolve import Factory
 from lychgate_conformance.protocol.server import BackendServer
 from lychgate_conformance.protocol.session import START_LIMIT_S, Command
 from lychgate_conformance.protocol.stdio import StdioHost
-from lychgate_conformance.protocol.wire import Json, dump_line
+from lychgate_conformance.protocol.wire import ASKED, Json, dump_line
 from lychgate_conformance.verdict import AdapterFault, BackendDied
 
 
@@ -52,6 +52,7 @@ class LocalHost:
         self._server = BackendServer(factory)
 
     def ask(self, request: Json, limit_s: float) -> Json:
+        ASKED.add(request["do"])
         return self._server.answer(request)
 
     def end(self) -> None:
@@ -118,6 +119,7 @@ class ProcessHost:
         return self.take(limit_s)
 
     def send(self, request: Json) -> None:
+        ASKED.add(request["do"])
         self._unanswered += 1
         self._pipes.write(dump_line(request))
 

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from lychgate_conformance.protocol.session import Command, Reply, Session
-from lychgate_conformance.protocol.wire import Json
+from lychgate_conformance.protocol.wire import ASKED, Json
 from lychgate_conformance.verdict import AdapterFault, BackendDied, CaseEnd, NotMeasured
 
 _NOBODY = "asked-once-by-the-suite"
@@ -77,12 +77,14 @@ class StdioHost:
         assert not self._sent, "a reply to an earlier request was not taken"
         verb: Callable[[Json, float], Json] | None = getattr(self, f"_do_{request['do']}", None)
         if verb is not None:
+            ASKED.add(request["do"])
             begun = time.monotonic_ns()
             return {"ok": verb(request, limit_s), "t": [begun, time.monotonic_ns()]}
         self.send(request)
         return self.take(limit_s)
 
     def send(self, request: Json) -> None:
+        ASKED.add(request["do"])
         self._sent.append(request)
         self.session.send(request["do"], **_fields(request))
         if request["do"] == "open":

@@ -23,6 +23,9 @@ from lychgate_conformance.adapters import python_adapter
 Json = Any
 """What `json` returns and takes; no static type says more about it."""
 
+ASKED: set[str] = set()
+"""The kinds of requests that this process has sent to backends since its current case began."""
+
 
 @dataclass(frozen=True, slots=True)
 class Strange:

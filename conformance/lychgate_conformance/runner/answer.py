@@ -3,17 +3,24 @@
     process kill: loses tasks · power cut: safe · races: hangs
 
 Every form of the report opens with this line. A fault shows in many cases, so that failures are
-grouped by their signature, and the shortest message of a group stands for it.
+grouped by their cause. The shortest message with the worst effect stands for its group.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from lychgate_conformance.runner.result import Result
-from lychgate_conformance.verdict import ANOTHER_FAULT, Verdict
+from lychgate_conformance.verdict import (
+    ANOTHER_FAULT,
+    EFFECTS,
+    NO_MISSING_CALL,
+    THROUGH,
+    Verdict,
+    effect_of,
+)
 
 GUARANTEES = {
     "calls": r"L0-",
@@ -24,17 +31,6 @@ GUARANTEES = {
     "races": r"L[15]-",
 }
 """What a user asks for: the cases that answer it. The first that fits a case counts."""
-
-_EFFECTS = {
-    "hangs": r"waits? for ever|does not end|within its time",
-    "cannot be opened afterwards": r"open(ed)?( and read it)? raised|cannot be opened",
-    "dies": r"process .*ended|died",
-    "loses tasks": r"\blost\b|\bmissing\b|not what was acknowledged",
-    "shows what is gone": r"came back|never added|too many|twice",
-    "raises errors": r"\braised\b",
-}
-"""What a failure means to a user: words of its first line."""
-_OTHERWISE = "wrong results"
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,38 +45,53 @@ class DistinctFault:
     case_ids: tuple[str, ...]
     """The case of the example comes first."""
 
+    @property
+    def cause(self) -> str:
+        return self.signature.partition(THROUGH)[2]
+
+    def explains(self, other: DistinctFault) -> bool:
+        """One cause may have several effects. Some cases see an effect and cannot name its cause,
+        such as kills at random moments."""
+        if self.guarantee != other.guarantee:
+            return False
+        if self.cause and not other.cause:
+            return self.effect == other.effect
+        if self.cause in ("", NO_MISSING_CALL):
+            return self.signature == other.signature
+        return self.cause == other.cause
+
     def __str__(self) -> str:
         ids = ", ".join(self.case_ids[:4])
         more = f" and {len(self.case_ids) - 4} more" if len(self.case_ids) > 4 else ""
         example = self.example.removeprefix("process kill: ").removeprefix("host crash: ")
-        return f"{self.guarantee}: {example} ({ids}{more})"
+        return f"{self.guarantee}: {self.signature if self.cause else example} ({ids}{more})"
 
 
 def guarantee_of(case_id: str) -> str:
     return next(name for name, pattern in GUARANTEES.items() if re.match(pattern, case_id))
 
 
-def effect_of(message: str) -> str:
-    """What a failure with this message means, in two or three words."""
-    first = message.partition("\n")[0]
-    return next((it for it, pattern in _EFFECTS.items() if re.search(pattern, first)), _OTHERWISE)
-
-
 def faults_of(results: Sequence[Result]) -> list[DistinctFault]:
     """The distinct faults behind the failures that count."""
-    groups: dict[tuple[str, str], dict[str, str]] = {}
-    for result in results:
+    examples = []
+    for result in sorted(results, key=lambda it: (len(it.message), it.case.id)):
         if result.counts_as is Verdict.FAIL:
             texts = result.message.split(ANOTHER_FAULT)
             for signature, text in zip(result.signature.split("\n"), texts, strict=False):
-                key = guarantee_of(result.case.id), signature
-                groups.setdefault(key, {})[result.case.id] = text
-    found = []
-    for (guarantee, signature), group in groups.items():
-        ids = tuple(sorted(group, key=lambda it: ("\ncure: " not in group[it], len(group[it]))))
-        first = group[ids[0]].partition("\n")[0]
-        found.append(DistinctFault(guarantee, effect_of(first), signature, first, ids))
-    return found
+                case_id, first = result.case.id, text.partition("\n")[0]
+                named = guarantee_of(case_id), effect_of(signature), signature
+                examples.append(DistinctFault(*named, first, (case_id,)))
+    groups: list[list[DistinctFault]] = []
+    for it in sorted(examples, key=lambda it: (not it.cause, [*EFFECTS].index(it.effect))):
+        if group := next((some for some in groups if any(one.explains(it) for one in some)), None):
+            group.append(it)
+        else:
+            groups.append([it])
+    found = [
+        replace(some[0], case_ids=tuple(dict.fromkeys(it.case_ids[0] for it in some)))
+        for some in groups
+    ]
+    return sorted(found, key=lambda it: ([*GUARANTEES].index(it.guarantee), min(it.case_ids)))
 
 
 def answers(found: Sequence[Result]) -> dict[str, str]:
@@ -95,7 +106,7 @@ def answers(found: Sequence[Result]) -> dict[str, str]:
 
 def _word(results: Sequence[Result]) -> str:
     if effects := {it.effect for it in faults_of(results)}:
-        return min(effects, key=[*_EFFECTS, _OTHERWISE].index)
+        return min(effects, key=[*EFFECTS].index)
     if any(it.known for it in results):
         return "known failures only"
     for verdict, word in (
@@ -105,9 +116,25 @@ def _word(results: Sequence[Result]) -> str:
     ):
         if verdict in {it.verdict for it in results}:
             return word
-    return "safe in what was tried" if any(it.partial for it in results) else "safe"
+    cut = any(it.partial or it.verdict is Verdict.SKIPPED for it in results)
+    return "safe in what was tried" if cut else "safe"
 
 
 def headline(results: Sequence[Result]) -> str:
     """The answer in one line; empty when nothing was tried."""
     return " · ".join(f"{name}: {word}" for name, word in answers(results).items())
+
+
+def unexercised(results: Sequence[Result]) -> list[str]:
+    """The capabilities that the backend offers, and that none of these cases has used."""
+    unused = [set(it.unused) for it in results]
+    return sorted(set.intersection(*unused)) if unused else []
+
+
+def opening_lines(results: Sequence[Result]) -> list[str]:
+    """The first lines of each form of the report: the answer, the faults, what was not tried."""
+    lines = [headline(results)]
+    lines += [f"fault {number}, {it}" for number, it in enumerate(faults_of(results), 1)]
+    if names := unexercised(results):
+        lines.append(f"offered and not exercised: {', '.join(names)}")
+    return lines

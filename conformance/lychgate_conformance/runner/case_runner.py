@@ -17,6 +17,7 @@ from lychgate_conformance.harness.context import CaseClock, Context
 from lychgate_conformance.harness.store import CallError
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.protocol.host import Host
+from lychgate_conformance.protocol.wire import ASKED
 from lychgate_conformance.runner.options import Options
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.verdict import (
@@ -30,6 +31,10 @@ from lychgate_conformance.verdict import (
 )
 
 _ELSEWHERE = "not claimed: uses_path"
+_CAPABILITIES = frozenset(
+    ("tick", "sync", "stats", "clock", "recover", "chdir", "parallel", "fork", "lifecycle")
+)
+"""Those that run code of the backend. The others only help the suite."""
 
 
 def _out_of_reach(case: Case) -> str:
@@ -69,7 +74,11 @@ class CaseRunner:
         if self._no_connection and case.level >= 2 and not claims.uses_path:
             return self.result(case, Verdict.NOT_CLAIMED, self._no_connection)
         begun = time.monotonic()
-        return replace(self._try(case, share_s), seconds=time.monotonic() - begun)
+        ASKED.clear()
+        result = self._try(case, share_s)
+        self.known_faults.update(result.signature.splitlines())
+        unused = tuple(it for it in result.unused if it not in ASKED)
+        return replace(result, seconds=time.monotonic() - begun, unused=unused)
 
     def _try(self, case: Case, share_s: float | None) -> Result:
         if self._host is None:
@@ -141,4 +150,5 @@ class CaseRunner:
         return Result(
             case, verdict, message, "", "", 0.0, ("lychgate", "conform", *words), expected,
             signature=signature, unmeasured_ok=options.unmeasured_ok,
+            unused=tuple(sorted(self.target.methods & _CAPABILITIES)),
         )  # fmt: skip

@@ -14,7 +14,7 @@ from lychgate_conformance import frame
 from lychgate_conformance.claims import as_mapping, as_word
 from lychgate_conformance.frame import text as _text
 from lychgate_conformance.harness.case import LEVELS
-from lychgate_conformance.runner.answer import faults_of, headline
+from lychgate_conformance.runner.answer import opening_lines
 from lychgate_conformance.runner.report import as_json, replay
 from lychgate_conformance.runner.result import Report, Result
 from lychgate_conformance.verdict import Verdict
@@ -70,9 +70,8 @@ def as_html(report: Report) -> str:
     title = f"Conformance of {report.backend}"
     body = [
         f"<h1>{_text(title)}</h1>",
+        *(f"<p>{_text(it)}</p>" for it in opening_lines(report.results)),
         f'<p class="{_tone(report)}"><strong>{_text(report.sentence)}.</strong></p>',
-        f"<p>{_text(headline(report.results))}</p>",
-        *(f"<p>Fault: {_text(str(it))}</p>" for it in faults_of(report.results)),
         *_notes(report),
         *_levels(report),
         *_cases(report),
@@ -143,6 +142,8 @@ def _row(result: Result) -> str:
     found = [f"<{tag}>{_text(result.message)}</{tag}>"] if result.message else []
     if result.known:
         found.append(f"<div>expected: {_text(result.expected)}</div>")
+    if result.partial:
+        found.append(f"<div>PARTIAL: {_text(result.partial)}</div>")
     if result.stderr:
         tail = _text(result.stderr[-2000:])
         found.append(f"<details><summary>standard error</summary><pre>{tail}</pre></details>")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from xml.etree import ElementTree as Tree
 
 from lychgate_conformance.harness.case import LEVELS
-from lychgate_conformance.runner.answer import headline
+from lychgate_conformance.runner.answer import opening_lines
 from lychgate_conformance.runner.report import replay
 from lychgate_conformance.runner.result import Report, Result
 
@@ -46,7 +46,9 @@ def _suite(name: str, results: list[Result], report: Report) -> Tree.Element:
     )
     properties = Tree.SubElement(suite, "properties")
     Tree.SubElement(properties, "property", name="seed", value=str(report.seed))
-    Tree.SubElement(properties, "property", name="answer", value=_clean(headline(report.results)))
+    for number, line in enumerate(opening_lines(report.results)):
+        key = f"answer-{number}" if number else "answer"
+        Tree.SubElement(properties, "property", name=key, value=_clean(line))
     for result, kind in zip(results, kinds, strict=True):
         case = Tree.SubElement(
             suite,

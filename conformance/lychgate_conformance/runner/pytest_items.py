@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -14,12 +16,12 @@ from lychgate_conformance.harness.target import Target, load_command, load_targe
 from lychgate_conformance.protocol.resolve import Factory
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.runner import report
-from lychgate_conformance.runner.answer import faults_of, headline
+from lychgate_conformance.runner.answer import opening_lines
 from lychgate_conformance.runner.case_runner import CaseRunner
 from lychgate_conformance.runner.known_failures import read_expected
 from lychgate_conformance.runner.options import Options, select
 from lychgate_conformance.runner.result import Result, stale
-from lychgate_conformance.verdict import ANOTHER_FAULT, AdapterFault, UsageError, Verdict
+from lychgate_conformance.verdict import AdapterFault, UsageError, Verdict
 
 _NODE = "lychgate"
 
@@ -46,7 +48,6 @@ class Items:
     def __init__(self) -> None:
         self._runners: dict[object, CaseRunner] = {}
         self._claims: dict[str, object] = {}
-        self._unmeasured_ok = False
 
     @pytest.hookimpl(tryfirst=True)  # before anybody selects by keyword
     def pytest_collection_modifyitems(
@@ -69,7 +70,6 @@ class Items:
                 self._claims |= parse_claim(claim)
         except UsageError as error:
             raise pytest.UsageError(str(error)) from error
-        self._unmeasured_ok = options.unmeasured_ok
         for case in cases:
             call = self._test_of(case, options)
             item = pytest.Function.from_parent(parent, name=case.id, callobj=call)
@@ -104,29 +104,16 @@ class Items:
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         """The answer of the whole run, and the passes of which a bound has left out a part."""
         reports = [it for some in terminalreporter.stats.values() for it in some]
-        results = [found for it in reports if (found := self._heard(it)) is not None]
+        calls = [it for it in reports if isinstance(it, pytest.TestReport) and it.when == "call"]
+        said = [str(value) for it in calls for name, value in it.user_properties if name == _NODE]
+        results = [report.result_from(json.loads(it)) for it in sorted(said)]
         if results:
             terminalreporter.section("lychgate")
-            terminalreporter.write_line(headline(results))
-            for fault in faults_of(results):
-                terminalreporter.write_line(f"fault, {fault}")
+            for line in opening_lines(results):
+                terminalreporter.write_line(line)
         for it in results:
             if it.partial and it.verdict is Verdict.PASS:
                 terminalreporter.write_line(f"PARTIAL {it.case.id}: {it.partial}")
-
-    def _heard(self, report: object) -> Result | None:
-        """The result that a test has told of, perhaps in another process; None if it is no case."""
-        if not isinstance(report, pytest.TestReport) or report.when != "call":
-            return None
-        said = {name: str(value) for name, value in report.user_properties}
-        case = {it.id: it for it in harness_case.all_cases()}.get(report.nodeid.partition("::")[2])
-        if case is None or "verdict" not in said:
-            return None
-        return Result(
-            case, Verdict(said["verdict"]), said["found"], "", "", 0.0, (), said.get("expected"),
-            partial=said.get("partial", ""), unmeasured_ok=self._unmeasured_ok,
-            signature=said.get("signature", ""),
-        )  # fmt: skip
 
     @pytest.hookimpl(trylast=True)
     def pytest_sessionfinish(self) -> None:
@@ -144,16 +131,10 @@ class CaseCollector(pytest.Collector):
 
 
 def _said(result: Result) -> dict[str, str]:
-    """What the summary needs of a result, as properties of its test."""
-    firsts = (it.partition("\n")[0] for it in result.message.split(ANOTHER_FAULT))
-    said = {"verdict": result.verdict.value, "found": ANOTHER_FAULT.join(firsts)}
-    if result.signature:
-        said["signature"] = result.signature
-    if result.partial:
-        said["partial"] = result.partial
-    if result.expected is not None:
-        said["expected"] = result.expected
-    return said
+    """A result as properties of its test. The summary, perhaps in another process, reads them."""
+    whole = report.result_json(replace(result, crash_state=None, stderr=""))
+    names = ("verdict", "signature", "partial", "expected")
+    return {**{name: whole[name] for name in names if whole[name]}, _NODE: json.dumps(whole)}
 
 
 def verdict(result: Result) -> None:

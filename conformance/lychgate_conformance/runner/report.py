@@ -11,13 +11,14 @@ from __future__ import annotations
 import platform
 import shlex
 import sys
+from collections.abc import Sequence
 from dataclasses import replace
 from importlib import metadata
 from typing import Any
 
 from lychgate_conformance.claims import as_mapping, as_word
-from lychgate_conformance.harness.case import LEVELS, all_cases, suite_digest
-from lychgate_conformance.runner.answer import answers, faults_of, headline
+from lychgate_conformance.harness.case import LEVELS, all_cases, case_of, suite_digest
+from lychgate_conformance.runner.answer import answers, faults_of, opening_lines, unexercised
 from lychgate_conformance.runner.result import Report, Result, verdict_word
 from lychgate_conformance.verdict import Verdict
 
@@ -54,32 +55,38 @@ def as_json(report: Report) -> dict[str, Any]:
         "complete": report.complete,
         "exit_code": int(report.exit_code),
         "verdict": verdict_word(report.exit_code),
-        "answer": answers(report.results),
-        "faults": [
-            {
-                "guarantee": it.guarantee,
-                "effect": it.effect,
-                "signature": it.signature,
-                "cases": list(it.case_ids),
-            }
-            for it in faults_of(report.results)
-        ],
+        **answer_json(report.results),
         "counts": {verdict.value: count for verdict, count in report.counts().items()},
         "executed": [it.case.id for it in report.results if it.verdict in EXECUTED],
-        "results": [_result_json(it) for it in report.results],
+        "results": [result_json(it) for it in report.results],
         "seconds": round(report.seconds, 3),
     }
+
+
+def answer_json(results: Sequence[Result]) -> dict[str, Any]:
+    """What `opening_lines` says, as plain values."""
+    faults = [
+        {
+            "guarantee": it.guarantee,
+            "effect": it.effect,
+            "signature": it.signature,
+            "cases": list(it.case_ids),
+        }
+        for it in faults_of(results)
+    ]
+    return {"answer": answers(results), "faults": faults, "unexercised": unexercised(results)}
 
 
 EXECUTED = (Verdict.PASS, Verdict.FAIL, Verdict.INCONCLUSIVE, Verdict.HARNESS_ERROR)
 
 
-def _result_json(result: Result) -> dict[str, Any]:
+def result_json(result: Result) -> dict[str, Any]:
     return {
         **result.case.as_json(),
         "verdict": result.verdict.value,
         "counts_as": result.counts_as.value,
         "partial": result.partial,
+        "unused": list(result.unused),
         "signature": result.signature,
         "message": result.message,
         "expected": result.expected,
@@ -88,6 +95,15 @@ def _result_json(result: Result) -> dict[str, Any]:
         "seconds": round(result.seconds, 4),
         **({"image": result.crash_state} if result.crash_state is not None else {}),
     }
+
+
+def result_from(said: Any) -> Result:
+    """A result of `result_json`, as far as the answer depends on it."""
+    return Result(
+        case_of(said["id"]), Verdict(said["verdict"]), said["message"], "", "", 0.0, (),
+        said["expected"], signature=said["signature"], partial=said["partial"],
+        unused=tuple(said.get("unused", ())),
+    )  # fmt: skip
 
 
 def _version() -> str:
@@ -100,12 +116,8 @@ def _version() -> str:
 def as_text(report: Report, debug: bool = False) -> str:
     """The report for a person: the answer, the distinct faults, one example of each, the rest in a
     table, the verdict last."""
-    faults = faults_of(report.results)
-    lines = [headline(report.results), ""]
-    if sum(len(it.case_ids) for it in faults) > 1:
-        lines += [*(f"fault {number}, {it}" for number, it in enumerate(faults, 1)), ""]
-    lines += _untried(report)
-    examples = {it.case_ids[0] for it in faults}
+    lines = [*opening_lines(report.results), "", *_untried(report)]
+    examples = {it.case_ids[0] for it in faults_of(report.results)}
     for result in report.results:
         if result.counts_as is Verdict.FAIL and result.case.id not in examples:
             lines += _trouble(replace(result, message=result.message.partition("\n")[0]), debug)
@@ -122,7 +134,6 @@ def as_text(report: Report, debug: bool = False) -> str:
     for it in report.understated:
         value = as_word(it.value)
         lines.append(f"It claims less than it does: {it.claim}={value} ({', '.join(it.case_ids)})")
-    lines += [f"It offers {it}, which no case tries." for it in report.unexercised]
     if not report.declared:
         lines.append("The backend declares no claims, so the plain contract applied.")
     lines.append(f"{report.sentence}; seed {report.seed}, {report.seconds:.1f} s")

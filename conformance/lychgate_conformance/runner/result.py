@@ -60,6 +60,8 @@ class Result:
     """What a bound has left out; empty when everything was looked at."""
     unmeasured_ok: bool = False
     """The user allows what is claimed and cannot be measured here."""
+    unused: tuple[str, ...] = ()
+    """Capabilities of the backend that this case has not used."""
 
     @property
     def counts_as(self) -> Verdict:
@@ -111,8 +113,6 @@ class Report:
     results: tuple[Result, ...]
     complete: bool
     seconds: float
-    unexercised: tuple[str, ...] = ()
-    """Capabilities that are offered, and that no case tries."""
 
     @property
     def exit_code(self) -> ExitCode:

@@ -144,7 +144,6 @@ def run(target: Target, options: Options, progress: Progress | None = None) -> R
         understated=understated,
         results=tuple(sorted(results, key=lambda it: it.case.id)),
         complete=complete,
-        unexercised=tuple(target.methods & {"lifecycle"}),
         seconds=time.monotonic() - begun,
     )
 

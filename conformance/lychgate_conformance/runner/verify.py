@@ -2,7 +2,8 @@
 
 A report is a file that anybody may edit, so nothing but its list of cases is believed; counts,
 executed ids, stale expectations, verdict and exit code follow from that list. What was to be run
-follows from the selection, if this is the suite that the report names.
+follows from the selection, and the answer and the faults follow from the cases, if this is the
+suite that the report names.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from typing import Any
 from lychgate_conformance.harness.case import all_cases, suite_digest
 from lychgate_conformance.protocol.schema import load
 from lychgate_conformance.runner.options import Options, select
-from lychgate_conformance.runner.report import EXECUTED
+from lychgate_conformance.runner.report import EXECUTED, answer_json, result_from
 from lychgate_conformance.runner.result import run_code, stale, verdict_word
 from lychgate_conformance.verdict import UsageError, Verdict, counts_as
 
@@ -48,10 +49,12 @@ def faults(report: Any) -> list[str]:
         "exit_code": int(code),
         "verdict": verdict_word(code),
     }
+    if same_suite(report) and known_ids().issuperset(dict(results)):
+        recomputed |= answer_json([result_from(it) for it in report["results"]])
     found = [
-        f"{name} is {report[name]!r}; its cases say {value!r}"
+        f"{name} is {report.get(name)!r}; its cases say {value!r}"
         for name, value in recomputed.items()
-        if report[name] != value
+        if report.get(name) != value
     ]
     ids = Counter(case_id for case_id, _ in results)
     found += [f"{case_id} stands {count} times" for case_id, count in ids.items() if count > 1]

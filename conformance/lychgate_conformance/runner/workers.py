@@ -62,8 +62,7 @@ class Parallel:
             text = f"the worker process ended with status {worker.end()}"
             return self._runner.result(worker.case, Verdict.HARNESS_ERROR, text)
         self._idle.append(self._busy.pop(ready))
-        if result.signature:
-            self._known_faults.add(result.signature)
+        self._known_faults.update(result.signature.splitlines())
         return result
 
     def end(self) -> None:

@@ -51,7 +51,7 @@ def run(args: argparse.Namespace) -> int:
         for what in wrong:
             print(f"wrong  {what}")
         if not same:
-            print("note   another version of the suite made it: missing cases cannot be seen")
+            print("note   another suite made it: missing cases and a wrong answer cannot be seen")
         backend, verdict = report["backend"]["name"], report["verdict"]
         stands = "stands" if not wrong else "does not stand"
         by = f", signed by {signer}" if signer else ""

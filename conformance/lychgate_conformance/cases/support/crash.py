@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
+from lychgate_conformance.blackbox.checker import Checker
 from lychgate_conformance.blackbox.crash_states import Bounds
-from lychgate_conformance.blackbox.cure import advice
+from lychgate_conformance.blackbox.cure import diagnose
 from lychgate_conformance.blackbox.delivery_script import KINDS, QueueScript
 from lychgate_conformance.blackbox.dialect import fitted, offered, parse_words, words_of
-from lychgate_conformance.blackbox.distinct import distinct_faults
-from lychgate_conformance.blackbox.explain import NOT_ACKNOWLEDGED, effect, explain, signature
+from lychgate_conformance.blackbox.explain import effect, explain
 from lychgate_conformance.blackbox.explorer import CrashFailure, Explorer
 from lychgate_conformance.blackbox.failed_state import evidence
 from lychgate_conformance.blackbox.kill_runner import Killed, KillRunner
@@ -20,10 +20,11 @@ from lychgate_conformance.blackbox.scope import unseen
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.blackbox.strace_adapter import need_strace
 from lychgate_conformance.blackbox.successor import crashes_after_kills
+from lychgate_conformance.cases.support.findings import findings
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.verdict import ANOTHER_FAULT, Failed, Inconclusive, NotMeasured
+from lychgate_conformance.verdict import ANOTHER_FAULT, Failed, Inconclusive, NotMeasured, effect_of
 
 BOUNDS = Bounds()
 KILLS_MAX = 60
@@ -99,7 +100,7 @@ def process_kills(context: Context, text: str, frequency: float = 0.0, small: bo
 
 def smallest(explorer: Explorer, failure: CrashFailure) -> CrashFailure:
     """The failure of a shorter script, where leaving words out still fails; a few are tried."""
-    if failure.depth > 1 or any(it.reply is None for it in failure.history.answered):
+    if not failure.is_repeatable:
         return failure
     explorer.bounds = _SHRUNK
     best = failure
@@ -136,10 +137,8 @@ def real_kills(context: Context, text: str, frequency: float = 0.0, small: bool 
         chosen: Sequence[int] = places
         if len(places) > KILLS_MAX:
             chosen = random.Random(context.rng.random()).sample(places, KILLS_MAX)
-        for place in chosen:
-            killed = killer.kill(script, place, explorer.checker(script, 0))
-            if killed is not None:
-                _judge(context, explorer, killed)
+        checker = explorer.checker(script, 0)
+        _judge(context, checker, (killer.kill(script, it, checker) for it in sorted(chosen)))
         text = f"{killer.happened} kills of {len(places)} places"
         context.notes.append(text)
         if len(chosen) < len(places):
@@ -152,31 +151,37 @@ def real_kills(context: Context, text: str, frequency: float = 0.0, small: bool 
         explorer.end()
 
 
-def _judge(context: Context, explorer: Explorer, killed: Killed) -> None:
-    checker = explorer.checker(killed.script, 0)
-    problem = killed.outcome.error
-    if not problem and not killed.history.allows(killed.outcome.view, killed.acked, False):
-        problem = NOT_ACKNOWLEDGED
-    problem = problem or checker.further(killed.left, killed.outcome.view)
-    if problem:
-        raise _found(context, explorer, killed.failure(problem))
+def _judge(context: Context, checker: Checker, kills: Iterable[Killed | None]) -> None:
+    """Kills in a row that have the same effect show one fault."""
+    before = ""
+    with findings(context) as found:
+        for it in filter(None, kills):
+            problem, view = it.outcome.error, it.outcome.view
+            if not problem and not it.history.allows(view, it.acked, False):
+                problem = it.history.difference(view, it.acked, False)
+            problem = problem or checker.further(it.left, view)
+            shows = problem and effect_of(problem)
+            if shows and shows != before:
+                if not found:
+                    _keep(context, checker, it.failure(problem))
+                signature = f"{shows} if it is killed in {it.history.answered[-1].method}"
+                found.setdefault(signature, explain(it.failure(problem)))
+            before = shows
 
 
 def _found(context: Context, explorer: Explorer, failure: CrashFailure) -> Failed:
-    """A failure as the end of a case, its crash state kept for the report."""
-    least, *others = distinct_faults(explorer, failure)
-    faults = "\n".join(map(signature, (least, *others)))
-    if effect(least) != effect(failure):  # else the smallest state: more file systems allow it
-        failure = least
-    cure = ""
-    if faults not in context.known_faults:
-        whole, failure = failure, smallest(explorer, failure)
-        cure = advice(explorer, whole if others else failure)
-    context.known_faults.add(faults)
-    boot = failure.depth if failure.host_crash else 0
-    frequency = failure.script.frequency
-    checker = explorer.checker(failure.script, boot)
-    if context.claims.uses_path:  # else there are no files to be kept
-        context.crash_state = evidence(failure.met.crash_state, checker, frequency, boot)
-    more = "".join(ANOTHER_FAULT + explain(it) for it in others)
-    return Failed(explain(failure) + more + cure, faults)
+    """All faults of the failure's recording, and their cure, as the end of a case."""
+    faults, cure = diagnose(explorer, failure)
+    first, *others = faults.values()
+    if not others and context.known_faults.isdisjoint(faults):
+        first = smallest(explorer, first)
+    _keep(context, explorer.checker(first.script, first.boot), first)
+    text = ANOTHER_FAULT.join(map(explain, (first, *others)))
+    return Failed(f"{text}\n{cure}".rstrip(), "\n".join(faults))
+
+
+def _keep(context: Context, checker: Checker, failure: CrashFailure) -> None:
+    """Keeps its crash state for the report, if the store has files."""
+    if context.claims.uses_path:
+        state = failure.met.crash_state
+        context.crash_state = evidence(state, checker, failure.script.frequency, failure.boot)

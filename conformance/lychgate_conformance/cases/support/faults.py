@@ -3,22 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
+from functools import cache, partial
 
 from lychgate_conformance.blackbox.crash_states import Bounds
-from lychgate_conformance.blackbox.dialect import offered
+from lychgate_conformance.blackbox.dialect import CHANGES, offered
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.fault_runner import FaultRunner, Setup, leave
-from lychgate_conformance.blackbox.fault_verdict import FaultFailure, judge
+from lychgate_conformance.blackbox.fault_verdict import FaultFailure, failures, judge
 from lychgate_conformance.blackbox.faults import Fault, Site, ordered
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.blackbox.scope import unseen
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.blackbox.strace_adapter import need_strace
 from lychgate_conformance.cases.support.crash import explorer_for, fitted_script, script_of
+from lychgate_conformance.cases.support.findings import findings
 from lychgate_conformance.crash.state import cached_state
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.verdict import Failed, Inconclusive, NotMeasured
+from lychgate_conformance.verdict import Failed, Inconclusive, NotClaimed, NotMeasured
 
 FAULTS_MAX = 32
 """Faults of one case that a verdict needs, where there are so many. With a budget (`--budget`) as
@@ -35,7 +38,7 @@ def faults(
     context: Context, text: str, choose: Choose, frequency: float = 0.0, before: str = "",
     host_crash: bool = False, other: bool = False, small: bool = False,
 ) -> None:  # fmt: skip
-    """Try the faults of a script, the most telling ones first; Failed by the first that breaks
+    """Try the faults of a script, the most telling ones first; Failed with all that break
     a promise. `before` is done by an earlier process, without a fault; `other`: another one goes
     on after the fault."""
     need_strace()
@@ -51,14 +54,24 @@ def faults(
         plan = ordered(choose(sites, recording), context.rng.randrange(1 << 30))
         if not plan and not context.claims.uses_path:
             raise unseen(context.claims, script.words[0].kind, lazy=True)
+        if not plan and CHANGES.isdisjoint(it.kind for it in script.words):
+            raise NotClaimed("not claimed: the backend has no such method, or it reads no file")
         needed = min(len(plan), FAULTS_MAX // 2 if host_crash else FAULTS_MAX)
         tried = 0
-        for tried, fault in enumerate(plan, 1):
-            found = faulter.run(script, fault)
-            if found is not None and (broken := judge(explorer, setup, found)) is not None:
-                raise Failed(str(smallest(faulter, script, choose, broken)))
-            if tried >= needed and not context.clock.has_share():
-                break
+        control = cache(partial(_without_fault, faulter, script))
+        with findings(context) as found:
+            for tried, fault in enumerate(plan, 1):
+                run = faulter.run(script, fault)
+                if run is not None and (broken := judge(explorer, setup, run)) is not None:
+                    if (anyway := control().get(broken.effect)) is not None:
+                        if (signature := f"{anyway.effect} even if no call fails") not in found:
+                            found[signature] = str(anyway)
+                    elif broken.signature not in found:
+                        if broken.signature not in context.known_faults:
+                            broken = smallest(faulter, script, choose, broken)
+                        found[broken.signature] = str(broken)
+                if tried >= needed and not context.clock.has_share():
+                    break
         context.notes.append(_tally(faulter, len(plan)))
         if tried < len(plan):
             context.partial.append(f"{tried} of {len(plan)} faults were tried")
@@ -70,6 +83,18 @@ def faults(
         if faulter is not None:
             faulter.end()
         explorer.end()
+
+
+def _without_fault(faulter: FaultRunner, script: Script) -> dict[str, FaultFailure]:
+    """The effects that show even if no call fails. No failed call is blamed for them."""
+    found: dict[str, FaultFailure] = {}
+    explorer = faulter.explorer
+    explorer.bounds = replace(BOUNDS, states_max=10 * BOUNDS.states_max)  # it stands for all runs
+    with suppress(Inconclusive, NotMeasured):  # what was found stands without it
+        for it in failures(explorer, faulter.setup, faulter.control(script)):
+            found.setdefault(it.effect, it)
+    explorer.bounds = BOUNDS
+    return found
 
 
 def smallest(
@@ -99,7 +124,7 @@ def _alike(
         for fault in (it for it in found if it.kind == kind and it.word == last):
             run = faulter.run(script, fault)
             again = judge(faulter.explorer, faulter.setup, run) if run is not None else None
-            if again is not None:
+            if again is not None and again.signature == broken.signature:
                 return again
     except (Failed, Inconclusive, NotMeasured):  # what was found stands without it
         pass

@@ -6,15 +6,23 @@ import itertools
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from lychgate_conformance.blackbox.dialect import SILENT, lacking, offered, parse_words
+from lychgate_conformance.blackbox.dialect import SILENT, call_of, lacking, offered, parse_words
 from lychgate_conformance.blackbox.explain import crash_state_lines
 from lychgate_conformance.blackbox.pause import ANSWER
 from lychgate_conformance.blackbox.schedule import Played, Schedule
 from lychgate_conformance.blackbox.schedule_runner import ScheduleRunner
 from lychgate_conformance.blackbox.scope import unseen
+from lychgate_conformance.cases.support.findings import findings
 from lychgate_conformance.harness.case import BATCH_S
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.verdict import Failed, Inconclusive, NotClaimed, NotMeasured
+from lychgate_conformance.verdict import (
+    THROUGH,
+    Failed,
+    Inconclusive,
+    NotClaimed,
+    NotMeasured,
+    effect_of,
+)
 
 PLACES_MAX = 24
 """Stops of one word that are tried with each thing that others do: a seeded choice where there are
@@ -88,7 +96,7 @@ def _plans(
     """Every schedule of a case, the early stops first."""
     counted = runner.play(replace(first, killed=False))
     if counted.problem:
-        raise Failed(explanation(counted))
+        raise Failed(explanation(counted), f"{effect_of(counted.problem)} even without a pause")
     if not counted.stops:
         raise NotMeasured(f"the answer to {first.word} was not seen to be written")
     places = counted.stops[0].number
@@ -116,17 +124,29 @@ def _plans(
 def _play(
     runner: ScheduleRunner, plans: Iterable[Schedule], tally: _Tally, context: Context
 ) -> None:
-    for plan in plans:
-        played = runner.play(plan)
-        tally.waited += played.waited
-        if played.problem:
-            found = smallest(runner, played)
-            context.replay = ("--schedule", str(_without_answer(found.schedule)))
-            raise Failed(explanation(found))
-        if played.happened:
-            tally.played += 1
-        else:
-            tally.missed += 1
+    with findings(context) as found:
+        for plan in plans:
+            played = runner.play(plan)
+            tally.waited += played.waited
+            tally.played += played.happened
+            tally.missed += not played.happened
+            if not played.problem or (signature := _signature(played)) in found:
+                continue
+            hangs = effect_of(played.problem) == "hangs"  # each further hang costs a time-out
+            if not hangs and signature not in context.known_faults:
+                played = smallest(runner, played)
+            context.replay = context.replay or ("--schedule", str(_without_answer(played.schedule)))
+            found[signature] = explanation(played)
+            if hangs:
+                return
+
+
+def _signature(played: Played) -> str:
+    """The effect, and the method that is not safe while others work; empty for a good run."""
+    word = played.schedule.word
+    method = "open" if word.kind == "open" else call_of(word, 0, 1).method
+    how = "kill" if played.schedule.killed else "pause"
+    return played.problem and f"{effect_of(played.problem)}{THROUGH}a {how} in {method}"
 
 
 def smallest(runner: ScheduleRunner, played: Played) -> Played:
@@ -139,7 +159,7 @@ def smallest(runner: ScheduleRunner, played: Played) -> Played:
         stops, during = (*schedule.stops, ANSWER), (*schedule.during, ())
         schedule = replace(schedule, stops=stops, during=during)
     again = runner.play(schedule, fresh=True)
-    best = again if again.problem else played
+    best = again if _signature(again) == _signature(played) else played
     for place in reversed(range(len(best.schedule.before))):
         before = best.schedule.before
         if before[place].kind == "open":
@@ -147,7 +167,7 @@ def smallest(runner: ScheduleRunner, played: Played) -> Played:
         shorter = replace(best.schedule, before=(*before[:place], *before[place + 1 :]))
         for near in _near(shorter):
             tried = runner.play(near)
-            if tried.problem:
+            if _signature(tried) == _signature(played):
                 best = tried
                 break
     return best

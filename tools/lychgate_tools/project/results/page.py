@@ -16,12 +16,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, replace
 from itertools import groupby
 from pathlib import Path
+from textwrap import indent
 from typing import Any
 
 from lychgate_conformance.adapters.third_party import Peer, all_stores, spec
 from lychgate_conformance.harness.case import LEVELS, suite_digest
 from lychgate_conformance.mutants import every_mutant
-from lychgate_conformance.runner.answer import effect_of
+from lychgate_conformance.verdict import effect_of
 from lychgate_tools.operate.doctor.mounts import mount_of
 from lychgate_tools.project.results.mutants import HEADERS, Score, control_rows
 from lychgate_tools.project.results.stores import CASES, SEED, ListedStore, Observation, store_named
@@ -47,6 +48,7 @@ _READING = f"""- "Safe" means that a few cases found nothing. It is no proof.
 - The suite calls each package through an [adapter]({_MAPPINGS}). A fault may lie in the adapter.
 - A power cut *may* leave what is shown, because the [model](crash-handbook.md) of any POSIX file
   system, `portable`, allows it. How likely it is depends on the file system.
+- To add your package, submit its adapter and a [signed report](backends.md#in-your-own-tests).
 """
 _FINDINGS = """## Findings
 
@@ -225,6 +227,8 @@ def _fate(held: ListedStore, question: str) -> str:
         anchor = re.sub(r"[^\w\- ]", "", _peer(held).name.lower()).replace(" ", "-")
         link = f"[{effect_of(worst[0].what)}](#{anchor})"
         return f"**{link}**" if worst[1] else f"{link} (not promised)"
+    if any(it.case_id.startswith(QUESTIONS[question]) for it in (*held.observations, *held.beyond)):
+        return "no verdict"
     level = QUESTIONS[question][-1][1]
     if held.counts[level]["passed"]:
         return "safe"
@@ -246,7 +250,9 @@ def _findings(held: ListedStore) -> Iterator[str]:
                 f"{_escaped(it.what)}.{f' Models that allow it: {models}.' if models else ''}"
                 f"<br>`{it.replay}`"
             )
-    for it in held.observations:
+            if it.crash:
+                yield indent(f"\n```text\n{it.crash}\n```\n", "  ")
+    for it in (*held.observations, *held.beyond):
         if it.verdict != "fail":
             yield f"- {it.case_id}, {_setting(held)}: {it.verdict}: {_escaped(it.what)}"
 
