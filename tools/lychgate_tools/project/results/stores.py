@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from lychgate_conformance import Options, Report, Target, Verdict, load_target, run
@@ -18,6 +19,7 @@ from lychgate_conformance.adapters.third_party.mapping_adapter import DURABLE
 from lychgate_conformance.claims import STORE, as_mapping
 from lychgate_conformance.harness.case import LEVELS, all_cases
 from lychgate_conformance.runner.result import Result
+from lychgate_conformance.verdict import ANOTHER_FAULT
 
 SEED = 0
 CASES = (
@@ -29,8 +31,6 @@ BEYOND = tuple(it for it in CASES if it.startswith("L3-"))
 """What is looked at where it is not claimed."""
 FEW = ("L0-ADD-001", "L0-DEAD-001", "L1-OPEN-003")
 """What is run where a store differs from another one in durability only, besides `BEYOND`."""
-STORE_BUDGET_S = 600.0
-"""Each of the two runs of a store begins no case after so long."""
 
 COUNTED = {
     "passed": (Verdict.PASS,),
@@ -55,6 +55,8 @@ class Observation:
     where: str
     """The models of file systems on which it may happen; empty below level 3."""
     replay: str
+    crash: str = ""
+    """The files that were left, the first calls that were lost, and the cure."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,12 +87,7 @@ def hold(name: str) -> ListedStore:
         return ListedStore(name, None, "", {}, (), (), -1)
     chosen = tuple(it.id for it in all_cases() if _is_chosen(it.id, store))
     target = load_target(name)
-    report = _run(
-        target,
-        Options(
-            case_ids=chosen, skip=_skipped(store, chosen), seed=SEED, budget_s=STORE_BUDGET_S
-        ),
-    )
+    report = _run(target, Options(case_ids=chosen, skip=_skipped(store, chosen), seed=SEED))
     beyond = _beyond(name, store) if not target.claims.survives_host_crash else None
     return ListedStore(
         name,
@@ -120,7 +117,6 @@ def _beyond(name: str, store: type[MappedStore]) -> Report:
         seed=SEED,
         replay_options=tuple(words),
         fail_fast=True,
-        budget_s=STORE_BUDGET_S,
     )
     return _run(load_target(name, DURABLE), options)
 
@@ -178,10 +174,21 @@ def _observation(result: Result) -> Observation:
         _lasting("; ".join(history)),
         hit[0] if hit else "",
         shlex.join(result.replay),
+        _lasting("\n".join(_crash(lines))),
     )
 
 
 _WHAT_MAX = 240
+_LINES_MAX = 4
+
+
+def _crash(lines: list[str]) -> Iterator[str]:
+    """Of the first fault in a message, without the contents of files."""
+    own = "\n".join(lines).partition(ANOTHER_FAULT)[0]
+    for head, body in re.findall(r"^(crash state|lost with the crash).*((?:\n  .*)+)", own, re.M):
+        found = re.findall(r"^  \S.*[^/\n]$", body, re.M) or ["  no file"]
+        yield from (f"{head}:", *found[:_LINES_MAX], *(["  …"] if found[_LINES_MAX:] else []))
+    yield from (it.replace(", and ", ",\n  and ") for it in lines if it.startswith("cure: "))
 
 
 def _lasting(text: str) -> str:
