@@ -1,5 +1,6 @@
 """Small key-value stores whose faults are known, and are not those of the suite's mutants."""
 
+import mmap
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -133,3 +134,14 @@ class SharedName(TwoRenames):
         """A second fault: it writes the other keys again, with the values that it has read."""
         for name, value in {**{it: self.get(it) for it in self.list()}, key: text}.items():
             super().put(name, value)
+
+
+class MapsItsLock(Spool):
+    """No fault: like LMDB, it maps a file that it creates anew."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(path)
+        with (self.home / "readers").open("w+b") as file:
+            file.truncate(8)
+            with mmap.mmap(file.fileno(), 8) as memory:
+                memory[0] = 1

@@ -89,3 +89,9 @@ def test_schedules_go_on_behind_the_first_fault() -> None:
 
 def test_a_store_without_dead_tasks_does_not_claim_to_list_them() -> None:
     assert results("Spool", "L4-DEAD-003")[0].verdict.value == "not claimed"
+
+
+@pytest.mark.parametrize(("rebuilds", "verdict"), [("", "NOT MEASURED"), ("readers", "pass")])
+def test_files_that_a_store_rebuilds_can_be_named(rebuilds: str, verdict: str) -> None:
+    target = load_target("faulty_store:MapsItsLock", {"rebuilds": rebuilds})
+    assert run(target, Options(case_ids=("L3-WAL-001",))).results[0].verdict.value == verdict

@@ -7,12 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from conformance.languages import LANGUAGES, adapter, python_adapter
+from conformance.languages import LANGUAGES, STORE, adapter, python_adapter
 from lychgate_conformance import Options, Report, Verdict, all_cases, load_target, run
 from lychgate_conformance.adapters import HOME
 from lychgate_conformance.cases.support import faults
 from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.protocol.session import Command
+from lychgate_conformance.runner.smoke import smoke
 
 QUIET = (Verdict.PASS, Verdict.NOT_CLAIMED)
 SLOW = (
@@ -130,3 +131,9 @@ def test_example_in_python_bears_a_failed_fsync() -> None:
     """F2: also that of the directory above, in an earlier attempt to open the store."""
     target = load_target("lychgate_conformance.adapters.sqlite_store:Rollback")
     assert trouble(run(target, Options(case_ids=("L4-SYNC-002",)))) == []
+
+
+def test_smoke_leaves_out_what_is_not_claimed() -> None:
+    found = smoke(python_adapter(STORE, "survives_restart=no")).outcomes
+    others = {it.check: it.verdict for it in found if it.verdict != "ok"}
+    assert others == {"restarts": "left out", "crash-check": "left out"}

@@ -33,6 +33,11 @@ def test_cases_end_the_same_whatever_runs_beside_them() -> None:
     assert ended[0] == ended[1] and beside.exit_code == 1
 
 
+def test_fail_fast_begins_no_case_after_a_failure() -> None:
+    report = run(load_target(FIRST_WINS), Options(case_ids=CASES[:3], fail_fast=True))
+    assert [it.untried for it in report.results] == [False, False, True] and report.exit_code == 1
+
+
 def test_a_worker_that_dies_takes_one_case_with_it() -> None:
     target, options = load_target(FIRST_WINS), Options()
     cases = {it.id: it for it in all_cases()}

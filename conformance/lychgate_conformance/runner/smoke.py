@@ -132,7 +132,7 @@ def _refusals(adapter: AdapterUnderTest) -> None:
     adapter.stores()
     before = adapter.pending()
     for task, task_id in (({"$": "opaque"}, None), ("t", "\ud83d"), ("t", "x" * 100_000)):
-        reply = adapter.add(task, task_id)
+        reply = adapter.add(task, task_id if adapter.claims.caller_ids else None)
         after = adapter.pending()
         if reply.error is None:
             adapter.ask("remove_task", store=1, task_id=reply.ok)
@@ -167,16 +167,17 @@ def _optional(adapter: AdapterUnderTest) -> None:
 def _restarts(adapter: AdapterUnderTest) -> None:
     """The end of the input is the end of the process, and what was acknowledged is kept."""
     adapter.stores()
+    adapter.persists()
     reply = adapter.add("kept")
     expect(reply.error is None, f"add_task was rejected: {reply.error}")
-    wanted = {reply.ok: "kept"} if adapter.claims.survives_restart else {}
     adapter.start_again()
     adapter.open()
     found = adapter.pending()
-    expect(wanted.items() <= found.items(), "a task that was acknowledged is lost in a restart")
+    expect(found.get(reply.ok) == "kept", "a task that was acknowledged is lost in a restart")
 
 
 def _crash_check(adapter: AdapterUnderTest) -> None:
+    adapter.persists()
     wanted = adapter.pending()
     found = {it["task_id"]: it["task"] for it in adapter.crash_check()["pending"]}
     expect_equal("what crash_check sees", found, wanted)

@@ -57,6 +57,11 @@ class AdapterUnderTest:
         if not self.claims.stores:
             raise NotMeasured("the backend claims to store nothing")
 
+    def persists(self) -> None:
+        """NotMeasured for a backend that need not keep anything in a restart."""
+        if not self.claims.survives_restart:
+            raise NotMeasured("not claimed: survives_restart")
+
     def reply(self, verb: str, **fields: Json) -> Reply:
         return self.session.ask(verb, self.limit_s, **fields)
 

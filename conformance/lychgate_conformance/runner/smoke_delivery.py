@@ -49,15 +49,16 @@ def refusals(adapter: AdapterUnderTest) -> None:
 
 def restarts(adapter: AdapterUnderTest) -> None:
     """The end of the input is the end of the process, and what was acknowledged is kept."""
+    adapter.persists()
     seq = _put(adapter)
     adapter.start_again()
     adapter.open()
     found = [it["seq"] for it in adapter.ask("items", store=1)]
-    kept = seq in found or not adapter.claims.survives_restart
-    expect(kept, "an item that was acknowledged is lost in a restart")
+    expect(seq in found, "an item that was acknowledged is lost in a restart")
 
 
 def crash_check(adapter: AdapterUnderTest) -> None:
+    adapter.persists()
     wanted = adapter.ask("items", store=1)
     expect_equal("what crash_check sees", adapter.crash_check().get("items"), wanted)
 
