@@ -74,7 +74,7 @@ def test_a_missing_peer_is_not_a_pass(
 ) -> None:
     """D14: without the peers the bench says how to install them, with the code of not measured."""
 
-    def missing(path: Path) -> Callable[[], object]:
+    def missing(path: Path, durable: bool) -> Callable[[], object]:
         raise peers.PeerMissing("no module")
 
     monkeypatch.setattr(peers, "PEERS", {"huey": ("enqueue", missing)})
@@ -100,11 +100,15 @@ def test_missing_peers_of_the_sql_backend(
 
 
 def test_peers_take_part(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """D14: a peer is measured beside both durable calls of the engine."""
-    monkeypatch.setattr(peers, "PEERS", {"other": ("put", lambda path: path.exists)})
+    """D14: a peer is measured next to the call of the engine that is like it."""
+    monkeypatch.setattr(peers, "PEERS", {"other": ("put", lambda path, durable: path.exists)})
     plan = Plan(tmp_path, 100, 1, lambda text: None)
     found = peers.peers(plan)
-    assert [result.what for result in found] == ["add_dead_task", "add_task, fsync_frequency=0"]
+    assert {it.what: it.reference.rpartition(", ")[2] for it in found} == {
+        "add_task": "default settings",
+        "add_task, fsync_frequency=0": "durable",
+        "add_dead_task": "durable",
+    }
 
 
 @pytest.mark.parametrize(

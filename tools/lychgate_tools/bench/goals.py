@@ -98,7 +98,7 @@ def _next_to_peers(plan: Plan, base: Path, callers: int, goal: float | None) -> 
         puts: dict[str, Callable[[], object]] = {"lychgate": lambda: disk.add_task(TASK)}
         for name, (_, make) in PEERS.items():
             (base / name).mkdir()
-            puts[name] = make(base / name)
+            puts[name] = make(base / name, True)
 
         def side(name: str) -> float:
             seconds.setdefault(name, []).append(together(puts[name], callers, plan.count)[0])
@@ -139,10 +139,10 @@ def _large_stores(plan: Plan, base: Path) -> Iterator[Figure]:
     plan.note(f"finding one of {plan.size:,} dead tasks")
     write_dead(base / "find", plan.size)
     with Disk(base / "find") as disk:
-        find = timed(lambda: disk.find_dead_task(task_id(plan.size // 2)))
-        seconds = statistics.median(find() for _ in range(_rounds(plan)))
-    yield Figure(f"find_dead_task, {plan.size:,} dead tasks", seconds, "0.1 s", 0.1,
-                 seconds / 0.1, goal=1.0)  # fmt: skip
+        for where, number in (("in the middle", plan.size // 2), ("absent", plan.size)):
+            find = timed(partial(disk.find_dead_task, task_id(number)))
+            times = compare(find, lambda: 0.1, _rounds(plan))
+            yield times.row(f"find_dead_task among {plan.size:,}, {where}", "0.1 s", goal=1.0)
     many, few = max(2, plan.size * 64 // 1000), max(1, plan.size * 4 // 1000)
     plan.note(f"retrying {many:,} dead tasks")
     rounds = _rounds(plan, _BIG_ROUNDS)

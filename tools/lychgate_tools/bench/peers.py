@@ -1,7 +1,6 @@
-"""Other Python queues next to the engine: every put of both is fsynced (bench `peers`).
+"""Other Python queues next to the engine, with default settings and durable (bench `peers`).
 
-The peers are an optional extra. Each is set up as its own documentation has it, but for the setting
-that makes a commit durable where that is not the default:
+The peers are an optional extra. These settings make each of their puts durable:
 
     persist-queue  FIFOSQLiteQueue(auto_commit=True): WAL journal, SQLite's own synchronous=FULL
     litequeue      LiteQueue; its PRAGMA synchronous=NORMAL is set to FULL
@@ -14,10 +13,11 @@ import importlib
 import json
 from collections.abc import Callable
 from pathlib import Path
+from tempfile import mkdtemp
 from typing import Any
 
 from lychgate import Disk
-from lychgate_tools.bench.measure import Figure, Side, compare, timed, version_of
+from lychgate_tools.bench.measure import Figure, compare, timed, version_of
 from lychgate_tools.bench.store import PREFIX, TASK, Plan, dead_adder, scratch
 
 INSTALL = 'not installed: pip install "lychgate[bench]"'
@@ -34,27 +34,27 @@ def _import(module: str) -> Any:  # the peers have no types
         raise PeerMissing(str(error)) from error
 
 
-def _persist_queue(path: Path) -> Callable[[], object]:
+def _persist_queue(path: Path, durable: bool) -> Callable[[], object]:
     queue = _import("persistqueue").FIFOSQLiteQueue(
         str(path), auto_commit=True, multithreading=True
     )
     return lambda: queue.put(TASK)
 
 
-def _litequeue(path: Path) -> Callable[[], object]:
+def _litequeue(path: Path, durable: bool) -> Callable[[], object]:
     queue = _import("litequeue").LiteQueue(str(path / "queue.sqlite3"))
-    queue.conn.execute("PRAGMA synchronous = FULL")
+    if durable:
+        queue.conn.execute("PRAGMA synchronous = FULL")
     return lambda: queue.put(json.dumps(TASK))
 
 
-def _huey(path: Path) -> Callable[[], object]:
-    storage = _import("huey.storage").SqliteStorage(
-        filename=str(path / "queue.sqlite3"), fsync=True
-    )
+def _huey(path: Path, durable: bool) -> Callable[[], object]:
+    options = {"fsync": True} if durable else {}
+    storage = _import("huey.storage").SqliteStorage(filename=str(path / "queue.sqlite3"), **options)
     return lambda: storage.enqueue(json.dumps(TASK).encode())
 
 
-PEERS: dict[str, tuple[str, Callable[[Path], Callable[[], object]]]] = {
+PEERS: dict[str, tuple[str, Callable[[Path, bool], Callable[[], object]]]] = {
     "persist-queue": ("put", _persist_queue),
     "litequeue": ("put", _litequeue),
     "huey": ("enqueue", _huey),
@@ -91,28 +91,27 @@ def run_litequeue(path: Path, work: Callable[[], object], count: int) -> Callabl
 
 
 def peers(plan: Plan) -> list[Figure]:
-    """The engine's durable calls next to those of the peers; PeerMissing when none is there."""
+    """The engine's calls next to those of the peers; PeerMissing when none is there."""
     results: list[Figure] = []
     missing: list[str] = []
     with scratch(plan, "peers") as base:
-        with Disk(base / "own") as dead, Disk(base / "each", PREFIX, 0) as each:
-            add_dead: Side = timed(dead_adder(dead))
-            add_task: Side = timed(lambda: each.add_task(TASK))
+        with Disk(base / "own") as usual, Disk(base / "each", PREFIX, 0) as each:
+            calls: dict[str, tuple[Callable[[], object], bool]] = {
+                "add_task": (lambda: usual.add_task(TASK), False),
+                "add_task, fsync_frequency=0": (lambda: each.add_task(TASK), True),
+                "add_dead_task": (dead_adder(usual), True),
+            }
             for name, (verb, make) in PEERS.items():
                 plan.note(f"next to {name}")
-                place = base / name
-                place.mkdir()
-                try:
-                    put = timed(make(place))
-                except PeerMissing:
-                    missing.append(name)
-                    continue
-                label = f"{name} {version_of(name)} {verb}, durable"
-                for what, side in (
-                    ("add_dead_task", add_dead),
-                    ("add_task, fsync_frequency=0", add_task),
-                ):
-                    times = compare(side, put, plan.rounds, plan.each)
+                for what, (call, durable) in calls.items():
+                    try:
+                        put = make(Path(mkdtemp(dir=base)), durable)
+                    except PeerMissing:
+                        missing.append(name)
+                        break
+                    setting = "durable" if durable else "default settings"
+                    times = compare(timed(call), timed(put), plan.rounds, plan.each)
+                    label = f"{name} {version_of(name)} {verb}, {setting}"
                     results.append(times.row(what, label, goal=1.0))
     if not results:
         raise PeerMissing(INSTALL)
