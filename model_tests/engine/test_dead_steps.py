@@ -7,12 +7,14 @@ import stat
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 from engine.faults import Fault, Store
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from lychgate import Disk
 from lychgate.core.driver import Execution
 from lychgate.core.lock import clean_mark
 from lychgate.core.op import Op
@@ -320,6 +322,32 @@ def test_a_big_store_is_copied_in_pieces(
     assert store.remove_dead("t3", "t19", "t0") == 3
     assert store.trace.count("ReadLive") > 20
     assert store.dead() == [f"t{n}" for n in range(20) if n not in (0, 3, 19)]
+
+
+def test_a_search_from_the_end_finds_each_line_once_whatever_the_chunks(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """D16, D26: not a damaged line, a torn one, or one that is glued to a fragment."""
+    wanted = [b"id", b"id" + b"x" * 70, b"idid 12345678:id"]
+    others = b"\n\0" + seal(b"id glued") + b"00000000:id damaged\n" + seal(b"no id")
+    with Disk(tmp_path) as disk:
+        data = others.join(map(seal, wanted)) + seal(b"id torn")[:-1]
+        (tmp_path / "deferred-dead_tasks-0").write_bytes(data)
+        for size in range(1, len(data)):
+            monkeypatch.setattr(dead_tasks, "CHUNK_BYTES", size)
+            visit = mock.Mock(return_value=True)
+            disk._run(disk._programs._dead.scan(visit, start=b"id"))
+            assert [call.args[0] for call in visit.call_args_list] == wanted[::-1], size
+
+
+def test_a_recent_dead_task_is_found_with_one_read(tmp_path: Path) -> None:
+    """D26: however large the store is."""
+    steps: list[str] = []
+    with Disk(tmp_path, observe=lambda op, *_: steps.append(op.action)) as disk:
+        disk.add_dead_task("a", "x" * 3 * dead_tasks.CHUNK_BYTES, "", "", 1)
+        disk.add_dead_task("a", None, "", "", 2)
+        found = disk.find_dead_task("a")
+    assert found is not None and found.attempts == 2 and steps.count("ReadLive") == 1
 
 
 # --- files --------------------------------------------------------------------------------------

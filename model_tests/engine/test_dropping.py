@@ -70,7 +70,7 @@ def test_drops_the_chosen_records_and_nothing_else(
     assert copier.bad == len(content) - len(valid)
 
 
-@given(st.lists(lines.map(lambda line: line[:-1]), max_size=6))
+@given(st.lists(lines, max_size=6))
 def test_all_valid_is_every_one_valid(texts: list[bytes]) -> None:
     """D12: the fast answer for many lines is the slow one."""
-    assert all_valid(texts) == all(is_valid(text) for text in texts)
+    assert all_valid(texts) == all(is_valid(text[:-1]) for text in texts)

@@ -43,20 +43,6 @@ def naive(data: bytes) -> tuple[list[Line], int]:
     return found, len(torn)
 
 
-@given(
-    st.lists(st.text("ab\n", max_size=9).map(str.encode)), st.sampled_from([b"a", b"aba"])
-)
-def test_lines_that_contain_a_part_are_found_without_the_others(
-    chunks: list[bytes], part: bytes
-) -> None:
-    """D16: those of all lines, and at most one more for each chunk."""
-    all_lines, some_lines = LineScanner(), LineScanner()
-    for chunk in chunks:
-        texts, found = all_lines.texts(chunk), some_lines.texts_with(part, chunk)
-        assert found == texts[:1] + [text for text in texts[1:] if part in text]
-        assert some_lines.torn_bytes == all_lines.torn_bytes
-
-
 def scan(chunks: list[bytes]) -> tuple[list[Line], int]:
     scanner = LineScanner()
     found = [line for chunk in chunks for line in scanner.feed(chunk)]

@@ -134,9 +134,9 @@ def test_a_class_with_its_policy() -> None:
         {ValueError: None},
     )
     assert spec.call(4, right=3) == 12
-    spec.check((4,), {"right": 3})
+    spec.signature.bind(4, right=3)
     with pytest.raises(TypeError):
-        spec.check((), {})
+        spec.signature.bind()
     with pytest.raises(ConfigError):
         tasks.declared(Base)
 

@@ -20,7 +20,7 @@ from lychgate import DeadTasksLockTimeout, Disk, StorageError, aio
 from lychgate.aio.driver import drive
 from lychgate.core.driver import run
 from lychgate.core.op import Op, Program
-from lychgate.core.steps import FsyncData
+from lychgate.core.steps import AppendRecord, FsyncData
 from lychgate.disk import turns as turns_module
 from lychgate.disk.lines import seal
 from lychgate.disk.turns import Turns
@@ -185,21 +185,41 @@ def test_asyncio_tasks_share_one_fsync(tmp_path: Path) -> None:
     asyncio.run(work())
 
 
+def test_callers_that_call_again_at_once_stay_in_one_group(tmp_path: Path) -> None:
+    """D41: eight callers with ten calls each need ten fsyncs, and one for the very first call."""
+    steps: list[str] = []
+
+    async def caller(store: aio.Disk) -> None:
+        for number in range(10):
+            await store.add_task(number)
+
+    async def work() -> None:
+        async with await aio.Disk.open(
+            tmp_path, fsync_frequency=0, observe=lambda op, *_: steps.append(op.action)
+        ) as store:
+            await asyncio.gather(*(caller(store) for _ in range(8)))
+            assert steps.count("FsyncWal") == 11
+
+    asyncio.run(work())
+
+
 def test_a_cancelled_leader_syncs_for_the_others(tmp_path: Path) -> None:
-    """D41: the record of each other caller is there once, and durable before it is acknowledged."""
+    """D41: the record of each other caller is there once, and durable before it is acknowledged,
+    however often the leader is cancelled."""
 
     async def work() -> None:
         store = await aio.Disk.open(tmp_path)
         programs, fs = store._programs, store._fs
         first = asyncio.create_task(store.add_dead_task("a", {}, "no", "shop.pay", 1))
-        leader = asyncio.Event()
+        has_written = asyncio.Event()
         synced = 0
 
         def observe(op: object, result: object, error: BaseException | None) -> None:
             nonlocal synced
             if isinstance(op, FsyncData):
                 synced += error is None
-                leader.set()
+            if isinstance(op, AppendRecord):
+                has_written.set()
 
         tasks = [
             asyncio.create_task(
@@ -208,6 +228,7 @@ def test_a_cancelled_leader_syncs_for_the_others(tmp_path: Path) -> None:
             for key in "bcd"
         ]
         await first
+        await has_written.wait()
         while not any(task.done() for task in tasks):
             tasks[0].cancel()
             await asyncio.sleep(0)
@@ -280,6 +301,15 @@ def test_ctrl_c_does_not_hide_a_failed_fsync_either(tmp_path: Path) -> None:
             with pytest.raises(KeyboardInterrupt):
                 disk._run(disk._programs._dead.add(line, durable))
         durable.assert_not_called()
+
+
+def test_a_failed_fsync_for_the_others_does_not_hide_ctrl_c(tmp_path: Path) -> None:
+    """D41, F2: the caller gets its interrupt, and nobody is acknowledged."""
+    ends, durable = [KeyboardInterrupt(), OSError(errno.EIO, "io")], mock.Mock()
+    with Disk(tmp_path) as disk, mock.patch.object(disk._fs, "fsync", side_effect=ends):
+        with pytest.raises(KeyboardInterrupt):
+            disk._run(disk._programs._dead.add(seal(b"a"), durable))
+    durable.assert_not_called()
 
 
 def test_removals_share_an_fsync_with_adds(tmp_path: Path) -> None:

@@ -82,8 +82,8 @@ BUDGET = {
     "lychgate/aio": 1_050,  # the drivers for asyncio came from core and queue
     "lychgate/core": 1_450,  # whom a file belongs to, and turns of callers (D38, D14)
     "lychgate/delivery": 2_200,
-    "lychgate/disk": 2_280,  # files that somebody else changes (D37), and snapshots
-    "lychgate/queue": 2_330,
+    "lychgate/disk": 2_305,  # files that somebody else changes (D37); searches from the end
+    "lychgate/queue": 2_305,
     "lychgate/sql": 3_100,
     "lychgate_conformance": 570,  # the effects of faults came from the runner
     "lychgate_conformance/adapters": 1_260,  # the SQLite example passes level 0, too
@@ -117,7 +117,7 @@ BUDGET = {
     "lychgate_tools/simulator": 4_250,  # the simulated machine came from the suite
     "lychgate_tools/tlc": 1_610,
     "lychgate_tools/trace": 2_600,
-    "lychgate_tools/walk": 4_800,
+    "lychgate_tools/walk": 4_900,  # group commit
 }
 """Lines of Python that lie in a folder at most, without those in the folders below it."""
 

@@ -15,7 +15,7 @@ from __future__ import annotations
 import json
 import re
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any
@@ -30,6 +30,9 @@ _READERS: Mapping[str, Callable[[Any], object]] = {
     "$uuid": UUID,
     "$bytes": lambda text: b64decode(text, validate=True),
 }
+
+SCALARS = frozenset({str, int, float, bool, type(None)})
+"""Types without parts, whose values are read back exactly."""
 
 _PAIR = re.compile("[\ud800-\udbff][\udc00-\udfff]")
 
@@ -71,8 +74,8 @@ def dumps(value: object) -> bytes:
 
 def loads(data: bytes) -> object:
     """The value of such a line. Raises ValueError and others on foreign bytes."""
-    hook = _untagged if b'"$' in data else None
-    value: object = json.loads(data, parse_constant=_reject, object_hook=hook)
+    decoder = _TAGGED_DECODER if b'"$' in data else _DECODER
+    value: object = decoder.decode(data.decode("utf-8", "surrogatepass"))
     return value
 
 
@@ -88,12 +91,13 @@ def _is_tag_like(value: object) -> bool:
                 raise TypeError(f"keys of stored objects are strings, not {type(key).__name__}")
         if len(value) == 1 and next(iter(value)).startswith("$"):
             return True
-        value = list(value.values())
+        parts: Iterable[object] = value.values()
+    else:
+        parts = value if isinstance(value, (list, tuple)) else ()
     found = False
-    if isinstance(value, (list, tuple)):
-        for it in value:  # each is looked at, for its keys
-            if isinstance(it, (dict, list, tuple)) and _is_tag_like(it):
-                found = True
+    for it in parts:  # each is looked at, for its keys
+        if type(it) not in SCALARS and _is_tag_like(it):
+            found = True
     return found
 
 
@@ -117,3 +121,7 @@ def _untagged(value: dict[str, object]) -> object:
 def _reject(constant: str) -> object:
     """What cannot be written must not be read."""
     raise ValueError(f"{constant} is no JSON value")
+
+
+_DECODER = json.JSONDecoder(parse_constant=_reject)  # `json.loads` would make one for each call
+_TAGGED_DECODER = json.JSONDecoder(parse_constant=_reject, object_hook=_untagged)

@@ -3,6 +3,8 @@
 Rules of this file
   * Cancellation enters a program only while it sleeps or waits for the disk. A call that a thread
     has begun is always waited for: its descriptor must not be closed under it.
+  * A second cancellation does not disturb the clean-up after the first one: other callers may
+    depend on its fsync (D41). Some libraries cancel a task again in every round of the loop.
   * If an asyncio task is thrown away unfinished, the clean-up of its program still runs.
 """
 
@@ -24,7 +26,7 @@ from lychgate.core.steps import Sleep
 from lychgate.errors import LychgateError
 from lychgate.queue.driver import Effect, Program as QueueProgram, run_here
 from lychgate.queue.job import Item, arguments
-from lychgate.queue.task import Current, running_as
+from lychgate.queue.task import Current, running
 
 R = TypeVar("R")
 
@@ -38,14 +40,15 @@ async def drive(program: Program[R], fs: Fs, observe: Observer | None = None) ->
     execution = Execution(program)
     value: object = None
     error: BaseException | None = None
+    is_cancelled = False
     while execution.resume(value, error):
-        op = execution.step
+        op, is_cancelled = execution.step, is_cancelled or isinstance(error, asyncio.CancelledError)
         value, error = None, None
         try:
             if isinstance(op, Sleep):
                 await _sleep(op)
             elif op.waits_for_disk:
-                value = await _in_thread(op, fs)
+                value = await _in_thread(op, fs, is_cancelled)
             else:
                 value = op.perform(fs)
         except GeneratorExit:
@@ -67,24 +70,25 @@ async def _sleep(op: Sleep) -> None:
     if op.bell is None:
         await asyncio.sleep(op.seconds)
         return
-    loop, rung = asyncio.get_running_loop(), asyncio.Event()
+    loop, rung, thread = asyncio.get_running_loop(), asyncio.Event(), threading.get_ident()
 
     def wake() -> None:
-        try:
-            loop.call_soon_threadsafe(rung.set)
-        except RuntimeError:
-            pass  # that loop is closed, and nobody sleeps in it any more
+        with suppress(RuntimeError):  # that loop is closed, and nobody sleeps in it any more
+            if threading.get_ident() == thread:
+                rung.set()  # spares a system call
+            else:
+                loop.call_soon_threadsafe(rung.set)
 
     if op.bell.connect(wake):
+        timer = loop.call_later(op.seconds, rung.set)
         try:
-            async with asyncio.timeout(op.seconds):
-                await rung.wait()
-        except TimeoutError:
-            pass
+            await rung.wait()
+        finally:
+            timer.cancel()
     op.bell.rung = False
 
 
-async def _in_thread(op: Op[R], fs: Fs) -> R:
+async def _in_thread(op: Op[R], fs: Fs, is_clean_up: bool) -> R:
     call = in_thread(op.perform, fs)
     cancelled: asyncio.CancelledError | None = None
     while not call.done():
@@ -92,7 +96,7 @@ async def _in_thread(op: Op[R], fs: Fs) -> R:
             await asyncio.wait([call])
         except asyncio.CancelledError as raised:
             cancelled = raised
-    if cancelled is not None:
+    if cancelled is not None and not is_clean_up:
         raise cancelled from call.exception()
     return call.result()
 
@@ -117,21 +121,23 @@ async def drive_async(
 
 async def run_in_loop(item: Item) -> BaseException | None:
     """Run an `async def` task: what it raised. A cut is no outcome and goes through."""
-    with running_as(Current(item.task_id, item.job.attempts, item.job.retry_of)):
-        try:
-            args, kwargs = arguments(item.job.args, item.job.kwargs)
-            result = item.spec.call(*args, **kwargs)
-            assert inspect.isawaitable(result), "an async def returns an awaitable"
-            await result
-        except GeneratorExit:
+    token = running.set(Current(item.task_id, item.job.attempts, item.job.retry_of))
+    try:
+        args, kwargs = arguments(item.job.args, item.job.kwargs)
+        result = item.spec.call(*args, **kwargs)
+        assert inspect.isawaitable(result), "an async def returns an awaitable"
+        await result
+    except GeneratorExit:
+        raise
+    except asyncio.CancelledError as error:
+        this = asyncio.current_task()
+        if this is not None and this.cancelling():
             raise
-        except asyncio.CancelledError as error:
-            this = asyncio.current_task()
-            if this is not None and this.cancelling():
-                raise
-            return error  # the task's own doing
-        except BaseException as error:
-            return error
+        return error  # the task's own doing
+    except BaseException as error:
+        return error
+    finally:
+        running.reset(token)
     return None
 
 

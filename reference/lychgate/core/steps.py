@@ -223,7 +223,7 @@ class CloseData(_Close): ...
 
 
 class ReadLive(_Read):
-    """Reads the live file from the front: to copy it, or, without the lock, to list and to find."""
+    """Reads the live file: to copy it, or, without the lock, to list and to find."""
 
     waits_for_disk = True
 

@@ -104,8 +104,8 @@ class DiskPrograms:
             await self._tasks.turns.share(*added)
         return [task_id for (task_id, _), _ in added]
 
-    async def _write_dead(self, lines: list[bytes], durable: Callable[[], None]) -> None:
-        await self._dead.add(b"".join(lines), durable)
+    def _write_dead(self, lines: list[bytes], durable: Callable[[], None]) -> Program[None]:
+        return self._dead.add(b"".join(lines), durable)
 
     async def remove_task(self, task_id: str) -> None:
         self._check_open()
@@ -182,9 +182,8 @@ class DiskPrograms:
 
         def visit(body: bytes) -> bool:
             nonlocal newest
-            if record_id(body) == key:
-                newest = parse_dead(self.codec, body) or newest
-            return True
+            newest = parse_dead(self.codec, body)
+            return newest is None
 
         await self._dead.scan(visit, self._dead_turns.take, id_field(key))
         return newest

@@ -21,17 +21,17 @@ class Dropping:
 
     def feed(self, chunk: bytes) -> bytes:
         """The bytes to write for the bytes read."""
-        texts = self._scanner.texts(chunk)
-        valid = texts if all_valid(texts) else [text for text in texts if is_valid(text)]
-        self.bad += len(texts) - len(valid)
-        block = b"\n".join([*valid, b""])
+        lines = self._scanner.lines(chunk)
+        valid = lines if all_valid(lines) else [line for line in lines if is_valid(line[:-1])]
+        self.bad += len(lines) - len(valid)
+        block = b"".join(valid)
         if not self._may_drop(block, valid):
             return block
-        kept = [text for text in valid if not self._chosen(text[HEADER_BYTES:])]
+        kept = [line for line in valid if not self._chosen(line[HEADER_BYTES:-1])]
         self.count += len(valid) - len(kept)
-        return b"\n".join([*kept, b""])
+        return b"".join(kept)
 
-    def _may_drop(self, block: bytes, texts: list[bytes]) -> bool:
+    def _may_drop(self, block: bytes, lines: list[bytes]) -> bool:
         return True
 
 
@@ -44,9 +44,9 @@ class DroppingIds(Dropping):
         self._starts = {task_id.partition(b'"')[0] for task_id in ids}
         self.found: set[bytes] = set()
 
-    def _may_drop(self, block: bytes, texts: list[bytes]) -> bool:
+    def _may_drop(self, block: bytes, lines: list[bytes]) -> bool:
         if len(self._ids) > SEARCHED_MAX:
-            return not self._starts.isdisjoint(id_starts(texts))
+            return not self._starts.isdisjoint(id_starts(lines))
         return any(id_field(task_id) in block for task_id in self._ids)
 
     def _has_id(self, body: bytes) -> bool:

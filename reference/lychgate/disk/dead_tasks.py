@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
@@ -47,7 +48,9 @@ from lychgate.core.steps import (
     WriteStaging,
 )
 from lychgate.disk.copiers import Dropping, DroppingIds
-from lychgate.disk.lines import LineScanner, end_of_last_line, unseal, windows_backward
+from lychgate.disk.lines import (
+    HEADER_BYTES, LineScanner, end_of_last_line, starts_backward, unseal, windows_backward,
+)  # fmt: skip
 from lychgate.disk.names import dead_data_name, dead_lock_name, staging_name
 from lychgate.errors import StorageError
 
@@ -60,7 +63,7 @@ CHUNK_BYTES = 256 * 1024
 """Bytes of one ReadLive. With a megabyte, a compaction takes 1.4 times the processor time."""
 
 Visit = Callable[[bytes], bool]
-"""Called with the body of every valid line in file order; False ends the scan."""
+"""Called with the body of every valid line; False ends the scan."""
 
 InTurn = Callable[[Callable[[], Program[None]]], Program[None]]
 """Runs a program when it is this caller's turn (`disk/turns.py`)."""
@@ -174,15 +177,21 @@ class DeadStore:
 
         await self._locked(body)
 
-    async def scan(self, visit: Visit, in_turn: InTurn = _at_once, part: bytes = b"") -> bool:
-        """Show every valid line to `visit`, in file order (D8, D16); with `part`, those that have
-        it, and a few others. The turn and the lock are held only to open the file: other calls
+    async def scan(self, visit: Visit, in_turn: InTurn = _at_once, start: bytes = b"") -> bool:
+        """Show every valid line to `visit`, in file order (D8, D16); with `start`, those that begin
+        with it, the newest first. The turn and the lock are held only to open the file: other calls
         need not wait (D36). False if `visit` ended the scan."""
         snapshot = Snapshot()
 
         async def read() -> bool:
             await in_turn(lambda: self.open_snapshot(snapshot))
-            return await self._visit(snapshot, visit, part)
+            if snapshot.end < snapshot.size:
+                self._stats.count("dead_tails_skipped")
+            if snapshot.fd is None:
+                return True
+            if start:
+                return await self._search(snapshot.fd, snapshot.end, visit, start)
+            return await self._visit(snapshot.fd, snapshot.end, visit)
 
         async def close() -> None:
             if snapshot.fd is not None:
@@ -259,8 +268,9 @@ class DeadStore:
             # Others rely on the fsync of an interrupted caller (D41). If it has failed, a second
             # one would prove nothing (F2): the next leader writes their records to a new file.
             if error.__cause__ is None and not isinstance(error, GeneratorExit):
-                await FsyncData(fd=fd)
-                attempt.durable()
+                with suppress(StepError):  # the caller must see its interrupt
+                    await FsyncData(fd=fd)
+                    attempt.durable()
             raise
         attempt.durable()
 
@@ -273,17 +283,30 @@ class DeadStore:
                 return offset + end
         return 0
 
-    async def _visit(self, snapshot: Snapshot, visit: Visit, part: bytes) -> bool:
-        if snapshot.end < snapshot.size:
-            self._stats.count("dead_tails_skipped")
+    async def _visit(self, fd: int, end: int, visit: Visit) -> bool:
         scanner, offset = LineScanner(), 0
-        while snapshot.fd is not None and offset < snapshot.end:
-            size = min(CHUNK_BYTES, snapshot.end - offset)
-            chunk = await read_some(ReadLive, snapshot.fd, offset, size)
+        while offset < end:
+            chunk = await read_some(ReadLive, fd, offset, min(CHUNK_BYTES, end - offset))
             offset += len(chunk)
-            for text in scanner.texts_with(part, chunk) if part else scanner.texts(chunk):
-                body = unseal(text)
+            for line in scanner.lines(chunk):
+                body = unseal(line[:-1])
                 if body is None:
+                    self._stats.count("dead_lines_skipped")
+                elif not visit(body):
+                    return False
+        return True
+
+    async def _search(self, fd: int, end: int, visit: Visit, start: bytes) -> bool:
+        overlap = HEADER_BYTES + len(start)  # for a line behind a newline that ends a window
+        for offset, length in windows_backward(end, CHUNK_BYTES):
+            window = await read_all(ReadLive, fd, offset, min(length + overlap, end - offset))
+            for at in starts_backward(window, start, is_first=offset == 0):
+                scanner, piece = LineScanner(), window[at : window.find(b"\n", at) + 1 or None]
+                while not (lines := scanner.lines(piece)):
+                    at += len(piece)
+                    size = min(CHUNK_BYTES, end - offset - at)
+                    piece = await read_some(ReadLive, fd, offset + at, size)
+                if (body := unseal(lines[0][:-1])) is None:
                     self._stats.count("dead_lines_skipped")
                 elif not visit(body):
                     return False

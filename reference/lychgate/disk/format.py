@@ -122,7 +122,7 @@ def parse_wal(body: bytes) -> WalAdd | WalRemove | None:
 
 
 _USUAL_LINE = re.compile(
-    rb"(.{8}:)(add:([^:]++):[0-9]{1,20}+(?:\.[0-9]{1,20}+)?+:.*+|rem:(.++))\n"
+    rb"(.{9})(add:([^:]++):(?:0:|[0-9]{1,20}+\.[0-9]{1,20}+:).*+|rem:(.++))\n"
 )
 
 

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from io import BytesIO
 from struct import pack
 from typing import NamedTuple
 from zlib import crc32
@@ -26,15 +27,14 @@ LINE_BYTES_MAX = RECORD_BYTES_MAX
 HEADER_BYTES = 9
 """The CRC and its colon."""
 
+_HEADER, _BODY = slice(HEADER_BYTES), slice(HEADER_BYTES, -1)
 _MAY_BE_VALID = re.compile(rb"[0-9a-f]{8}:|[0-9a-f]{0,8}\Z")  # the start of a line
 
 
 def seal(body: bytes) -> bytes:
     """The line for a body, newline included."""
     assert b"\n" not in body, "a body is one line"
-    line = b"%08x:%b\n" % (crc32(body), body)
-    assert is_valid(line[:-1]), "what is written can be read"
-    return line
+    return b"%08x:%b\n" % (crc32(body), body)
 
 
 def unseal(text: bytes) -> bytes | None:
@@ -48,10 +48,10 @@ def is_valid(text: bytes) -> bool:
     return unseal(text) is not None
 
 
-def all_valid(texts: list[bytes]) -> bool:
-    """The same of many lines at once, at a quarter of the cost a line."""
-    crcs = [crc32(text[HEADER_BYTES:]) for text in texts]
-    return all_match([text[:HEADER_BYTES] for text in texts], crcs)
+def all_valid(lines: list[bytes]) -> bool:
+    """The same of many lines with their newlines, at a quarter of the cost a line."""
+    crcs = [crc32(line[_BODY]) for line in lines]
+    return all_match([line[_HEADER] for line in lines], crcs)
 
 
 def all_match(headers: list[bytes], crcs: list[int]) -> bool:
@@ -77,6 +77,16 @@ def end_of_last_line(data: bytes) -> int:
     return data.rfind(b"\n") + 1
 
 
+def starts_backward(data: bytes, start: bytes, is_first: bool) -> Iterator[int]:
+    """Offsets of the lines whose body begins with `start`, the last one first, found without a look
+    at the others. `is_first` says that a line begins where `data` does."""
+    found = len(data)
+    while (found := data.rfind(start, HEADER_BYTES, found + len(start) - 1)) >= 0:
+        offset = found - HEADER_BYTES
+        if data.startswith(b"\n", offset - 1) if offset else is_first:
+            yield offset
+
+
 class Line(NamedTuple):
     """A complete line: where it is, newline included, and its body, None for a bad one."""
 
@@ -97,33 +107,21 @@ class LineScanner:
     def feed(self, chunk: bytes) -> Iterator[Line]:
         """The lines that `chunk` completes, in order."""
         first = self.torn_bytes + chunk.find(b"\n") + 1  # its length, with the bytes in hand
-        for text in self.texts(chunk):
-            length, first = first or len(text) + 1, 0
-            yield Line(self._start, length, unseal(text))
+        for line in self.lines(chunk):
+            length, first = first or len(line), 0
+            yield Line(self._start, length, unseal(line[:-1]))
             self._start += length
 
-    def texts(self, chunk: bytes) -> list[bytes]:
-        """The same as bare texts without newlines, unchecked; one that was not held is empty."""
-        texts = chunk.split(b"\n")
-        last = texts.pop()
-        if texts and self.torn_bytes:
-            self._hold(texts[0])
-            texts[0] = b"".join(self._parts)
+    def lines(self, chunk: bytes) -> list[bytes]:
+        """The same as bytes, unchecked. Of a line that was not held, only the newline is left."""
+        lines = BytesIO(chunk).readlines()  # five times as fast as `split`
+        torn = lines.pop() if lines and not chunk.endswith(b"\n") else b""
+        if lines and self.torn_bytes:
+            self._hold(lines[0][:-1])
+            lines[0] = b"".join([*self._parts, b"\n"])
             self._parts, self.torn_bytes, self._hopeless = [], 0, False
-        self._hold(last)
-        return texts
-
-    def texts_with(self, part: bytes, chunk: bytes) -> list[bytes]:
-        """Those of `texts` that contain `part`, found without a look at the others. The first text
-        is always there, for it may have begun in an earlier chunk."""
-        assert part and b"\n" not in part, "a part of a line"
-        start, end = chunk.find(b"\n") + 1, chunk.rfind(b"\n") + 1
-        found = self.texts(chunk[:start])
-        while (at := chunk.find(part, start, end)) >= 0:
-            start = chunk.find(b"\n", at) + 1
-            found.append(chunk[chunk.rfind(b"\n", 0, at) + 1 : start - 1])
-        self._hold(chunk[end:])
-        return found
+        self._hold(torn)
+        return lines
 
     def _hold(self, piece: bytes) -> None:
         self.torn_bytes += len(piece)

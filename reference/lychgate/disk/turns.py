@@ -9,6 +9,8 @@ items of all others that share, so that they cost one write and one fsync (spec/
 
 Rules of this file
   * A caller is acknowledged after its own item is durable, never before.
+  * The next write waits until the callers of the last one have left. Those that call again at once
+    are then part of it. Otherwise two groups would alternate, with twice as many fsyncs.
   * An error of `write` is the error of each item in it. An interrupt or a time-out is the leader's
     alone: the others keep their places in the queue, and the next one leads.
   * The leader takes `claim` from a turn to write its item, and its caller takes it to give up.
@@ -61,17 +63,19 @@ class Turn(Generic[T]):
         self.claim = {"free": True}
         self.leader: Turn[T] | None = None
         """The caller that writes the item, if that is another one."""
-        self.group: list[Turn[T]] = []
+        self.group: list[Turn[T]] = []  # the callers that it has taken along
         self.is_done = False
         self.error: LychgateError | None = None
         self.has_left = False
         self.may_be_written = False  # by a leader that was interrupted
 
-    def finish(self, error: LychgateError | None = None) -> None:
-        """Tell the caller what became of its item, unless it knows."""
-        if not self.is_done:
-            self.error, self.is_done = error, True
-            self.bell.ring()
+    def tell_group(self, error: LychgateError | None = None) -> None:
+        """Tell those that this leader took along what became of their items, unless they know."""
+        self.is_done = True
+        for other in self.group:
+            if not other.is_done:
+                other.error, other.is_done = error and copy(error), True
+                other.bell.ring()
 
     def take_along(self, leader: Turn[T]) -> bool:
         """Whether this item is the leader's to write from now on."""
@@ -100,40 +104,40 @@ class Turns(Generic[T]):
 
     async def take(self, body: Callable[[], Program[R]]) -> R:
         """Run `body` in this caller's turn. Raises DeadTasksLockTimeout when it does not come."""
-        return await self._in_turn(Turn([]), lambda queue: body())
+        return await self._in_turn(Turn([]), lambda queue, turn: body())
 
     async def share(self, *items: T) -> None:
         """Have items written together, by this caller or another. Raises what `write` raises."""
         assert items, "a caller without items would write nothing in its turn"
         turn = Turn(list(items))
         try:
-            await self._in_turn(turn, lambda queue: self._lead(queue, turn))
-            if turn.error is not None:
-                raise turn.error
+            await self._in_turn(turn, self._lead)
         except LychgateError as error:
             if not (error.definite and turn.may_be_written):
                 raise
             cause = OSError(getattr(error, "errno", 0), "an interrupted write was not repeated")
             raise StorageError("Sleep", cause, "", definite=False) from error
 
-    async def _in_turn(self, turn: Turn[T], body: Callable[[list[Turn[T]]], Program[R]]) -> R:
+    async def _in_turn(
+        self, turn: Turn[T], body: Callable[[list[Turn[T]], Turn[T]], Program[R]]
+    ) -> R:
         queue = self._by_process.setdefault(self._facts.pid(), [])
         try:
             queue.append(turn)
             if queue[0] is not turn:
                 await self._wait(queue, turn)
-            return await body(queue)
+            return await body(queue, turn)
         finally:
             turn.has_left = True
             if turn in queue:
                 queue.remove(turn)
-            if queue and turn.leader is None:
+            if queue:
                 _wake(queue, turn)
 
     async def _wait(self, queue: list[Turn[T]], turn: Turn[T]) -> None:
         """Until it is first in the queue, or its item is written."""
         naps = 0
-        while not turn.is_done and _first(queue) is not turn:
+        while not turn.is_done and queue[0] is not turn:
             if naps == self._naps_max and turn.take_claim():
                 raise DeadTasksLockTimeout(
                     f"other calls of this process used the store for {naps * NAP_S:g} s; call again"
@@ -146,38 +150,33 @@ class Turns(Generic[T]):
 
     async def _lead(self, queue: list[Turn[T]], turn: Turn[T]) -> None:
         if turn.is_done:
+            if turn.error is not None:
+                raise turn.error
             return
         turn.leader = None  # an earlier one may have left just now
-        turn.group = [it for it in queue[:SHARED_MAX] if it is not turn and it.take_along(turn)]
-        turn.group.insert(0, turn)
-
-        def durable() -> None:
-            for member in turn.group:
-                member.finish()
-
+        for other in queue[1:SHARED_MAX]:
+            if other.take_along(turn):
+                turn.group.append(other)
+                turn.items += other.items
         try:
-            await self._write([item for member in turn.group for item in member.items], durable)
-            durable()
+            await self._write(turn.items, turn.tell_group)
+            turn.tell_group()
         except DeadTasksLockTimeout:
             raise
         except LychgateError as error:
-            for member in turn.group:
-                member.finish(error if member is turn else copy(error))
+            if not turn.is_done:
+                turn.tell_group(error)
+                raise
         except BaseException:
-            for member in turn.group:
-                member.may_be_written = True
+            for other in turn.group:
+                other.may_be_written = True
             raise
-
-
-def _first(queue: list[Turn[T]]) -> Turn[T] | None:
-    """The caller that has the turn. Those whose items another one wrote only have to leave."""
-    return next((turn for turn in list(queue) if not turn.is_done or turn.leader is None), None)
 
 
 def _check_thread(queue: list[Turn[T]], turn: Turn[T]) -> None:
     """Raises StorageError if this caller blocks the thread of the one that it waits for."""
-    first = _first(queue)
-    if first is not None and first is not turn and first.thread == turn.thread:
+    first = queue[0]
+    if first is not turn and first.thread == turn.thread:
         cause = OSError(errno.EDEADLK, "this thread is in another call on the same store")
         raise StorageError("Sleep", cause, "", definite=turn.take_claim())
 
@@ -187,5 +186,5 @@ def _wake(queue: list[Turn[T]], turn: Turn[T]) -> None:
     for other in turn.group:
         if not other.is_done:
             other.bell.ring()
-    if first := _first(queue):
+    for first in queue[:1]:  # it may be leaving just now
         first.bell.ring()

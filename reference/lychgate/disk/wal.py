@@ -18,8 +18,8 @@ Rules of this file
 from __future__ import annotations
 
 import errno
-from collections.abc import Collection, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Collection, Sequence
+from contextlib import suppress
 from functools import partial
 
 from lychgate.core.fs import Facts, FileCut
@@ -98,10 +98,8 @@ class Wal:
 
     async def files(self) -> list[str]:
         """The names of all WAL files of this store."""
-        try:
+        with self._own(even_closed=True):
             names = await ListWals(self._directory)
-        except StepError as error:
-            raise self._error(error, definite=True) from error.cause
         return [name for name in names if is_wal_name(self._prefix, name)]
 
     async def due_times(self) -> dict[str, float]:
@@ -168,32 +166,26 @@ class Wal:
 
     async def close(self) -> None:
         """Make everything durable and let the file go: unlinked when nothing in it is live."""
-        with self._own(closing=True) as own:
+        with self._own(even_closed=True) as own:
             own.closed = True
             await with_release(self._make_durable(own), partial(self._let_go, own))
 
-    @contextmanager
-    def _own(self, closing: bool = False) -> Iterator[Own]:
-        """The files of this process, for one call. A step that fails raises StorageError."""
+    def _own(self, even_closed: bool = False) -> Own:
+        """The files of this process, for one call."""
         pid = self._facts.pid()
-        own = self._by_process.get(pid) or self._by_process.setdefault(pid, Own(ROTATE_BYTES))
-        if own.closed and not closing:  # while this call waited for its turn
+        if (own := self._by_process.get(pid)) is None:
+            own = self._by_process[pid] = Own(self._directory, ROTATE_BYTES)
+        if own.closed and not even_closed:  # while this call waited for its turn
             raise ClosedError("this backend was closed; open a new one")
-        try:
-            yield own
-        except StepError as error:
-            raise self._error(error, definite=True) from error.cause
-
-    def _error(self, error: StepError, definite: bool) -> StorageError:
-        path = error.cause.filename or self._directory
-        return StorageError(error.action, error.cause, str(path), definite)
+        return own
 
     # --- the own file -------------------------------------------------------------------------
 
     async def _writable(self, own: Own) -> WalFile:
         """The own file, with nothing unsettled behind it: fit for an acknowledgement."""
         file = await self._sound(own)
-        await self._settle(own)
+        if own.unsettled:
+            await self._settle(own)
         return file
 
     async def _sound(self, own: Own) -> WalFile:
@@ -225,7 +217,7 @@ class Wal:
         try:
             await write_wal(file, AppendWal, b"".join(lines), self._stats)
         except StepError as error:  # a crash may show the complete lines that were cut off
-            raise self._error(error, definite=len(lines) == 1) from error.cause
+            raise own.error(error, definite=len(lines) == 1) from error.cause
         for (task_id, added), line in zip(changes, lines):
             file.appended(task_id, len(line), added)
         now = self._facts.now()
@@ -250,7 +242,7 @@ class Wal:
                 return
             self._stats.count("wal_fsyncs_failed")
             if isinstance(error, StepError):
-                raise self._error(error, definite=False) from error.cause
+                raise own.error(error, definite=False) from error.cause
             raise
         file.synced()
         own.due = None
@@ -265,9 +257,9 @@ class Wal:
             await self._rotate(own)
             await self._settle(own)
         except StepError as failure:  # memory has this call's change, and the next one writes it
-            raise self._error(failure, definite=False) from failure.cause
+            raise own.error(failure, definite=False) from failure.cause
         if lost:
-            raise self._error(error, definite=False) from error.cause
+            raise own.error(error, definite=False) from error.cause
 
     async def _make_durable(self, own: Own) -> None:
         if own.file is not None and own.file.suspect:

@@ -5,12 +5,14 @@ What is appended to it, and when it is made durable or replaced, is `wal.py`'s b
 
 from __future__ import annotations
 
+from bisect import bisect
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
-from itertools import accumulate
+from itertools import accumulate, pairwise
+from operator import itemgetter
 
 from lychgate.core.fs import Facts
 from lychgate.core.ids import added_at, newest_id
@@ -31,6 +33,7 @@ from lychgate.core.steps import (
 from lychgate.disk.format import WalAdd, parse_usual, parse_wal
 from lychgate.disk.lines import Line, LineScanner
 from lychgate.disk.names import wal_name
+from lychgate.errors import StorageError
 
 BATCH_BYTES = 256 * 1024
 """What one ReadWal reads and one CopyWal writes."""
@@ -92,9 +95,13 @@ class WalFile:
 
 
 class Own:
-    """What one process has of the WAL. `limit` is the size at which its file is rotated."""
+    """What one process has of the WAL. `limit` is the size at which its file is rotated.
 
-    def __init__(self, limit: float) -> None:
+    Inside `with own:`, a step that fails raises a definite StorageError.
+    """
+
+    def __init__(self, directory: str, limit: float) -> None:
+        self._directory = directory
         self.file: WalFile | None = None
         self.retired: list[WalFile] = []  # replaced by `file`, still to be unlinked
         self.names_unsynced = False  # an unlink that is not durable yet
@@ -102,6 +109,17 @@ class Own:
         self.limit = limit
         self.came: list[str] = []  # taken over, and not yet shown to the queue
         self.closed = False
+
+    def __enter__(self) -> Own:
+        return self
+
+    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+        if isinstance(error, StepError):
+            raise self.error(error, definite=True) from error.cause
+
+    def error(self, error: StepError, definite: bool) -> StorageError:
+        path = error.cause.filename or self._directory
+        return StorageError(error.action, error.cause, str(path), definite)
 
     def is_late(self, frequency: float, now: float) -> bool:
         """Whether the batch is due, or the clock was set back: then nobody knows (D1)."""
@@ -155,16 +173,16 @@ def runs(slots: Iterable[Slot]) -> Iterator[list[Slot]]:
 
     `slots` are in file order.
     """
-    slots = list(slots)
-    start = end = first = 0
-    for number, (offset, length) in enumerate(slots):
-        if offset != end or end + length - start > BATCH_BYTES:
-            if number:
-                yield slots[first:number]
-            start, first = offset, number
-        end = offset + length
-    if slots:
-        yield slots[first:]
+    slots, first = list(slots), 0
+    while first < len(slots):
+        start = slots[first][0]
+        batch = slots[first : bisect(slots, start + BATCH_BYTES, first + 1, key=sum)]
+        first += len(batch)
+        if start + sum(map(itemgetter(1), batch)) == sum(batch[-1]):  # no gap, as is usual
+            yield batch
+        else:
+            gaps = [n for n in range(1, len(batch)) if sum(batch[n - 1]) != batch[n][0]]
+            yield from (batch[a:b] for a, b in pairwise([0, *gaps, len(batch)]))
 
 
 def new_name(prefix: str, facts: Facts) -> str:

@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 from lychgate.backend import Call
 from lychgate.core.driver import Execution
 from lychgate.queue.job import Item, arguments
-from lychgate.queue.task import Current, running_as
+from lychgate.queue.task import Current, running
 
 R = TypeVar("R")
 
@@ -54,12 +54,14 @@ def drive(program: Program[R], perform: Callable[[Effect], object]) -> R:
 
 def run_here(item: Item) -> BaseException | None:
     """Run a task in this thread: what it raised, whatever that is (U9)."""
-    with running_as(Current(item.task_id, item.job.attempts, item.job.retry_of)):
-        try:
-            args, kwargs = arguments(item.job.args, item.job.kwargs)
-            result = item.spec.call(*args, **kwargs)
-            if inspect.iscoroutine(result):
-                asyncio.run(result)
-        except BaseException as error:
-            return error
+    token = running.set(Current(item.task_id, item.job.attempts, item.job.retry_of))
+    try:
+        args, kwargs = arguments(item.job.args, item.job.kwargs)
+        result = item.spec.call(*args, **kwargs)
+        if inspect.iscoroutine(result):
+            asyncio.run(result)
+    except BaseException as error:
+        return error
+    finally:
+        running.reset(token)
     return None

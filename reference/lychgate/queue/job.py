@@ -22,6 +22,7 @@ from lychgate.errors import Refused
 from lychgate.queue.errors import Unloadable
 from lychgate.queue.task import TaskSpec
 from lychgate.records import JSON, Codec, Undecodable, decode_value, encode_value
+from lychgate.values import SCALARS
 
 
 class Job(NamedTuple):
@@ -163,11 +164,8 @@ def as_read_back(value: object, codec: Codec | None = None) -> object:
         raise Refused("the arguments are nested too deeply, or contain themselves") from None
 
 
-_EXACT = frozenset({str, int, float, bool, type(None)})
-
-
 def _copy(value: object, codec: Codec | None) -> object:
-    if type(value) in _EXACT:
+    if type(value) in SCALARS:
         return value
     if isinstance(value, (list, tuple)):
         return [_copy(item, codec) for item in value]

@@ -62,7 +62,7 @@ def entry(
 ) -> Entry:
     """What an enqueue is to store; rejected here, before anything waits or is stored."""
     spec = core.registry.declared(target)
-    spec.check(args, kwargs)
+    spec.signature.bind(*args, **kwargs)  # TypeError now, and not when the task runs
     now = core.clock.now()
     positional, named = arguments(args, kwargs, core.abilities.codec)
     job = Job(spec.name, tuple(positional), named, now)

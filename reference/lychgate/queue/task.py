@@ -19,8 +19,7 @@ Rules of this file
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
 from types import MappingProxyType
@@ -45,10 +44,6 @@ class TaskSpec:
     origin: tuple[str, str]
     signature: inspect.Signature
 
-    def check(self, args: tuple[object, ...], kwargs: Mapping[str, object]) -> None:
-        """Raise TypeError now when the task could never be called with these arguments."""
-        self.signature.bind(*args, **kwargs)
-
 
 @dataclass(frozen=True, slots=True)
 class Current:
@@ -59,22 +54,12 @@ class Current:
     retry_of: str | None
 
 
-_current: ContextVar[Current | None] = ContextVar("lychgate_current", default=None)
+running: ContextVar[Current | None] = ContextVar("lychgate_current", default=None)
 
 
 def current() -> Current | None:
     """The task run that this code is part of, None outside of one."""
-    return _current.get()
-
-
-@contextmanager
-def running_as(run: Current) -> Iterator[None]:
-    """Say what `current` gives while a task runs; for the queue."""
-    token = _current.set(run)
-    try:
-        yield
-    finally:
-        _current.reset(token)
+    return running.get()
 
 
 class Registry:

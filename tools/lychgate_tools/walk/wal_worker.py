@@ -63,7 +63,7 @@ class WalWorker:
 
     @property
     def own(self) -> Own:
-        return self.wal._by_process.setdefault(self.fs.pid(), Own(math.inf))
+        return self.wal._by_process.setdefault(self.fs.pid(), Own(PATH, math.inf))
 
     def fork(self) -> WalWorker:
         """The child has the parent's memory; what it may do with it is the engine's business."""
