@@ -11,12 +11,14 @@
 (* what the system shows (cache) and what a crash of the host leaves       *)
 (* (disk), each as the number of copies of each caller's item.             *)
 (*                                                                         *)
-(* A batch (add_tasks) is as many callers that come together: they are in  *)
-(* the same group, so that one sync is for all.  An interrupt of the batch *)
-(* is Interrupt, and GiveUp of the others.                                 *)
+(* The next write waits until the callers of the last one have left.  So   *)
+(* those that call again at once are part of it.                           *)
 (*                                                                         *)
-(* The leader may fail, be interrupted (a cancelled asyncio task, Ctrl-C)  *)
-(* or time out, and the host may crash, between any two steps.             *)
+(* Any caller may time out or be interrupted (a cancelled asyncio task,    *)
+(* Ctrl-C), the leader may fail, and the host may crash.                   *)
+(*                                                                         *)
+(* Left out: batches (add_tasks), and an interrupted leader that cannot    *)
+(* sync what it has written.  The next one then writes those items again.  *)
 (***************************************************************************)
 EXTENDS Naturals, Sequences, FiniteSets
 
@@ -25,12 +27,13 @@ CONSTANTS Callers, FaultMax
 VARIABLES
   queue,   \* callers whose turn has not come or not ended, the first one has the turn
   group,   \* callers whose items the leader has taken, itself included
-  pc,      \* of the leader: "none", "write", "sync", "told"
+  pc,      \* of the leader: "none", "write", "sync"
   told,    \* per caller: what it knows
+  unsure,  \* callers whose leader was interrupted: they cannot know what it wrote
   cache, disk,
   waits,   \* per caller: syncs that ended while it stood in the queue
   faults
-vars == <<queue, group, pc, told, cache, disk, waits, faults>>
+vars == <<queue, group, pc, told, unsure, cache, disk, waits, faults>>
 
 Waiting == {queue[k] : k \in 1..Len(queue)}
 Without(q, cs) == SelectSeq(q, LAMBDA c : c \notin cs)
@@ -38,97 +41,105 @@ Leader == Head(queue)
 Zero == [c \in Callers |-> 0]
 
 Init ==
-  /\ queue = << >> /\ group = {} /\ pc = "none" /\ faults = 0
+  /\ queue = << >> /\ group = {} /\ pc = "none" /\ unsure = {} /\ faults = 0
   /\ told = [c \in Callers |-> "nothing"]
   /\ cache = Zero /\ disk = Zero /\ waits = Zero
 
+Fault == faults < FaultMax /\ faults' = faults + 1
+Tell(cs, what) == told' = [c \in Callers |-> IF c \in cs /\ told[c] = "nothing" THEN what
+                                             ELSE told[c]]
+Refusal(c) == IF c \in unsure THEN "open" ELSE "failed"
+
+-----------------------------------------------------------------------------
+\* What any caller may do.
 Arrive(c) ==
-  /\ told[c] = "nothing" /\ c \notin Waiting \cup group
+  /\ told[c] = "nothing" /\ c \notin Waiting
   /\ queue' = Append(queue, c)
-  /\ UNCHANGED <<group, pc, told, cache, disk, waits, faults>>
+  /\ UNCHANGED <<group, pc, told, unsure, cache, disk, waits, faults>>
 
-\* A caller that nobody has taken along may give up, after a time-out or an interrupt.
+\* A caller that waits times out.  Once it is taken along, only an interrupt ends its wait.
 GiveUp(c) ==
-  /\ c \in Waiting \ group /\ faults < FaultMax /\ faults' = faults + 1
+  /\ c \in Waiting /\ c # Leader /\ told[c] = "nothing" /\ Fault
   /\ queue' = Without(queue, {c})
-  /\ told' = [told EXCEPT ![c] = "failed"]
-  /\ UNCHANGED <<group, pc, cache, disk, waits>>
+  /\ Tell({c}, IF c \in group THEN "open" ELSE Refusal(c))
+  /\ UNCHANGED <<group, pc, unsure, cache, disk, waits>>
 
-\* The leader stays first in the queue, so that nobody else leads; the others leave it.
+Leave(c) ==
+  /\ c \in Waiting /\ told[c] # "nothing"
+  /\ queue' = Without(queue, {c})
+  /\ UNCHANGED <<group, pc, told, unsure, cache, disk, waits, faults>>
+
+-----------------------------------------------------------------------------
+\* The leader: Lead, Write, Sync.  However it ends, it leaves, and the others keep their places.
+HandOver == queue' = Tail(queue) /\ group' = {} /\ pc' = "none"
+
 Lead ==
-  /\ pc = "none" /\ queue # << >>
+  /\ pc = "none" /\ queue # << >> /\ told[Leader] = "nothing"
   /\ group' = Waiting
-  /\ queue' = <<Leader>>
   /\ pc' = "write"
-  /\ UNCHANGED <<told, cache, disk, waits, faults>>
+  /\ UNCHANGED <<queue, told, unsure, cache, disk, waits, faults>>
 
 Write ==
   /\ pc = "write"
   /\ cache' = [c \in Callers |-> cache[c] + (IF c \in group THEN 1 ELSE 0)]
   /\ pc' = "sync"
-  /\ UNCHANGED <<queue, group, told, disk, waits, faults>>
-
-Tell(cs, what) == told' = [c \in Callers |-> IF c \in cs /\ told[c] = "nothing" THEN what
-                                             ELSE told[c]]
+  /\ UNCHANGED <<queue, group, told, unsure, disk, waits, faults>>
 
 \* One fsync, and as many acknowledgements as there are items.
-Sync ==
-  /\ pc = "sync"
+Synced ==
+  /\ pc = "sync" /\ HandOver
   /\ disk' = cache
-  /\ Tell(group, "durable")
   /\ waits' = [c \in Callers |-> IF c \in Waiting \ group THEN waits[c] + 1 ELSE waits[c]]
-  /\ pc' = "told"
-  /\ UNCHANGED <<queue, group, cache, faults>>
-
-\* The leader leaves, and the next one in the queue has the turn.
-HandOver ==
-  /\ pc = "told"
-  /\ queue' = Tail(queue) /\ group' = {} /\ pc' = "none"
-  /\ UNCHANGED <<told, cache, disk, waits, faults>>
+  /\ UNCHANGED <<unsure, cache>>
+Sync == Synced /\ Tell(group, "durable") /\ UNCHANGED faults
 
 (***************************************************************************)
-(* A write that fails may have completed all items but one.  So it is      *)
-(* definite only for a caller that is alone.  A failed fsync leaves the    *)
-(* question open.  All callers of the group get the same answer.           *)
+(* A write that fails may have completed its first items, here the         *)
+(* leader's.  So it is definite only for a caller that is alone.  A failed *)
+(* fsync leaves the question open.                                         *)
 (***************************************************************************)
 IsDefinite == pc = "write" /\ group = {Leader}
 Fail ==
-  /\ pc \in {"write", "sync"} /\ faults < FaultMax /\ faults' = faults + 1
-  /\ Tell(group, IF IsDefinite THEN "failed" ELSE "open")
-  /\ \E whole \in (SUBSET group) \ {group} :
+  /\ pc \in {"write", "sync"} /\ Fault /\ HandOver
+  /\ Tell(group, IF IsDefinite THEN Refusal(Leader) ELSE "open")
+  /\ \E whole \in {{}, {Leader}} \ {group} :
        cache' = [c \in Callers |-> IF c \in whole THEN 1 ELSE cache[c]]
-  /\ pc' = "told"
-  /\ UNCHANGED <<queue, group, disk, waits>>
+  /\ UNCHANGED <<unsure, disk, waits>>
 
-(***************************************************************************)
-(* An interrupt is the leader's alone.  Before the write the others go     *)
-(* back to the front of the queue, in any order here.  After it their      *)
-(* items are in the file, so the leader syncs before it ends.              *)
-(***************************************************************************)
-Orders(cs) == {s \in [1..Cardinality(cs) -> cs] : \A k, l \in DOMAIN s : k # l => s[k] # s[l]}
+\* A time-out or an interrupt is the leader's alone.  Here, another process has kept the lock.
+TimeOut ==
+  /\ pc = "write" /\ Fault /\ HandOver
+  /\ Tell({Leader}, Refusal(Leader))
+  /\ UNCHANGED <<unsure, cache, disk, waits>>
+
 Interrupt ==
-  /\ pc = "write" /\ faults < FaultMax /\ faults' = faults + 1
-  /\ told' = [told EXCEPT ![Leader] = "failed"]
-  /\ \E back \in Orders(group \ {Leader}) : queue' = back \o Tail(queue)
-  /\ group' = {} /\ pc' = "none"
+  /\ pc = "write" /\ Fault /\ HandOver
+  /\ Tell({Leader}, "open") /\ unsure' = unsure \cup group
   /\ UNCHANGED <<cache, disk, waits>>
 
+\* After the write the items of the others are in the file, so the leader syncs before it ends.
+InterruptSync ==
+  /\ Synced /\ Fault
+  /\ told' = [c \in Callers |-> IF c = Leader THEN "open"
+                                ELSE IF c \in group \cap Waiting THEN "durable" ELSE told[c]]
+
+-----------------------------------------------------------------------------
 \* What was not synced may be there or not, item by item.
 HostCrash ==
-  /\ faults < FaultMax /\ faults' = faults + 1
+  /\ Fault
   /\ \E kept \in SUBSET Callers :
        disk' = [c \in Callers |-> IF c \in kept THEN cache[c] ELSE disk[c]]
   /\ cache' = disk'
-  /\ Tell(Waiting \cup group, "open")
+  /\ Tell(Waiting, "open")
   /\ queue' = << >> /\ group' = {} /\ pc' = "none"
-  /\ UNCHANGED waits
+  /\ UNCHANGED <<unsure, waits>>
 
 \* Nothing is left to do; keeps deadlock checking on.
 Done == queue = << >> /\ (\A c \in Callers : told[c] # "nothing") /\ UNCHANGED vars
 
-Work == Lead \/ Write \/ Sync \/ HandOver
+Work == Lead \/ Write \/ Sync \/ \E c \in Callers : Leave(c)
 Next == \/ \E c \in Callers : Arrive(c) \/ GiveUp(c)
-        \/ Work \/ Fail \/ Interrupt \/ HostCrash \/ Done
+        \/ Work \/ Fail \/ TimeOut \/ Interrupt \/ InterruptSync \/ HostCrash \/ Done
 Spec == Init /\ [][Next]_vars /\ WF_vars(Work)
 
 -----------------------------------------------------------------------------
@@ -148,23 +159,30 @@ WrittenOnce == \A c \in Callers : cache[c] <= 1
 \* D14: nobody who waits sees more than one sync go by, the one under way when it came.
 Fair == \A c \in Callers : waits[c] <= 1
 
-\* Every caller in the queue is told something in the end.
-EveryoneIsTold == \A c \in Callers : c \in Waiting ~> told[c] # "nothing"
+\* Every caller in the queue is told something in the end, and leaves.
+EveryoneIsTold == \A c \in Callers : c \in Waiting ~> told[c] # "nothing" /\ c \notin Waiting
 
 \* Every caller can join the queue.  None leaves it without an answer, and an answer is final.  If a
 \* write for one caller fails, it is definite.
 Joins ==
-  \A c \in Callers : told[c] = "nothing" /\ c \notin Waiting \cup group =>
+  \A c \in Callers : told[c] = "nothing" /\ c \notin Waiting =>
                         ENABLED (Arrive(c) /\ c \in Waiting')
 Answers ==
   [][\A c \in Callers :
        IF told[c] # "nothing" THEN told'[c] = told[c]
-       ELSE /\ c \in Waiting \cup group /\ c \notin Waiting' \cup group' => told'[c] # "nothing"
-            /\ told'[c] = "open" /\ pc' = "told" => cache[c] = 1 \/ group # {c}]_vars
+       ELSE /\ c \in Waiting \ Waiting' => told'[c] # "nothing"
+            /\ told'[c] = "open" /\ queue' # << >> =>
+                 cache[c] = 1 \/ c \in unsure' \/ (c \in group /\ group # {c})]_vars
+
+\* A leader hands over as soon as its write has ended.  A caller whose leader was interrupted is
+\* never told that nothing has happened.
+HandsOver == [][pc # "none" /\ pc' = "none" => Leader \notin Waiting']_vars
+UnsureStaysOpen == \A c \in unsure : told[c] # "failed"
 
 \* Only a write changes what is in the file, and a crash.
 OnlyWrites == [][cache' # cache => pc = "write" \/ cache' = disk']_vars
 
 THEOREM Spec => [](TypeOK /\ AcknowledgedIsDurable /\ FailedIsAbsent /\ WrittenOnce)
+THEOREM Spec => []UnsureStaysOpen /\ HandsOver
 THEOREM Spec => [](Fair /\ Joins) /\ Answers /\ OnlyWrites /\ EveryoneIsTold
 =============================================================================

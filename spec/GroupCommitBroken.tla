@@ -11,30 +11,27 @@ WriteTells ==
   /\ cache' = [c \in Callers |-> cache[c] + (IF c \in group THEN 1 ELSE 0)]
   /\ Tell(group \ {Leader}, "durable")
   /\ pc' = "sync"
-  /\ UNCHANGED <<queue, group, disk, waits, faults>>
+  /\ UNCHANGED <<queue, group, unsure, disk, waits, faults>>
 
 \* A leader that is interrupted after the write puts the others back: they are written again.
 InterruptAnywhere ==
-  /\ pc \in {"write", "sync"} /\ faults < FaultMax /\ faults' = faults + 1
-  /\ told' = [told EXCEPT ![Leader] = IF pc = "write" THEN "failed" ELSE "open"]
-  /\ \E back \in Orders(group \ {Leader}) : queue' = back \o Tail(queue)
-  /\ group' = {} /\ pc' = "none"
+  /\ pc \in {"write", "sync"} /\ Fault /\ HandOver
+  /\ Tell({Leader}, "open") /\ unsure' = unsure \cup group
   /\ UNCHANGED <<cache, disk, waits>>
 
-\* An interrupted leader forgets whom it has taken along.
+\* An interrupted leader forgets whom it has taken along: they go on waiting for it.
 InterruptForgets ==
-  /\ pc = "write" /\ faults < FaultMax /\ faults' = faults + 1
-  /\ told' = [told EXCEPT ![Leader] = "failed"]
-  /\ queue' = Tail(queue)
-  /\ pc' = "none" /\ UNCHANGED <<group, cache, disk, waits>>
+  /\ pc = "write" /\ Fault /\ group # {Leader}
+  /\ Tell({Leader}, "open") /\ queue' = Tail(queue) /\ pc' = "gone"
+  /\ UNCHANGED <<group, unsure, cache, disk, waits>>
 
 \* A failed write counts as definite, however many items it had.
 AnyWriteIsDefinite == pc = "write"
 
 \* Nobody takes anybody along: a queue without group commit, where the last one waits for all.
 LeadAlone ==
-  /\ pc = "none" /\ queue # << >>
+  /\ pc = "none" /\ queue # << >> /\ told[Leader] = "nothing"
   /\ group' = {Leader}
   /\ pc' = "write"
-  /\ UNCHANGED <<queue, told, cache, disk, waits, faults>>
+  /\ UNCHANGED <<queue, told, unsure, cache, disk, waits, faults>>
 =============================================================================

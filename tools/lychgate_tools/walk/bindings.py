@@ -18,6 +18,7 @@ from lychgate_tools.walk import (
     delivery,
     delivery_leases,
     delivery_space,
+    group_commit,
     ids,
     queue,
     sql,
@@ -31,6 +32,7 @@ from lychgate_tools.walk.graph import Graph
 SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
     "MCLock": dead_tasks.DeadTasksBinding,
     "MCDeadTasks": dead_tasks.DeadTasksBinding,
+    "GroupCommit": group_commit.GroupCommitBinding,
     "Wal": wal.WalBinding,
     "WalIds": ids.IdsBinding,
     "Queue": queue.QueueBinding,
