@@ -38,6 +38,7 @@ vars == <<queue, group, pc, told, unsure, cache, disk, waits, faults>>
 Waiting == {queue[k] : k \in 1..Len(queue)}
 Without(q, cs) == SelectSeq(q, LAMBDA c : c \notin cs)
 Leader == Head(queue)
+Unanswered == SelectSeq(queue, LAMBDA c : told[c] = "nothing")
 Zero == [c \in Callers |-> 0]
 
 Init ==
@@ -48,7 +49,7 @@ Init ==
 Fault == faults < FaultMax /\ faults' = faults + 1
 Tell(cs, what) == told' = [c \in Callers |-> IF c \in cs /\ told[c] = "nothing" THEN what
                                              ELSE told[c]]
-Refusal(c) == IF c \in unsure THEN "open" ELSE "failed"
+Rejection(c) == IF c \in unsure THEN "open" ELSE "failed"
 
 -----------------------------------------------------------------------------
 \* What any caller may do.
@@ -59,11 +60,13 @@ Arrive(c) ==
 
 \* A caller that waits times out.  Once it is taken along, only an interrupt ends its wait.
 GiveUp(c) ==
-  /\ c \in Waiting /\ c # Leader /\ told[c] = "nothing" /\ Fault
+  /\ \E k \in 2..Len(Unanswered) : Unanswered[k] = c
+  /\ Fault
   /\ queue' = Without(queue, {c})
-  /\ Tell({c}, IF c \in group THEN "open" ELSE Refusal(c))
+  /\ Tell({c}, IF c \in group THEN "open" ELSE Rejection(c))
   /\ UNCHANGED <<group, pc, unsure, cache, disk, waits>>
 
+\* If the caller is held up, the next one takes it out of the queue.  So this step is fair.
 Leave(c) ==
   /\ c \in Waiting /\ told[c] # "nothing"
   /\ queue' = Without(queue, {c})
@@ -101,7 +104,7 @@ Sync == Synced /\ Tell(group, "durable") /\ UNCHANGED faults
 IsDefinite == pc = "write" /\ group = {Leader}
 Fail ==
   /\ pc \in {"write", "sync"} /\ Fault /\ HandOver
-  /\ Tell(group, IF IsDefinite THEN Refusal(Leader) ELSE "open")
+  /\ Tell(group, IF IsDefinite THEN Rejection(Leader) ELSE "open")
   /\ \E whole \in {{}, {Leader}} \ {group} :
        cache' = [c \in Callers |-> IF c \in whole THEN 1 ELSE cache[c]]
   /\ UNCHANGED <<unsure, disk, waits>>
@@ -109,7 +112,7 @@ Fail ==
 \* A time-out or an interrupt is the leader's alone.  Here, another process has kept the lock.
 TimeOut ==
   /\ pc = "write" /\ Fault /\ HandOver
-  /\ Tell({Leader}, Refusal(Leader))
+  /\ Tell({Leader}, Rejection(Leader))
   /\ UNCHANGED <<unsure, cache, disk, waits>>
 
 Interrupt ==

@@ -18,7 +18,7 @@ from lychgate.disk.format import (
     wal_add_line,
     wal_remove_line,
 )
-from lychgate.disk.lines import LINE_BYTES_MAX, is_valid, seal
+from lychgate.disk.lines import LINE_BYTES_MAX, seal, unseal
 from lychgate.disk.names import (
     VERSION,
     dead_data_name,
@@ -57,7 +57,7 @@ class Raw:
 def test_wal_lines(text: str) -> None:
     """W1: every example is a valid line, and the engine writes exactly these bytes."""
     line = text.encode("utf-8")
-    assert is_valid(line)
+    assert unseal(line) is not None
     record = parse_wal(line[9:])
     assert record is not None
     if isinstance(record, WalAdd):
@@ -73,7 +73,7 @@ def test_wal_lines(text: str) -> None:
 def test_dead_lines(text: str) -> None:
     """D8, D30: the same for dead tasks; the keys of the page's table are the keys of the line."""
     line = text.encode("ascii")
-    assert is_valid(line)
+    assert unseal(line) is not None
     dead = parse_dead(JSON, line[9:])
     assert dead is not None and dead_line(JSON, dead) == line + b"\n"
     table = re.findall(r"^\| `(\w+)` \| (?:text|whole|time|the context)", PAGE, re.MULTILINE)

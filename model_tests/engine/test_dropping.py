@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from lychgate.disk import copiers
 from lychgate.disk.copiers import Dropping, DroppingIds
 from lychgate.disk.format import dead_line, record_id
-from lychgate.disk.lines import all_valid, is_valid, seal
+from lychgate.disk.lines import all_valid, seal, unseal
 from lychgate.records import JSON, DeadTask, id_text
 
 ids = st.one_of(
@@ -40,8 +40,8 @@ def test_drops_every_record_of_the_ids_and_nothing_else(
     keys = frozenset(id_text(task_id) for task_id in wanted)
     kept, found, bad = b"", set(), 0
     for line in content:
-        task_id = record_id(line[9:-1]) if is_valid(line[:-1]) else None
-        if not is_valid(line[:-1]):
+        task_id = record_id(line[9:-1]) if unseal(line[:-1]) is not None else None
+        if unseal(line[:-1]) is None:
             bad += 1
         elif task_id in keys:
             found.add(task_id)
@@ -62,7 +62,7 @@ def test_drops_the_chosen_records_and_nothing_else(
     """D12, D26: of the valid lines those that are chosen, each counted, whatever their ids."""
     data = b"".join(content) + b"torn"
     chosen = {line[9:-1] for n, line in enumerate(content) if n in numbers}
-    valid = [line for line in content if is_valid(line[:-1])]
+    valid = [line for line in content if unseal(line[:-1]) is not None]
     kept = [line for line in valid if line[9:-1] not in chosen]
     copier = Dropping(lambda body: body in chosen)
     written = b"".join(copier.feed(data[at : at + size]) for at in range(0, len(data), size))
@@ -73,4 +73,4 @@ def test_drops_the_chosen_records_and_nothing_else(
 @given(st.lists(lines, max_size=6))
 def test_all_valid_is_every_one_valid(texts: list[bytes]) -> None:
     """D12: the fast answer for many lines is the slow one."""
-    assert all_valid(texts) == all(is_valid(text[:-1]) for text in texts)
+    assert all_valid(texts) == all(unseal(text[:-1]) is not None for text in texts)

@@ -15,8 +15,8 @@ from lychgate.disk.lines import (
     Line,
     LineScanner,
     end_of_last_line,
-    is_valid,
     seal,
+    unseal,
     windows_backward,
 )
 
@@ -87,10 +87,10 @@ def test_any_cut_is_torn(body: bytes) -> None:
 def test_upper_case_and_short_crcs_are_bad() -> None:
     """D16: a CRC is written in one way only."""
     crc = b"%08x" % crc32(b"body")
-    assert is_valid(crc + b":body")
-    assert crc.upper() == crc or not is_valid(crc.upper() + b":body")
-    assert not is_valid(b" " + crc[1:] + b":body")
-    assert not is_valid(b"")
+    assert unseal(crc + b":body") == b"body"
+    assert crc.upper() == crc or unseal(crc.upper() + b":body") is None
+    assert unseal(b" " + crc[1:] + b":body") is None
+    assert unseal(b"") is None
 
 
 @given(streams, st.integers(1, 50))

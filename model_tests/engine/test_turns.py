@@ -185,8 +185,11 @@ def test_asyncio_tasks_share_one_fsync(tmp_path: Path) -> None:
     asyncio.run(work())
 
 
-def test_callers_that_call_again_at_once_stay_in_one_group(tmp_path: Path) -> None:
+def test_callers_that_call_again_at_once_stay_in_one_group(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """D41: eight callers with ten calls each need ten fsyncs, and one for the very first call."""
+    monkeypatch.setattr(turns_module, "LEAVE_S", 60.0)
     steps: list[str] = []
 
     async def caller(store: aio.Disk) -> None:
@@ -201,6 +204,20 @@ def test_callers_that_call_again_at_once_stay_in_one_group(tmp_path: Path) -> No
             assert steps.count("FsyncWal") == 11
 
     asyncio.run(work())
+
+
+def test_an_acknowledged_caller_that_is_held_up_blocks_nobody(writes: Writes) -> None:
+    """D14, D41: its thread may be in a signal handler, or its event loop may have stopped."""
+    callers = [writes.share("a")]
+    writes.begun.acquire()
+    callers.append(writes.share("b"))
+    held_up = writes.turns.share("c")
+    held_up.send(None)
+    writes.go.release(3)
+    assert _join(callers) == [None, None] and _join([writes.share("d")]) == [None]
+    assert not writes._queue()
+    run(held_up, writes.fs)
+    assert writes.done == [["a"], ["b", "c"], ["d"]]
 
 
 def test_a_cancelled_leader_syncs_for_the_others(tmp_path: Path) -> None:

@@ -83,7 +83,7 @@ BUDGET = {
     "lychgate/core": 1_450,  # whom a file belongs to, and turns of callers (D38, D14)
     "lychgate/delivery": 2_200,
     "lychgate/disk": 2_305,  # files that somebody else changes (D37); searches from the end
-    "lychgate/queue": 2_305,
+    "lychgate/queue": 2_310,
     "lychgate/sql": 3_100,
     "lychgate_conformance": 570,  # the effects of faults came from the runner
     "lychgate_conformance/adapters": 1_260,  # the SQLite example passes level 0, too

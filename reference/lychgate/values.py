@@ -75,7 +75,7 @@ def dumps(value: object) -> bytes:
 def loads(data: bytes) -> object:
     """The value of such a line. Raises ValueError and others on foreign bytes."""
     decoder = _TAGGED_DECODER if b'"$' in data else _DECODER
-    value: object = decoder.decode(data.decode("utf-8", "surrogatepass"))
+    value: object = decoder.decode(data.decode(json.detect_encoding(data), "surrogatepass"))
     return value
 
 

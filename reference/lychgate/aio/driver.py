@@ -88,7 +88,7 @@ async def _sleep(op: Sleep) -> None:
     op.bell.rung = False
 
 
-async def _in_thread(op: Op[R], fs: Fs, is_clean_up: bool) -> R:
+async def _in_thread(op: Op[R], fs: Fs, is_cancelled: bool) -> R:
     call = in_thread(op.perform, fs)
     cancelled: asyncio.CancelledError | None = None
     while not call.done():
@@ -96,7 +96,7 @@ async def _in_thread(op: Op[R], fs: Fs, is_clean_up: bool) -> R:
             await asyncio.wait([call])
         except asyncio.CancelledError as raised:
             cancelled = raised
-    if cancelled is not None and not is_clean_up:
+    if cancelled is not None and not is_cancelled:
         raise cancelled from call.exception()
     return call.result()
 

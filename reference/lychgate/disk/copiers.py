@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from lychgate.disk.format import id_field, id_starts, record_id
-from lychgate.disk.lines import HEADER_BYTES, LineScanner, all_valid, is_valid
+from lychgate.disk.lines import HEADER_BYTES, LineScanner, all_valid
 
 SEARCHED_MAX = 5
 """Ids up to which searching a chunk for each of them is faster than a look at each line."""
@@ -22,7 +22,7 @@ class Dropping:
     def feed(self, chunk: bytes) -> bytes:
         """The bytes to write for the bytes read."""
         lines = self._scanner.lines(chunk)
-        valid = lines if all_valid(lines) else [line for line in lines if is_valid(line[:-1])]
+        valid = lines if all_valid(lines) else [line for line in lines if all_valid([line])]
         self.bad += len(lines) - len(valid)
         block = b"".join(valid)
         if not self._may_drop(block, valid):

@@ -22,6 +22,7 @@ import errno
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from operator import call
 from typing import TypeVar
 
 from lychgate.core.fs import Facts
@@ -67,10 +68,6 @@ Visit = Callable[[bytes], bool]
 
 InTurn = Callable[[Callable[[], Program[None]]], Program[None]]
 """Runs a program when it is this caller's turn (`disk/turns.py`)."""
-
-
-def _at_once(body: Callable[[], Program[None]]) -> Program[None]:
-    return body()
 
 
 class Snapshot:
@@ -177,7 +174,7 @@ class DeadStore:
 
         await self._locked(body)
 
-    async def scan(self, visit: Visit, in_turn: InTurn = _at_once, start: bytes = b"") -> bool:
+    async def scan(self, visit: Visit, in_turn: InTurn = call, start: bytes = b"") -> bool:
         """Show every valid line to `visit`, in file order (D8, D16); with `start`, those that begin
         with it, the newest first. The turn and the lock are held only to open the file: other calls
         need not wait (D36). False if `visit` ended the scan."""
@@ -197,7 +194,7 @@ class DeadStore:
             if snapshot.fd is not None:
                 await CloseData(snapshot.fd)
 
-        return await self._unlocked(with_release(read(), close))
+        return await self._reporting(with_release(read(), close), [])
 
     async def open_snapshot(self, snapshot: Snapshot, locks: bool = True) -> None:
         """Open the live file; the caller closes it, also after an error. Without the lock, a change
@@ -209,7 +206,7 @@ class DeadStore:
                 snapshot.size = (await StatData(snapshot.fd)).size
                 snapshot.end = await self._end_of_last_line(snapshot.fd, snapshot.size)
 
-        await (self._locked(lambda attempt: look()) if locks else self._unlocked(look()))
+        await (self._locked(lambda attempt: look()) if locks else self._reporting(look(), []))
 
     async def close(self) -> None:
         """Give the lock descriptor back."""
@@ -217,26 +214,22 @@ class DeadStore:
 
     # --- under the lock -----------------------------------------------------------------------
 
-    async def _locked(self, body: Callable[[Attempt], Program[R]]) -> R:
-        attempt: Attempt | None = None
+    def _locked(self, body: Callable[[Attempt], Program[R]]) -> Program[R]:
+        begun: list[Attempt] = []
 
         def begin(held: Held) -> Program[R]:
-            nonlocal attempt
-            attempt = Attempt(held)
-            return body(attempt)
+            begun.append(Attempt(held))
+            return body(begun[0])
 
+        return self._reporting(self._lock.hold(begin), begun)
+
+    async def _reporting(self, program: Program[R], begun: list[Attempt]) -> R:
+        """Raise StorageError for a failed step. It is definite unless an attempt says otherwise."""
         try:
-            return await self._lock.hold(begin)
+            return await program
         except StepError as error:
-            definite = attempt is None or attempt.definite
+            definite = all(attempt.definite for attempt in begun)
             raise StorageError(error.action, error.cause, self._live, definite) from error.cause
-
-    async def _unlocked(self, body: Program[R]) -> R:
-        """Run what only reads."""
-        try:
-            return await body
-        except StepError as error:
-            raise StorageError(error.action, error.cause, self._live, True) from error.cause
 
     async def _finish(self, attempt: Attempt) -> None:
         """Everything is durable. If clearing the dirty flag fails, the next holder makes a copy."""
@@ -289,8 +282,7 @@ class DeadStore:
             chunk = await read_some(ReadLive, fd, offset, min(CHUNK_BYTES, end - offset))
             offset += len(chunk)
             for line in scanner.lines(chunk):
-                body = unseal(line[:-1])
-                if body is None:
+                if (body := unseal(line[:-1])) is None:
                     self._stats.count("dead_lines_skipped")
                 elif not visit(body):
                     return False
@@ -301,8 +293,8 @@ class DeadStore:
         for offset, length in windows_backward(end, CHUNK_BYTES):
             window = await read_all(ReadLive, fd, offset, min(length + overlap, end - offset))
             for at in starts_backward(window, start, is_first=offset == 0):
-                scanner, piece = LineScanner(), window[at : window.find(b"\n", at) + 1 or None]
-                while not (lines := scanner.lines(piece)):
+                scanner, piece = LineScanner(), window[at:]
+                while not (lines := scanner.lines(piece)):  # it ends behind the window
                     at += len(piece)
                     size = min(CHUNK_BYTES, end - offset - at)
                     piece = await read_some(ReadLive, fd, offset + at, size)
@@ -335,8 +327,7 @@ class DeadStore:
             live = await self._open_live()
             if live is not None:
                 await with_release(self._copy(live, staging, dropping), partial(CloseData, live))
-            wanted = decide is None or await decide()
-            if wanted:
+            if wanted := decide is None or await decide():
                 await FsyncStaging(staging)
             return wanted
 

@@ -202,9 +202,9 @@ def record_id(body: bytes) -> bytes | None:
     return found[1] if found else None
 
 
-def id_starts(texts: list[bytes]) -> list[bytes]:
+def id_starts(lines: list[bytes]) -> list[bytes]:
     """The stored id of each of these lines, cut at its first quote: quicker than `record_id`."""
-    return [text[_ID_AT : text.find(b'"', _ID_AT)] for text in texts]
+    return [line[_ID_AT : line.find(b'"', _ID_AT)] for line in lines]
 
 
 def parse_dead(codec: Codec, body: bytes) -> DeadTask | None:

@@ -43,13 +43,8 @@ def unseal(text: bytes) -> bytes | None:
     return body if text[:HEADER_BYTES] == b"%08x:" % crc32(body) else None
 
 
-def is_valid(text: bytes) -> bool:
-    """Whether `text`, a line without its newline, carries the CRC of its body."""
-    return unseal(text) is not None
-
-
 def all_valid(lines: list[bytes]) -> bool:
-    """The same of many lines with their newlines, at a quarter of the cost a line."""
+    """Whether each line, newline included, carries its CRC; four times as fast as `unseal`."""
     crcs = [crc32(line[_BODY]) for line in lines]
     return all_match([line[_HEADER] for line in lines], crcs)
 

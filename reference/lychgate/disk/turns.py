@@ -9,8 +9,8 @@ items of all others that share, so that they cost one write and one fsync (spec/
 
 Rules of this file
   * A caller is acknowledged after its own item is durable, never before.
-  * The next write waits until the callers of the last one have left. Those that call again at once
-    are then part of it. Otherwise two groups would alternate, with twice as many fsyncs.
+  * The next turn waits briefly until the callers of the last write have left. Those that call again
+    at once then share it. Otherwise two groups would alternate, with twice as many fsyncs.
   * An error of `write` is the error of each item in it. An interrupt or a time-out is the leader's
     alone: the others keep their places in the queue, and the next one leads.
   * The leader takes `claim` from a turn to write its item, and its caller takes it to give up.
@@ -26,6 +26,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Callable
+from contextlib import suppress
 from copy import copy
 from threading import get_ident
 from typing import Generic, TypeVar
@@ -45,6 +46,9 @@ NAP_S = 1.0
 NAPS_MAX = 5
 """Sleeps after which a call on the dead-letter store times out (D14)."""
 
+LEAVE_S = 0.01
+"""The longest wait for acknowledged callers to leave: their thread or loop may be held up."""
+
 SHARED_MAX = 1000
 """The most items in one write."""
 
@@ -57,14 +61,15 @@ class Turn(Generic[T]):
 
     def __init__(self, items: list[T]) -> None:
         self.items = items
-        """What it shares: one item or a batch, none for a caller that needs the turn for itself."""
+        """What it shares, and what it takes along; empty if it needs the turn for itself."""
         self.bell = Bell()
         self.thread = get_ident()
         self.claim = {"free": True}
         self.leader: Turn[T] | None = None
         """The caller that writes the item, if that is another one."""
         self.group: list[Turn[T]] = []  # the callers that it has taken along
-        self.is_done = False
+        self.is_next = False  # it only waits for acknowledged callers to leave
+        self.is_done = False  # its write has ended
         self.error: LychgateError | None = None
         self.has_left = False
         self.may_be_written = False  # by a leader that was interrupted
@@ -74,7 +79,7 @@ class Turn(Generic[T]):
         self.is_done = True
         for other in self.group:
             if not other.is_done:
-                other.error, other.is_done = error and copy(error), True
+                other.error, other.is_done = copy(error), True
                 other.bell.ring()
 
     def take_along(self, leader: Turn[T]) -> bool:
@@ -124,20 +129,22 @@ class Turns(Generic[T]):
         queue = self._by_process.setdefault(self._facts.pid(), [])
         try:
             queue.append(turn)
-            if queue[0] is not turn:
+            if len(queue) > 1:
                 await self._wait(queue, turn)
             return await body(queue, turn)
         finally:
             turn.has_left = True
-            if turn in queue:
+            try:
                 queue.remove(turn)
+            except ValueError:
+                pass  # the next caller has not waited for this one
             if queue:
                 _wake(queue, turn)
 
     async def _wait(self, queue: list[Turn[T]], turn: Turn[T]) -> None:
         """Until it is first in the queue, or its item is written."""
         naps = 0
-        while not turn.is_done and queue[0] is not turn:
+        while not turn.is_done and _first(queue) is not turn:
             if naps == self._naps_max and turn.take_claim():
                 raise DeadTasksLockTimeout(
                     f"other calls of this process used the store for {naps * NAP_S:g} s; call again"
@@ -147,6 +154,12 @@ class Turns(Generic[T]):
             if turn.bell.has_blocked and not turn.is_done:
                 _check_thread(queue, turn)
             naps += 1
+        turn.is_next = True
+        if queue[:1] != [turn] and not turn.is_done:
+            await Sleep(LEAVE_S, turn.bell)
+            while (late := queue[0]) is not turn and late.is_done:
+                with suppress(ValueError):  # it is leaving just now
+                    queue.remove(late)
 
     async def _lead(self, queue: list[Turn[T]], turn: Turn[T]) -> None:
         if turn.is_done:
@@ -173,10 +186,15 @@ class Turns(Generic[T]):
             raise
 
 
+def _first(queue: list[Turn[T]]) -> Turn[T] | None:
+    """The caller that has the turn. Those whose items another one wrote only have to leave."""
+    return next((turn for turn in list(queue) if not turn.is_done or turn.leader is None), None)
+
+
 def _check_thread(queue: list[Turn[T]], turn: Turn[T]) -> None:
     """Raises StorageError if this caller blocks the thread of the one that it waits for."""
-    first = queue[0]
-    if first is not turn and first.thread == turn.thread:
+    first = _first(queue)
+    if first is not None and first is not turn and first.thread == turn.thread:
         cause = OSError(errno.EDEADLK, "this thread is in another call on the same store")
         raise StorageError("Sleep", cause, "", definite=turn.take_claim())
 
@@ -186,5 +204,5 @@ def _wake(queue: list[Turn[T]], turn: Turn[T]) -> None:
     for other in turn.group:
         if not other.is_done:
             other.bell.ring()
-    for first in queue[:1]:  # it may be leaving just now
+    if (first := _first(queue)) and (not first.is_next or queue[:1] == [first]):
         first.bell.ring()

@@ -57,8 +57,7 @@ async def take_in(core: Core) -> None:
     adopts = core.loaded and core.abilities.adopt_tasks
     until = [core.clock.now() + READ_AHEAD_S] if core.abilities.read_tasks else []
     pending = await (adopt_tasks(*until) if adopts else pending_tasks(*until))
-    found = len(pending)
-    if found:
+    if found := len(pending):
         _log.info("took over %d tasks", found)
     pending.reverse()
     while pending:  # each is freed as soon as it is taken in

@@ -1,8 +1,8 @@
 """Callers that share writes, compared with their model: module GroupCommit (D14, D41).
 
-Each caller adds one dead task through the engine's `Turns` and `DeadStore`. Compared are the queue,
-the group, every answer and the records in the file. A caller that sleeps goes on only when its bell
-has rung, so a lost wake-up is a mismatch. A state with an empty queue can be built.
+Each caller adds one dead task through the engine's `Turns` and `DeadStore`. The test compares the
+queue, the group, every answer and the records in the file. A caller that sleeps goes on only when
+its bell has rung, so a lost wake-up is a mismatch. A state with an empty queue can be built.
 """
 
 from __future__ import annotations
