@@ -7,10 +7,14 @@ it.
 from __future__ import annotations
 
 import ast
+import shutil
+import subprocess
 from collections import Counter
 from collections.abc import Iterator
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
+
+import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = {
@@ -132,6 +136,16 @@ def test_each_folder_keeps_its_size() -> None:
     assert set(sizes) == set(BUDGET), "each folder has one line in BUDGET"
     large = {name: size for name, size in sizes.items() if size > BUDGET[name]}
     assert not large, f"larger than BUDGET allows: {large}"
+
+
+@pytest.mark.skipif(not (shutil.which("git") and (ROOT / ".git").exists()), reason="needs a clone")
+def test_the_top_level_is_fixed() -> None:
+    """Only tracked files count: a user may have a store or a site in the checkout."""
+    tracked = subprocess.check_output(["git", "ls-files", "-z"], cwd=ROOT, text=True).split("\0")
+    assert {it.partition("/")[0] for it in tracked if it and not it.startswith(".")} == {
+        "LICENSE", "README.md", "pyproject.toml", "run", "test",
+        "conformance", "docs", "model_tests", "reference", "spec", "tools",
+    }  # fmt: skip
 
 
 def test_the_engine_can_be_read_in_an_afternoon() -> None:

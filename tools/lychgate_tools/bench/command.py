@@ -161,7 +161,7 @@ def _show(where: dict[str, str], results: list[tuple[str, Figure]], notes: list[
 def _row(result: Figure) -> tuple[object, ...]:
     goal = "-"
     if result.goal is not None:
-        goal = f"{result.goal:g} {'met' if result.ratio <= result.goal else 'missed'}"
+        goal = f"{result.goal:.3g} {'met' if result.ratio <= result.goal else 'missed'}"
     return (
         result.what,
         _amount(result.value, result.unit),
