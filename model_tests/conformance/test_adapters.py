@@ -128,8 +128,8 @@ def test_a_fault_of_a_backend_shows_over_stdio_as_well(spec: str) -> None:
 
 @pytest.mark.slow
 def test_example_in_python_bears_a_failed_fsync() -> None:
-    """F2: also that of the directory above, in an earlier attempt to open the store."""
-    target = load_target("lychgate_conformance.adapters.sqlite_store:Rollback")
+    """F2: also that of the directory above, and those of the change to a write-ahead log."""
+    target = load_target("lychgate_conformance.adapters.sqlite_store:Wal")
     assert trouble(run(target, Options(case_ids=("L4-SYNC-002",)))) == []
 
 

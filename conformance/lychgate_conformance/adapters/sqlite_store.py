@@ -71,12 +71,12 @@ class Rollback:
     def __init__(self, path: str, prefix: str, fsync_frequency: float = 0.0) -> None:
         file = Path(f"{file_prefix(path, prefix)}db")
         os.close(os.open(file, os.O_RDWR | os.O_CREAT, 0o600))  # SQLite lets the umask decide
-        _fsync(file.parent)
         self.db = sqlite3.connect(file, timeout=30.0, isolation_level=None)
         for pragma in self.pragmas:
-            self.db.execute(f"PRAGMA {pragma}")
+            self.db.execute(f"PRAGMA {pragma}").fetchall()  # its error comes after its row
         for statement in _TABLES.strip().split("\n"):
             self.db.execute(statement)
+        _fsync(file.parent)  # SQLite ignores it if its own fsync of the directory fails
 
     def add_task(
         self, task: Any, publish_at: float | None = None, task_id: str | None = None
@@ -130,6 +130,6 @@ class Wal(Rollback):
 
 
 class RollbackFull(Rollback):
-    """A rollback journal with the setting that is the default."""
+    """A rollback journal with the default setting. Do not copy it: it fails level 3."""
 
     pragmas: ClassVar[tuple[str, ...]] = ("journal_mode = DELETE", "synchronous = FULL")
