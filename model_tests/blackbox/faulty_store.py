@@ -145,3 +145,13 @@ class MapsItsLock(Spool):
             file.truncate(8)
             with mmap.mmap(file.fileno(), 8) as memory:
                 memory[0] = 1
+
+
+class TrustsItsDirectory(Spool):
+    """Only the call that creates the directory syncs its entry, and that may fail."""
+
+    def __init__(self, path: str) -> None:
+        self.home = Path(path)
+        with suppress(FileExistsError):
+            self.home.mkdir()
+            fsync(self.home.parent)

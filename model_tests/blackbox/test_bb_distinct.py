@@ -36,6 +36,7 @@ def test_two_missing_fsyncs_of_one_kind_are_two_faults() -> None:
     ]
     cure = found.message.splitlines()[-1]
     assert cure.count("fsync") == 2 and cure.endswith("crash states are good")
+    assert "in add_task (one of 3 such places)" in cure
 
 
 @pytest.mark.parametrize("case_id", ["L2-CUT-003", "L3-WAL-001"])
@@ -80,6 +81,11 @@ def test_a_failed_call_is_not_blamed_for_a_missing_fsync() -> None:
     (found,) = results("TwoRenames", "L4-SYNC-002")
     assert "loses tasks even if no call fails" in found.signature
     assert "through" not in found.signature
+
+
+def test_a_loss_that_only_posix_allows_names_no_real_file_system() -> None:
+    (found,) = results("TrustsItsDirectory", "L4-SYNC-002")
+    assert found.message.endswith("hit under: portable, posix-min")
 
 
 def test_schedules_go_on_behind_the_first_fault() -> None:

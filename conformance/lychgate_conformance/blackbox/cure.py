@@ -157,7 +157,8 @@ class _CureSearch:
         self.left |= found  # these examples have fewer inserted calls
         texts = [f"a flush before {it} returns (tried: {how})" for it, how in self._flushed.items()]
         for remedy, at in sorted(self._chosen.items(), key=lambda it: it[1][0].at):
-            texts.append(f"{self._text(at[0], tidy)} in {remedy.method}")
+            more = f" (one of {len(at)} such places)" if at[1:] else ""
+            texts.append(f"{self._text(at[0], tidy)} in {remedy.method}{more}")
         states = f"{tally.met - before:,} crash states"
         states += " that were tried" if str(tally.partial) else ""
         rest = f", apart from another fault ({', '.join(self.left)})" if self.left else ""

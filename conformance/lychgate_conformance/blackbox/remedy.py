@@ -79,6 +79,8 @@ def remedies(recorded: Recorded) -> Remedies:
             possible += [_sync(op, it.at) for op in pending_ops(recording, it.at)]
         files: defaultdict[str, dict[int, int]] = defaultdict(dict)
         for what, insertion in dict.fromkeys(possible):
+            if recording.disk.nodes[insertion.inode].first_name.endswith(recording.rebuilt):
+                continue
             number = files[what].setdefault(insertion.inode, len(files[what]) + 1)
             found[Remedy(what, it.method, number)].append(insertion)
 
