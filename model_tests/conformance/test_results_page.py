@@ -98,11 +98,11 @@ def test_one_part_can_be_replaced_alone(tmp_path: Path) -> None:
 def test_one_store_can_be_measured_alone() -> None:
     """The others stay, and the page says which ones were measured when."""
     before = results_page.read(PAGE)["stores"]
-    after = results_page.stores_data([held("0.10")], before)
+    after = results_page.stores_data([replace(held("0.10"), measured="Later.")], before)
     versions = {it["spec"]: it["version"] for it in before["held"]}
     assert {it["spec"]: it["version"] for it in after["held"]} == {**versions, NAME: "0.10"}
     text = results_page.render({"stores": after})
-    assert "- litequeue LiteQueue: Measured on " in text and "| 0.10 |" in text
+    assert "- litequeue LiteQueue: Later." in text and "| 0.10 |" in text
 
 
 def test_an_interrupted_run_writes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
