@@ -104,7 +104,8 @@ def mutants(
         if definition.place in shared and definition.level < ACTION:
             continue
         found = []
-        for mutant in (*_of(definition, modules, steps), *_swapped(definition, ordered, steps)):
+        moved = (*_swapped(definition, ordered, steps), *_in_table(definition))
+        for mutant in (*_of(definition, modules, steps), *moved):
             if tuple(mutant.edits) not in seen and _changes(mutant, modules):
                 seen.add(tuple(mutant.edits))
                 found.append(mutant)
@@ -201,9 +202,19 @@ def _skipped(
         if node.name not in _guarded(definition):
             for after in sorted(steps[node.name] - {node.name})[:1]:
                 yield _mutant("skips", definition, node.place, f'"{after}"')
-    for target in _row(node)[1:]:
-        for after in sorted(steps.get(target.name, set()) - {target.name})[:1]:
-            yield _mutant("skips", definition, target.place, f'"{after}"')
+
+
+def _in_table(definition: Definition) -> Iterator[Mutation]:
+    """A row leads to step a. Skip a; or, if a usually leads to b and b to c, take b before a."""
+    rows = {row[0].name: row[1:] for row in map(_row, definition.body.walk()) if row[1:]}
+    for a, (b, *_) in rows.items():
+        entries = [target for row in rows.values() for target in row if target.name == a]
+        yield from (_mutant("skips", definition, entry.place, f'"{b.name}"') for entry in entries)
+        if entries and b.name in rows and (c := rows[b.name][0]).name not in (a, b.name):
+            also = [(entry.place, f'"{b.name}"') for entry in entries[1:]]
+            also += [(b.place, f'"{c.name}"'), (c.place, f'"{a}"')]
+            place = entries[0].place
+            yield Mutation("swaps", definition.name, place, f'"{b.name}"', also=tuple(also))
 
 
 def _row(node: Expr) -> list[Expr]:
