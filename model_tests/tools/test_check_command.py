@@ -13,7 +13,7 @@ import pytest
 from tools import tiny
 
 from lychgate_tools.cli import main
-from lychgate_tools.tlc import toolchain
+from lychgate_tools.tlc import java, toolchain
 from lychgate_tools.ui import ExitCode
 
 
@@ -186,3 +186,16 @@ def test_plain_tlc_runs_what_the_tour_begins_with(tmp_path: Path) -> None:
     status = ["git", "status", "--porcelain", "--untracked-files=all"]
     left = subprocess.run(status, cwd=tmp_path, check=True, capture_output=True, text=True).stdout
     assert [line for line in left.splitlines() if not line.startswith("A ")] == []
+
+
+@pytest.mark.slow
+def test_the_example_folder_needs_nothing_else(tmp_path: Path) -> None:
+    """Plain TLC says of each configuration in a copy of the folder what its README says."""
+    folder = Path(shutil.copytree(ROOT / "docs" / "file-system", tmp_path / "copy"))
+    rows = re.findall(r"(?m)^\| `(\S+)` \| (.*?) \|", (folder / "README.md").read_text("utf-8"))
+    assert {name for name, _ in rows} == {it.name for it in ROOT.glob("spec/**/AtomicReplace*.cfg")}
+    tools = toolchain.find()
+    for name, verdict in rows:
+        words = ["tlc2.TLC", "-metadir", f"states/{name}", "-config", name, "AtomicReplace.tla"]
+        done = java.run([str(tools.java)], tools.jar, folder, words, toolchain.environment(), 120)
+        assert verdict in done.stdout.decode(), name

@@ -1,0 +1,1 @@
+../../spec/AtomicReplace.tla
