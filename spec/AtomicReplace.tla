@@ -8,7 +8,7 @@
 EXTENDS Naturals, Sequences
 
 CONSTANT Program  \* one of those below
-VARIABLES fs, at  \* the file system; which step of the program comes next
+VARIABLES fs, pc  \* the file system; which step of the program comes next
 
 INSTANCE FileSystem WITH
   Names <- {"file", "new"}, Inodes <- 1..2, Fds <- {"f"}, AtomicRename <- TRUE,
@@ -20,34 +20,34 @@ LateFsync   == <<"create", "write", "rename", "fsync", "fsync directory">>
 NoDirectory == <<"create", "write", "fsync", "rename">>
 InPlace     == <<"truncate", "write", "fsync">>
 
-Old == <<"old", "text">>
-New == <<"new", "text">>
+OldText == <<"old", "text">>
+NewText == <<"new", "text">>
 
 Do(step, result) ==
-  /\ at <= Len(Program) /\ Program[at] = step /\ at' = at + 1
+  /\ pc <= Len(Program) /\ Program[pc] = step /\ pc' = pc + 1
   /\ fs' = result
 
 Create   == Do("create", FsCreate(fs, "f", "new"))
 Truncate == Do("truncate", FsTruncate(FsOpen(fs, "f", "file"), "f", 0))
-Write    == Do("write", FsAppend(fs, "f", New))
+Write    == Do("write", FsAppend(fs, "f", NewText))
 Fsync    == Do("fsync", FsSync(fs, "f"))
 Rename   == Do("rename", FsRename(fs, "new", "file"))
 FsyncDir == Do("fsync directory", FsSyncDir(fs))
-Finished == at > Len(Program) /\ UNCHANGED <<fs, at>>
+Finished == pc > Len(Program) /\ UNCHANGED <<fs, pc>>
 
-OldFile == FsSyncDir(FsSync(FsAppend(FsCreate(FsEmpty, "f", "file"), "f", Old), "f"))
-Init == fs = FsClose(OldFile, "f") /\ at = 1
+OldFile == FsSyncDir(FsSync(FsAppend(FsCreate(FsEmpty, "f", "file"), "f", OldText), "f"))
+Init == fs = FsClose(OldFile, "f") /\ pc = 1
 Next == Create \/ Truncate \/ Write \/ Fsync \/ Rename \/ FsyncDir \/ Finished
 
 \* FsDurable is the set of all contents that a power cut may leave now.
-OldOrNew == FsDurable(fs, "file") \subseteq {Old, New}
-DoneIsDone == at > Len(Program) => FsDurable(fs, "file") = {New}
+OldOrNew == FsDurable(fs, "file") \subseteq {OldText, NewText}
+DoneIsDone == pc > Len(Program) => FsDurable(fs, "file") = {NewText}
 
 \* Until the fsync a power cut may leave any part of the new text, with NUL where a cell is missing.
 Parts == {part \in UNION {[1..n -> {"new", "text", Nul}] : n \in 0..2} :
-            \A k \in DOMAIN part : part[k] \in {New[k], Nul}}
-WrittenIsNotDurable == at = 3 => FsDurable(fs, "new") = Parts
+            \A k \in DOMAIN part : part[k] \in {NewText[k], Nul}}
+WrittenIsNotDurable == pc = 3 => FsDurable(fs, "new") = Parts
 
-THEOREM Init /\ [][Next]_<<fs, at>> /\ Program = Right =>
+THEOREM Init /\ [][Next]_<<fs, pc>> /\ Program = Right =>
           [](OldOrNew /\ DoneIsDone /\ WrittenIsNotDurable)
 =============================================================================

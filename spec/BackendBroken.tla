@@ -4,6 +4,6 @@ EXTENDS BackendSpec
 
 \* The caller believes that the dead-task store has the id, which it has not for good.
 RemoveFirst(i) ==
-  /\ task' = [task EXCEPT ![i] = Cut(@)]
+  /\ task' = [task EXCEPT ![i] = Hide(@)]
   /\ UNCHANGED <<dead, owed>>
 =============================================================================

@@ -30,8 +30,8 @@ Absent == [now |-> FALSE, disk |-> {FALSE}]
 Entries == [now : BOOLEAN, disk : SUBSET BOOLEAN \ {{}}]
 
 \* How an entry may change: shown or hidden, with either outcome possible until it is made firm.
-Put(e) == [now |-> TRUE, disk |-> e.disk \cup {TRUE}]
-Cut(e) == [now |-> FALSE, disk |-> e.disk \cup {FALSE}]
+Show(e) == [now |-> TRUE, disk |-> e.disk \cup {TRUE}]
+Hide(e) == [now |-> FALSE, disk |-> e.disk \cup {FALSE}]
 Firm(e) == [e EXCEPT !.disk = {e.now}]
 
 \* An id is safe when every host crash leaves it in one store or the other.
@@ -50,12 +50,12 @@ Init ==
 
 \* add_task: acknowledged when the kernel has it; a retry of an id that is there changes nothing.
 AddTask(i) ==
-  /\ task' = [task EXCEPT ![i] = IF @.now THEN @ ELSE Put(@)]
+  /\ task' = [task EXCEPT ![i] = IF @.now THEN @ ELSE Show(@)]
   /\ UNCHANGED <<dead, owed>>
 
 \* remove_task: the caller is done with the id, unless the dead-task store has it for good.
 RemoveTask(i) ==
-  /\ task' = [task EXCEPT ![i] = Cut(@)]
+  /\ task' = [task EXCEPT ![i] = Hide(@)]
   /\ owed' = IF dead[i].disk = {TRUE} THEN owed ELSE owed \ {i}
   /\ UNCHANGED dead
 
@@ -68,19 +68,19 @@ Sync(is, vouched) ==
 
 \* add_dead_task while it is under way, or after it failed half way (D19).
 TryDead(i) ==
-  /\ dead' = [dead EXCEPT ![i] = Put(@)]
+  /\ dead' = [dead EXCEPT ![i] = Show(@)]
   /\ UNCHANGED <<task, owed>>
 
 \* add_dead_task acknowledged: durable at once (D17).
 AddDead(i) ==
-  /\ dead' = [dead EXCEPT ![i] = Firm(Put(@))]
+  /\ dead' = [dead EXCEPT ![i] = Firm(Show(@))]
   /\ owed' = owed \cup {i}
   /\ UNCHANGED task
 
 \* remove_dead_tasks: from its first change on the caller has given the ids up.
 DropDead(is) ==
-  /\ dead' \in {[i \in Ids |-> IF i \notin is THEN dead[i] ELSE IF firm THEN Firm(Cut(dead[i]))
-                               ELSE Cut(dead[i])] : firm \in BOOLEAN}
+  /\ dead' \in {[i \in Ids |-> IF i \notin is THEN dead[i] ELSE IF firm THEN Firm(Hide(dead[i]))
+                               ELSE Hide(dead[i])] : firm \in BOOLEAN}
   /\ owed' = {i \in owed : i \notin is \/ task[i].disk = {TRUE}}
   /\ UNCHANGED task
 
@@ -92,18 +92,18 @@ SettleDead(is) ==
 \* What one transaction of a database does: several of these at once, durable when they show.
 Transact(adds, moves, removes) ==
   /\ adds \cap (moves \cup removes) = {} /\ moves \cap removes = {}
-  /\ task' = [i \in Ids |-> IF i \in adds THEN Firm(Put(task[i]))
-                           ELSE IF i \in moves \cup removes THEN Firm(Cut(task[i])) ELSE task[i]]
-  /\ dead' = [i \in Ids |-> IF i \in moves THEN Firm(Put(dead[i])) ELSE dead[i]]
+  /\ task' = [i \in Ids |-> IF i \in adds THEN Firm(Show(task[i]))
+                           ELSE IF i \in moves \cup removes THEN Firm(Hide(task[i])) ELSE task[i]]
+  /\ dead' = [i \in Ids |-> IF i \in moves THEN Firm(Show(dead[i])) ELSE dead[i]]
   /\ owed' = (owed \cup adds \cup moves) \ {i \in removes : dead[i].disk # {TRUE}}
 
 \* Each entry becomes one of the things that it may become.
-Found(b) == [now |-> b, disk |-> {b}]
+Fixed(b) == [now |-> b, disk |-> {b}]
 HostCrash ==
   /\ \E t, d \in [Ids -> BOOLEAN] :
        /\ \A i \in Ids : t[i] \in task[i].disk /\ d[i] \in dead[i].disk
-       /\ task' = [i \in Ids |-> Found(t[i])]
-       /\ dead' = [i \in Ids |-> Found(d[i])]
+       /\ task' = [i \in Ids |-> Fixed(t[i])]
+       /\ dead' = [i \in Ids |-> Fixed(d[i])]
   /\ UNCHANGED owed
 
 Next ==
@@ -115,5 +115,13 @@ Next ==
 
 Spec == Init /\ [][Next]_vars
 
-THEOREM Spec => [](TypeOK /\ Promise)
+\* What must happen: each call can be made at any time, shows at once, and earns its guarantee.
+CallsWork ==
+  \A i \in Ids :
+    /\ ENABLED (AddTask(i) /\ task'[i].now) /\ ENABLED (RemoveTask(i) /\ ~task'[i].now)
+    /\ task[i].now => ENABLED (Sync({i}, {i}) /\ i \in owed')
+    /\ ENABLED (AddDead(i) /\ dead'[i].now /\ i \in owed')
+    /\ ENABLED (DropDead({i}) /\ dead'[i] = Absent)
+
+THEOREM Spec => [](TypeOK /\ Promise /\ CallsWork)
 =============================================================================

@@ -13,22 +13,8 @@
 (* the directory.  This completes what a dead holder, a failed fsync or a  *)
 (* host crash left undone (D9, D18, D19, D28, D29, D32, F2).               *)
 (*                                                                         *)
-(* The programs, one word an engine step (lychgate/disk/dead_tasks.py):    *)
-(*   prepare  ReadMark ( SetMark stage publish ClearMark )  Unlock         *)
-(*   add      ReadMark SetMark (stage publish) OpenData StatData ReadTail  *)
-(*            (TruncateTail) AppendRecord.. FsyncData CloseData ClearMark  *)
-(*            Unlock                                                       *)
-(*   remove   ReadMark stage, then if nothing is to be done CloseStaging   *)
-(*            UnlinkStaging Unlock, else publish ClearMark Unlock          *)
-(*   list     OpenData StatData ReadTail Unlock ReadLive.. CloseData       *)
-(*            (find as well)                                               *)
-(*   stage    CreateStaging (UnlinkStaging CreateStaging) OpenData         *)
-(*            StatData ReadTail MatchOwner ReadLive WriteStaging.. CloseData *)
-(*            (SetMark) FsyncStaging CloseStaging                          *)
-(*   publish  RenameStaging FsyncDir                                       *)
-(* An error anywhere inside: CloseData and CloseStaging of what is open,   *)
-(* UnlinkStaging of a copy that is not finished (it must not eat the space *)
-(* that the next add needs), Unlock; the mark stays set.                   *)
+(* The tables below have the programs of lychgate/disk/dead_tasks.py.  The *)
+(* caller and the observer are in Lock.tla.                                *)
 (*                                                                         *)
 (* A list reads without the lock, while others add and remove (D36).  What *)
 (* it reads cannot change: an add goes behind the last newline, whatever   *)
@@ -52,6 +38,93 @@ CONSTANT Store   \* "new": nothing exists; "ready": one record, all durable; "to
 Data(w, f) == DataFd[w][f]
 Staging(w, f) == StagingFd[w][f]
 IsOpen(d) == fs.fd[d] # 0
+
+-----------------------------------------------------------------------------
+(***************************************************************************)
+(* The programs: for each step, how it may end and which step comes next.  *)
+(* The actions below say what a step does, and look up here where it       *)
+(* leads.  A program begins when its call has the lock.                    *)
+(***************************************************************************)
+Preparing(step) ==
+  CASE step = "ReadMark"      -> [ok |-> "Unlock", dirty |-> "SetMark"]
+    [] step = "SetMark"       -> [dirty |-> "CreateStaging"]
+    \* Copying, and then
+    [] step = "RenameStaging" -> [ok |-> "FsyncDir"]
+    [] step = "FsyncDir"      -> [ok |-> "ClearMark"]
+    [] step = "ClearMark"     -> [ok |-> "Unlock"]
+
+Adding(step) ==
+  CASE step = "ReadMark"      -> [ok |-> "SetMark"]
+    [] step = "SetMark"       -> [ok |-> "OpenData", dirty |-> "CreateStaging"]
+    [] step = "OpenData"      -> [ok |-> "StatData", missing |-> "CreateStaging"]
+    [] step = "StatData"      -> [ok |-> "ReadTail", empty |-> "AppendRecord"]
+    [] step = "ReadTail"      -> [ok |-> "AppendRecord", torn |-> "TruncateTail"]
+    [] step = "TruncateTail"  -> [ok |-> "AppendRecord"]
+    [] step = "AppendRecord"  -> [ok |-> "FsyncData"]
+    [] step = "FsyncData"     -> [ok |-> "CloseData"]
+    [] step = "CloseData"     -> [ok |-> "ClearMark"]
+    [] step = "ClearMark"     -> [ok |-> "Unlock"]
+    \* after Copying
+    [] step = "RenameStaging" -> [ok |-> "FsyncDir"]
+    [] step = "FsyncDir"      -> [ok |-> "OpenData"]
+
+\* The verbatim copy that heals the store, inside a prepare or an add.
+Copying(step) ==
+  CASE step = "CreateStaging" -> [ok |-> "OpenData", orphan |-> "UnlinkStaging"]
+    [] step = "UnlinkStaging" -> [orphan |-> "CreateStaging"]
+    [] step = "OpenData"      -> [ok |-> "StatData", missing |-> "FsyncStaging"]
+    [] step = "StatData"      -> [ok |-> "ReadTail", empty |-> "MatchOwner"]
+    [] step = "ReadTail"      -> [ok |-> "MatchOwner"]
+    [] step = "MatchOwner"    -> [ok |-> "ReadLive", empty |-> "CloseData"]
+    [] step = "ReadLive"      -> [ok |-> "WriteStaging"]
+    [] step = "WriteStaging"  -> [ok |-> "CloseData"]
+    [] step = "CloseData"     -> [ok |-> "FsyncStaging"]
+    [] step = "FsyncStaging"  -> [ok |-> "CloseStaging"]
+    [] step = "CloseStaging"  -> [ok |-> "RenameStaging"]
+
+Removing(step) ==
+  CASE step = "ReadMark"      -> [ok |-> "CreateStaging"]
+    [] step = "CreateStaging" -> [ok |-> "OpenData", orphan |-> "UnlinkStaging"]
+    [] step = "OpenData"      -> [ok |-> "StatData", missing |-> "SetMark",
+                                  needless |-> "CloseStaging"]
+    [] step = "StatData"      -> [ok |-> "MatchOwner", empty |-> "MatchOwner"]
+    [] step = "MatchOwner"    -> [ok |-> "ReadLive", empty |-> "CloseData"]
+    [] step = "ReadLive"      -> [ok |-> "WriteStaging", empty |-> "CloseData"]
+    [] step = "WriteStaging"  -> [ok |-> "CloseData"]
+    [] step = "CloseData"     -> [ok |-> "SetMark", needless |-> "CloseStaging"]
+    [] step = "SetMark"       -> [ok |-> "FsyncStaging"]
+    [] step = "FsyncStaging"  -> [ok |-> "CloseStaging"]
+    [] step = "CloseStaging"  -> [ok |-> "RenameStaging", needless |-> "UnlinkStaging"]
+    [] step = "RenameStaging" -> [ok |-> "FsyncDir"]
+    [] step = "FsyncDir"      -> [ok |-> "ClearMark"]
+    [] step = "ClearMark"     -> [ok |-> "Unlock"]
+    [] step = "UnlinkStaging" -> [ok |-> "Unlock", orphan |-> "CreateStaging"]
+
+\* A find is the same.
+Listing(step) ==
+  CASE step = "OpenData"  -> [ok |-> "StatData", missing |-> "Unlock"]
+    [] step = "StatData"  -> [ok |-> "ReadTail", empty |-> "Unlock"]
+    [] step = "ReadTail"  -> [ok |-> "Unlock"]
+    \* after Unlock (Return in Lock.tla)
+    [] step = "ReadLive"  -> [ok |-> "CloseData", more |-> "ReadLive"]
+    [] step = "CloseData" -> [ok |-> "idle"]
+
+\* After an error.  An unfinished copy must not use up the space that the next add needs.  The mark
+\* stays set.
+Unwinding(step) ==
+  CASE step = "CloseData"     -> [ok |-> "Unlock", staging |-> "CloseStaging"]
+    [] step = "CloseStaging"  -> [ok |-> "UnlinkStaging"]
+    [] step = "UnlinkStaging" -> [ok |-> "Unlock"]
+
+\* The locals j of a call say which program it is in.
+Program(j, step) ==
+  IF j.op = "list" THEN Listing(step)
+  ELSE IF j.err THEN Unwinding(step)
+  ELSE IF j.mode = "verbatim" THEN Copying(step)
+  ELSE CASE j.op = "prepare" -> Preparing(step)
+         [] j.op = "add" -> Adding(step)
+         [] j.op = "remove" -> Removing(step)
+Ends(w, f, how) == Goto(w, f, Program(job[w][f], pc[w][f])[how])
 
 \* Replace some locals of a call.
 Keep(w, f, j) == job' = [job EXCEPT ![w][f] = j]
@@ -86,27 +159,27 @@ ReadMark(w, f) ==
   /\ pc[w][f] = "ReadMark"
   /\ LET j == job[w][f]
          clean == FsContent(fs, lock[w]) = Clean
-     IN  CASE j.op = "prepare" -> UNCHANGED job /\ Goto(w, f, IF clean THEN "Unlock" ELSE "SetMark")
-           [] j.op = "add" -> Keep(w, f, [j EXCEPT !.clean = clean]) /\ Goto(w, f, "SetMark")
+     IN  CASE j.op = "prepare" -> UNCHANGED job /\ Ends(w, f, IF clean THEN "ok" ELSE "dirty")
+           [] j.op = "add" -> Keep(w, f, [j EXCEPT !.clean = clean]) /\ Ends(w, f, "ok")
            [] j.op = "remove" -> /\ Keep(w, f, [j EXCEPT !.clean = clean, !.mode = "dropping"])
-                                 /\ Goto(w, f, "CreateStaging")
+                                 /\ Ends(w, f, "ok")
   /\ UNCHANGED <<fs, flag, lock, inherited, left, known>>
 
 SetMark(w, f) ==
   /\ pc[w][f] = "SetMark"
   /\ fs' = WriteMark(w, Dirty)
   /\ LET j == job[w][f]
-     IN  CASE j.mode = "dropping" -> UNCHANGED job /\ Goto(w, f, "FsyncStaging")
+     IN  CASE j.mode = "dropping" -> UNCHANGED job /\ Ends(w, f, "ok")
            [] j.mode # "dropping" /\ j.clean -> Keep(w, f, [j EXCEPT !.clean = FALSE])
-                                               /\ Goto(w, f, "OpenData")
-           [] OTHER -> Keep(w, f, [j EXCEPT !.mode = "verbatim"]) /\ Goto(w, f, "CreateStaging")
+                                               /\ Ends(w, f, "ok")
+           [] OTHER -> Keep(w, f, [j EXCEPT !.mode = "verbatim"]) /\ Ends(w, f, "dirty")
   /\ UNCHANGED <<flag, lock, inherited, left, known>>
 
 \* Everything is durable.  A failure here is not the caller's: the next holder makes a copy.
 ClearMark(w, f) ==
   /\ pc[w][f] = "ClearMark"
   /\ fs' = WriteMark(w, Clean)
-  /\ Goto(w, f, "Unlock")
+  /\ Ends(w, f, "ok")
   /\ UNCHANGED <<job, flag, lock, inherited, left, known>>
 
 -----------------------------------------------------------------------------
@@ -117,27 +190,25 @@ ClearMark(w, f) ==
 CreateStaging(w, f) ==
   /\ pc[w][f] = "CreateStaging"
   /\ IF FsExists(fs, "tmp")
-     THEN UNCHANGED fs /\ Goto(w, f, "UnlinkStaging")
-     ELSE fs' = FsCreate(fs, Staging(w, f), "tmp") /\ Goto(w, f, "OpenData")
+     THEN UNCHANGED fs /\ Ends(w, f, "orphan")
+     ELSE fs' = FsCreate(fs, Staging(w, f), "tmp") /\ Ends(w, f, "ok")
   /\ UNCHANGED <<job, flag, lock, inherited, left, known>>
 
 \* An orphan, before; or, after, the copy of a remove that found nothing (D12), or one that failed.
 UnlinkStaging(w, f) ==
   /\ pc[w][f] = "UnlinkStaging"
   /\ fs' = FsUnlink(fs, "tmp")
-  /\ Goto(w, f, IF job[w][f].mode = "" THEN "Unlock" ELSE "CreateStaging")
+  /\ Ends(w, f, IF job[w][f].mode = "" THEN "ok" ELSE "orphan")
   /\ UNCHANGED <<job, flag, lock, inherited, left, known>>
 
 \* After the copy: a remove that found nothing, under a trusted mark, has nothing to publish (D19).
-WorthPublishing(j) == j.mode = "verbatim" \/ j.found \/ ~j.clean
-AfterCopy(j) == CASE j.mode = "verbatim" -> "FsyncStaging"
-                  [] j.mode = "dropping" -> IF WorthPublishing(j) THEN "SetMark" ELSE "CloseStaging"
+Needless(j) == j.mode = "dropping" /\ j.clean /\ ~j.found
 
 MatchOwner(w, f) ==
   /\ pc[w][f] = "MatchOwner"
   /\ LET j == job[w][f]
          end == IF j.mode = "verbatim" THEN j.end ELSE j.size
-     IN  /\ Goto(w, f, IF end = 0 THEN "CloseData" ELSE "ReadLive")
+     IN  /\ Ends(w, f, IF end = 0 THEN "empty" ELSE "ok")
          /\ Keep(w, f, [j EXCEPT !.size = 0])
   /\ UNCHANGED <<fs, flag, lock, inherited, left, known>>
 
@@ -145,13 +216,13 @@ WriteStaging(w, f) ==
   /\ pc[w][f] = "WriteStaging"
   /\ fs' = FsAppend(fs, Staging(w, f), job[w][f].buf)
   /\ Keep(w, f, [job[w][f] EXCEPT !.buf = << >>])
-  /\ Goto(w, f, "CloseData")
+  /\ Ends(w, f, "ok")
   /\ UNCHANGED <<flag, lock, inherited, left, known>>
 
 FsyncStaging(w, f) ==
   /\ pc[w][f] = "FsyncStaging"
   /\ fs' = FsSync(fs, Staging(w, f))
-  /\ Goto(w, f, "CloseStaging")
+  /\ Ends(w, f, "ok")
   /\ UNCHANGED <<job, flag, lock, inherited, left, known>>
 
 CloseStaging(w, f) ==
@@ -160,24 +231,21 @@ CloseStaging(w, f) ==
   /\ LET j == job[w][f]
          rest == [j EXCEPT !.mode = "", !.clean = FALSE, !.found = FALSE]
      IN  /\ Keep(w, f, rest)
-         /\ Goto(w, f, IF j.err THEN "UnlinkStaging"
-                       ELSE IF WorthPublishing(j) THEN "RenameStaging" ELSE "UnlinkStaging")
+         /\ Ends(w, f, IF Needless(j) THEN "needless" ELSE "ok")
   /\ UNCHANGED <<flag, lock, inherited, left, known>>
 
 \* From here on a remove may have happened.
 RenameStaging(w, f) ==
   /\ pc[w][f] = "RenameStaging"
   /\ fs' = FsRename(fs, "tmp", "live")
-  /\ known' = LET r == job[w][f].rec
-              IN  IF job[w][f].op = "remove" /\ known[r] # "absent"
-                  THEN [known EXCEPT ![r] = "removing"] ELSE known
-  /\ Goto(w, f, "FsyncDir")
+  /\ IF job[w][f].op = "remove" THEN RemovalShows(job[w][f].rec) ELSE UNCHANGED known
+  /\ Ends(w, f, "ok")
   /\ UNCHANGED <<job, flag, lock, inherited, left>>
 
 FsyncDir(w, f) ==
   /\ pc[w][f] = "FsyncDir"
   /\ fs' = FsSyncDir(fs)
-  /\ Goto(w, f, IF job[w][f].op = "add" THEN "OpenData" ELSE "ClearMark")
+  /\ Ends(w, f, "ok")
   /\ UNCHANGED <<job, flag, lock, inherited, left, known>>
 
 -----------------------------------------------------------------------------
@@ -186,25 +254,19 @@ OpenData(w, f) ==
   /\ pc[w][f] = "OpenData"
   /\ LET j == job[w][f]
      IN  IF FsExists(fs, "live")
-         THEN fs' = FsOpen(fs, Data(w, f), "live") /\ Goto(w, f, "StatData") /\ UNCHANGED job
+         THEN fs' = FsOpen(fs, Data(w, f), "live") /\ Ends(w, f, "ok") /\ UNCHANGED job
          ELSE /\ UNCHANGED fs
-              /\ CASE j.mode # "" -> Goto(w, f, AfterCopy(j)) /\ UNCHANGED job
-                   [] j.mode = "" /\ j.op = "add" ->
-                        Goto(w, f, "CreateStaging") /\ Keep(w, f, [j EXCEPT !.mode = "verbatim"])
-                   [] j.mode = "" /\ j.op = "list" -> Goto(w, f, "Unlock") /\ UNCHANGED job
+              /\ Ends(w, f, IF Needless(j) THEN "needless" ELSE "missing")
+              /\ Keep(w, f, IF j.op = "add" THEN [j EXCEPT !.mode = "verbatim"] ELSE j)
   /\ UNCHANGED <<flag, lock, inherited, left, known>>
 
 StatData(w, f) ==
   /\ pc[w][f] = "StatData"
   /\ LET j == job[w][f]
          n == Len(FsContent(fs, Data(w, f)))
-     IN  CASE j.mode = "verbatim" \/ (j.mode = "" /\ j.op = "add") ->
-                IF n > 0 THEN Keep(w, f, [j EXCEPT !.size = n]) /\ Goto(w, f, "ReadTail")
-                ELSE IF j.mode = "verbatim" THEN Goto(w, f, "MatchOwner") /\ UNCHANGED job
-                ELSE Keep(w, f, [j EXCEPT !.buf = Line(j.rec)]) /\ Goto(w, f, "AppendRecord")
-           [] j.mode = "dropping" -> Keep(w, f, [j EXCEPT !.size = n]) /\ Goto(w, f, "MatchOwner")
-           [] OTHER -> Keep(w, f, [j EXCEPT !.size = n])
-                       /\ Goto(w, f, IF n = 0 THEN "Unlock" ELSE "ReadTail")
+     IN  /\ Ends(w, f, IF n = 0 THEN "empty" ELSE "ok")
+         /\ Keep(w, f, IF n = 0 /\ j.op = "add" /\ j.mode = "" THEN [j EXCEPT !.buf = Line(j.rec)]
+                       ELSE [j EXCEPT !.size = n])
   /\ UNCHANGED <<fs, flag, lock, inherited, left, known>>
 
 \* Backward to the last newline (D11).
@@ -213,35 +275,34 @@ ReadTail(w, f) ==
   /\ LET j == job[w][f]
          end == Whole(SubSeq(FsContent(fs, Data(w, f)), 1, j.size))
      IN  IF j.mode = "verbatim"
-         THEN Keep(w, f, [j EXCEPT !.end = end]) /\ Goto(w, f, "MatchOwner")
+         THEN Keep(w, f, [j EXCEPT !.end = end]) /\ Ends(w, f, "ok")
          ELSE IF j.op = "list"
-         THEN Keep(w, f, [j EXCEPT !.size = 0, !.end = end]) /\ Goto(w, f, "Unlock")
+         THEN Keep(w, f, [j EXCEPT !.size = 0, !.end = end]) /\ Ends(w, f, "ok")
          ELSE IF end < j.size
-         THEN Keep(w, f, [j EXCEPT !.end = end]) /\ Goto(w, f, "TruncateTail")
-         ELSE Keep(w, f, [j EXCEPT !.size = 0, !.buf = Line(j.rec)]) /\ Goto(w, f, "AppendRecord")
+         THEN Keep(w, f, [j EXCEPT !.end = end]) /\ Ends(w, f, "torn")
+         ELSE Keep(w, f, [j EXCEPT !.size = 0, !.buf = Line(j.rec)]) /\ Ends(w, f, "ok")
   /\ UNCHANGED <<fs, flag, lock, inherited, left, known>>
 
 TruncateTail(w, f) ==
   /\ pc[w][f] = "TruncateTail"
   /\ fs' = FsTruncate(fs, Data(w, f), job[w][f].end)
   /\ Keep(w, f, [job[w][f] EXCEPT !.size = 0, !.end = 0, !.buf = Line(job[w][f].rec)])
-  /\ Goto(w, f, "AppendRecord")
+  /\ Ends(w, f, "ok")
   /\ UNCHANGED <<flag, lock, inherited, left, known>>
 
 \* Once the last cell is written the add may have happened.
 AppendRecord(w, f) ==
   /\ pc[w][f] = "AppendRecord"
   /\ fs' = FsAppend(fs, Data(w, f), job[w][f].buf)
-  /\ known' = LET r == job[w][f].rec
-              IN  IF known[r] = "absent" THEN [known EXCEPT ![r] = "adding"] ELSE known
+  /\ AddShows(job[w][f].rec)
   /\ Keep(w, f, [job[w][f] EXCEPT !.buf = << >>])
-  /\ Goto(w, f, "FsyncData")
+  /\ Ends(w, f, "ok")
   /\ UNCHANGED <<flag, lock, inherited, left>>
 
 FsyncData(w, f) ==
   /\ pc[w][f] = "FsyncData"
   /\ fs' = FsSync(fs, Data(w, f))
-  /\ Goto(w, f, "CloseData")
+  /\ Ends(w, f, "ok")
   /\ UNCHANGED <<job, flag, lock, inherited, left, known>>
 
 \* What a copy takes over, or, without the lock, the next cells of a list.  A file that has become
@@ -254,16 +315,16 @@ ReadLive(w, f) ==
          kept == LinesOf(SelectSeq(rs, LAMBDA r : r # j.rec))
      IN  CASE j.mode = "verbatim" ->
                 /\ Keep(w, f, [j EXCEPT !.buf = SubSeq(c, 1, j.end), !.end = 0])
-                /\ Goto(w, f, "WriteStaging")
+                /\ Ends(w, f, "ok")
            [] j.mode = "dropping" ->
                 /\ Keep(w, f, [j EXCEPT !.buf = kept, !.found = j.rec \in SetOf(c)])
-                /\ Goto(w, f, IF kept = << >> THEN "CloseData" ELSE "WriteStaging")
+                /\ Ends(w, f, IF kept = << >> THEN "empty" ELSE "ok")
            [] OTHER ->
                 LET got == Len(j.buf)
                 IN  IF Len(c) <= got THEN Unwind(w, f, TRUE, FALSE)
                     ELSE \E n \in (got + 1)..Min(j.end, Len(c)) :
                            /\ Keep(w, f, [j EXCEPT !.buf = @ \o SubSeq(c, got + 1, n)])
-                           /\ Goto(w, f, IF n = j.end THEN "CloseData" ELSE "ReadLive")
+                           /\ Ends(w, f, IF n = j.end THEN "ok" ELSE "more")
   /\ UNCHANGED <<fs, flag, lock, inherited, left, known>>
 
 \* The last step of a list.  Every other call goes on under the lock.
@@ -271,11 +332,8 @@ CloseData(w, f) ==
   /\ pc[w][f] = "CloseData"
   /\ fs' = FsClose(fs, Data(w, f))
   /\ LET j == job[w][f]
-     IN  /\ Goto(w, f, CASE j.op = "list" -> "idle"
-                         [] j.op # "list" /\ j.err ->
-                              IF IsOpen(Staging(w, f)) THEN "CloseStaging" ELSE "Unlock"
-                         [] j.op # "list" /\ ~j.err ->
-                              IF j.mode # "" THEN AfterCopy(j) ELSE "ClearMark")
+     IN  /\ Ends(w, f, IF j.err /\ IsOpen(Staging(w, f)) THEN "staging"
+                       ELSE IF Needless(j) THEN "needless" ELSE "ok")
          /\ Keep(w, f, IF j.op = "list" THEN NoJob ELSE j)
   /\ UNCHANGED <<flag, lock, inherited, left, known>>
 
@@ -297,7 +355,7 @@ Fail(w, f) ==
 FailClearMark(w, f) ==
   /\ pc[w][f] = "ClearMark"
   /\ Spend("fails")
-  /\ Goto(w, f, "Unlock")
+  /\ Ends(w, f, "ok")
   /\ UNCHANGED <<fs, job, flag, lock, inherited, known>>
 
 \* A failed close has closed.
@@ -354,7 +412,7 @@ MarkAs(g, keep) ==
       ELSE [g EXCEPT !.ino[i] = [mem |-> c, want |-> <<c, << >> >>, disk |-> {<<c, << >> >>}]]
 
 AllGone ==
-  /\ \E w \in Workers : ~Idle(w)
+  /\ \E w \in Workers : ~Quiet(w)
   /\ pc' = [w \in Workers |-> [f \in Fibers |-> "down"]]
   /\ job' = [w \in Workers |-> [f \in Fibers |-> NoJob]]
   /\ flag' = [w \in Workers |-> ""]
@@ -417,7 +475,7 @@ Durable == {SetOf(c) : c \in FsDurable(fs, "live")}
 DeadTypeOK ==
   /\ LockTypeOK
   /\ \A w \in Workers, f \in Fibers :
-       pc[w][f] \in Rest => ~IsOpen(Data(w, f)) /\ ~IsOpen(Staging(w, f))
+       pc[w][f] \in Resting => ~IsOpen(Data(w, f)) /\ ~IsOpen(Staging(w, f))
 
 \* An acknowledged add survives, now and in every state that a crash may leave (D17, D32).
 AcknowledgedSurvives ==
@@ -450,14 +508,19 @@ EarlierIntact ==
 Undisturbed == \A what \in DOMAIN Budget : left[what] = Budget[what]
 MarkIsCleared ==
   [][\A w \in Workers, f \in Fibers :
-       Undisturbed /\ pc[w][f] = "Unlock" /\ job[w][f].op \in {"add", "remove", "prepare"}
+       pc[w][f] = "Unlock" /\ Undisturbed /\ job[w][f].op \in {"add", "remove", "prepare"}
          => FsContent(fs, lock[w]) = Clean]_vars
 
 (***************************************************************************)
 (* Refinement: what a caller may rely on, on one page.                     *)
 (***************************************************************************)
 Abstract == INSTANCE DeadTasksSpec WITH seen <- Seen, durable <- Durable
-AbstractSpec == Abstract!Spec
+\* Abstract!Spec, in the order that is fastest for TLC: most steps leave the live file alone.
+LiveFiles == <<FsSeen(fs, "live"), FsDurable(fs, "live")>>
+AbstractSpec ==
+  /\ Abstract!Init
+  /\ [][\/ UNCHANGED known /\ (UNCHANGED <<fs.dir, fs.dirs, fs.ino>> \/ UNCHANGED LiveFiles)
+        \/ Abstract!Next]_(Abstract!vars)
 
 \* A listing that ends well returns what was there at one moment: when it gave the lock back.
 ListingIsComplete ==

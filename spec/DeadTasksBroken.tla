@@ -27,7 +27,7 @@ OpenDataAsLock(w, f) ==
   /\ lock' = [lock EXCEPT ![w] = NextLockFd]
   /\ Goto(w, f, "LockTry")
   /\ UNCHANGED <<job, flag, inherited, left, known>>
-LockUnchecked(w, f) == Skip(w, f, "CheckLock", First(job[w][f].op))
+LockUnchecked(w, f) == Skip(w, f, "CheckLock", FirstStep(job[w][f].op))
 NoMark(w, mark) == fs
 OpenCachedLock(w, f) ==
   /\ pc[w][f] = "OpenData"
@@ -44,8 +44,7 @@ OpenCachedData(w, f) ==
 KeepDataOpen(w, f) ==
   LET j == job[w][f]
   IN  /\ pc[w][f] = "CloseData"
-      /\ Goto(w, f, IF j.op = "list" THEN "idle"
-                    ELSE IF j.mode # "" THEN AfterCopy(j) ELSE "ClearMark")
+      /\ Ends(w, f, IF Needless(j) THEN "needless" ELSE "ok")
       /\ Keep(w, f, IF j.op = "list" THEN NoJob ELSE j)
       /\ UNCHANGED <<fs, flag, lock, inherited, left, known>>
 

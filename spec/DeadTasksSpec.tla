@@ -48,14 +48,14 @@ Looked == /\ known' = [r \in Records |->
           /\ Free
 
 \* Anything else, a crash included.
-Work == UNCHANGED known /\ Free
+Otherwise == UNCHANGED known /\ Free
 
 Init == /\ known \in [Records -> {"absent", "present"}]
         /\ seen \in SUBSET Records
         /\ durable \in SUBSET (SUBSET Records)
         /\ Promise
 
-Next == \/ Work
+Next == \/ Otherwise
         \/ \E r \in Records : AddBegins(r) \/ AddDone(r) \/ RemoveBegins(r) \/ RemoveDone(r)
         \/ Looked
 

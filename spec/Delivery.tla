@@ -6,24 +6,6 @@
 (* receipts, order) is DeliverySpec.tla; that an admitted item always      *)
 (* finds room is DeliverySpace.tla.                                        *)
 (*                                                                         *)
-(*   open     ReadMark SetMark ListQueue [ReadMeta ReadSegment]            *)
-(*              closed cleanly in this boot, and no record is torn: that   *)
-(*                is all                                                   *)
-(*              else (died, failed, crashed, or new):                      *)
-(*                [CreateMeta WriteMeta FsyncMeta RenameMeta FsyncQueueDir *)
-(*                 of the manifest as it is, if there is more to be seen   *)
-(*                 than it selects]                                        *)
-(*                publish, then the format marker:                         *)
-(*                CreateMeta WriteMeta FsyncMeta RenameMeta FsyncQueueDir  *)
-(*   publish  UnlinkSegment* (all but the selected generation)             *)
-(*              FsyncQueueDir                                              *)
-(*              (CreateSegment CopyItems FsyncSegment)* FsyncQueueDir      *)
-(*              [UnlinkMeta] CreateMeta WriteMeta FsyncMeta RenameMeta     *)
-(*              FsyncQueueDir, and when all is done UnlinkSegment* (old)   *)
-(*   change   [CreateSegment FsyncQueueDir] AppendEvent FsyncSegment       *)
-(*   close    [CreateMeta WriteMeta FsyncMeta RenameMeta FsyncQueueDir     *)
-(*              of a manifest that says where the log ends] ClearMark      *)
-(*                                                                         *)
 (* The manifest tells a missing log from an empty one (L16).  It says how  *)
 (* many cells of records there are at least: all of a snapshot, and after  *)
 (* a clean close the log up to the front of its last record.  So that      *)
@@ -42,7 +24,7 @@
 (* of a clean end copies all that is live into new inodes, as the dead-    *)
 (* task store does (D32), and drops the torn record with it.               *)
 (*                                                                         *)
-(* A record is a Line of FileSystem.tla: header and body are its front,    *)
+(* A record is a Line of Lines.tla: header and body are its front,         *)
 (* the commit footer is its back.                                          *)
 (*                                                                         *)
 (* Merged, with the reason: the lock (Lock.tla has it; one instance, L3);  *)
@@ -68,7 +50,7 @@ VARIABLES
   mark,  \* the lock file: "clean" (in this boot), or anything else
   me,    \* the instance's memory
   left,  \* what is left of the numbers above
-  \* history, read by no step:
+  \* the observer:
   may,   \* per sequence: the states that a recovery may find
   given, \* sequence numbers that were accepted, or seen
   hurt   \* what somebody did to the files
@@ -85,12 +67,13 @@ ManifestFile == Id(<<"manifest">>)
 FormatFile == Id(<<"format">>)
 Tmp(name) == Id(<<name, ".tmp">>)
 Metas == {ManifestFile, Tmp(ManifestFile), FormatFile, Tmp(FormatFile)}
-AllNames == Metas \cup {SegName(p[1], p[2]) : p \in Places}
+Segments == {SegName(p[1], p[2]) : p \in Places}
+AllNames == Metas \cup Segments
 AllFds == {"seg", "new", "meta"}
 
 \* An item is pending (also one that waits for a retry), claimed, or quarantined for reason x or y.
-Live == {"p", "c", "x", "y"}
-States == Live \cup {"-"}   \* "-": not accepted yet, or acked
+LiveStates == {"p", "c", "x", "y"}
+States == LiveStates \cup {"-"}   \* "-": not accepted yet, or acked
 
 ItemRec(s, t) == Id(<<"i", s, t>>)     \* enqueue, and every record of a snapshot
 EventRec(s, t) == Id(<<"e", s, t>>)    \* claim, retry, ack, quarantine
@@ -118,10 +101,10 @@ RECURSIVE GoodFrom(_, _)
 GoodFrom(c, k) == IF IsRec(c, 2 * k + 2) THEN GoodFrom(c, k + 1) ELSE k
 Good(c) == GoodFrom(c, 0)
 Recs(c) == [j \in 1..Good(c) |-> RecordOf[c[2 * j]]]
-Cut(c) == Len(c) > 2 * Good(c)
+EndsTorn(c) == Len(c) > 2 * Good(c)
 
 \* A valid record behind an invalid one: no crash makes this, so it is corruption (L4).
-Later(c) == \E j \in (2 * Good(c) + 2)..Len(c) : IsRec(c, j)
+ValidBehind(c) == \E j \in (2 * Good(c) + 2)..Len(c) : IsRec(c, j)
 
 RECURSIVE Joined(_, _)
 Joined(cs, n) == IF n = 0 THEN << >> ELSE Joined(cs, n - 1) \o Recs(cs[n])
@@ -139,8 +122,8 @@ Sound(rs) ==
 
 Top(ns) == IF ns = {} THEN 0 ELSE CHOOSE n \in ns : \A m \in ns : m <= n
 
-Absent == [s \in Seqs |-> "-"]
-Nothing(kind) == [kind |-> kind, gen |-> 0, segs |-> 0, last |-> 0, st |-> Absent, high |-> 0,
+NoItems == [s \in Seqs |-> "-"]
+Nothing(kind) == [kind |-> kind, gen |-> 0, segs |-> 0, last |-> 0, st |-> NoItems, high |-> 0,
                   cut |-> FALSE]
 
 Content(f, n) == f.ino[f.dir[n]].mem
@@ -152,16 +135,16 @@ LogView(f, m) ==
       cs == [n \in present |-> Content(f, SegName(m[1], n))]
       rs == Joined(cs, k)
   IN  IF \/ present # 1..k
-         \/ \E n \in 1..(k - 1) : Cut(cs[n]) \/ cs[n] = << >>
-         \/ k > 0 /\ Later(cs[k])
-         \/ 2 * Len(rs) + (IF k > 0 /\ Cut(cs[k]) THEN 1 ELSE 0) < m[2]
+         \/ \E n \in 1..(k - 1) : EndsTorn(cs[n]) \/ cs[n] = << >>
+         \/ k > 0 /\ ValidBehind(cs[k])
+         \/ 2 * Len(rs) + (IF k > 0 /\ EndsTorn(cs[k]) THEN 1 ELSE 0) < m[2]
          \/ \E j \in 1..Len(rs) : rs[j] \notin LogRecords
          \/ ~Sound(rs)
       THEN Nothing("corrupt")
       ELSE [kind |-> "ok", gen |-> m[1], segs |-> k, last |-> IF k = 0 THEN 0 ELSE Good(cs[k]),
             st |-> [s \in Seqs |-> StateOf(rs, s)],
             high |-> Max(m[3], Top({Meaning[rs[j]][1] : j \in 1..Len(rs)})),
-            cut |-> k > 0 /\ Cut(cs[k])]
+            cut |-> k > 0 /\ EndsTorn(cs[k])]
 
 \* The record of the manifest, if that is what the file holds.
 ManifestOf(f) ==
@@ -183,34 +166,103 @@ Found(f) ==
 (* of it that comes next; why, what the publication or the manifest is     *)
 (* for; man, the manifest that is confirmed; ev, the event being written.  *)
 (***************************************************************************)
-NoMemory == [gen |-> 0, segs |-> 0, last |-> 0, st |-> Absent, high |-> 0, trusted |-> FALSE,
+NoMemory == [gen |-> 0, segs |-> 0, last |-> 0, st |-> NoItems, high |-> 0, trusted |-> FALSE,
              new |-> 0, n |-> 0, why |-> "", man |-> None, ev |-> <<1, "-">>]
 Load(v, m) == [m EXCEPT !.gen = v.gen, !.segs = v.segs, !.last = v.last, !.st = v.st,
                         !.high = v.high]
 
+(***************************************************************************)
+(* The programs: for each step, how it may end and which step comes next.  *)
+(* The actions below say what a step does, and look up here where it       *)
+(* leads.  A step that fails poisons the instance, unless its row has a    *)
+(* `fail`.                                                                 *)
+(***************************************************************************)
+Program(step) ==
+    \* open: after a clean close in this boot, and with no torn record, it only reads
+  CASE step = "ReadMark"             -> [ok |-> "SetMark"]
+    [] step = "SetMark"              -> [ok |-> "ListQueue"]
+    [] step = "ListQueue"            -> [ok |-> "ReadMeta", new |-> "man.CreateMeta",
+                                         corrupt |-> "corrupt"]
+    [] step = "ReadMeta"             -> [ok |-> "ReadSegment", corrupt |-> "corrupt"]
+    [] step = "ReadSegment"          -> [ok |-> "idle", old |-> "retire.UnlinkSegment",
+                                         doubt |-> "clean", confirm |-> "man.CreateMeta",
+                                         corrupt |-> "corrupt"]
+    \* publish, for an open in doubt and for a compaction.  "clean" is UnlinkSegment of all but
+    \* the selected generation, and then FsyncQueueDir
+    [] step = "clean"                -> [ok |-> "stage.CreateSegment", more |-> "clean",
+                                         empty |-> "man.CreateMeta", fail |-> "poisoned"]
+    [] step = "stage.CreateSegment"  -> [ok |-> "CopyItems"]
+    [] step = "CopyItems"            -> [ok |-> "stage.FsyncSegment"]
+    [] step = "stage.FsyncSegment"   -> [ok |-> "names.FsyncQueueDir",
+                                         more |-> "stage.CreateSegment"]
+    [] step = "names.FsyncQueueDir"  -> [ok |-> "man.CreateMeta"]
+    \* the manifest; UnlinkMeta comes first if a staging file is left over
+    [] step = "man.CreateMeta"       -> [ok |-> "man.WriteMeta"]
+    [] step = "man.WriteMeta"        -> [ok |-> "man.FsyncMeta"]
+    [] step = "man.FsyncMeta"        -> [ok |-> "man.RenameMeta"]
+    [] step = "man.RenameMeta"       -> [ok |-> "man.FsyncQueueDir"]
+    [] step = "man.FsyncQueueDir"    -> [ok |-> "idle", old |-> "retire.UnlinkSegment",
+                                         open |-> "fmt.CreateMeta", confirm |-> "clean",
+                                         end |-> "ClearMark"]
+    \* the format marker, in the same way
+    [] step = "fmt.CreateMeta"       -> [ok |-> "fmt.WriteMeta"]
+    [] step = "fmt.WriteMeta"        -> [ok |-> "fmt.FsyncMeta"]
+    [] step = "fmt.FsyncMeta"        -> [ok |-> "fmt.RenameMeta"]
+    [] step = "fmt.RenameMeta"       -> [ok |-> "fmt.FsyncQueueDir"]
+    [] step = "fmt.FsyncQueueDir"    -> [ok |-> "idle", old |-> "retire.UnlinkSegment"]
+    \* old generations go last
+    [] step = "retire.UnlinkSegment" -> [ok |-> "idle", old |-> "retire.UnlinkSegment",
+                                         fail |-> "idle"]
+    \* change: a new segment if the last one is full, then the event
+    [] step = "grow.CreateSegment"   -> [ok |-> "grow.FsyncQueueDir"]
+    [] step = "grow.FsyncQueueDir"   -> [ok |-> "idle"]
+    [] step = "AppendEvent"          -> [ok |-> "FsyncSegment"]
+    [] step = "FsyncSegment"         -> [ok |-> "idle"]
+    \* close, after a manifest that says where the log ends
+    [] step = "ClearMark"            -> [ok |-> "down"]
+
 Goto(where) == pc' = where
+From(step, how) == Goto(Program(step)[how])  \* a call enters a program at this step
+Ends(how) == From(pc, how)
 Spend(what) == left[what] > 0 /\ left' = [left EXCEPT ![what] = @ - 1]
 Outcome(out) == IF out = "ok" THEN UNCHANGED left ELSE Spend("fails")
-History == <<may, given, hurt>>
 
 \* A failure ends what an instance can do until a recovery (L11).  A close that fails on the way
 \* leaves what a kill leaves.
 GivesUp == Goto("down") /\ me' = NoMemory
-Poison == IF me.why = "end" THEN GivesUp ELSE Goto("poisoned") /\ UNCHANGED me
+Poisons == IF me.why = "end" THEN GivesUp ELSE Goto("poisoned") /\ UNCHANGED me
 
 \* The items of a snapshot in their order, and those of its n-th segment.
 RECURSIVE Ordered(_, _)
 Ordered(st, s) ==
   IF s = 0 THEN << >>
   ELSE Ordered(st, s - 1) \o (IF st[s] = "-" THEN << >> ELSE <<ItemRec(s, st[s])>>)
-Items(st) == Ordered(st, SeqMax)
-SegsFor(st) == (Len(Items(st)) + Room - 1) \div Room
-Part(st, n) == SubSeq(Items(st), (n - 1) * Room + 1, Min(n * Room, Len(Items(st))))
+Snapshot(st) == Ordered(st, SeqMax)
+SegsFor(st) == (Len(Snapshot(st)) + Room - 1) \div Room
+Part(st, n) == SubSeq(Snapshot(st), (n - 1) * Room + 1, Min(n * Room, Len(Snapshot(st))))
 
 Inactive(f, g) == {p \in Present(f) : p[1] # g}
 FirstOf(ps) == CHOOSE p \in ps : \A q \in ps : p[1] < q[1] \/ (p[1] = q[1] /\ p[2] <= q[2])
-Staging == IF SegsFor(me.st) = 0 THEN "man.CreateMeta" ELSE "stage.CreateSegment"
-Retire(f, g) == IF Inactive(f, g) = {} THEN "idle" ELSE "retire.UnlinkSegment"
+OkOrEmpty == IF SegsFor(me.st) = 0 THEN "empty" ELSE "ok"
+OkOrOld(f, g) == IF Inactive(f, g) = {} THEN "ok" ELSE "old"
+
+-----------------------------------------------------------------------------
+\* The caller may change an item s to state t.
+CallerMayChange(s, t) ==
+  \/ t = "p" /\ s = me.high + 1                             \* enqueue
+  \/ t = "c" /\ me.st[s] \in {"p", "c"}                     \* claim; a lease may have run out
+  \/ t \in {"p", "-", "x", "y"} /\ me.st[s] = "c"           \* retry, ack, quarantine
+
+\* It may also compact and close, as often as the model allows.
+CallerBegins(what, out) ==
+  /\ pc = "idle" /\ left[what] > 0 /\ (out = "ok" \/ left.fails > 0)
+  /\ left' = [left EXCEPT ![what] = @ - 1, !.fails = IF out = "ok" THEN @ ELSE @ - 1]
+
+-----------------------------------------------------------------------------
+\* The observer.  A change may show once its write has begun, and stays once it is acknowledged.
+History == <<may, given, hurt>>
+ChangeShows(s, t) == may' = [may EXCEPT ![s] = @ \cup {t}] /\ UNCHANGED <<given, hurt>>
+ChangeStays(s, t) == may' = [may EXCEPT ![s] = {t}] /\ given' = given \cup {s} /\ UNCHANGED hurt
 
 \* An open is over: what it found is what everybody will see from now on.
 Settle(st, high) ==
@@ -218,6 +270,7 @@ Settle(st, high) ==
   /\ given' = given \cup {s \in Seqs : s <= high}
   /\ UNCHANGED hurt
 
+-----------------------------------------------------------------------------
 Init ==
   /\ fs = FsEmpty
   /\ pc = "down"
@@ -237,11 +290,11 @@ ReadMark ==
   /\ pc = "down"
   /\ Spend("opens")
   /\ me' = [NoMemory EXCEPT !.trusted = mark = "clean", !.why = "open"]
-  /\ Goto("SetMark") /\ UNCHANGED <<fs, mark, History>>
+  /\ From("ReadMark", "ok") /\ UNCHANGED <<fs, mark, History>>
 
 SetMark ==
   /\ pc = "SetMark"
-  /\ mark' = "unfinished" /\ Goto("ListQueue") /\ UNCHANGED <<fs, me, left, History>>
+  /\ mark' = "unfinished" /\ Ends("ok") /\ UNCHANGED <<fs, me, left, History>>
 
 \* The names decide first: nothing there yet, or a queue, or the remains of one.  Where an instance
 \* ended cleanly, there was a queue (L16).
@@ -250,16 +303,15 @@ ListQueue ==
      \/ /\ pc = "poisoned" /\ Spend("opens")
         /\ me' = [NoMemory EXCEPT !.why = "open"]
   /\ fs' = FsCloseAll(fs, AllFds)
-  /\ Goto(IF fs.dir[FormatFile] # 0 THEN "ReadMeta"
-          ELSE IF Present(fs) = {} /\ ~(pc = "ListQueue" /\ me.trusted) THEN "man.CreateMeta"
-          ELSE "corrupt")
+  /\ From("ListQueue", IF fs.dir[FormatFile] # 0 THEN "ok"
+                       ELSE IF Present(fs) = {} /\ ~(pc = "ListQueue" /\ me.trusted) THEN "new"
+                       ELSE "corrupt")
   /\ UNCHANGED <<mark, History>>
 
 \* The marker says that a manifest must be there (L10).
 ReadMeta ==
   /\ pc = "ReadMeta"
-  /\ Goto(IF Content(fs, FormatFile) # Line(Marker) \/ ManifestOf(fs) = {} THEN "corrupt"
-          ELSE "ReadSegment")
+  /\ Ends(IF Content(fs, FormatFile) # Line(Marker) \/ ManifestOf(fs) = {} THEN "corrupt" ELSE "ok")
   /\ UNCHANGED <<fs, mark, me, left, History>>
 
 \* All of the selected generation is validated before anything is cleaned.
@@ -274,10 +326,10 @@ ReadSegment ==
            confirms == ~sound /\ Inactive(fs, v.gen) # {}
        IN  /\ me' = IF confirms THEN Confirming(m) ELSE NewNumber(m)
            /\ fs' = IF v.segs = 0 THEN fs ELSE FsOpen(fs, "seg", SegName(v.gen, v.segs))
-           /\ IF v.kind = "corrupt" THEN Goto("corrupt") /\ UNCHANGED History
-              ELSE IF confirms THEN Goto("man.CreateMeta") /\ UNCHANGED History
-              ELSE IF ~sound THEN Goto("clean") /\ UNCHANGED History
-              ELSE Goto(Retire(fs, v.gen)) /\ Settle(v.st, v.high)
+           /\ IF v.kind = "corrupt" THEN Ends("corrupt") /\ UNCHANGED History
+              ELSE IF confirms THEN Ends("confirm") /\ UNCHANGED History
+              ELSE IF ~sound THEN Ends("doubt") /\ UNCHANGED History
+              ELSE Ends(OkOrOld(fs, v.gen)) /\ Settle(v.st, v.high)
            /\ UNCHANGED <<mark, left>>
 
 -----------------------------------------------------------------------------
@@ -286,96 +338,87 @@ ReadSegment ==
 (* end must be durable before new bytes are written, or three generations  *)
 (* could be on the disk at once (L12).                                     *)
 (***************************************************************************)
-Begins(what, out) ==
-  /\ pc = "idle" /\ left[what] > 0 /\ (out = "ok" \/ left.fails > 0)
-  /\ left' = [left EXCEPT ![what] = @ - 1, !.fails = IF out = "ok" THEN @ ELSE @ - 1]
-Compacts(out) == Begins("compactions", out)
+CallerCompacts(out) == CallerBegins("compactions", out)
 Compacting == [NewNumber(me) EXCEPT !.why = "compact"]
 
 UnlinkSegment(out) ==
   /\ \/ pc \in {"clean", "retire.UnlinkSegment"} /\ UNCHANGED me /\ Outcome(out)
-     \/ Compacts(out) /\ me' = IF out = "ok" THEN Compacting ELSE me
+     \/ CallerCompacts(out) /\ me' = IF out = "ok" THEN Compacting ELSE me
   /\ Inactive(fs, me.gen) # {}
   /\ LET p == FirstOf(Inactive(fs, me.gen))
          f == FsUnlink(fs, SegName(p[1], p[2]))
      IN  /\ fs' = IF out = "ok" THEN f ELSE fs
-         /\ Goto(CASE pc \in {"clean", "idle"} -> IF out = "ok" THEN "clean" ELSE "poisoned"
-                   [] OTHER -> IF out = "ok" THEN Retire(f, me.gen) ELSE "idle")
+         /\ IF pc = "retire.UnlinkSegment" THEN Ends(IF out = "ok" THEN OkOrOld(f, me.gen) ELSE out)
+            ELSE From("clean", IF out = "ok" THEN "more" ELSE out)
   /\ UNCHANGED <<mark, History>>
 
 CreateSegment(out) ==
   /\ \/ pc = "stage.CreateSegment"
      \/ pc = "idle" /\ me.segs < SegMax /\ (me.segs = 0 \/ me.last = Room)
-  /\ IF out # "ok" THEN UNCHANGED fs /\ Poison
+  /\ IF out # "ok" THEN UNCHANGED fs /\ Poisons
      ELSE IF pc = "idle"
      THEN /\ fs' = FsCreate(FsCloseAll(fs, {"seg"}), "seg", SegName(me.gen, me.segs + 1))
-          /\ Goto("grow.FsyncQueueDir")
+          /\ From("grow.CreateSegment", "ok")
           /\ me' = [me EXCEPT !.segs = @ + 1, !.last = 0]
      ELSE /\ fs' = FsCreate(fs, "new", SegName(me.new, me.n))
-          /\ Goto("CopyItems") /\ UNCHANGED me
+          /\ Ends("ok") /\ UNCHANGED me
   /\ Outcome(out) /\ UNCHANGED <<mark, History>>
 
 CopyItems(out) ==
   /\ pc = "CopyItems"
   /\ IF out = "ok"
      THEN /\ fs' = FsAppend(fs, "new", LinesOf(Part(me.st, me.n)))
-          /\ Goto("stage.FsyncSegment") /\ UNCHANGED me
-     ELSE UNCHANGED fs /\ Poison
+          /\ Ends("ok") /\ UNCHANGED me
+     ELSE UNCHANGED fs /\ Poisons
   /\ Outcome(out) /\ UNCHANGED <<mark, History>>
 
 \* Whether the manifest says where the log ends; if not, a clean close begins with that (L16).
-Total == IF me.segs = 0 THEN 0 ELSE (me.segs - 1) * Room + me.last
-IsEndKnown == \E m \in ManifestOf(fs) : m[2] \in {2 * Total - 1, 2 * Total}
+LogLength == IF me.segs = 0 THEN 0 ELSE (me.segs - 1) * Room + me.last
+IsEndKnown == \E m \in ManifestOf(fs) : m[2] \in {2 * LogLength - 1, 2 * LogLength}
 
 \* The manifest, then, at the end of an open that was not clean, the format marker: each in a new
 \* inode, put in place by a rename.
 Making == IF pc \in {"idle", "man.CreateMeta", "man.WriteMeta", "man.FsyncMeta", "man.RenameMeta"}
           THEN ManifestFile ELSE FormatFile
-Labels == [CreateMeta |-> <<"man.CreateMeta", "fmt.CreateMeta">>,
-           WriteMeta |-> <<"man.WriteMeta", "fmt.WriteMeta">>,
-           FsyncMeta |-> <<"man.FsyncMeta", "fmt.FsyncMeta">>,
-           RenameMeta |-> <<"man.RenameMeta", "fmt.RenameMeta">>,
-           FsyncQueueDir |-> <<"man.FsyncQueueDir", "fmt.FsyncQueueDir">>]
-At(step) == pc = Labels[step][1] \/ pc = Labels[step][2]
-Onward(step) == Goto(Labels[step][IF Making = ManifestFile THEN 1 ELSE 2])
-Then(step) == Onward(step) /\ UNCHANGED me
+Then == Ends("ok") /\ UNCHANGED me
 
 UnlinkMeta(out) ==
-  /\ At("CreateMeta") /\ FsExists(fs, Tmp(Making))
-  /\ IF out = "ok" THEN fs' = FsUnlink(fs, Tmp(Making)) /\ Then("CreateMeta")
-     ELSE UNCHANGED fs /\ Poison
+  /\ pc \in {"man.CreateMeta", "fmt.CreateMeta"} /\ FsExists(fs, Tmp(Making))
+  /\ IF out = "ok" THEN fs' = FsUnlink(fs, Tmp(Making)) /\ UNCHANGED <<pc, me>>
+     ELSE UNCHANGED fs /\ Poisons
   /\ Outcome(out) /\ UNCHANGED <<mark, History>>
 
 CreateMeta(out) ==
-  /\ \/ At("CreateMeta") /\ Outcome(out)
-     \/ Begins("closes", out) /\ ~IsEndKnown
+  /\ \/ pc \in {"man.CreateMeta", "fmt.CreateMeta"} /\ Outcome(out)
+     \/ CallerBegins("closes", out) /\ ~IsEndKnown
   /\ ~FsExists(fs, Tmp(Making))
-  /\ IF out = "ok" THEN /\ fs' = FsCreate(fs, "meta", Tmp(Making)) /\ Onward("WriteMeta")
+  /\ IF out = "ok" THEN /\ fs' = FsCreate(fs, "meta", Tmp(Making))
+                        /\ From(IF pc = "idle" THEN "man.CreateMeta" ELSE pc, "ok")
                         /\ me' = IF pc = "idle" THEN [me EXCEPT !.why = "end"] ELSE me
-     ELSE UNCHANGED fs /\ IF pc = "idle" THEN GivesUp ELSE Poison
+     ELSE UNCHANGED fs /\ IF pc = "idle" THEN GivesUp ELSE Poisons
   /\ UNCHANGED <<mark, History>>
 
 MetaRecord ==
   IF Making = FormatFile THEN Marker ELSE IF me.why = "confirm" THEN me.man
-  ELSE IF me.why = "end" THEN ManRec(me.gen, 2 * Total - 1, me.high)
-  ELSE ManRec(me.new, 2 * Len(Items(me.st)), me.high)
+  ELSE IF me.why = "end" THEN ManRec(me.gen, 2 * LogLength - 1, me.high)
+  ELSE ManRec(me.new, 2 * Len(Snapshot(me.st)), me.high)
 
 WriteMeta(out) ==
-  /\ At("WriteMeta")
-  /\ IF out = "ok" THEN fs' = FsAppend(fs, "meta", Line(MetaRecord)) /\ Then("FsyncMeta")
-     ELSE UNCHANGED fs /\ Poison
+  /\ pc \in {"man.WriteMeta", "fmt.WriteMeta"}
+  /\ IF out = "ok" THEN fs' = FsAppend(fs, "meta", Line(MetaRecord)) /\ Then
+     ELSE UNCHANGED fs /\ Poisons
   /\ Outcome(out) /\ UNCHANGED <<mark, History>>
 
 FsyncMeta(out) ==
-  /\ At("FsyncMeta")
-  /\ IF out = "ok" THEN fs' = FsClose(FsSync(fs, "meta"), "meta") /\ Then("RenameMeta")
-     ELSE fs' \in FsSyncFails(fs, "meta") /\ Poison
+  /\ pc \in {"man.FsyncMeta", "fmt.FsyncMeta"}
+  /\ IF out = "ok" THEN fs' = FsClose(FsSync(fs, "meta"), "meta") /\ Then
+     ELSE fs' \in FsSyncFails(fs, "meta") /\ Poisons
   /\ Outcome(out) /\ UNCHANGED <<mark, History>>
 
 RenameMeta(out) ==
-  /\ At("RenameMeta")
-  /\ IF out = "ok" THEN fs' = FsRename(fs, Tmp(Making), Making) /\ Then("FsyncQueueDir")
-     ELSE UNCHANGED fs /\ Poison
+  /\ pc \in {"man.RenameMeta", "fmt.RenameMeta"}
+  /\ IF out = "ok" THEN fs' = FsRename(fs, Tmp(Making), Making) /\ Then
+     ELSE UNCHANGED fs /\ Poisons
   /\ Outcome(out) /\ UNCHANGED <<mark, History>>
 
 \* The new generation is the one that changes go to.
@@ -391,25 +434,23 @@ SyncsDir(out) ==
   IN  /\ \/ pc \in {"names.FsyncQueueDir", "grow.FsyncQueueDir", "man.FsyncQueueDir",
                    "fmt.FsyncQueueDir"} /\ Outcome(out)
          \/ pc = "clean" /\ Inactive(fs, me.gen) = {} /\ Outcome(out)
-         \/ Compacts(out) /\ Inactive(fs, me.gen) = {}
-      /\ IF out # "ok" THEN fs' \in FsSyncDirFails(fs) /\ Poison /\ UNCHANGED History
+         \/ CallerCompacts(out) /\ Inactive(fs, me.gen) = {}
+      /\ IF out # "ok" THEN fs' \in FsSyncDirFails(fs) /\ Poisons /\ UNCHANGED History
          ELSE CASE pc \in {"clean", "idle"} ->
-                     /\ fs' = f /\ Goto(Staging) /\ UNCHANGED History
+                     /\ fs' = f /\ From("clean", OkOrEmpty) /\ UNCHANGED History
                      /\ me' = [IF pc = "idle" THEN Compacting ELSE me EXCEPT !.n = 1]
-                [] pc = "names.FsyncQueueDir" ->
-                     fs' = f /\ Goto("man.CreateMeta") /\ UNCHANGED <<me, History>>
-                [] pc = "grow.FsyncQueueDir" ->
-                     fs' = f /\ Goto("idle") /\ UNCHANGED <<me, History>>
+                [] pc \in {"names.FsyncQueueDir", "grow.FsyncQueueDir"} ->
+                     fs' = f /\ Ends("ok") /\ UNCHANGED <<me, History>>
                 [] pc = "man.FsyncQueueDir" /\ me.why = "confirm" ->
-                     /\ fs' = f /\ Goto("clean") /\ UNCHANGED History
+                     /\ fs' = f /\ Ends("confirm") /\ UNCHANGED History
                      /\ me' = [NewNumber(me) EXCEPT !.why = "open"]
                 [] pc = "man.FsyncQueueDir" /\ me.why = "end" ->
-                     fs' = f /\ Goto("ClearMark") /\ UNCHANGED <<me, History>>
+                     fs' = f /\ Ends("end") /\ UNCHANGED <<me, History>>
                 [] pc = "man.FsyncQueueDir" /\ me.why \notin {"confirm", "end"} ->
                      /\ me' = Selected /\ fs' = OpenLast(f, Selected) /\ UNCHANGED History
-                     /\ Goto(IF me.why = "open" THEN "fmt.CreateMeta" ELSE Retire(f, me.new))
+                     /\ Ends(IF me.why = "open" THEN "open" ELSE OkOrOld(f, me.new))
                 [] pc = "fmt.FsyncQueueDir" ->
-                     /\ fs' = f /\ Goto(Retire(f, me.gen)) /\ UNCHANGED me
+                     /\ fs' = f /\ Ends(OkOrOld(f, me.gen)) /\ UNCHANGED me
                      /\ Settle(me.st, me.high)
 
 FsyncQueueDir(out) == SyncsDir(out) /\ UNCHANGED mark
@@ -419,42 +460,35 @@ FsyncQueueDir(out) == SyncsDir(out) /\ UNCHANGED mark
 (* Changes.  One event, one record, one fsync (L2, L5).  out = "part":     *)
 (* some bytes were taken, then the call failed.                            *)
 (***************************************************************************)
-Allowed(s, t) ==
-  \/ t = "p" /\ s = me.high + 1                             \* enqueue
-  \/ t = "c" /\ me.st[s] \in {"p", "c"}                     \* claim; a lease may have run out
-  \/ t \in {"p", "-", "x", "y"} /\ me.st[s] = "c"           \* retry, ack, quarantine
 RecordFor(s, t) == IF s > me.high THEN ItemRec(s, t) ELSE EventRec(s, t)
 Fits == me.segs > 0 /\ me.last < Room
 
 AppendEvent(s, t, out) ==
-  /\ pc = "idle" /\ Fits /\ Allowed(s, t)
-  /\ IF out = "ok" THEN Goto("FsyncSegment") /\ me' = [me EXCEPT !.ev = <<s, t>>]
-     ELSE Poison
+  /\ pc = "idle" /\ Fits /\ CallerMayChange(s, t)
+  /\ Outcome(out)
+  /\ IF out = "ok" THEN From("AppendEvent", "ok") /\ me' = [me EXCEPT !.ev = <<s, t>>]
+     ELSE Poisons
   /\ fs' = CASE out = "ok" -> FsAppend(fs, "seg", Line(RecordFor(s, t)))
              [] out = "part" -> FsAppend(fs, "seg", <<Front[RecordFor(s, t)]>>)
              [] out = "fail" -> fs
-  /\ may' = [may EXCEPT ![s] = @ \cup {t}]
-  /\ Outcome(out) /\ UNCHANGED <<mark, given, hurt>>
+  /\ ChangeShows(s, t) /\ UNCHANGED mark
 
 \* The acknowledgement, after it the event is for good.
 Noted ==
   LET s == me.ev[1]
   IN  /\ me' = [me EXCEPT !.st[s] = me.ev[2], !.last = @ + 1, !.high = Max(@, s)]
-      /\ may' = [may EXCEPT ![s] = {me.ev[2]}]
-      /\ given' = given \cup {s}
-      /\ UNCHANGED hurt
+      /\ ChangeStays(s, me.ev[2])
 
 SyncsSegment(out) ==
   LET fd == IF pc = "stage.FsyncSegment" THEN "new" ELSE "seg"
       f == FsSync(fs, fd)
   IN  /\ pc \in {"FsyncSegment", "stage.FsyncSegment"}
-      /\ IF out # "ok" THEN fs' \in FsSyncFails(fs, fd) /\ Poison /\ UNCHANGED History
-         ELSE CASE pc = "FsyncSegment" -> fs' = f /\ Noted /\ Goto("idle")
+      /\ IF out # "ok" THEN fs' \in FsSyncFails(fs, fd) /\ Poisons /\ UNCHANGED History
+         ELSE CASE pc = "FsyncSegment" -> fs' = f /\ Noted /\ Ends("ok")
                 [] pc = "stage.FsyncSegment" ->
                      /\ fs' = FsClose(f, "new") /\ UNCHANGED History
                      /\ me' = [me EXCEPT !.n = @ + 1]
-                     /\ Goto(IF me.n < SegsFor(me.st) THEN "stage.CreateSegment"
-                             ELSE "names.FsyncQueueDir")
+                     /\ Ends(IF me.n < SegsFor(me.st) THEN "more" ELSE "ok")
       /\ Outcome(out)
 
 FsyncSegment(out) == SyncsSegment(out) /\ UNCHANGED mark
@@ -463,7 +497,7 @@ FsyncSegment(out) == SyncsSegment(out) /\ UNCHANGED mark
 ClearMark ==
   /\ \/ pc = "ClearMark" /\ UNCHANGED left
      \/ pc = "idle" /\ IsEndKnown /\ Spend("closes")
-  /\ mark' = "clean" /\ fs' = FsCloseAll(fs, AllFds) /\ me' = NoMemory /\ Goto("down")
+  /\ mark' = "clean" /\ fs' = FsCloseAll(fs, AllFds) /\ me' = NoMemory /\ From("ClearMark", "ok")
   /\ UNCHANGED History
 
 -----------------------------------------------------------------------------
@@ -473,7 +507,7 @@ Kill ==
   /\ fs' = FsCloseAll(fs, AllFds) /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED <<mark, History>>
 
 KillInWrite(s, t) ==
-  /\ pc = "idle" /\ Fits /\ Allowed(s, t)
+  /\ pc = "idle" /\ Fits /\ CallerMayChange(s, t)
   /\ Spend("kills")
   /\ fs' = FsCloseAll(FsAppend(fs, "seg", <<Front[RecordFor(s, t)]>>), AllFds)
   /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED <<mark, History>>
@@ -551,12 +585,10 @@ MemoryIsBacked == pc = "idle" /\ hurt \in {"no", "tail"} => me.st = Found(fs).st
 
 \* Log bytes of every directory that there is or that a crash may leave (L12), in cells.
 Longest(i) == Top({Len(fs.ino[i].mem)} \cup {Len(m[1]) : m \in fs.ino[i].disk})
-RECURSIVE Sum(_, _)
-Sum(dir, ps) == IF ps = {} THEN 0
-                ELSE LET p == FirstOf(ps)
-                         i == dir[SegName(p[1], p[2])]
-                     IN  (IF i = 0 THEN 0 ELSE Longest(i)) + Sum(dir, ps \ {p})
-DiskBound == \A d \in fs.dirs \cup {fs.dir} : Sum(d, Places) <= 2 * (2 * SegMax * Room)
+DiskBound ==
+  \A d \in fs.dirs \cup {fs.dir} :
+    Cardinality(UNION {{n} \X (1..Longest(d[n])) : n \in {k \in Segments : d[k] # 0}})
+      <= 2 * (2 * SegMax * Room)
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
@@ -594,19 +626,20 @@ NothingStaysBehind ==
 
 \* A queue that is down or poisoned can be opened (L11).  An open one takes a new item while it has
 \* room, and can be compacted and closed.  A program that writes can take its next step.
-Writing == \/ UnlinkSegment("ok") \/ CreateSegment("ok") \/ CopyItems("ok") \/ FsyncSegment("ok")
-           \/ UnlinkMeta("ok") \/ CreateMeta("ok") \/ WriteMeta("ok") \/ FsyncMeta("ok")
-           \/ RenameMeta("ok") \/ FsyncQueueDir("ok") \/ ClearMark
+WritingStep ==
+  \/ UnlinkSegment("ok") \/ CreateSegment("ok") \/ CopyItems("ok") \/ FsyncSegment("ok")
+  \/ UnlinkMeta("ok") \/ CreateMeta("ok") \/ WriteMeta("ok") \/ FsyncMeta("ok")
+  \/ RenameMeta("ok") \/ FsyncQueueDir("ok") \/ ClearMark
 CanGoOn ==
   CASE pc \in {"down", "poisoned"} ->
          left.opens > 0 => ENABLED ((ReadMark \/ ListQueue) /\ pc' # pc)
     [] pc = "idle" ->
          /\ \A what \in {"compactions", "closes"} :
-              left[what] > 0 => ENABLED (Writing /\ Spent(what))
+              left[what] > 0 => ENABLED (WritingStep /\ Spent(what))
          /\ me.high < SeqMax /\ (me.segs < SegMax \/ me.last < Room) =>
               ENABLED (AppendEvent(me.high + 1, "p", "ok") \/ CreateSegment("ok"))
     [] OTHER -> pc \notin {"SetMark", "ListQueue", "ReadMeta", "ReadSegment", "corrupt"} =>
-                  ENABLED (Writing /\ (pc' # pc \/ fs'.dir # fs.dir))
+                  ENABLED (WritingStep /\ (pc' # pc \/ fs'.dir # fs.dir))
 
 \* A failed step poisons the instance, and nothing else does.  A close ends all the same, and an
 \* old generation that cannot be removed is left to the next publication (L11).

@@ -29,7 +29,7 @@ FsyncQueueDirLetter(out) ==
 FsyncQueueDirNotAfter(out) ==
   \/ pc = "man.FsyncQueueDir" /\ me.why \notin {"confirm", "end"} /\ out = "ok"
      /\ me' = Selected /\ fs' = OpenLast(fs, Selected) /\ UNCHANGED <<mark, left, History>>
-     /\ Goto(IF me.why = "open" THEN "fmt.CreateMeta" ELSE Retire(fs, me.new))
+     /\ Ends(IF me.why = "open" THEN "open" ELSE OkOrOld(fs, me.new))
   \/ (pc # "man.FsyncQueueDir" \/ me.why \in {"confirm", "end"}) /\ SyncsDir(out) /\ UNCHANGED mark
 
 \* ... or not when a segment is added to the generation in use.
@@ -40,9 +40,9 @@ FsyncQueueDirNotGrown(out) ==
 \* ... or not before new bytes: what was unlinked may come back beside them (L12).
 FsyncQueueDirNotCleaned(out) ==
   \/ pc \in {"clean", "idle"} /\ Inactive(fs, me.gen) = {} /\ out = "ok"
-     /\ fs' = fs /\ Goto(Staging) /\ UNCHANGED <<mark, History>>
+     /\ fs' = fs /\ From("clean", OkOrEmpty) /\ UNCHANGED <<mark, History>>
      /\ me' = [IF pc = "idle" THEN Compacting ELSE me EXCEPT !.n = 1]
-     /\ IF pc = "idle" THEN Compacts(out) ELSE UNCHANGED left
+     /\ IF pc = "idle" THEN CallerCompacts(out) ELSE UNCHANGED left
   \/ pc \notin {"clean", "idle"} /\ SyncsDir(out) /\ UNCHANGED mark
 
 \* The old generation goes before the new one is selected.
@@ -62,7 +62,7 @@ ReadMetaNoMarker ==
 
 \* The answer comes before the fsync (L2).
 AppendEventUnsynced(s, t, out) ==
-  /\ pc = "idle" /\ Fits /\ Allowed(s, t) /\ out = "ok"
+  /\ pc = "idle" /\ Fits /\ CallerMayChange(s, t) /\ out = "ok"
   /\ fs' = FsAppend(fs, "seg", Line(RecordFor(s, t)))
   /\ me' = [me EXCEPT !.st[s] = t, !.last = @ + 1, !.high = Max(@, s)]
   /\ may' = [may EXCEPT ![s] = {t}]
@@ -84,7 +84,7 @@ LogViewCuts(f, m) ==
       ELSE [kind |-> "ok", gen |-> m[1], segs |-> k, last |-> IF k = 0 THEN 0 ELSE Good(cs[k]),
             st |-> [s \in Seqs |-> IF s \in sane THEN StateOf(rs, s) ELSE "-"],
             high |-> Max(m[3], Top({Meaning[rs[j]][1] : j \in 1..Len(rs)})),
-            cut |-> k > 0 /\ Cut(cs[k])]
+            cut |-> k > 0 /\ EndsTorn(cs[k])]
 
 \* After a failed fsync the instance goes on (L11).
 FsyncSegmentGoesOn(out) ==

@@ -37,35 +37,37 @@ Empty == <<0, 0>>
 TooMany == <<SegMax + 1, 0>>
 
 \* A record behind a log; no segment takes a record that is larger than itself.
-Put(l, z) ==
+Place(l, z) ==
   IF z > SegBytes \/ l[1] > SegMax THEN TooMany
   ELSE IF l[1] > 0 /\ l[2] + z <= SegBytes THEN <<l[1], l[2] + z>>
   ELSE <<l[1] + 1, z>>
-Within(l) == l[1] <= SegMax
+InLimit(l) == l[1] <= SegMax
 
 RECURSIVE Pack(_, _)
-Pack(l, zs) == IF zs = << >> THEN l ELSE Pack(Put(l, Head(zs)), Tail(zs))
+Pack(l, zs) ==  \* the arguments are bound, or TLC would evaluate them at each use under ENABLED
+  CHOOSE packed \in {IF ys = << >> THEN k ELSE Pack(Place(k, Head(ys)), Tail(ys)) :
+                       k \in {l}, ys \in {zs}} : TRUE
 RECURSIVE Total(_)
 Total(zs) == IF zs = << >> THEN 0 ELSE Head(zs) + Total(Tail(zs))
 
-Size(i) == ItemBytes + i.size + i.reason
-Worst(i) == IF i.st = "q" THEN Size(i) ELSE ItemBytes + i.size + ReasonMax + SpareBytes
-Sizes(is) == [k \in 1..Len(is) |-> Size(is[k])]
+Bytes(i) == ItemBytes + i.size + i.reason
+Worst(i) == IF i.st = "q" THEN Bytes(i) ELSE ItemBytes + i.size + ReasonMax + SpareBytes
+Sizes(is) == [k \in 1..Len(is) |-> Bytes(is[k])]
 Worsts(is) == [k \in 1..Len(is) |-> Worst(is[k])]
 QuarantineMax == AckBytes + ReasonMax
 ControlMax == IF ClaimBytes > QuarantineMax THEN ClaimBytes ELSE QuarantineMax
 
 \* L9.
-Admits(is) == Within(Put(Pack(Empty, Worsts(is)), ControlMax))
+Admits(is) == InLimit(Pack(Empty, Append(Worsts(is), ControlMax)))
 
 \* A record goes behind the log, or behind a new generation if that is smaller and has room (L7).
-Direct(z) == Within(Put(log, z))
+Direct(z) == InLimit(Place(log, z))
 Compacts(z) == /\ Total(Sizes(items)) < bytes
-               /\ Within(Put(Pack(Empty, Sizes(items)), z))
+               /\ InLimit(Pack(Empty, Append(Sizes(items), z)))
 HasRoom(z) == Direct(z) \/ Compacts(z)
-Write(z) ==
+Log(z) ==
   /\ HasRoom(z)
-  /\ log' = Put(IF Direct(z) THEN log ELSE Pack(Empty, Sizes(items)), z)
+  /\ log' = IF Direct(z) THEN Place(log, z) ELSE Pack(Empty, Append(Sizes(items), z))
   /\ bytes' = z + (IF Direct(z) THEN bytes ELSE Total(Sizes(items)))
 
 Init == items = << >> /\ log = Empty /\ bytes = 0
@@ -75,19 +77,19 @@ Enqueue(p) ==
   /\ Len(items) < ItemsMax
   /\ Admits(Append(items, Item(p)))
   /\ items' = Append(items, Item(p))
-  /\ Write(Size(Item(p)))
+  /\ Log(Bytes(Item(p)))
 
 \* A claim of an item whose lease has run out is a claim like any other; so histories have no end.
 Claim(k) == /\ k <= Len(items) /\ items[k].st \in {"p", "c"}
-            /\ items' = [items EXCEPT ![k].st = "c"] /\ Write(ClaimBytes)
+            /\ items' = [items EXCEPT ![k].st = "c"] /\ Log(ClaimBytes)
 Retry(k) == /\ k <= Len(items) /\ items[k].st = "c"
-            /\ items' = [items EXCEPT ![k].st = "p"] /\ Write(RetryBytes)
+            /\ items' = [items EXCEPT ![k].st = "p"] /\ Log(RetryBytes)
 Ack(k) == /\ k <= Len(items) /\ items[k].st = "c"
           /\ items' = SubSeq(items, 1, k - 1) \o SubSeq(items, k + 1, Len(items))
-          /\ Write(AckBytes)
+          /\ Log(AckBytes)
 Quarantine(k, n) == /\ k <= Len(items) /\ items[k].st = "c"
                     /\ items' = [items EXCEPT ![k].st = "q", ![k].reason = n]
-                    /\ Write(AckBytes + n)
+                    /\ Log(AckBytes + n)
 
 \* A queue of quarantined items alone has nothing left to do.
 Finished == (\A k \in 1..Len(items) : items[k].st = "q") /\ UNCHANGED vars
@@ -115,7 +117,7 @@ NeverStuck ==
 StaysAdmitted == Admits(items)
 
 \* The active generation and the largest one that may be staged beside it (L12).
-DiskBound == Within(log) /\ Within(Pack(Empty, Sizes(items)))
+DiskBound == InLimit(log) /\ InLimit(Pack(Empty, Sizes(items)))
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
@@ -140,7 +142,7 @@ QuarantineStays ==
 
 \* A record goes behind the log if it fits there; only else the log is compacted.
 CompactsLast ==
-  [][log' = Put(log, bytes' - bytes) \/ ~Direct(bytes' - Total(Sizes(items)))]_vars
+  [][log' = Place(log, bytes' - bytes) \/ ~Direct(bytes' - Total(Sizes(items)))]_vars
 
 THEOREM Spec => [](TypeOK /\ Counted /\ NeverStuck /\ StaysAdmitted /\ DiskBound /\ Progress)
 THEOREM Spec => QuarantineStays /\ CompactsLast

@@ -25,55 +25,56 @@ CONSTANTS Items,      \* 1..n, in the order of their numbers
           Lease, Delay, Latest,   \* lengths, and the last reading of the clock
           AttemptMax, JumpMax
 
-VARIABLES now, jumps,
+VARIABLES now, jumpsLeft,
           item,   \* per number: [st, attempt, until, length, reason]
           next,   \* the number that the next item gets
           holds,  \* per consumer: claims that it has made, <<number, receipt>>
           ended   \* per number: <<receipt shown, attempt then>> of its end, if one was shown
 
-vars == <<now, jumps, item, next, holds, ended>>
+History == <<ended>>
+vars == <<now, jumpsLeft, item, next, holds, ended>>
 
 NoItem == [st |-> "-", attempt |-> 0, until |-> 0, length |-> 0, reason |-> ""]
 Held(i, t) == i.until - 2 * i.length <= t /\ t < i.until
 Available(s) == item[s].st \in {"p", "c"} /\ ~Held(item[s], now)
 Choice == {s \in Items : Available(s) /\ \A r \in Items : r < s => ~Available(r)}
 
-Init == /\ now = Lease /\ jumps = JumpMax
+Init == /\ now = Lease /\ jumpsLeft = JumpMax
         /\ item = [s \in Items |-> NoItem] /\ next = 1
         /\ holds = [c \in Consumers |-> {}]
         /\ ended = [s \in Items |-> <<>>]
 
 Enqueue == /\ next \in Items
            /\ item' = [item EXCEPT ![next].st = "p"] /\ next' = next + 1
-           /\ UNCHANGED <<now, jumps, holds, ended>>
+           /\ UNCHANGED <<now, jumpsLeft, holds, ended>>
 
 Claim(c, s) ==
   /\ s \in Choice /\ item[s].attempt < AttemptMax
   /\ item' = [item EXCEPT ![s] = [@ EXCEPT !.st = "c", !.attempt = @ + 1, !.until = now + Lease,
                                            !.length = Lease]]
   /\ holds' = [holds EXCEPT ![c] = @ \cup {<<s, item[s].attempt + 1>>}]
-  /\ UNCHANGED <<now, jumps, next, ended>>
+  /\ UNCHANGED <<now, jumpsLeft, next, ended>>
 
 \* A consumer that holds claim h of an item acts on it; `shown`: with its receipt.
 May(h, shown) == item[h[1]].st = "c" /\ (shown => h[2] = item[h[1]].attempt)
-Ends(h, shown) ==
+NoteEnd(h, shown) ==
   ended' = [ended EXCEPT ![h[1]] = IF shown THEN <<h[2], item[h[1]].attempt>> ELSE << >>]
 
 Ack(c, s, n, shown) ==
   /\ <<s, n>> \in holds[c] /\ May(<<s, n>>, shown)
-  /\ item' = [item EXCEPT ![s].st = "a"] /\ Ends(<<s, n>>, shown)
-  /\ UNCHANGED <<now, jumps, next, holds>>
+  /\ item' = [item EXCEPT ![s].st = "a"] /\ NoteEnd(<<s, n>>, shown)
+  /\ UNCHANGED <<now, jumpsLeft, next, holds>>
 Quarantine(c, s, n, shown, reason) ==
   /\ <<s, n>> \in holds[c] /\ May(<<s, n>>, shown)
-  /\ item' = [item EXCEPT ![s].st = "q", ![s].reason = reason] /\ Ends(<<s, n>>, shown)
-  /\ UNCHANGED <<now, jumps, next, holds>>
+  /\ item' = [item EXCEPT ![s].st = "q", ![s].reason = reason] /\ NoteEnd(<<s, n>>, shown)
+  /\ UNCHANGED <<now, jumpsLeft, next, holds>>
 Retry(c, s, n, shown) ==
   /\ <<s, n>> \in holds[c] /\ May(<<s, n>>, shown)
   /\ item' = [item EXCEPT ![s].st = "p", ![s].until = now + Delay, ![s].length = Delay]
-  /\ UNCHANGED <<now, jumps, next, holds, ended>>
+  /\ UNCHANGED <<now, jumpsLeft, next, holds, ended>>
 
-Tick == now < Latest /\ now' = now + 1 /\ UNCHANGED <<jumps, item, next, holds, ended>>
-Jump(t) == /\ jumps > 0 /\ jumps' = jumps - 1 /\ now' = t
+Tick == now < Latest /\ now' = now + 1 /\ UNCHANGED <<jumpsLeft, item, next, holds, ended>>
+Jump(t) == /\ jumpsLeft > 0 /\ jumpsLeft' = jumpsLeft - 1 /\ now' = t
            /\ UNCHANGED <<item, next, holds, ended>>
 
 Next == \/ Enqueue \/ Tick
@@ -88,7 +89,7 @@ Next == \/ Enqueue \/ Tick
 Spec == Init /\ [][Next]_vars
 
 -----------------------------------------------------------------------------
-TypeOK == /\ now \in 0..Latest /\ jumps \in 0..JumpMax /\ next \in 1..(Cardinality(Items) + 1)
+TypeOK == /\ now \in 0..Latest /\ jumpsLeft \in 0..JumpMax /\ next \in 1..(Cardinality(Items) + 1)
           /\ \A s \in Items : item[s].attempt \in 0..AttemptMax
 
 \* Who showed a receipt ended no item that had been claimed again.
@@ -112,7 +113,7 @@ InOrder ==
 
 \* While no clock jumps, nobody claims what another has on a lease, or what waits for its retry.
 LeaseKept ==
-  [][\A s \in Items : jumps = JumpMax /\ item'[s].attempt > item[s].attempt =>
+  [][\A s \in Items : jumpsLeft = JumpMax /\ item'[s].attempt > item[s].attempt =>
        now >= item[s].until]_vars
 
 \* An item whose lease or delay is over can be claimed, by anybody, once the older ones are taken.

@@ -69,7 +69,7 @@ RECURSIVE TrimNul(_)
 TrimNul(b) ==
   IF b = << >> \/ b[Len(b)] # Nul THEN b ELSE TrimNul(SubSeq(b, 1, Len(b) - 1))
 
-LOCAL Pad(c, n) == [j \in 1..Max(n, Len(c)) |-> IF j <= Len(c) THEN c[j] ELSE Nul]
+LOCAL Pad(c, n) == c \o [j \in 1..Max(0, n - Len(c)) |-> Nul]
 
 \* Blocks and a size make an image.
 LOCAL Image(blocks, n) ==
@@ -268,11 +268,12 @@ FsHostCrashes(fs) ==
          : dir \in fs.dirs}
 
 \* Shape of a file system value; kept as an invariant in every model.
+LOCAL Links == 0..Cardinality(Inodes)
 FsTypeOK(fs) ==
   /\ DOMAIN fs.ino = Inodes
-  /\ fs.dir \in [Names -> Inodes \cup {0}]
-  /\ fs.dirs # {} /\ \A d \in fs.dirs : d \in [Names -> Inodes \cup {0}]
-  /\ fs.fd \in [Fds -> Inodes \cup {0}]
+  /\ fs.dir \in [Names -> Links]
+  /\ fs.dirs # {} /\ \A d \in fs.dirs : d \in [Names -> Links]
+  /\ fs.fd \in [Fds -> Links]
   /\ fs.lk \subseteq {d \in Fds : fs.fd[d] # 0}
   /\ \A i \in Inodes : fs.ino[i].disk # {}
 =============================================================================

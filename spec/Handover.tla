@@ -25,72 +25,74 @@ CONSTANTS
 VARIABLES
   up,
   has,      \* has[x]: tasks in the file of process x
-  left,     \* files without an owner, each as its set of tasks
+  orphans,  \* files without an owner, each as its set of tasks
   running,  \* running[w]: at most one task
-  ended,
+  done,
   since,    \* producer: units since its first task; worker: since its last look
-  waits,    \* waits[t]: units for which t has waited while a worker was idle
+  waited,   \* waited[t]: units for which t has waited while a worker was idle
   kills
-vars == <<up, has, left, running, ended, since, waits, kills>>
+History == <<waited>>
+vars == <<up, has, orphans, running, done, since, waited, kills>>
 
-Procs == Producers \cup Workers
-Left == UNION left
-Added == Left \cup ended \cup UNION {has[x] : x \in Procs}
+Processes == Producers \cup Workers
+Orphans == UNION orphans
+Added == Orphans \cup done \cup UNION {has[x] : x \in Processes}
 
 Init ==
-  /\ up = Procs /\ left = {} /\ ended = {} /\ kills = 0
-  /\ has = [x \in Procs |-> {}]
+  /\ up = Processes /\ orphans = {} /\ done = {} /\ kills = 0
+  /\ has = [x \in Processes |-> {}]
   /\ running = [w \in Workers |-> {}]
-  /\ since = [x \in Procs |-> 0]
-  /\ waits = [t \in Tasks |-> 0]
+  /\ since = [x \in Processes |-> 0]
+  /\ waited = [t \in Tasks |-> 0]
 
 Enqueue(p, t) ==
   /\ p \in up /\ t \notin Added /\ Cardinality(has[p]) < BatchMax
   /\ has' = [has EXCEPT ![p] = @ \cup {t}]
   /\ since' = IF has[p] = {} THEN [since EXCEPT ![p] = 0] ELSE since
-  /\ UNCHANGED <<up, left, running, ended, waits, kills>>
+  /\ UNCHANGED <<up, orphans, running, done, waited, kills>>
 
 MustLeave(p) == p \in up /\ has[p] # {} /\ since[p] >= LeaveAfter
 Leave(p) ==
   /\ MustLeave(p)
-  /\ left' = left \cup {has[p]}
+  /\ orphans' = orphans \cup {has[p]}
   /\ has' = [has EXCEPT ![p] = {}]
-  /\ UNCHANGED <<up, running, ended, since, waits, kills>>
+  /\ UNCHANGED <<up, running, done, since, waited, kills>>
 
 \* A worker that could not run a task at once takes none over: another one may be idle.
-HasRoom(w) == w \in up /\ running[w] = {} /\ has[w] = {}
-MustLook(w) == HasRoom(w) /\ since[w] >= Interval
+IsFree(w) == w \in up /\ running[w] = {} /\ has[w] = {}
+MustLook(w) == IsFree(w) /\ since[w] >= Interval
 
 \* It takes one file, and looks again as soon as it has room, until there is none.
 Look(w) ==
   /\ MustLook(w)
-  /\ since' = IF left = {} THEN [since EXCEPT ![w] = 0] ELSE since
-  /\ IF left = {} THEN UNCHANGED <<has, left>>
-     ELSE \E file \in left : has' = [has EXCEPT ![w] = @ \cup file] /\ left' = left \ {file}
-  /\ UNCHANGED <<up, running, ended, waits, kills>>
+  /\ since' = IF orphans = {} THEN [since EXCEPT ![w] = 0] ELSE since
+  /\ IF orphans = {} THEN UNCHANGED <<has, orphans>>
+     ELSE \E file \in orphans :
+            has' = [has EXCEPT ![w] = @ \cup file] /\ orphans' = orphans \ {file}
+  /\ UNCHANGED <<up, running, done, waited, kills>>
 
 Run(w, t) ==
   /\ w \in up /\ running[w] = {} /\ t \in has[w]
   /\ running' = [running EXCEPT ![w] = {t}]
-  /\ UNCHANGED <<up, has, left, ended, since, waits, kills>>
+  /\ UNCHANGED <<up, has, orphans, done, since, waited, kills>>
 
 End(w) ==
   /\ running[w] # {}
-  /\ ended' = ended \cup running[w]
+  /\ done' = done \cup running[w]
   /\ has' = [has EXCEPT ![w] = @ \ running[w]]
   /\ running' = [running EXCEPT ![w] = {}]
-  /\ UNCHANGED <<up, left, since, waits, kills>>
+  /\ UNCHANGED <<up, orphans, since, waited, kills>>
 
 \* The kernel keeps the file, and frees its lock.
 Kill(x) ==
   /\ x \in up /\ kills < KillMax /\ kills' = kills + 1
   /\ up' = up \ {x}
-  /\ left' = IF has[x] = {} THEN left ELSE left \cup {has[x]}
+  /\ orphans' = IF has[x] = {} THEN orphans ELSE orphans \cup {has[x]}
   /\ has' = [has EXCEPT ![x] = {}]
   /\ running' = [w \in Workers |-> IF w = x THEN {} ELSE running[w]]
-  /\ UNCHANGED <<ended, since, waits>>
+  /\ UNCHANGED <<done, since, waited>>
 
-Waiting(t) == t \in Added \ ended /\ \A w \in Workers : t \notin running[w]
+Unstarted(t) == t \in Added \ done /\ \A w \in Workers : t \notin running[w]
 
 \* A worker that dies with a task costs it one more look.
 Bound(deaths) == LeaveAfter + (1 + deaths) * Interval
@@ -98,37 +100,39 @@ Bound(deaths) == LeaveAfter + (1 + deaths) * Interval
 Tick ==
   /\ \A p \in Producers : ~MustLeave(p)
   /\ \A w \in Workers : ~MustLook(w) /\ (w \in up /\ has[w] # {} => running[w] # {})
-  /\ since' = [x \in Procs |-> IF since[x] < LeaveAfter + Interval THEN since[x] + 1
-                                ELSE since[x]]
-  /\ waits' = [t \in Tasks |-> IF ~Waiting(t) \/ ~\E w \in Workers : HasRoom(w) THEN 0
-                               ELSE IF waits[t] <= Bound(KillMax) THEN waits[t] + 1 ELSE waits[t]]
-  /\ UNCHANGED <<up, has, left, running, ended, kills>>
+  /\ since' = [x \in Processes |-> IF since[x] < LeaveAfter + Interval THEN since[x] + 1
+                                    ELSE since[x]]
+  /\ waited' = [t \in Tasks |-> IF ~Unstarted(t) \/ ~\E w \in Workers : IsFree(w) THEN 0
+                                ELSE IF waited[t] <= Bound(KillMax) THEN waited[t] + 1
+                                ELSE waited[t]]
+  /\ UNCHANGED <<up, has, orphans, running, done, kills>>
 
 Next ==
   \/ \E p \in Producers : Leave(p) \/ \E t \in Tasks : Enqueue(p, t)
   \/ \E w \in Workers : Look(w) \/ End(w) \/ \E t \in Tasks : Run(w, t)
-  \/ \E x \in Procs : Kill(x)
+  \/ \E x \in Processes : Kill(x)
   \/ Tick
 Spec == Init /\ [][Next]_vars
 
 -----------------------------------------------------------------------------
 TypeOK ==
-  /\ since \in [Procs -> 0..(LeaveAfter + Interval)]
-  /\ waits \in [Tasks -> 0..(Bound(KillMax) + 1)]
-  /\ kills <= KillMax /\ {} \notin left
+  /\ since \in [Processes -> 0..(LeaveAfter + Interval)]
+  /\ waited \in [Tasks -> 0..(Bound(KillMax) + 1)]
+  /\ kills <= KillMax /\ {} \notin orphans
 
 \* U10: while a worker is idle, no task waits longer.
-StartsInTime == \A t \in Tasks : waits[t] <= Bound(kills)
+StartsInTime == \A t \in Tasks : waited[t] <= Bound(kills)
 
 \* No task has two owners.
-OneOwner == \A x, y \in Procs : x # y => has[x] \cap has[y] = {}
+OneOwner == \A x, y \in Processes : x # y => has[x] \cap has[y] = {}
 
 \* What was added has ended, or is in some file.
 NothingLost == [][Added \subseteq Added']_vars
 
 \* A task that has ended is in no file and in no worker, so that it does not run again.
 EndsOnce ==
-  ended \cap (Left \cup UNION {has[x] : x \in Procs} \cup UNION {running[w] : w \in Workers}) = {}
+  done \cap (Orphans \cup UNION {has[x] : x \in Processes}
+                     \cup UNION {running[w] : w \in Workers}) = {}
 
 (***************************************************************************)
 (* What must happen.  A producer with room accepts a task.  A worker runs  *)
@@ -140,10 +144,10 @@ Progress ==
        Cardinality(has[p]) < BatchMax => ENABLED (Enqueue(p, t) /\ t \in Added')
   /\ \A w \in Workers \cap up :
        /\ running[w] = {} => \A t \in has[w] : ENABLED (Run(w, t) /\ t \in running'[w])
-       /\ running[w] # {} => ENABLED (End(w) /\ running[w] \subseteq ended')
+       /\ running[w] # {} => ENABLED (End(w) /\ running[w] \subseteq done')
        /\ has[w] = {} /\ since[w] >= Interval =>
-            ENABLED (Look(w) /\ IF left = {} THEN since'[w] = 0 ELSE has'[w] # {})
-  /\ (\A x \in Procs : has[x] = {}) /\ (\A w \in Workers \cap up : since[w] < Interval) =>
+            ENABLED (Look(w) /\ IF orphans = {} THEN since'[w] = 0 ELSE has'[w] # {})
+  /\ (\A x \in Processes : has[x] = {}) /\ (\A w \in Workers \cap up : since[w] < Interval) =>
        ENABLED Tick
 
 THEOREM Spec => [](TypeOK /\ OneOwner /\ EndsOnce /\ Progress) /\ NothingLost

@@ -14,19 +14,19 @@ MustLookBusy(w) == w \in up /\ since[w] >= Interval
 \* One inbox for all producers, a file like the dead-letter store: a task is there at once.
 EnqueueInbox(p, t) ==
   /\ p \in up /\ t \notin Added
-  /\ left' = left \cup {{t}}
-  /\ UNCHANGED <<up, has, running, ended, since, waits, kills>>
+  /\ orphans' = orphans \cup {{t}}
+  /\ UNCHANGED <<up, has, running, done, since, waited, kills>>
 
 \* The protocol of that store has the lock for each call.  So a worker lists the inbox, copies a
 \* task into its own file, and removes it from the inbox by another call.
 LookInbox(w) ==
-  /\ \/ /\ MustLook(w) /\ left # {}
-        /\ \E file \in left : has' = [has EXCEPT ![w] = file]
-        /\ UNCHANGED <<left, since>>
-     \/ /\ MustLook(w) /\ left = {}
-        /\ since' = [since EXCEPT ![w] = 0] /\ UNCHANGED <<has, left>>
-     \/ /\ has[w] \in left
-        /\ left' = left \ {has[w]}
+  /\ \/ /\ MustLook(w) /\ orphans # {}
+        /\ \E file \in orphans : has' = [has EXCEPT ![w] = file]
+        /\ UNCHANGED <<orphans, since>>
+     \/ /\ MustLook(w) /\ orphans = {}
+        /\ since' = [since EXCEPT ![w] = 0] /\ UNCHANGED <<has, orphans>>
+     \/ /\ has[w] \in orphans
+        /\ orphans' = orphans \ {has[w]}
         /\ UNCHANGED <<has, since>>
-  /\ UNCHANGED <<up, running, ended, waits, kills>>
+  /\ UNCHANGED <<up, running, done, waited, kills>>
 =============================================================================

@@ -7,13 +7,6 @@
 (* first; who finds an incomplete one throws it away.  Not the engine's    *)
 (* way: it is here to be compared, its steps have a J in front.            *)
 (*                                                                         *)
-(*   JBegin -> recovery, if there is a journal: if it is complete          *)
-(*             JSyncJournal JSyncDir JCut JFill JSyncLive, and in any case *)
-(*             JVoid JSyncVoid JUnlink                                     *)
-(*   add       (JCut to the last newline) JAppend JSyncLive                *)
-(*   remove    JCreate JWrite JSyncJournal JSyncDir, JCut JFill JSyncLive, *)
-(*             JVoid JSyncVoid JUnlink                                     *)
-(*                                                                         *)
 (* What TLC taught.  To unlink the journal is not enough: the unlink may   *)
 (* be lost, or its maker may die before a directory fsync, and the old     *)
 (* journal comes back over records that were added since.  So the journal  *)
@@ -48,13 +41,43 @@ Complete(c) == /\ c # << >>
 \* op and rec of the call; fill: cells to be written over the live file; recover: it is a recovery.
 NoJob == [op |-> "", rec |-> "", fill |-> << >>, recover |-> FALSE]
 
+-----------------------------------------------------------------------------
+\* The programs: for each step, how it may end and which step comes next.
+Program(step) ==
+    \* a call that finds a journal recovers first, with the steps of a removal
+  CASE step = "idle"         -> [ok |-> "start", complete |-> "JSyncJournal",
+                                 incomplete |-> "JVoid"]
+    \* "start" is JRepair in an add, JCreate in a removal, and JEnd in a list
+    [] step = "start"        -> [add |-> "JAppend", remove |-> "JWrite"]
+    \* add
+    [] step = "JAppend"      -> [ok |-> "JSyncLive"]
+    \* remove: the journal, the live file, and away with the journal
+    [] step = "JWrite"       -> [ok |-> "JSyncJournal"]
+    [] step = "JSyncJournal" -> [ok |-> "JSyncDir"]
+    [] step = "JSyncDir"     -> [ok |-> "JCut"]
+    [] step = "JCut"         -> [ok |-> "JFill"]
+    [] step = "JFill"        -> [ok |-> "JSyncLive"]
+    [] step = "JSyncLive"    -> [ok |-> "JVoid", added |-> "end"]
+    [] step = "JVoid"        -> [ok |-> "JSyncVoid"]
+    [] step = "JSyncVoid"    -> [ok |-> "JUnlink"]
+    [] step = "JUnlink"      -> [ok |-> "end", recovered |-> "start"]
+
 Goto(l) == pc' = l
+Ends(how) == Goto(Program(pc)[how])
+Recovery == Ends("complete")
 Same == UNCHANGED <<left, known>>
 
------------------------------------------------------------------------------
-\* Where recovery of a complete journal begins.
-Recovery == "JSyncJournal"
+\* The observer, as in Lock.tla.
+History == <<known>>
+AddShows(r) == known' = IF known[r] = "absent" THEN [known EXCEPT ![r] = "adding"] ELSE known
+RemovalShows(r) == known' = IF known[r] = "absent" THEN known ELSE [known EXCEPT ![r] = "removing"]
+AfterReturn(j) ==
+  CASE j.op = "add" -> [known EXCEPT ![j.rec] = "present"]
+    [] j.op = "remove" -> [known EXCEPT ![j.rec] = "absent"]
+    [] OTHER -> [r \in Records |->
+         IF known[r] = "adding" /\ r \notin SetOf(FsContent(fs, "d")) THEN "absent" ELSE known[r]]
 
+-----------------------------------------------------------------------------
 \* The call, the lock, and the look for a journal in one: nobody else is inside.
 JBegin ==
   /\ pc = "idle" /\ left.calls > 0
@@ -66,7 +89,7 @@ JBegin ==
                       fill |-> IF again THEN SubSeq(j, 1, Len(j) - 1) ELSE << >>]
            /\ fs' = LET g == FsOpen(fs, "d", "live")
                     IN  IF FsExists(fs, "tmp") THEN FsOpen(g, "s", "tmp") ELSE g
-           /\ Goto(IF again THEN Recovery ELSE IF FsExists(fs, "tmp") THEN "JVoid" ELSE "start")
+           /\ IF again THEN Recovery ELSE Ends(IF FsExists(fs, "tmp") THEN "incomplete" ELSE "ok")
   /\ UNCHANGED known
 
 \* Where the operation proper begins.
@@ -75,59 +98,53 @@ Kept == SelectSeq(RecordsOf(FsContent(fs, "d")), LAMBDA r : r # job.rec)
 
 JRepair == /\ pc = "start" /\ job.op = "add"
            /\ fs' = IF TornLive THEN FsTruncate(fs, "d", Whole(FsContent(fs, "d"))) ELSE fs
-           /\ Goto("JAppend") /\ Same /\ UNCHANGED job
+           /\ Ends("add") /\ Same /\ UNCHANGED job
 
 JAppend == /\ pc = "JAppend"
            /\ fs' = FsAppend(fs, "d", Line(job.rec))
-           /\ known' = IF known[job.rec] = "absent" THEN [known EXCEPT ![job.rec] = "adding"]
-                       ELSE known
-           /\ Goto("JSyncLive") /\ UNCHANGED <<job, left>>
+           /\ AddShows(job.rec)
+           /\ Ends("ok") /\ UNCHANGED <<job, left>>
 
 JCreate == /\ pc = "start" /\ job.op = "remove"
            /\ job' = [job EXCEPT !.fill = LinesOf(Kept)]
            /\ fs' = FsCreate(fs, "s", "tmp")
-           /\ Goto("JWrite") /\ Same
+           /\ Ends("remove") /\ Same
 
 \* The journal says what stays; once it may be complete on the disk, the removal may have happened.
 JWrite == /\ pc = "JWrite"
           /\ fs' = FsAppend(fs, "s", Closed(RecordsOf(job.fill)))
-          /\ known' = IF known[job.rec] = "absent" THEN known
-                      ELSE [known EXCEPT ![job.rec] = "removing"]
-          /\ Goto("JSyncJournal") /\ UNCHANGED <<job, left>>
+          /\ RemovalShows(job.rec)
+          /\ Ends("ok") /\ UNCHANGED <<job, left>>
 
-JSyncJournal == /\ pc = "JSyncJournal" /\ fs' = FsSync(fs, "s") /\ Goto("JSyncDir")
+JSyncJournal == /\ pc = "JSyncJournal" /\ fs' = FsSync(fs, "s") /\ Ends("ok")
                 /\ Same /\ UNCHANGED job
 
-JSyncDir == /\ pc = "JSyncDir" /\ fs' = FsSyncDir(fs) /\ Goto("JCut") /\ Same /\ UNCHANGED job
+JSyncDir == /\ pc = "JSyncDir" /\ fs' = FsSyncDir(fs) /\ Ends("ok") /\ Same /\ UNCHANGED job
 
-JCut == /\ pc = "JCut" /\ fs' = FsTruncate(fs, "d", 0) /\ Goto("JFill") /\ Same /\ UNCHANGED job
+JCut == /\ pc = "JCut" /\ fs' = FsTruncate(fs, "d", 0) /\ Ends("ok") /\ Same /\ UNCHANGED job
 
 JFill == /\ pc = "JFill"
          /\ fs' = IF job.fill = << >> THEN fs ELSE FsAppend(fs, "d", job.fill)
          /\ job' = [job EXCEPT !.fill = << >>]
-         /\ Goto("JSyncLive") /\ Same
+         /\ Ends("ok") /\ Same
 
 JSyncLive == /\ pc = "JSyncLive" /\ fs' = FsSync(fs, "d")
-             /\ Goto(IF job.op = "add" /\ ~job.recover THEN "end" ELSE "JVoid")
+             /\ Ends(IF job.op = "add" /\ ~job.recover THEN "added" ELSE "ok")
              /\ Same /\ UNCHANGED job
 
-JVoid == /\ pc = "JVoid" /\ fs' = FsTruncate(fs, "s", 0) /\ Goto("JSyncVoid")
+JVoid == /\ pc = "JVoid" /\ fs' = FsTruncate(fs, "s", 0) /\ Ends("ok")
          /\ Same /\ UNCHANGED job
 
-JSyncVoid == /\ pc = "JSyncVoid" /\ fs' = FsSync(fs, "s") /\ Goto("JUnlink")
+JSyncVoid == /\ pc = "JSyncVoid" /\ fs' = FsSync(fs, "s") /\ Ends("ok")
              /\ Same /\ UNCHANGED job
 
 JUnlink == /\ pc = "JUnlink" /\ fs' = FsClose(FsUnlink(fs, "tmp"), "s")
-           /\ Goto(IF job.recover THEN "start" ELSE "end")
+           /\ Ends(IF job.recover THEN "recovered" ELSE "ok")
            /\ job' = [job EXCEPT !.recover = FALSE] /\ Same
 
 \* The acknowledgement, or what a reader saw.
 JEnd == /\ pc = "end" \/ (pc = "start" /\ job.op = "list")
-        /\ known' = CASE job.op = "add" -> [known EXCEPT ![job.rec] = "present"]
-                      [] job.op = "remove" -> [known EXCEPT ![job.rec] = "absent"]
-                      [] OTHER -> [r \in Records |->
-                           IF known[r] = "adding" /\ r \notin SetOf(FsContent(fs, "d"))
-                           THEN "absent" ELSE known[r]]
+        /\ known' = AfterReturn(job)
         /\ fs' = FsCloseAll(fs, AllFds)
         /\ Goto("idle") /\ job' = NoJob /\ UNCHANGED left
 
@@ -201,7 +218,7 @@ CallsAreAnswered ==
             [] OTHER -> pc = "start" /\ Abstract!Looked]_vars
 
 THEOREM JInit /\ [][JNext]_vars => [](JTypeOK /\ AcknowledgedSurvives /\ AbsentStaysAbsent)
-THEOREM JInit /\ [][JNext]_vars => AbstractSpec
+THEOREM JInit /\ [][JNext]_vars => AbstractSpec /\ []NothingStaysBehind /\ CallsAreAnswered
 
 ----------------------------------------------------------------------------
 \* Constants of the models; the configurations choose them.
@@ -209,5 +226,4 @@ Inodes4 == 1..4
 PlanTwo == <<{<<"add", "c">>, <<"remove", "a">>},
              {<<"add", "c">>, <<"remove", "a">>, <<"list", "">>}>>
 KillCrash == [kills |-> 1, crashes |-> 1]
-THEOREM JInit /\ [][JNext]_vars => []NothingStaysBehind /\ CallsAreAnswered
 =============================================================================

@@ -22,7 +22,7 @@ LiveDurable == {SetOf(c) : c \in FsDurable(fs, "live")}
 NotVoided == /\ pc = "JVoid" /\ Goto("JUnlink") /\ UNCHANGED <<fs, job, left, known>>
 
 \* Recovery cuts the live file while the journal may be in the cache only.
-RecoverAtOnce == "JCut"
+RecoverAtOnce == Goto("JCut")
 
 \* The live file is overwritten before the journal's name is durable.
 JNoSyncDir == /\ pc = "JSyncDir" /\ Goto("JCut") /\ UNCHANGED <<fs, job, left, known>>

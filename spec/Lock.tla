@@ -52,8 +52,9 @@ DataFd == [w \in Workers |-> [f \in Fibers |-> Id(<<w, f, "d">>)]]
 StagingFd == [w \in Workers |-> [f \in Fibers |-> Id(<<w, f, "s">>)]]
 LockFdsUpTo(n) == [k \in 1..n |-> Id(<<"k", k>>)]
 AllNames == {"live", "tmp", "lock"}
-AllFds == Range(LockFds) \cup {DataFd[w][f] : w \in Workers, f \in Fibers}
-                         \cup {StagingFd[w][f] : w \in Workers, f \in Fibers}
+AllLockFds == Range(LockFds)
+AllFds == AllLockFds \cup {DataFd[w][f] : w \in Workers, f \in Fibers}
+                     \cup {StagingFd[w][f] : w \in Workers, f \in Fibers}
 
 (***************************************************************************)
 (* The locals of a call.  op and rec are its name and argument; tries      *)
@@ -82,6 +83,7 @@ Spend(what) ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
+(* The observer.                                                           *)
 (* What a caller knows of a record: "absent" and "present" are promises,   *)
 (* "adding" and "removing" mean that an operation began and has not ended  *)
 (* well: it may or may not have happened.  An operation begins with the    *)
@@ -89,6 +91,9 @@ Spend(what) ==
 (* failure is definite.  A reader may conclude one thing from what it did  *)
 (* not see: a record whose add failed is absent for good (D29).            *)
 (***************************************************************************)
+History == <<known>>
+AddShows(r) == known' = IF known[r] = "absent" THEN [known EXCEPT ![r] = "adding"] ELSE known
+RemovalShows(r) == known' = IF known[r] = "absent" THEN known ELSE [known EXCEPT ![r] = "removing"]
 AfterReturn(j) ==
   IF j.err THEN known
   ELSE CASE j.op = "add" -> [known EXCEPT ![j.rec] = "present"]
@@ -98,6 +103,7 @@ AfterReturn(j) ==
               ELSE known[r]]
          [] OTHER -> known
 
+-----------------------------------------------------------------------------
 (***************************************************************************)
 (* The flag is given back, and the call ends, unless it is a list that has *)
 (* opened the data file.  It takes effect now: it returns what stands      *)
@@ -107,13 +113,13 @@ Return(w, f, j) ==
   LET d == DataFd[w][f]
       reads == j.op = "list" /\ fs.fd[d] # 0
       k == IF reads THEN [j EXCEPT !.mode = "", !.there = SubSeq(FsContent(fs, d), 1, j.end)] ELSE j
-  IN  /\ Goto(w, f, IF ~reads THEN "idle" ELSE IF k.there = << >> THEN "CloseData" ELSE "ReadLive")
+  IN  /\ Goto(w, f, IF ~reads THEN "idle" ELSE IF j.end = 0 THEN "CloseData" ELSE "ReadLive")
       /\ job' = [job EXCEPT ![w][f] = IF reads THEN k ELSE NoJob]
       /\ flag' = [flag EXCEPT ![w] = ""]
       /\ known' = AfterReturn(k)
 
 \* The first step inside.
-First(op) == CASE op = "hold" -> "Unlock" [] op = "list" -> "OpenData" [] OTHER -> "ReadMark"
+FirstStep(op) == CASE op = "hold" -> "Unlock" [] op = "list" -> "OpenData" [] OTHER -> "ReadMark"
 
 \* One turn of the retry loop: the flag if it is free, then the lock file; else sleep.
 Attempt(w, f) ==
@@ -122,6 +128,7 @@ Attempt(w, f) ==
        /\ Goto(w, f, IF lock[w] = None THEN "OpenLock" ELSE "LockTry")
   ELSE UNCHANGED flag /\ Goto(w, f, "Sleep")
 
+\* The caller: an idle fiber makes the next call of the plan.
 Call(w, f) ==
   /\ pc[w][f] = "idle"
   /\ left.calls > 0
@@ -132,6 +139,7 @@ Call(w, f) ==
   /\ UNCHANGED <<fs, lock, inherited, known>>
 
 -----------------------------------------------------------------------------
+\* The store: the steps of the lock, in the order of the picture above.
 NextLockFd ==
   LET free == {k \in 1..Len(LockFds) : fs.fd[LockFds[k]] = 0}
   IN  LockFds[CHOOSE k \in free : \A l \in free : k <= l]
@@ -158,7 +166,7 @@ LockTry(w, f) ==
 
 CheckLock(w, f) ==
   /\ pc[w][f] = "CheckLock"
-  /\ Goto(w, f, IF FsIsNamed(fs, lock[w], "lock") THEN First(job[w][f].op) ELSE "CloseLock")
+  /\ Goto(w, f, IF FsIsNamed(fs, lock[w], "lock") THEN FirstStep(job[w][f].op) ELSE "CloseLock")
   /\ UNCHANGED <<fs, job, flag, lock, inherited, left, known>>
 
 \* The only step that waits.  The last one gives up: nothing was changed (D14).
@@ -226,12 +234,12 @@ Gone(w, f0) ==
       /\ inherited' = [inherited EXCEPT ![w] = None]
       /\ UNCHANGED known
 
-Rest == {"idle", "down"}
-Idle(w) == \A f \in Fibers : pc[w][f] \in Rest
+Resting == {"idle", "down"}
+Quiet(w) == \A f \in Fibers : pc[w][f] \in Resting
 
 \* SIGKILL, the OOM killer, a fault of the interpreter.  Killing a worker between calls only
 \* forgets a descriptor, so it is left out.
-Kill(w) == ~Idle(w) /\ Spend("kills") /\ Gone(w, fs)
+Kill(w) == ~Quiet(w) /\ Spend("kills") /\ Gone(w, fs)
 
 Restart(w) ==
   /\ \A f \in Fibers : pc[w][f] = "down"
@@ -318,12 +326,12 @@ Inside(w, f) == pc[w][f] \notin LockPcs /\ ~Reads(w, f)
 LockTypeOK ==
   /\ FsTypeOK(fs)
   /\ \A w \in Workers : /\ flag[w] \in Fibers \cup {""}
-                        /\ lock[w] \in Range(LockFds) \cup {None}
+                        /\ lock[w] \in AllLockFds \cup {None}
                         /\ \A k \in {lock[w], inherited[w]} \ {None} : fs.fd[k] # 0
-                        /\ \A f \in Fibers : /\ pc[w][f] \in Rest => job[w][f] = NoJob
+                        /\ \A f \in Fibers : /\ pc[w][f] \in Resting => job[w][f] = NoJob
                                              /\ job[w][f].tries < MaxTries
                                              /\ pc[w][f] = "forked" <=> inherited[w] # None
-  /\ \A k \in Range(LockFds) : fs.fd[k] # 0 => \E w \in Workers : k \in {lock[w], inherited[w]}
+  /\ \A k \in AllLockFds : fs.fd[k] # 0 => \E w \in Workers : k \in {lock[w], inherited[w]}
   /\ known \in [Records -> {"absent", "adding", "present", "removing"}]
 
 \* Two fibers, of one worker or of two, are never inside together (D13, D15).
@@ -342,7 +350,7 @@ TimeoutHarmless ==
 
 \* A call ends: with success, error or time-out, unless its worker dies (D14).
 CallEnds ==
-  \A w \in Workers, f \in Fibers : pc[w][f] \notin Rest ~> pc[w][f] \in Rest
+  \A w \in Workers, f \in Fibers : pc[w][f] \notin Resting ~> pc[w][f] \in Resting
 
 \* A lock is never held for ever.  Calls are finite in number here, so that it is free in between
 \* at last; with a fair supply of calls the statement would be one per description.
@@ -355,7 +363,7 @@ LockFreed == fs.lk # {} ~> fs.lk = {}
 \* A flag that is set belongs to a call that runs: a leaked one would stop every later call.  A
 \* list that reads has given it back, and the lock as well (IdleHoldsNothing, D36).
 FlagHasOwner ==
-  \A w \in Workers : flag[w] # "" => /\ pc[w][flag[w]] \notin Rest \cup {"Sleep", "forked"}
+  \A w \in Workers : flag[w] # "" => /\ pc[w][flag[w]] \notin Resting \cup {"Sleep", "forked"}
                                      /\ ~Reads(w, flag[w])
 
 \* Where no call runs, the lock is free.

@@ -45,7 +45,7 @@ UnlinkAndClose(w, f) ==
 \* D24: nobody looks whether the path still names what was locked.
 LockUnchecked(w, f) ==
   /\ pc[w][f] = "CheckLock"
-  /\ Goto(w, f, First(job[w][f].op))
+  /\ Goto(w, f, FirstStep(job[w][f].op))
   /\ UNCHANGED <<fs, job, flag, lock, inherited, left, known>>
 
 \* D24: the race that remains: the file is deleted under a holder, and CheckLock cannot help.

@@ -11,31 +11,31 @@ OneLockFd == LockFdsUpTo(1)
 TwoLockFds == LockFdsUpTo(2)
 ThreeLockFds == LockFdsUpTo(3)
 
-Add(r) == <<"add", r>>
-Remove(r) == <<"remove", r>>
+Adds(r) == <<"add", r>>
+Removes(r) == <<"remove", r>>
 List == <<"list", "">>
 Prepare == <<"prepare", "">>
-Any(rs) == {Add(r) : r \in rs} \cup {Remove(r) : r \in rs} \cup {List, Prepare}
+Any(rs) == {Adds(r) : r \in rs} \cup {Removes(r) : r \in rs} \cup {List, Prepare}
 
 PlanAny2 == <<Any(Records), Any(Records)>>
 PlanAny3 == <<Any(Records), Any(Records), Any(Records)>>
-PlanAdd == <<{Add("b")}>>
-PlanAddAdd == <<{Add("b")}, {Add("c")}>>
-PlanAddList == <<{Add("b")}, {List}>>
-PlanAddRemove == <<{Add("b")}, {Remove("a")}>>
-PlanRemoveAdd == <<{Remove("a")}, {Add("b")}>>
-PlanRemoveRemove == <<{Remove("a")}, {Remove("a")}>>
-PlanGhost == <<{List}, {Remove("a")}, {Add("b")}>>
-PlanGhostRename == <<{List}, {Add("b"), Remove("a")}, {Add("b")}, {Remove("a"), Remove("c")}>>
-PlanFailListAdd == <<{Add("b")}, {List}, {Add("c")}>>
-PlanOrphan == <<{Add("b")}, {Remove("c")}, {Remove("b")}>>
-PlanPair == <<{Add("b"), Remove("a")}, {Add("c"), Remove("a"), Remove("b"), List}>>
-PlanPair3 == <<{Add("b"), Remove("a")}, {Add("c"), Remove("a"), Remove("b"), List},
-               {Add("c"), List}>>
-PlanEvery == <<{Add("b"), Remove("c")}, {Remove("a"), List}>>
-PlanStart == <<{Prepare, Add("a"), Remove("a")}, {Add("b"), Remove("a"), List}>>
-PlanTiny == <<{Add("b"), Remove("a"), Remove("b"), List}, {Add("b"), Remove("a"), List}>>
-PlanLive == <<{Add("b"), Remove("a")}, {List}>>
+PlanAdd == <<{Adds("b")}>>
+PlanAddAdd == <<{Adds("b")}, {Adds("c")}>>
+PlanAddList == <<{Adds("b")}, {List}>>
+PlanAddRemove == <<{Adds("b")}, {Removes("a")}>>
+PlanRemoveAdd == <<{Removes("a")}, {Adds("b")}>>
+PlanRemoveRemove == <<{Removes("a")}, {Removes("a")}>>
+PlanGhost == <<{List}, {Removes("a")}, {Adds("b")}>>
+PlanGhostRename == <<{List}, {Adds("b"), Removes("a")}, {Adds("b")}, {Removes("a"), Removes("c")}>>
+PlanFailListAdd == <<{Adds("b")}, {List}, {Adds("c")}>>
+PlanOrphan == <<{Adds("b")}, {Removes("c")}, {Removes("b")}>>
+PlanPair == <<{Adds("b"), Removes("a")}, {Adds("c"), Removes("a"), Removes("b"), List}>>
+PlanPair3 == <<{Adds("b"), Removes("a")}, {Adds("c"), Removes("a"), Removes("b"), List},
+               {Adds("c"), List}>>
+PlanEvery == <<{Adds("b"), Removes("c")}, {Removes("a"), List}>>
+PlanStart == <<{Prepare, Adds("a"), Removes("a")}, {Adds("b"), Removes("a"), List}>>
+PlanTiny == <<{Adds("b"), Removes("a"), Removes("b"), List}, {Adds("b"), Removes("a"), List}>>
+PlanLive == <<{Adds("b"), Removes("a")}, {List}>>
 
 NoFaults == [faults |-> 6, kills |-> 0, crashes |-> 0, remounts |-> 0, fails |-> 0, forks |-> 0,
              meddles |-> 0]

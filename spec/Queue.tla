@@ -13,6 +13,12 @@
 (* atomic here: what happens inside one is the matter of Wal and           *)
 (* DeadTasks, and Store puts the pieces together again.                    *)
 (*                                                                         *)
+(* The actions are grouped by program, in this order:                      *)
+(*   a worker     Start, Stop, Enqueue, Adopt, Sync                        *)
+(*   run          Count, then RunOk RemoveTask, or RunFails Retry          *)
+(*   dead-letter  RunFails or TakeExhausted, then AddDead RemoveTask       *)
+(*   requeue      RetryDead RetrySync RetryDrop                            *)
+(*                                                                         *)
 (* An id is <<job, k>>: k counts the retries out of the dead-task store,   *)
 (* so that fresh ids keep their link to the old one (U8).                  *)
 (*                                                                         *)
@@ -57,6 +63,7 @@ VARIABLES
   over,              \* history: jobs that ran well once, or that a person deleted
   kills, crashes, timeouts
 
+History == <<jobs, over>>
 store == <<task, dead, owed>>
 vars == <<task, dead, owed, at, count, used, up, ready, pc, cur, jobs, over,
           kills, crashes, timeouts>>
@@ -358,9 +365,9 @@ Next ==
 (* do that).  None for enqueueing, for people, for kills and crashes, nor  *)
 (* for time-outs, which are bounded by their budget.                       *)
 (***************************************************************************)
-Take(w) == \E p \in FibersOf(w), i \in Ids : Count(p, i) \/ TakeExhausted(p, i)
+TakeReady(w) == \E p \in FibersOf(w), i \in Ids : Count(p, i) \/ TakeExhausted(p, i)
 Fairness ==
-  /\ \A w \in Workers : /\ WF_vars(Start(w)) /\ WF_vars(Stop(w)) /\ WF_vars(Take(w))
+  /\ \A w \in Workers : /\ WF_vars(Start(w)) /\ WF_vars(Stop(w)) /\ WF_vars(TakeReady(w))
                          /\ WF_vars(Adopt(w))
                          /\ WF_vars(\E p \in FibersOf(w), i \in Ids : AddDeadAgain(p, i))
   /\ \A p \in Procs : WF_vars(Step(p))
@@ -372,7 +379,7 @@ FairSpec == Spec /\ Fairness
 Last == CHOOSE w \in Workers : TRUE
 SurvivorSpec ==
   /\ Spec /\ WF_vars(Start(Last))
-  /\ \A w \in Workers : WF_vars(Stop(w)) /\ WF_vars(Take(w)) /\ WF_vars(Adopt(w))
+  /\ \A w \in Workers : WF_vars(Stop(w)) /\ WF_vars(TakeReady(w)) /\ WF_vars(Adopt(w))
   /\ \A p \in Procs : WF_vars(Step(p))
 
 -----------------------------------------------------------------------------

@@ -85,7 +85,7 @@ AddDeadUnsynced(p) ==
 \* Nobody ever stops a worker that has parked a task.
 HalfFairSpec ==
   /\ Spec
-  /\ \A w \in Workers : WF_vars(Start(w)) /\ WF_vars(Take(w))
+  /\ \A w \in Workers : WF_vars(Start(w)) /\ WF_vars(TakeReady(w))
   /\ \A p \in Procs : WF_vars(Step(p))
 
 \* A graceful stop is counted as a death: deployments bring tasks to the dead-task store.

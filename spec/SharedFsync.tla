@@ -79,5 +79,24 @@ AcknowledgedIsDurable ==
   \A w \in Writers : pc[w] = "acknowledged" =>
     \A c \in FsDurable(fs, "live") : \E k \in DOMAIN c : c[k] = w /\ \A l \in 1..k : c[l] # Nul
 
-THEOREM Init /\ [][Next]_vars /\ Program = SecondLock => []AcknowledgedIsDurable
+\* A writer goes on unless another one has the second lock.  It shares an fsync that covers its
+\* record, and fails at the lock only if some call has failed.
+Inside(w) == pc[w] \in {"fsync", "unlock"}
+CanGoOn ==
+  \A w \in Writers :
+    /\ pc[w] = "append" => ENABLED (Add(w) /\ pc'[w] = "lock")
+    /\ pc[w] = "fsync" => ENABLED (Fsync(w) /\ pc'[w] = "unlock")
+    /\ pc[w] = "unlock" => ENABLED (FreeSecondLock(w) /\ synced' = upTo[w])
+    /\ pc[w] = "report" <=> ENABLED UseFlag(w)
+    /\ pc[w] = "lock" /\ (\A v \in Writers : ~Inside(v)) =>
+         ENABLED (/\ TakeSecondLock(w)
+                  /\ upTo[w] <= synced => pc'[w] = "acknowledged"
+                  /\ pc'[w] = "fsync" => upTo'[w] = Size
+                  /\ pc'[w] = "failed" => \E v \in Writers : pc[v] \in {"report", "failed"})
+WaitsAndEndsOnce ==
+  [][\A v, w \in Writers : /\ Inside(v) => ~TakeSecondLock(w)
+                           /\ Ended(w) => pc'[w] = pc[w]]_vars
+
+THEOREM Init /\ [][Next]_vars /\ Program = SecondLock =>
+          [](AcknowledgedIsDurable /\ CanGoOn) /\ WaitsAndEndsOnce
 =============================================================================

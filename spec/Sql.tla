@@ -17,6 +17,13 @@
 (*                  A kill, a lost connection or a restart of the server   *)
 (*                  in between rolls back (Kill, Rollback).                *)
 (*                                                                         *)
+(* The actions are grouped by program, in this order:                      *)
+(*   a worker  Start, then Beat, Rejoin and Reconcile, at last Stop        *)
+(*   sweep     SweepBegin SweepCommit                                      *)
+(*   enqueue   EnqueueNow, EnqueueUnowned or EnqueueLater                  *)
+(*   claim     ClaimBegin ClaimCommit                                      *)
+(*   run       RunOk Finish; or RunFails, then Retry or DeadLetter         *)
+(*                                                                         *)
 (* Time is relative to the database's clock.  age[w] is how long ago w's   *)
 (* last heartbeat is, wait[i] how long until i is due; Advance moves both, *)
 (* at any speed, so that a worker can be slow and alive.  JumpBack sets    *)
@@ -76,7 +83,7 @@ rows == <<here, owner, n, wait, tries, dead>>
 registry == <<listed, age>>
 memory == <<up, held, want, unsure, open>>
 world == <<limit, off>>
-history == <<used, owed, done>>
+History == <<used, owed, done>>
 budgets == <<kills, losses, drifts, jumps, changes>>
 vars == <<here, owner, n, wait, tries, dead, listed, age, up, held, want, unsure, open,
           limit, off, used, owed, done, kills, losses, drifts, jumps, changes>>
@@ -132,8 +139,8 @@ Init ==
 LockedIds == UNION {open[w].ids : w \in Workers}
 Condemned == UNION {open[w].victims : w \in Workers}
 Claiming == {w \in Workers : open[w].kind = "claim"}
-Free(i) == i \notin LockedIds
-Still(w) == w \in up /\ open[w] = NoTx
+Unlocked(i) == i \notin LockedIds
+Ready(w) == w \in up /\ open[w] = NoTx
 
 \* Processes that enqueue and run nothing: a model puts OneProducer in the place of this.
 Producers == {}
@@ -149,7 +156,7 @@ Erase(is) ==
   /\ wait' = [i \in Ids |-> IF i \in is THEN 0 ELSE wait[i]]
   /\ tries' = [i \in Ids |-> IF i \in is THEN 0 ELSE tries[i]]
 
-Forget(w, i) ==
+DropToken(w, i) ==
   /\ held' = [held EXCEPT ![w][i] = 0]
   /\ want' = [want EXCEPT ![w][i] = "none"]
 
@@ -161,50 +168,50 @@ Forget(w, i) ==
 Start(w) ==
   /\ w \notin up /\ w \notin Condemned
   /\ w \in listed => IsStale(w)
-  /\ \A i \in here : owner[i] = w => Free(i)
+  /\ \A i \in here : owner[i] = w => Unlocked(i)
   /\ up' = up \cup {w} /\ listed' = IF Registers(w) THEN listed \cup {w} ELSE listed
   /\ age' = [age EXCEPT ![w] = 0]
   /\ owner' = [i \in Ids |-> IF owner[i] = w THEN Nobody ELSE owner[i]]
-  /\ UNCHANGED <<here, n, wait, tries, dead, held, want, unsure, open, world, history, budgets>>
+  /\ UNCHANGED <<here, n, wait, tries, dead, held, want, unsure, open, world, History, budgets>>
 
 \* A row that is stale and not swept yet is as good as new: what it owns is still its own.
 Beat(w) ==
-  /\ Still(w) /\ w \in listed /\ w \notin Condemned
+  /\ Ready(w) /\ w \in listed /\ w \notin Condemned
   /\ age[w] > 0
   /\ age' = [age EXCEPT ![w] = 0]
-  /\ UNCHANGED <<rows, listed, memory, world, history, budgets>>
+  /\ UNCHANGED <<rows, listed, memory, world, History, budgets>>
 
 \* The heartbeat finds no row: w was taken for dead.  A fresh name; its tokens are worth nothing.
 Rejoin(w) ==
-  /\ Still(w) /\ w \notin listed /\ Registers(w)
+  /\ Ready(w) /\ w \notin listed /\ Registers(w)
   /\ listed' = listed \cup {w} /\ age' = [age EXCEPT ![w] = 0]
   /\ held' = [held EXCEPT ![w] = [i \in Ids |-> 0]]
   /\ want' = [want EXCEPT ![w] = [i \in Ids |-> "none"]]
   /\ unsure' = unsure \ {w}
-  /\ UNCHANGED <<rows, up, open, world, history, budgets>>
+  /\ UNCHANGED <<rows, up, open, world, History, budgets>>
 
 \* After a call without an answer: what w owns and does not know of goes back.
 Reconcile(w) ==
   LET unknown == {i \in here : owner[i] = w /\ held[w][i] = 0}
-  IN  /\ Still(w) /\ w \in unsure
-      /\ \A i \in unknown : Free(i)
+  IN  /\ Ready(w) /\ w \in unsure
+      /\ \A i \in unknown : Unlocked(i)
       /\ owner' = [i \in Ids |-> IF i \in unknown THEN Nobody ELSE owner[i]]
       /\ unsure' = unsure \ {w}
-      /\ UNCHANGED <<here, n, wait, tries, dead, registry, up, held, want, open, world, history,
+      /\ UNCHANGED <<here, n, wait, tries, dead, registry, up, held, want, open, world, History,
                      budgets>>
 
 \* A graceful stop: nothing runs any more.  What w owns goes back at once, uncounted (U7, Q10).
 Stop(w) ==
   LET own == {i \in here : owner[i] = w}
-  IN  /\ Still(w) /\ w # Survivor /\ w \notin Condemned
+  IN  /\ Ready(w) /\ w # Survivor /\ w \notin Condemned
       /\ kills < KillMax /\ kills' = kills + 1
-      /\ \A i \in own : Free(i)
+      /\ \A i \in own : Unlocked(i)
       /\ owner' = [i \in Ids |-> IF i \in own THEN Nobody ELSE owner[i]]
       /\ n' = [i \in Ids |-> IF i \in own THEN n[i] - 1 ELSE n[i]]
       /\ listed' = listed \ {w} /\ up' = up \ {w} /\ unsure' = unsure \ {w}
       /\ held' = [held EXCEPT ![w] = [i \in Ids |-> 0]]
       /\ want' = [want EXCEPT ![w] = [i \in Ids |-> "none"]]
-      /\ UNCHANGED <<here, wait, tries, dead, age, open, world, history,
+      /\ UNCHANGED <<here, wait, tries, dead, age, open, world, History,
                      losses, drifts, jumps, changes>>
 
 -----------------------------------------------------------------------------
@@ -214,18 +221,18 @@ Stop(w) ==
 (***************************************************************************)
 SweepBegin(w) ==
   LET victims == {v \in listed : IsStale(v) /\ v \notin Claiming /\ v \notin Condemned}
-  IN  /\ Still(w) /\ victims # {}
+  IN  /\ Ready(w) /\ victims # {}
       /\ open' = [open EXCEPT ![w] = [kind |-> "sweep", ids |-> {}, victims |-> victims]]
-      /\ UNCHANGED <<rows, registry, up, held, want, unsure, world, history, budgets>>
+      /\ UNCHANGED <<rows, registry, up, held, want, unsure, world, History, budgets>>
 
 SweepCommit(w) ==
   LET orphans == {i \in here : owner[i] \in open[w].victims}
   IN  /\ open[w].kind = "sweep"
-      /\ \A i \in orphans : Free(i)
+      /\ \A i \in orphans : Unlocked(i)
       /\ owner' = [i \in Ids |-> IF i \in orphans THEN Nobody ELSE owner[i]]
       /\ listed' = listed \ open[w].victims
       /\ open' = [open EXCEPT ![w] = NoTx]
-      /\ UNCHANGED <<here, n, wait, tries, dead, age, up, held, want, unsure, world, history,
+      /\ UNCHANGED <<here, n, wait, tries, dead, age, up, held, want, unsure, world, History,
                      budgets>>
 
 -----------------------------------------------------------------------------
@@ -236,16 +243,17 @@ SweepCommit(w) ==
 (* the commit.                                                             *)
 (***************************************************************************)
 Loses == losses < LossMax /\ losses' = losses + 1
-Answer(answered) == IF answered THEN UNCHANGED losses ELSE Loses
+Hears(answered) == IF answered THEN UNCHANGED losses ELSE Loses
 
-New(i) ==
-  /\ i \notin used
+CallerMayUse(i) == i \notin used  \* each id once
+Insert(i) ==
+  /\ CallerMayUse(i)
   /\ used' = used \cup {i} /\ owed' = owed \cup {i} /\ here' = here \cup {i}
   /\ UNCHANGED <<tries, dead, done>>
 
 EnqueueNow(w, i, answered) ==
-  /\ Still(w) /\ w \in listed /\ w \notin Condemned
-  /\ New(i) /\ Answer(answered)
+  /\ Ready(w) /\ w \in listed /\ w \notin Condemned
+  /\ Insert(i) /\ Hears(answered)
   /\ owner' = [owner EXCEPT ![i] = w]
   /\ n' = [n EXCEPT ![i] = 1]
   /\ held' = [held EXCEPT ![w][i] = IF answered THEN 1 ELSE 0]
@@ -255,14 +263,14 @@ EnqueueNow(w, i, answered) ==
 
 \* By a producer, or by a worker that was taken for dead.
 EnqueueUnowned(w, i) ==
-  /\ Still(w) /\ w \notin listed
-  /\ New(i)
+  /\ Ready(w) /\ w \notin listed
+  /\ Insert(i)
   /\ UNCHANGED <<owner, n, wait, registry, memory, world, budgets>>
 
 \* Due by the producer's clock: late or early by what that is off.
 EnqueueLater(w, i) ==
-  /\ Still(w) /\ Delay > 0
-  /\ New(i)
+  /\ Ready(w) /\ Delay > 0
+  /\ Insert(i)
   /\ wait' = [wait EXCEPT ![i] = Delay + off[w]]
   /\ UNCHANGED <<owner, n, registry, memory, world, budgets>>
 
@@ -278,17 +286,17 @@ IsDue(i) == i \in here /\ owner[i] = Nobody /\ wait[i] = 0
 MayClaim(w) == w \in listed /\ ~IsStale(w) /\ w \notin Condemned
 
 ClaimBegin(w, is) ==
-  /\ Still(w) /\ MayClaim(w) /\ w \notin unsure
+  /\ Ready(w) /\ MayClaim(w) /\ w \notin unsure
   /\ is # {} /\ Cardinality(is) <= Batch
-  /\ \A i \in is : IsDue(i) /\ Free(i) /\ held[w][i] = 0
+  /\ \A i \in is : IsDue(i) /\ Unlocked(i) /\ held[w][i] = 0
   /\ open' = [open EXCEPT ![w] = [kind |-> "claim", ids |-> is, victims |-> {}]]
-  /\ UNCHANGED <<rows, registry, up, held, want, unsure, world, history, budgets>>
+  /\ UNCHANGED <<rows, registry, up, held, want, unsure, world, History, budgets>>
 
 ClaimCommit(w, answered) ==
   LET is == open[w].ids
       worn == {i \in is : n[i] >= ClaimMax}
       mine == is \ worn
-  IN  /\ open[w].kind = "claim" /\ Answer(answered)
+  IN  /\ open[w].kind = "claim" /\ Hears(answered)
       /\ here' = here \ worn /\ dead' = dead \cup worn
       /\ owner' = [i \in Ids |-> IF i \in mine THEN w ELSE owner[i]]
       /\ n' = [i \in Ids |-> IF i \in mine THEN n[i] + 1 ELSE IF i \in worn THEN 0 ELSE n[i]]
@@ -300,7 +308,7 @@ ClaimCommit(w, answered) ==
                           THEN IF i \in Bad THEN "dead-letter" ELSE "run" ELSE @[i]]]
       /\ unsure' = IF answered THEN unsure ELSE unsure \cup {w}
       /\ open' = [open EXCEPT ![w] = NoTx]
-      /\ UNCHANGED <<wait, registry, up, world, history, kills, drifts, jumps, changes>>
+      /\ UNCHANGED <<wait, registry, up, world, History, kills, drifts, jumps, changes>>
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
@@ -308,28 +316,28 @@ ClaimCommit(w, answered) ==
 (* worker as its owner and the claim count of its token (Q6).              *)
 (***************************************************************************)
 RunOk(w, i) ==
-  /\ Still(w) /\ want[w][i] = "run" /\ i \notin Killers
+  /\ Ready(w) /\ want[w][i] = "run" /\ i \notin Killers
   /\ want' = [want EXCEPT ![w][i] = "finish"]
-  /\ UNCHANGED <<rows, registry, up, held, unsure, open, world, history, budgets>>
+  /\ UNCHANGED <<rows, registry, up, held, unsure, open, world, History, budgets>>
 
 RunFails(w, i) ==
-  /\ Still(w) /\ want[w][i] = "run" /\ i \notin Killers
+  /\ Ready(w) /\ want[w][i] = "run" /\ i \notin Killers
   /\ want' = [want EXCEPT ![w][i] =
        IF i \in here /\ tries[i] + 1 < limit THEN "retry" ELSE "dead-letter"]
-  /\ UNCHANGED <<rows, registry, up, held, unsure, open, world, history, budgets>>
+  /\ UNCHANGED <<rows, registry, up, held, unsure, open, world, History, budgets>>
 
 Fence(w, i) == i \in here /\ owner[i] = w /\ n[i] = held[w][i]
-Ending(w, i, how) == Still(w) /\ want[w][i] = how /\ Free(i)
+Ending(w, i, how) == want[w][i] = how /\ Ready(w) /\ Unlocked(i)
 
 \* When the answer is lost, the end is tried again, and then refused.  DeadLetter is not: see Leave.
-After(w, i, answered) ==
-  /\ Answer(answered)
-  /\ IF answered THEN Forget(w, i) ELSE UNCHANGED <<held, want>>
+AfterEnd(w, i, answered) ==
+  /\ Hears(answered)
+  /\ IF answered THEN DropToken(w, i) ELSE UNCHANGED <<held, want>>
 
 Finish(w, i, answered) ==
   /\ Ending(w, i, "finish") /\ Fence(w, i)
   /\ Erase({i}) /\ owed' = owed \ {i} /\ done' = done \cup {i}
-  /\ After(w, i, answered)
+  /\ AfterEnd(w, i, answered)
   /\ UNCHANGED <<dead, registry, up, unsure, open, world, used, kills, drifts, jumps, changes>>
 
 \* U2: payload and time are replaced and the task is given back, in one statement.
@@ -339,32 +347,32 @@ Retry(w, i, answered) ==
   /\ n' = [n EXCEPT ![i] = 0]
   /\ wait' = [wait EXCEPT ![i] = Delay]
   /\ tries' = [tries EXCEPT ![i] = @ + 1]
-  /\ After(w, i, answered)
-  /\ UNCHANGED <<here, dead, registry, up, unsure, open, world, history,
+  /\ AfterEnd(w, i, answered)
+  /\ UNCHANGED <<here, dead, registry, up, unsure, open, world, History,
                  kills, drifts, jumps, changes>>
 
 \* Q7: into the dead tasks and out of the tasks in one transaction; unreadable ones as well.
 DeadLetter(w, i, answered) ==
   /\ Ending(w, i, "dead-letter") /\ Fence(w, i)
   /\ Erase({i}) /\ dead' = dead \cup {i}
-  /\ Answer(answered) /\ Forget(w, i)
+  /\ Hears(answered) /\ DropToken(w, i)
   /\ unsure' = IF answered THEN unsure ELSE unsure \cup {w}
-  /\ UNCHANGED <<registry, up, open, world, history, kills, drifts, jumps, changes>>
+  /\ UNCHANGED <<registry, up, open, world, History, kills, drifts, jumps, changes>>
 
 \* DeadLetter fails, and the queue leaves the task to the store (U3).  The worker lives on, so it is
 \* given back like what a lost answer gave: no restart is waited for.
 Leave(w, i) ==
-  /\ Still(w) /\ want[w][i] = "dead-letter" /\ Free(i) /\ Fence(w, i) /\ Loses
-  /\ Forget(w, i)
+  /\ Ready(w) /\ want[w][i] = "dead-letter" /\ Unlocked(i) /\ Fence(w, i) /\ Loses
+  /\ DropToken(w, i)
   /\ unsure' = unsure \cup {w}
-  /\ UNCHANGED <<rows, registry, up, open, world, history, kills, drifts, jumps, changes>>
+  /\ UNCHANGED <<rows, registry, up, open, world, History, kills, drifts, jumps, changes>>
 
 \* ClaimLost: another worker has it by now, or has ended it, or an end of ours had no answer.
 Refused(w, i) ==
-  /\ Still(w) /\ want[w][i] \in {"finish", "retry", "dead-letter"} /\ Free(i)
+  /\ Ready(w) /\ want[w][i] \in {"finish", "retry", "dead-letter"} /\ Unlocked(i)
   /\ ~Fence(w, i)
-  /\ Forget(w, i)
-  /\ UNCHANGED <<rows, registry, up, unsure, open, world, history, budgets>>
+  /\ DropToken(w, i)
+  /\ UNCHANGED <<rows, registry, up, unsure, open, world, History, budgets>>
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
@@ -376,7 +384,7 @@ Die(w) ==
   /\ open' = [open EXCEPT ![w] = NoTx]
   /\ held' = [held EXCEPT ![w] = [i \in Ids |-> 0]]
   /\ want' = [want EXCEPT ![w] = [i \in Ids |-> "none"]]
-  /\ UNCHANGED <<rows, registry, world, history>>
+  /\ UNCHANGED <<rows, registry, world, History>>
 
 Kill(w) ==
   /\ w \in up /\ w # Survivor /\ kills < KillMax
@@ -386,7 +394,7 @@ Kill(w) ==
 
 \* Not in any budget: only the claim count ends it (U7).
 RunKills(w, i) ==
-  /\ Still(w) /\ want[w][i] = "run" /\ i \in Killers /\ w # Survivor
+  /\ Ready(w) /\ want[w][i] = "run" /\ i \in Killers /\ w # Survivor
   /\ Die(w)
   /\ UNCHANGED budgets
 
@@ -394,7 +402,7 @@ RunKills(w, i) ==
 Rollback(w) ==
   /\ w \in up /\ open[w] # NoTx /\ Loses
   /\ open' = [open EXCEPT ![w] = NoTx]
-  /\ UNCHANGED <<rows, registry, up, held, want, unsure, world, history,
+  /\ UNCHANGED <<rows, registry, up, held, want, unsure, world, History,
                  kills, drifts, jumps, changes>>
 
 Advance ==
@@ -402,30 +410,30 @@ Advance ==
      \/ \E i \in here : wait[i] > 0
   /\ age' = [w \in Workers |-> IF w \in listed /\ age[w] < AgeMax THEN age[w] + 1 ELSE age[w]]
   /\ wait' = [i \in Ids |-> IF wait[i] > 0 THEN wait[i] - 1 ELSE 0]
-  /\ UNCHANGED <<here, owner, n, tries, dead, listed, memory, world, history, budgets>>
+  /\ UNCHANGED <<here, owner, n, tries, dead, listed, memory, world, History, budgets>>
 
 \* The database's clock is set back: heartbeats look younger, what is due is due later.
 JumpBack ==
   /\ jumps < JumpMax
   /\ jumps' = jumps + 1
   /\ age' = [w \in Workers |-> IF age[w] > 0 THEN age[w] - 1 ELSE 0]
-  /\ wait' = [i \in Ids |-> IF i \in here /\ owner[i] = Nobody /\ wait[i] <= Delay /\ Free(i)
+  /\ wait' = [i \in Ids |-> IF i \in here /\ owner[i] = Nobody /\ wait[i] <= Delay /\ Unlocked(i)
                             THEN wait[i] + 1 ELSE wait[i]]
-  /\ UNCHANGED <<here, owner, n, tries, dead, listed, memory, world, history,
+  /\ UNCHANGED <<here, owner, n, tries, dead, listed, memory, world, History,
                  kills, losses, drifts, changes>>
 
 Drift(w) ==
   /\ drifts < DriftMax
   /\ drifts' = drifts + 1
   /\ off' = [off EXCEPT ![w] = 1 - @]
-  /\ UNCHANGED <<rows, registry, memory, limit, history, kills, losses, jumps, changes>>
+  /\ UNCHANGED <<rows, registry, memory, limit, History, kills, losses, jumps, changes>>
 
 \* A deployment changes the limit of retries; dead tasks are none of its business (Q7).
 ChangeLimit ==
   /\ changes < ChangeMax
   /\ changes' = changes + 1
   /\ limit' \in 1..TryMax /\ limit' # limit
-  /\ UNCHANGED <<rows, registry, memory, off, history, kills, losses, drifts, jumps>>
+  /\ UNCHANGED <<rows, registry, memory, off, History, kills, losses, drifts, jumps>>
 
 \* Nothing left to do; keeps deadlock checking on.
 Done ==
@@ -454,12 +462,16 @@ Next ==
 (* None for stops, people and faults.  A worker is not promised to be      *)
 (* quick: its heartbeat may come too late again and again.                 *)
 (***************************************************************************)
+\* A subscript is a variable that its action always changes, which TLC checks faster than `vars`.
 Fairness ==
-  /\ WF_vars(Advance)
+  /\ WF_<<age, wait>>(Advance)
   /\ \A w \in Workers :
-       /\ WF_vars(Start(w)) /\ WF_vars(Rejoin(w)) /\ WF_vars(Reconcile(w))
-       /\ SF_vars(Beat(w)) /\ SF_vars(SweepBegin(w)) /\ WF_vars(Commit(w))
-  /\ \A w \in Runners : SF_vars(Claim(w)) /\ SF_vars(Step(w))
+       /\ WF_up(Start(w)) /\ WF_listed(Rejoin(w)) /\ WF_unsure(Reconcile(w))
+       /\ SF_age(Beat(w)) /\ WF_open(Commit(w))
+  \* It is enough that some worker does these.  Each SF doubles the time of TLC's search for loops.
+  /\ SF_open(\E w \in Workers : SweepBegin(w))
+  /\ SF_open(\E w \in Runners : Claim(w))
+  /\ SF_<<want, losses>>(\E w \in Runners : Step(w))
 Spec == Init /\ [][Next]_vars
 FairSpec == Spec /\ Fairness
 
@@ -485,13 +497,13 @@ DeadStayDead == \A w \in Workers, i \in Ids : Runs(w, i) => i \notin dead
 NotEarly == \A i \in here : owner[i] # Nobody => wait[i] = 0
 
 \* What a worker owns goes from it by its own doing, or because its heartbeat was found stale.
-Own(w) == held'[w] # held[w] \/ losses' # losses \/ (w \in unsure /\ w \notin unsure')
-          \/ (w \in up) # (w \in up')
+ByItself(w) == held'[w] # held[w] \/ losses' # losses \/ (w \in unsure /\ w \notin unsure')
+               \/ (w \in up) # (w \in up')
 OnlyStaleAreRobbed ==
   [][/\ \A v, w \in Workers :
           w \in open'[v].victims /\ w \notin open[v].victims => IsStale(w)
      /\ \A w \in Workers, i \in Ids :
-          owner[i] = w /\ owner'[i] # w => w \in Condemned \/ Own(w)]_vars
+          owner[i] = w /\ owner'[i] # w => w \in Condemned \/ ByItself(w)]_vars
 
 \* Liveness: every due task is claimed, and every task comes to an end, while somebody lives.
 EveryDueIsClaimed == \A i \in Ids : IsDue(i) ~> ~IsDue(i)

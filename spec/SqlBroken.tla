@@ -7,11 +7,11 @@ EXTENDS Sql
 
 \* Claim: rows are read, and updated later, without a lock on them (Q5).
 ClaimBeginUnlocked(w, is) ==
-  /\ Still(w) /\ MayClaim(w) /\ w \notin unsure
+  /\ Ready(w) /\ MayClaim(w) /\ w \notin unsure
   /\ is # {} /\ Cardinality(is) <= Batch
   /\ \A i \in is : IsDue(i) /\ held[w][i] = 0
   /\ open' = [open EXCEPT ![w] = [kind |-> "claim", ids |-> is, victims |-> {}]]
-  /\ UNCHANGED <<rows, registry, up, held, want, unsure, world, history, budgets>>
+  /\ UNCHANGED <<rows, registry, up, held, want, unsure, world, History, budgets>>
 NothingLocked == {}
 
 \* Claim: w's own row is looked at, and not locked against a sweep (Q6).
@@ -27,7 +27,7 @@ IsDueByOwnClock(i) ==
 \* Claim: no limit on claims, so a task that kills its worker goes on for ever (U7).
 ClaimCommitUncounted(w, answered) ==
   LET is == open[w].ids
-  IN  /\ open[w].kind = "claim" /\ Answer(answered)
+  IN  /\ open[w].kind = "claim" /\ Hears(answered)
       /\ owner' = [i \in Ids |-> IF i \in is THEN w ELSE owner[i]]
       /\ n' = [i \in Ids |-> IF i \in is THEN 1 ELSE n[i]]
       /\ held' = [held EXCEPT ![w] = [i \in Ids |-> IF answered /\ i \in is THEN 1 ELSE @[i]]]
@@ -35,21 +35,21 @@ ClaimCommitUncounted(w, answered) ==
            [i \in Ids |-> IF answered /\ i \in is THEN "run" ELSE @[i]]]
       /\ unsure' = IF answered THEN unsure ELSE unsure \cup {w}
       /\ open' = [open EXCEPT ![w] = NoTx]
-      /\ UNCHANGED <<here, wait, tries, dead, registry, up, world, history,
+      /\ UNCHANGED <<here, wait, tries, dead, registry, up, world, History,
                      kills, drifts, jumps, changes>>
 
 \* Claim: what was claimed too often is passed over, and nobody dead-letters it (U7).
 ClaimBeginPassesOverWorn(w, is) ==
-  /\ Still(w) /\ MayClaim(w) /\ w \notin unsure
+  /\ Ready(w) /\ MayClaim(w) /\ w \notin unsure
   /\ is # {} /\ Cardinality(is) <= Batch
-  /\ \A i \in is : IsDue(i) /\ Free(i) /\ held[w][i] = 0 /\ n[i] < ClaimMax
+  /\ \A i \in is : IsDue(i) /\ Unlocked(i) /\ held[w][i] = 0 /\ n[i] < ClaimMax
   /\ open' = [open EXCEPT ![w] = [kind |-> "claim", ids |-> is, victims |-> {}]]
-  /\ UNCHANGED <<rows, registry, up, held, want, unsure, world, history, budgets>>
+  /\ UNCHANGED <<rows, registry, up, held, want, unsure, world, History, budgets>>
 
 \* Claim: a row that cannot be decoded is passed over, and stays where it is (Q7).
 ClaimCommitPassesOver(w, answered) ==
   LET is == open[w].ids
-  IN  /\ open[w].kind = "claim" /\ Answer(answered)
+  IN  /\ open[w].kind = "claim" /\ Hears(answered)
       /\ owner' = [i \in Ids |-> IF i \in is THEN w ELSE owner[i]]
       /\ n' = [i \in Ids |-> IF i \in is THEN 1 ELSE n[i]]
       /\ held' = [held EXCEPT ![w] =
@@ -58,7 +58,7 @@ ClaimCommitPassesOver(w, answered) ==
            [i \in Ids |-> IF answered /\ i \in is \ Bad THEN "run" ELSE @[i]]]
       /\ unsure' = IF answered THEN unsure ELSE unsure \cup {w}
       /\ open' = [open EXCEPT ![w] = NoTx]
-      /\ UNCHANGED <<here, wait, tries, dead, registry, up, world, history,
+      /\ UNCHANGED <<here, wait, tries, dead, registry, up, world, History,
                      kills, drifts, jumps, changes>>
 
 \* Claim: a task that was claimed too often is claimed once more, and dead-lettered in a call
@@ -66,7 +66,7 @@ ClaimCommitPassesOver(w, answered) ==
 ClaimCommitDeadLettersLater(w, answered) ==
   LET is == open[w].ids
       count(i) == IF n[i] = ClaimMax THEN n[i] ELSE n[i] + 1
-  IN  /\ open[w].kind = "claim" /\ Answer(answered)
+  IN  /\ open[w].kind = "claim" /\ Hears(answered)
       /\ owner' = [i \in Ids |-> IF i \in is THEN w ELSE owner[i]]
       /\ n' = [i \in Ids |-> IF i \in is THEN count(i) ELSE n[i]]
       /\ held' = [held EXCEPT ![w] =
@@ -76,7 +76,7 @@ ClaimCommitDeadLettersLater(w, answered) ==
                           THEN IF n[i] = ClaimMax THEN "dead-letter" ELSE "run" ELSE @[i]]]
       /\ unsure' = IF answered THEN unsure ELSE unsure \cup {w}
       /\ open' = [open EXCEPT ![w] = NoTx]
-      /\ UNCHANGED <<here, wait, tries, dead, registry, up, world, history,
+      /\ UNCHANGED <<here, wait, tries, dead, registry, up, world, History,
                      kills, drifts, jumps, changes>>
 
 -----------------------------------------------------------------------------
@@ -84,17 +84,17 @@ ClaimCommitDeadLettersLater(w, answered) ==
 SweepBeginOwnClock(w) ==
   LET victims == {v \in listed : age[v] + off[w] > Threshold /\ v \notin Claiming
                                  /\ v \notin Condemned}
-  IN  /\ Still(w) /\ victims # {}
+  IN  /\ Ready(w) /\ victims # {}
       /\ open' = [open EXCEPT ![w] = [kind |-> "sweep", ids |-> {}, victims |-> victims]]
-      /\ UNCHANGED <<rows, registry, up, held, want, unsure, world, history, budgets>>
+      /\ UNCHANGED <<rows, registry, up, held, want, unsure, world, History, budgets>>
 
 \* Sweep: the orphans are read first and written back as they were, whatever happened meanwhile.
 SweepBeginReads(w) ==
   LET victims == {v \in listed : IsStale(v) /\ v \notin Claiming /\ v \notin Condemned}
-  IN  /\ Still(w) /\ victims # {}
+  IN  /\ Ready(w) /\ victims # {}
       /\ open' = [open EXCEPT ![w] =
            [kind |-> "sweep", ids |-> {i \in here : owner[i] \in victims}, victims |-> victims]]
-      /\ UNCHANGED <<rows, registry, up, held, want, unsure, world, history, budgets>>
+      /\ UNCHANGED <<rows, registry, up, held, want, unsure, world, History, budgets>>
 SweepCommitWritesBack(w) ==
   LET orphans == open[w].ids
   IN  /\ open[w].kind = "sweep"
@@ -102,14 +102,14 @@ SweepCommitWritesBack(w) ==
       /\ owner' = [i \in Ids |-> IF i \in orphans THEN Nobody ELSE owner[i]]
       /\ listed' = listed \ open[w].victims
       /\ open' = [open EXCEPT ![w] = NoTx]
-      /\ UNCHANGED <<n, wait, tries, dead, age, up, held, want, unsure, world, history, budgets>>
+      /\ UNCHANGED <<n, wait, tries, dead, age, up, held, want, unsure, world, History, budgets>>
 
 \* Sweep: the workers' rows go in one transaction, their tasks are to be released in a later one.
 SweepCommitForgetsTasks(w) ==
   /\ open[w].kind = "sweep"
   /\ listed' = listed \ open[w].victims
   /\ open' = [open EXCEPT ![w] = NoTx]
-  /\ UNCHANGED <<rows, age, up, held, want, unsure, world, history, budgets>>
+  /\ UNCHANGED <<rows, age, up, held, want, unsure, world, History, budgets>>
 
 -----------------------------------------------------------------------------
 \* No fence: the worker that ran it may end it, even if another one owns it by now (Q6).
@@ -118,9 +118,9 @@ NoFence(w, i) == i \in here
 \* The fence is the owner alone, and a worker registers again under its old name with its tokens.
 OwnerFence(w, i) == i \in here /\ owner[i] = w
 RejoinKeepsTokens(w) ==
-  /\ Still(w) /\ w \notin listed
+  /\ Ready(w) /\ w \notin listed
   /\ listed' = listed \cup {w} /\ age' = [age EXCEPT ![w] = 0]
-  /\ UNCHANGED <<rows, up, held, want, unsure, open, world, history, budgets>>
+  /\ UNCHANGED <<rows, up, held, want, unsure, open, world, History, budgets>>
 
 \* Give-up in two transactions: the dead task is there, the task as well (Q7) ...
 DeadLetterAddsFirst(w, i, answered) ==
@@ -128,14 +128,14 @@ DeadLetterAddsFirst(w, i, answered) ==
   /\ dead' = dead \cup {i}
   /\ want' = [want EXCEPT ![w][i] = "finish"]
   /\ answered
-  /\ UNCHANGED <<here, owner, n, wait, tries, registry, up, held, unsure, open, world, history,
+  /\ UNCHANGED <<here, owner, n, wait, tries, registry, up, held, unsure, open, world, History,
                  budgets>>
 \* ... or the task is gone, and the dead task not there yet.
 DeadLetterRemovesFirst(w, i, answered) ==
-  /\ want[w][i] = "dead-letter" /\ Still(w) /\ answered
+  /\ want[w][i] = "dead-letter" /\ Ready(w) /\ answered
   /\ IF i \in here THEN Fence(w, i) /\ Erase({i}) /\ UNCHANGED <<dead, held, want>>
-     ELSE dead' = dead \cup {i} /\ Forget(w, i) /\ UNCHANGED <<here, owner, n, wait, tries>>
-  /\ UNCHANGED <<registry, up, unsure, open, world, history, budgets>>
+     ELSE dead' = dead \cup {i} /\ DropToken(w, i) /\ UNCHANGED <<here, owner, n, wait, tries>>
+  /\ UNCHANGED <<registry, up, unsure, open, world, History, budgets>>
 
 \* No table of dead tasks: a task is dead while its attempts are at the limit (Q7).
 DeadLetterLeavesRow(w, i, answered) ==
@@ -143,21 +143,21 @@ DeadLetterLeavesRow(w, i, answered) ==
   /\ owner' = [owner EXCEPT ![i] = Nobody]
   /\ tries' = [tries EXCEPT ![i] = limit]
   /\ dead' = dead \cup {i}
-  /\ Forget(w, i)
-  /\ UNCHANGED <<here, n, wait, registry, up, unsure, open, world, history, budgets>>
+  /\ DropToken(w, i)
+  /\ UNCHANGED <<here, n, wait, registry, up, unsure, open, world, History, budgets>>
 IsDueBelowLimit(i) ==
   i \in here /\ owner[i] = Nobody /\ wait[i] = 0 /\ tries[i] < limit
 
 \* A retry deletes the row and inserts another, in two transactions (Q4).
 RetryDeletesFirst(w, i, answered) ==
-  /\ want[w][i] = "retry" /\ Still(w) /\ answered
+  /\ want[w][i] = "retry" /\ Ready(w) /\ answered
   /\ IF i \in here
      THEN Fence(w, i) /\ Erase({i}) /\ UNCHANGED <<held, want>>
      ELSE /\ here' = here \cup {i}
           /\ tries' = [tries EXCEPT ![i] = 1]
-          /\ Forget(w, i)
+          /\ DropToken(w, i)
           /\ UNCHANGED <<owner, n, wait>>
-  /\ UNCHANGED <<dead, registry, up, unsure, open, world, history, budgets>>
+  /\ UNCHANGED <<dead, registry, up, unsure, open, world, History, budgets>>
 
 \* A retry without a fence puts a row back that somebody else has finished or dead-lettered.
 RetryUpserts(w, i, answered) ==
@@ -166,14 +166,14 @@ RetryUpserts(w, i, answered) ==
   /\ owner' = [owner EXCEPT ![i] = Nobody]
   /\ n' = [n EXCEPT ![i] = 0]
   /\ wait' = [wait EXCEPT ![i] = Delay]
-  /\ Forget(w, i)
-  /\ UNCHANGED <<tries, dead, registry, up, unsure, open, world, history, budgets>>
+  /\ DropToken(w, i)
+  /\ UNCHANGED <<tries, dead, registry, up, unsure, open, world, History, budgets>>
 
 \* What a lost answer gave to a worker that lives stays with it for ever.
 ReconcileNot(w) ==
-  /\ Still(w) /\ w \in unsure
+  /\ Ready(w) /\ w \in unsure
   /\ unsure' = unsure \ {w}
-  /\ UNCHANGED <<rows, registry, up, held, want, open, world, history, budgets>>
+  /\ UNCHANGED <<rows, registry, up, held, want, open, world, History, budgets>>
 
 \* Every process that enqueues is taken for a worker: it sends heartbeats and owns its tasks (U10).
 RegistersAnyway(w) == TRUE
@@ -183,6 +183,6 @@ NoSweepSpec ==
   /\ Spec
   /\ WF_vars(Advance)
   /\ \A w \in Workers :
-       /\ WF_vars(Rejoin(w)) /\ SF_vars(Beat(w)) /\ SF_vars(Claim(w))
-       /\ WF_vars(Commit(w)) /\ SF_vars(Step(w))
+       /\ WF_listed(Rejoin(w)) /\ SF_age(Beat(w)) /\ SF_open(Claim(w))
+       /\ WF_open(Commit(w)) /\ SF_<<want, losses>>(Step(w))
 =============================================================================

@@ -64,7 +64,7 @@ VARIABLES
 wal == <<task, at, used>>
 memory == <<up, ready, pc, cur>>
 dlq == <<holder, marked, live, inode, former>>
-promises == <<owed, jobs, over>>
+History == <<owed, jobs, over>>
 budgets == <<kills, crashes, fails, timeouts>>
 vars == <<task, at, used, up, ready, pc, cur, holder, marked, live, inode, former, owed, jobs,
           over, kills, crashes, fails, timeouts>>
@@ -75,12 +75,14 @@ Job(i) == i[1]
 Next0(i) == <<i[1], i[2] + 1>>
 
 \* The dead-task store as BackendSpec sees it.
-Possible == inode \cup former
-DeadMap == [i \in Ids |-> [now |-> i \in live, disk |-> {(i \in s) : s \in Possible}]]
+CrashStates == inode \cup former
+DeadMap == [i \in Ids |-> [now |-> i \in live, disk |-> {(i \in s) : s \in CrashStates}]]
 Backend == INSTANCE BackendSpec WITH dead <- DeadMap
-BackendIsKept == Backend!Spec
+\* Backend!Spec, in the order that is fastest for TLC: most steps change nothing there.
+BackendIsKept ==
+  Backend!Init /\ [][UNCHANGED <<task, live, inode, former, owed>> \/ Backend!Next]_(Backend!vars)
 
-InDead(i) == \A s \in Possible : i \in s
+InDead(i) == \A s \in CrashStates : i \in s
 Safe(i) == task[i].disk = {TRUE} \/ InDead(i)
 
 Init ==
@@ -99,7 +101,7 @@ Init ==
 Goto(p, where) == pc' = [pc EXCEPT ![p] = where]
 Rest(p) == Goto(p, "idle") /\ cur' = [cur EXCEPT ![p] = Nobody]
 Idle(p) == p[1] \in up /\ pc[p] = "idle"
-Keep(w, i) == ready' = [ready EXCEPT ![w] = @ \cup {i}]
+Schedule(w, i) == ready' = [ready EXCEPT ![w] = @ \cup {i}]
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
@@ -113,8 +115,8 @@ AppendNew(p, j) ==
   LET i == <<j, 0>>
   IN  /\ Idle(p) /\ i \notin used
       /\ used' = used \cup {i} /\ Shown(i) /\ at' = [at EXCEPT ![i] = p[1]]
-      /\ Keep(p[1], i)
-      /\ UNCHANGED <<up, pc, cur, dlq, promises, budgets>>
+      /\ Schedule(p[1], i)
+      /\ UNCHANGED <<up, pc, cur, dlq, History, budgets>>
 
 \* The record of an id that ran, or that the dead-task store has, is removed.
 AppendRemoval(p) ==
@@ -126,7 +128,7 @@ AppendRemoval(p) ==
 
 \* What one worker's file holds, or held and has no owner since its removal.
 Mine(w) == {i \in used : at[i] = w \/ (at[i] = Nobody /\ ~task[i].now)}
-Durable(w) ==
+SyncAll(w) ==
   LET held == {i \in used : at[i] = w}
   IN  /\ task' = [i \in Ids |-> IF i \in Mine(w) THEN [task[i] EXCEPT !.disk = {task[i].now}]
                                ELSE task[i]]
@@ -137,7 +139,7 @@ Durable(w) ==
 FsyncWal(w) ==
   /\ w \in up
   /\ \E i \in Mine(w) : task[i].disk # {task[i].now}
-  /\ Durable(w)
+  /\ SyncAll(w)
   /\ UNCHANGED <<at, used, memory, dlq, over, budgets>>
 
 -----------------------------------------------------------------------------
@@ -158,7 +160,7 @@ RunOk(p, i) ==
 
 RunFails(p, i) ==
   /\ Run(p, i, "add")
-  /\ UNCHANGED <<wal, up, dlq, promises, budgets>>
+  /\ UNCHANGED <<wal, up, dlq, History, budgets>>
 
 \* Retry of a dead task: the successor is written, made durable, and only then the old one removed.
 \* It is scheduled at once, and runs once.
@@ -166,13 +168,13 @@ AppendSuccessor(p, i) ==
   LET new == Next0(i)
   IN  /\ Idle(p) /\ i[2] < Retries /\ i \in live /\ new \notin used
       /\ used' = used \cup {new} /\ Shown(new) /\ at' = [at EXCEPT ![new] = p[1]]
-      /\ Keep(p[1], new)
+      /\ Schedule(p[1], new)
       /\ Goto(p, "sync") /\ cur' = [cur EXCEPT ![p] = i]
-      /\ UNCHANGED <<up, dlq, promises, budgets>>
+      /\ UNCHANGED <<up, dlq, History, budgets>>
 
 FsyncSuccessor(p) ==
   /\ pc[p] = "sync"
-  /\ Durable(p[1])
+  /\ SyncAll(p[1])
   /\ Goto(p, "drop")
   /\ UNCHANGED <<at, used, up, ready, cur, dlq, over, budgets>>
 
@@ -181,50 +183,63 @@ FsyncSuccessor(p) ==
 (* The dead-task store.  "add" and "drop" are calls; what follows happens  *)
 (* under the lock.                                                         *)
 (***************************************************************************)
+Program(step) ==
+    \* dead-letter; "add" and "drop" are LockTry, and "remove" is AppendRemoval
+  CASE step = "add"                     -> [ok |-> "add.AppendRecord",
+                                            dirty |-> "republish.RenameStaging"]
+    [] step = "republish.RenameStaging" -> [ok |-> "republish.FsyncDir"]
+    [] step = "republish.FsyncDir"      -> [ok |-> "add.AppendRecord"]
+    [] step = "add.AppendRecord"        -> [ok |-> "add.FsyncData"]
+    [] step = "add.FsyncData"           -> [ok |-> "add.Unlock"]
+    [] step = "add.Unlock"              -> [ok |-> "remove"]
+    \* remove a dead task whose successor is durable
+    [] step = "drop"                    -> [ok |-> "drop.RenameStaging"]
+    [] step = "drop.RenameStaging"      -> [ok |-> "drop.FsyncDir"]
+    [] step = "drop.FsyncDir"           -> [ok |-> "drop.Unlock"]
+Ends(p, how) == Goto(p, Program(pc[p])[how])
+
 \* A worker that finds the mark set republishes before anything else (D32).
 LockTry(p) ==
   /\ pc[p] \in {"add", "drop"} /\ holder = Nobody
   /\ holder' = p /\ marked' = TRUE
-  /\ Goto(p, CASE pc[p] = "drop" -> "drop.RenameStaging"
-               [] pc[p] = "add" /\ marked -> "republish.RenameStaging"
-               [] OTHER -> "add.AppendRecord")
-  /\ UNCHANGED <<wal, up, ready, cur, live, inode, former, promises, budgets>>
+  /\ Ends(p, IF pc[p] = "add" /\ marked THEN "dirty" ELSE "ok")
+  /\ UNCHANGED <<wal, up, ready, cur, live, inode, former, History, budgets>>
 
 \* D14: changes nothing; the task stays in the WAL, the dead task where it is.
 TimesOut(p) ==
   /\ pc[p] \in {"add", "drop"} /\ holder \notin {Nobody, p} /\ timeouts < TimeoutMax
   /\ timeouts' = timeouts + 1
   /\ Rest(p)
-  /\ UNCHANGED <<wal, up, ready, dlq, promises, kills, crashes, fails>>
+  /\ UNCHANGED <<wal, up, ready, dlq, History, kills, crashes, fails>>
 
 \* The copy is whole and durable, and takes the live file's place.
 RenameStaging(p) ==
   LET dropping == pc[p] = "drop.RenameStaging"
       kept == IF dropping THEN live \ {cur[p]} ELSE live
   IN  /\ pc[p] \in {"republish.RenameStaging", "drop.RenameStaging"}
-      /\ live' = kept /\ inode' = {kept} /\ former' = Possible
+      /\ live' = kept /\ inode' = {kept} /\ former' = CrashStates
       /\ owed' = IF dropping /\ task[cur[p]].disk # {TRUE} THEN owed \ {cur[p]} ELSE owed
-      /\ Goto(p, IF dropping THEN "drop.FsyncDir" ELSE "republish.FsyncDir")
+      /\ Ends(p, "ok")
       /\ UNCHANGED <<wal, up, ready, cur, holder, marked, jobs, over, budgets>>
 
 FsyncDir(p) ==
   /\ pc[p] \in {"republish.FsyncDir", "drop.FsyncDir"}
   /\ former' = {}
-  /\ Goto(p, IF pc[p] = "drop.FsyncDir" THEN "drop.Unlock" ELSE "add.AppendRecord")
-  /\ UNCHANGED <<wal, up, ready, cur, holder, marked, live, inode, promises, budgets>>
+  /\ Ends(p, "ok")
+  /\ UNCHANGED <<wal, up, ready, cur, holder, marked, live, inode, History, budgets>>
 
 AppendRecord(p) ==
   /\ pc[p] = "add.AppendRecord"
   /\ live' = live \cup {cur[p]}
   /\ inode' = inode \cup {s \cup {cur[p]} : s \in inode}
-  /\ Goto(p, "add.FsyncData")
-  /\ UNCHANGED <<wal, up, ready, cur, holder, marked, former, promises, budgets>>
+  /\ Ends(p, "ok")
+  /\ UNCHANGED <<wal, up, ready, cur, holder, marked, former, History, budgets>>
 
 FsyncData(p) ==
   /\ pc[p] = "add.FsyncData"
   /\ inode' = {live}
-  /\ Goto(p, "add.Unlock")
-  /\ UNCHANGED <<wal, up, ready, cur, holder, marked, live, former, promises, budgets>>
+  /\ Ends(p, "ok")
+  /\ UNCHANGED <<wal, up, ready, cur, holder, marked, live, former, History, budgets>>
 
 \* The end of a call that went well: acknowledged with the mark cleared and the lock free.
 Unlock(p) ==
@@ -233,7 +248,7 @@ Unlock(p) ==
   /\ IF pc[p] = "add.Unlock"
      THEN /\ owed' = owed \cup {cur[p]}
           /\ jobs' = (jobs \cup {Job(cur[p])}) \ over
-          /\ Goto(p, "remove") /\ UNCHANGED cur
+          /\ Ends(p, "ok") /\ UNCHANGED cur
      ELSE Rest(p) /\ UNCHANGED <<owed, jobs>>
   /\ UNCHANGED <<wal, up, ready, live, inode, former, over, budgets>>
 
@@ -246,7 +261,7 @@ StoreFails(p) ==
   /\ fails' = fails + 1
   /\ holder' = Nobody
   /\ Rest(p)
-  /\ UNCHANGED <<wal, up, ready, marked, live, inode, former, promises, kills, crashes, timeouts>>
+  /\ UNCHANGED <<wal, up, ready, marked, live, inode, former, History, kills, crashes, timeouts>>
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
@@ -258,7 +273,7 @@ Take(w) ==
   /\ \E found \in Shares({i \in Ids : task[i].now /\ at[i] = Nobody}) :
        /\ at' = [i \in Ids |-> IF i \in found THEN w ELSE at[i]]
        /\ ready' = [ready EXCEPT ![w] = @ \cup found]
-  /\ UNCHANGED <<task, used, pc, cur, dlq, promises, budgets>>
+  /\ UNCHANGED <<task, used, pc, cur, dlq, History, budgets>>
 
 \* The kernel keeps what it has, and frees the lock; the mark stays as it was.
 Kill(w) ==
@@ -270,7 +285,7 @@ Kill(w) ==
   /\ pc' = [p \in Procs |-> IF p[1] = w THEN "idle" ELSE pc[p]]
   /\ cur' = [p \in Procs |-> IF p[1] = w THEN Nobody ELSE cur[p]]
   /\ holder' = IF holder # Nobody /\ holder[1] = w THEN Nobody ELSE holder
-  /\ UNCHANGED <<task, used, marked, live, inode, former, promises, crashes, fails, timeouts>>
+  /\ UNCHANGED <<task, used, marked, live, inode, former, History, crashes, fails, timeouts>>
 
 \* The mark of another boot is not trusted: as good as set.
 HostCrash ==
@@ -279,14 +294,14 @@ HostCrash ==
   /\ \E there \in SUBSET used :
        /\ \A i \in used : (i \in there) \in task[i].disk
        /\ task' = [i \in Ids |-> [now |-> i \in there, disk |-> {i \in there}]]
-  /\ \E s \in Possible : live' = s /\ inode' = {s}
+  /\ \E s \in CrashStates : live' = s /\ inode' = {s}
   /\ former' = {}
   /\ up' = {} /\ holder' = Nobody /\ marked' = TRUE
   /\ at' = [i \in Ids |-> Nobody]
   /\ ready' = [w \in Workers |-> {}]
   /\ pc' = [p \in Procs |-> "idle"]
   /\ cur' = [p \in Procs |-> Nobody]
-  /\ UNCHANGED <<used, promises, kills, fails, timeouts>>
+  /\ UNCHANGED <<used, History, kills, fails, timeouts>>
 
 \* Nothing left to do; keeps deadlock checking on.
 Done ==

@@ -17,12 +17,12 @@ EXTENDS DeadTasks, TLC
 
 Missing == <<"-">>
 
-Look(n) == IF ~FsExists(fs, n) THEN Missing
-           ELSE IF n # "lock" THEN FsSeen(fs, n)
-           ELSE IF FsSeen(fs, n) = Clean THEN Clean ELSE Dirty
+FileView(n) == IF ~FsExists(fs, n) THEN Missing
+               ELSE IF n # "lock" THEN FsSeen(fs, n)
+               ELSE IF FsSeen(fs, n) = Clean THEN Clean ELSE Dirty
 
 \* What somebody sees who reads the three files now.  Never what the disk may hold of them.
-View == [live |-> Look("live"), tmp |-> Look("tmp"), lock |-> Look("lock")]
+View == [live |-> FileView("live"), tmp |-> FileView("tmp"), lock |-> FileView("lock")]
 
 \* All variables, those of the trace module included.
 traced == vars

@@ -56,7 +56,7 @@ Answer(a, w, f, x) ==
     [] a = "ReadWal" /\ pc[w] = "merge.ReadWal" -> Lines(FsContent(fs, Cur[w]), me[w].got)
     [] a = "ReadWal" /\ pc[w] = "rotate.ReadWal" ->
          LET c == FsContent(fs, Own[w]) IN Lines(c, me[w].got \cap Replay(c))
-    [] a = "CopyWal" -> LET b == Batch(w) IN IF me[w].rec = "rest" THEN <<b[Len(b)]>> ELSE b
+    [] a = "CopyWal" -> LET b == ToCopy(w) IN IF me[w].rec = "rest" THEN <<b[Len(b)]>> ELSE b
     [] a = "AppendWal" -> IF pc[w] = "idle" THEN Line(Record(x)) ELSE <<Back[Record(x)]>>
     [] OTHER -> x
 
@@ -74,7 +74,7 @@ Told(w, f, x) ==
   /\ x[3] = "ok" => pc[w] \in {"idle", "down"} \cup Postponed
   /\ x[3] = "ok" /\ x[1] = "add" => word[x[2]] \in {"acked", "synced"}
   /\ x[3] = "ok" /\ x[1] = "remove" => word[x[2]] \in {"removed", "gone"}
-  /\ x[3] = "ok" /\ x[1] \in {"sync", "close"} => ~Dirty(w)
+  /\ x[3] = "ok" /\ x[1] \in {"sync", "close"} => ~Unsynced(w)
 
 \* A failure that the next operation repeats is a stutter of the spec.
 Repeated(a, w) ==

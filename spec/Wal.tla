@@ -64,7 +64,7 @@ VARIABLES
   pc,    \* per worker: program and next step
   me,    \* per worker: what it has in memory, see NoMemory
   left,  \* what is left of these numbers
-  \* history, written by the steps that earn or break a promise and read by no step:
+  \* the observer, written by the steps that earn or break a promise:
   word,  \* what callers were told of each task (WalSpec.tla)
   twin   \* tasks that a crash, a start that failed, or a re-use left in two files
 
@@ -74,7 +74,8 @@ vars == <<fs, pc, me, left, word, twin>>
 Put == [t \in Tasks |-> Id(<<"+", t>>)]
 Rem == [t \in Tasks |-> Id(<<"-", t>>)]
 AllRecords == {Put[t] : t \in Tasks} \cup {Rem[t] : t \in Tasks}
-TaskOf(r) == CHOOSE t \in Tasks : r \in {Put[t], Rem[t]}
+TaskByRecord == [r \in AllRecords |-> CHOOSE t \in Tasks : r \in {Put[t], Rem[t]}]
+TaskOf(r) == TaskByRecord[r]
 
 \* The three descriptions that a worker may have open: its own file, one that is being made, and
 \* one that is on its way out (claimed by a start, or replaced by a rotation).
@@ -104,7 +105,7 @@ NoMemory == [todo |-> {}, got |-> {}, more |-> {}, live |-> {}, tail |-> {}, out
              rec |-> None, good |-> 0, sus |-> FALSE, tidy |-> FALSE, one |-> FALSE]
 
 \* Something was written that no fsync has covered.
-Dirty(w) == me[w].tail # {} \/ me[w].out # {}
+Unsynced(w) == me[w].tail # {} \/ me[w].out # {}
 
 \* Last record of an id wins, inside one file.
 Has(c, j, r) == c[j] = Back[r] /\ c[j - 1] = Front[r] /\ (j = 2 \/ c[j - 2] \in Newlines)
@@ -118,9 +119,9 @@ Seen(f) == UNION {In(f, n) : n \in Names}
 Doubles(f) == {t \in Tasks : \E m, n \in Names : m # n /\ t \in In(f, m) \cap In(f, n)}
 
 \* Where the record that counts for t ends in c, 0 if there is none.
-At(c, t) == LET js == {j \in 2..Len(c) : Has(c, j, Put[t])}
-            IN  IF js = {} THEN 0 ELSE CHOOSE j \in js : \A k \in js : k <= j
-FirstIn(c, ts) == CHOOSE t \in ts : \A u \in ts : At(c, t) <= At(c, u)
+EndOf(c, t) == LET js == {j \in 2..Len(c) : Has(c, j, Put[t])}
+               IN  IF js = {} THEN 0 ELSE CHOOSE j \in js : \A k \in js : k <= j
+FirstIn(c, ts) == CHOOSE t \in ts : \A u \in ts : EndOf(c, t) <= EndOf(c, u)
 
 \* The lines of ts, in the order in which they stand in c.
 RECURSIVE Lines(_, _)
@@ -190,7 +191,6 @@ Ends(w, how) == From(w, pc[w], how)
 OkOrInStart(w) == IF Open(Cur[w]) THEN "inStart" ELSE "ok"
 Set(w, m) == me' = [me EXCEPT ![w] = m]
 Spend(what) == left[what] > 0 /\ left' = [left EXCEPT ![what] = @ - 1]
-History == <<word, twin>>
 Outcome(out) == IF out = "ok" THEN UNCHANGED left ELSE Spend("fails")
 
 Budget == [starts |-> StartMax, rotations |-> RotationMax, forks |-> ForkMax, kills |-> KillMax,
@@ -212,23 +212,54 @@ Init ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
+(* The caller.  It knows what it was told, so it may look at `word`.       *)
+(***************************************************************************)
+\* Callers may choose ids, and add a removed one again, in any worker (W12).  If its removal was not
+\* yet durable, the old addition may come back beside the new one: a twin.
+CallerReuses(r) == r = Put[TaskOf(r)] /\ word[TaskOf(r)] \in {"open", "removed", "gone"}
+CallerMayWrite(w, r) == \/ /\ r = Put[TaskOf(r)] /\ word[TaskOf(r)] = "new"
+                           /\ Producers = {} \/ w \in Producers  \* fewer states
+                        \/ CallerReuses(r) /\ left.again > 0
+                        \/ r = Rem[TaskOf(r)] /\ TaskOf(r) \in me[w].live
+
+\* A producer makes a file for a task that it adds, and only then.
+CallerNeedsFile(w) == w \notin Producers \/ Open(Own[w]) \/ \E t \in Tasks : word[t] = "new"
+
+-----------------------------------------------------------------------------
+(***************************************************************************)
+(* The observer: what callers were told.  No step of the store reads it.   *)
+(***************************************************************************)
+History == <<word, twin>>
+Say(r, added, removed) ==
+  word' = [word EXCEPT ![TaskOf(r)] = IF r = Put[TaskOf(r)] THEN added ELSE removed]
+
+\* Once a start is over, all that it holds is durable and a sync has nothing to do.
+AfterStart(m) == [t \in Tasks |-> IF t \in m.live /\ word[t] = "acked" THEN "synced" ELSE word[t]]
+
+\* All that the worker holds is durable now, and may be called so, also a task whose file somebody
+\* else had deleted.
+Vouched(w) ==
+  [t \in Tasks |-> IF t \in me[w].live /\ word[t] \in {"acked", "open"} THEN "synced"
+                   ELSE IF word[t] = "removed" /\ {v \in Workers : t \in me[v].out} = {w}
+                   THEN "gone" ELSE word[t]]
+
+-----------------------------------------------------------------------------
+(***************************************************************************)
 (* Start: claim what nobody owns, file by file in the order of names.      *)
 (***************************************************************************)
 NextFile(m) == IF m.todo # {} THEN "start.ClaimOpen"
                ELSE IF m.tidy THEN "start.FsyncWalDir" ELSE "idle"
 First(ns) == CHOOSE n \in ns : \A k \in ns : n <= k
 
-\* Once a start is over, all that it holds is durable and a sync has nothing to do.
-Held(m) == [t \in Tasks |-> IF t \in m.live /\ word[t] = "acked" THEN "synced" ELSE word[t]]
 Onward(w, m) == /\ Goto(w, NextFile(m))
                 /\ Set(w, [m EXCEPT !.got = {}, !.one = @ /\ NextFile(m) # "idle"])
-                /\ word' = IF NextFile(m) = "idle" THEN Held(m) ELSE word
+                /\ word' = IF NextFile(m) = "idle" THEN AfterStart(m) ELSE word
 
 \* A worker that runs first makes its own file durable: a call of its own here.
 ListWals(w) ==
   /\ w \notin Producers
   /\ \/ pc[w] = "down" /\ Spend("starts")
-     \/ Adopts /\ pc[w] = "idle" /\ ~me[w].sus /\ ~Dirty(w) /\ UNCHANGED left
+     \/ Adopts /\ pc[w] = "idle" /\ ~me[w].sus /\ ~Unsynced(w) /\ UNCHANGED left
   /\ Onward(w, [me[w] EXCEPT !.todo = {n \in Names : FsExists(fs, n)}, !.one = pc[w] = "idle"])
   /\ UNCHANGED <<fs, twin>>
 
@@ -290,12 +321,9 @@ ReadWal(w, out) ==
 Unused == {n \in Names : /\ \A d \in fs.dirs \cup {fs.dir, fs.dwant} : d[n] = 0
                          /\ \A w \in Workers : n \notin me[w].todo}
 
-\* A producer makes a file for a task that it adds, and only then.
-HasUse(w) == w \notin Producers \/ Open(Own[w]) \/ \E t \in Tasks : word[t] = "new"
-
 CreateWal(w, out) ==
   /\ \/ pc[w] = "start.CreateWal" /\ Outcome(out)
-     \/ /\ pc[w] = "idle" /\ out = "ok" /\ HasUse(w)
+     \/ /\ pc[w] = "idle" /\ out = "ok" /\ CallerNeedsFile(w)
         /\ IF Open(Own[w]) /\ ~me[w].sus THEN Spend("rotations") ELSE UNCHANGED left
   /\ IF out = "ok"
      THEN /\ Unused # {} /\ FreeInodes(fs) # {}
@@ -316,7 +344,7 @@ OwnCheck(w, out) ==
   /\ Outcome(out) /\ UNCHANGED <<fs, me, History>>
 
 \* The new file becomes the own one, and the own one, if any, the one on its way out.
-Adopt(f, w) ==
+MakeOwn(f, w) ==
   LET o == f.fd[Own[w]]
       g == [f EXCEPT !.fd[Own[w]] = f.fd[New[w]], !.fd[New[w]] = 0, !.lk = @ \ {New[w]}]
   IN  IF o = 0 THEN [g EXCEPT !.lk = @ \cup {Own[w]}]
@@ -327,14 +355,6 @@ Adopt(f, w) ==
 (* Adding and removing.  Memory follows the file: it changes when the line *)
 (* is written, whatever becomes of the fsync.                              *)
 (***************************************************************************)
-\* Callers may choose ids, and add a removed one again, in any worker (W12).  If its removal was not
-\* yet durable, the old addition may come back beside the new one: a twin.
-Again(r) == r = Put[TaskOf(r)] /\ word[TaskOf(r)] \in {"open", "removed", "gone"}
-MayWrite(w, r) == \/ /\ r = Put[TaskOf(r)] /\ word[TaskOf(r)] = "new"
-                     /\ Producers = {} \/ w \in Producers  \* fewer states
-                  \/ Again(r) /\ left.again > 0
-                  \/ r = Rem[TaskOf(r)] /\ TaskOf(r) \in me[w].live
-
 \* The worker's memory once the line is written.
 Applied(w, r) ==
   LET t == TaskOf(r)
@@ -342,13 +362,14 @@ Applied(w, r) ==
   IN  IF r = Put[t]
       THEN [m EXCEPT !.live = @ \cup {t}, !.tail = @ \cup {t}, !.out = @ \ {t}]
       ELSE [m EXCEPT !.live = @ \ {t}, !.tail = @ \ {t}, !.out = @ \cup {t}]
-Say(r, added, removed) ==
-  word' = [word EXCEPT ![TaskOf(r)] = IF r = Put[TaskOf(r)] THEN added ELSE removed]
 
 \* A short write is written again from where it stopped; an error is taken back.
 AppendWal(w, r, out) ==
-  /\ \/ pc[w] = "idle" /\ Open(Own[w]) /\ ~me[w].sus /\ MayWrite(w, r)
+  /\ \/ pc[w] = "idle" /\ Open(Own[w]) /\ ~me[w].sus /\ CallerMayWrite(w, r)
      \/ pc[w] = "add.AppendWal" /\ me[w].rec = r /\ out # "short"
+  /\ left' = [left EXCEPT !.again = @ - (IF pc[w] = "idle" /\ CallerReuses(r) THEN 1 ELSE 0),
+                          !.fails = @ - (IF out = "ok" THEN 0 ELSE 1)]
+  /\ left'.fails >= 0
   /\ fs' = CASE out = "ok" -> FsAppend(fs, Own[w], IF pc[w] = "idle" THEN Line(r) ELSE <<Back[r]>>)
              [] out = "short" -> FsAppend(fs, Own[w], <<Front[r]>>)
              [] out = "fail" -> fs
@@ -362,10 +383,7 @@ AppendWal(w, r, out) ==
           /\ Set(w, [me[w] EXCEPT !.rec = r, !.good = IF pc[w] = "idle"
                                                      THEN Len(FsContent(fs, Own[w])) ELSE @])
           /\ Say(r, "open", "open")
-  /\ left' = [left EXCEPT !.again = @ - (IF pc[w] = "idle" /\ Again(r) THEN 1 ELSE 0),
-                          !.fails = @ - (IF out = "ok" THEN 0 ELSE 1)]
-  /\ left'.fails >= 0
-  /\ twin' = IF Again(r) /\ word[TaskOf(r)] = "removed" THEN twin \cup {TaskOf(r)} ELSE twin
+  /\ twin' = IF CallerReuses(r) /\ word[TaskOf(r)] = "removed" THEN twin \cup {TaskOf(r)} ELSE twin
 
 \* Back to the last good length.  If even that fails the file is suspect: nothing may follow a
 \* fragment (W6).
@@ -384,7 +402,7 @@ TruncateWal(w, out) ==
 (* (rotation): those of the file in one batch, those of memory one by one. *)
 (* A short write stops inside the last line.                               *)
 (***************************************************************************)
-Batch(w) ==
+ToCopy(w) ==
   IF pc[w] = "merge.CopyWal" THEN Lines(FsContent(fs, Cur[w]), me[w].got)
   ELSE IF me[w].got # {} THEN Lines(FsContent(fs, Own[w]), me[w].got)
   ELSE Line(Put[FirstIn(FsContent(fs, Own[w]), me[w].more)])
@@ -392,7 +410,7 @@ Batch(w) ==
 CopyWal(w, out) ==
   LET merging == pc[w] = "merge.CopyWal"
       fd == IF merging THEN Own[w] ELSE New[w]
-      all == Batch(w)
+      all == ToCopy(w)
       n == Len(all)
       rest == me[w].rec = BatchEnd
       m == [me[w] EXCEPT !.rec = None, !.good = 0]
@@ -401,6 +419,7 @@ CopyWal(w, out) ==
               ELSE [m EXCEPT !.more = @ \ {FirstIn(FsContent(fs, Own[w]), @)}]
   IN  /\ pc[w] \in {"merge.CopyWal", "rotate.CopyWal"}
       /\ ~(rest /\ out = "short")
+      /\ Outcome(out)
       /\ fs' = CASE out = "ok" -> FsAppend(fs, fd, IF rest THEN <<all[n]>> ELSE all)
                  [] out = "short" -> FsAppend(fs, fd, SubSeq(all, 1, n - 1))
                  [] out = "fail" -> fs
@@ -410,16 +429,11 @@ CopyWal(w, out) ==
          ELSE /\ Set(w, [me[w] EXCEPT !.rec = BatchEnd,
                                       !.good = IF rest THEN @ ELSE Len(FsContent(fs, fd))])
               /\ IF out = "short" THEN UNCHANGED pc ELSE Ends(w, "fail")
-      /\ Outcome(out) /\ UNCHANGED History
+      /\ UNCHANGED History
 
 -----------------------------------------------------------------------------
-\* All that the worker holds is durable now, and may be called so, also a task whose file somebody
-\* else had deleted.
+\* The worker's memory after an fsync.
 Covered(w) == [me[w] EXCEPT !.tail = {}, !.out = {}, !.rec = None]
-Vouched(w) ==
-  [t \in Tasks |-> IF t \in me[w].live /\ word[t] \in {"acked", "open"} THEN "synced"
-                   ELSE IF word[t] = "removed" /\ {v \in Workers : t \in me[v].out} = {w}
-                   THEN "gone" ELSE word[t]]
 
 (***************************************************************************)
 (* fsync of a file.  One that fails may lose dirty data for good (W9): the *)
@@ -433,12 +447,13 @@ FsyncWal(w, why, outcome) ==
   LET fd == IF pc[w] = "rotate.FsyncWal" THEN New[w] ELSE Own[w]
       lost == pc[w] \in {"idle", "ack.FsyncWal"} /\ Displaced(fd)
       out == IF lost THEN "displaced" ELSE outcome
-      needed == Dirty(w) \/ (me[w].live # {} /\ (why = "close" \/ lost))  \* else a stutter
+      needed == Unsynced(w) \/ (me[w].live # {} /\ (why = "close" \/ lost))  \* else a stutter
   IN  /\ \/ pc[w] = "idle" /\ Open(fd) /\ ~me[w].sus /\ needed
          \/ pc[w] \in {"ack.FsyncWal", "merge.FsyncWal", "rotate.FsyncWal"} /\ why = "sync"
+      /\ Outcome(outcome)
       /\ IF lost THEN outcome = "ok" /\ fs' = fs
          ELSE IF out # "ok" THEN fs' \in FsSyncFails(fs, fd)
-         ELSE fs' = IF fd = New[w] THEN Adopt(FsSync(fs, fd), w) ELSE FsSync(fs, fd)
+         ELSE fs' = IF fd = New[w] THEN MakeOwn(FsSync(fs, fd), w) ELSE FsSync(fs, fd)
       /\ CASE pc[w] = "idle" /\ out = "ok" ->
                 /\ Set(w, Covered(w)) /\ word' = Vouched(w)
                 /\ IF why = "sync" THEN UNCHANGED pc
@@ -457,7 +472,7 @@ FsyncWal(w, why, outcome) ==
                 /\ Set(w, IF out = "ok" THEN [me[w] EXCEPT !.tail = {}, !.sus = FALSE] ELSE me[w])
                 /\ Ends(w, out)
                 /\ UNCHANGED word
-      /\ Outcome(outcome) /\ UNCHANGED twin
+      /\ UNCHANGED twin
 
 (***************************************************************************)
 (* A directory fsync makes names durable: that of a new file before        *)
@@ -470,7 +485,7 @@ FsyncWalDir(w, out) ==
   /\ \/ pc[w] \in {"new.FsyncWalDir", "start.FsyncWalDir"}
      \/ pc[w] \in {"settle.FsyncWalDir", "dropped.FsyncWalDir"} /\ out = "ok"
   /\ fs' = IF out # "ok" THEN fs
-           ELSE IF pc[w] = "new.FsyncWalDir" /\ ~Open(Own[w]) THEN Adopt(FsSyncDir(fs), w)
+           ELSE IF pc[w] = "new.FsyncWalDir" /\ ~Open(Own[w]) THEN MakeOwn(FsSyncDir(fs), w)
            ELSE FsSyncDir(fs)
   /\ CASE pc[w] = "new.FsyncWalDir" /\ ~Open(Own[w]) ->
             /\ Ends(w, IF out = "ok" THEN OkOrInStart(w) ELSE "fail")
@@ -487,13 +502,13 @@ FsyncWalDir(w, out) ==
        [] pc[w] = "start.FsyncWalDir" ->
             /\ Ends(w, out)
             /\ Set(w, [me[w] EXCEPT !.tidy = FALSE, !.one = FALSE])
-            /\ word' = IF out = "ok" THEN Held(me[w]) ELSE word
+            /\ word' = IF out = "ok" THEN AfterStart(me[w]) ELSE word
   /\ Outcome(out) /\ UNCHANGED twin
 
 \* Whether a close has nothing left to make durable.  Where tasks are live, an fsync comes first all
 \* the same: it finds out whether the file is still there (D37).
-Settled(w) == /\ pc[w] = "idle" /\ Open(Own[w]) /\ ~me[w].sus /\ ~Dirty(w)
-              /\ w \in Producers => FsContent(fs, Own[w]) # << >>
+CanClose(w) == /\ pc[w] = "idle" /\ Open(Own[w]) /\ ~me[w].sus /\ ~Unsynced(w)
+               /\ w \in Producers => FsContent(fs, Own[w]) # << >>
 
 (***************************************************************************)
 (* A file goes only when all that is live in it is durable elsewhere, or   *)
@@ -502,7 +517,7 @@ Settled(w) == /\ pc[w] = "idle" /\ Open(Own[w]) /\ ~me[w].sus /\ ~Dirty(w)
 UnlinkWal(w, out) ==
   /\ \/ pc[w] \in {"merge.UnlinkWal", "discard.UnlinkWal", "close.UnlinkWal"}
      \/ pc[w] \in {"retire.UnlinkWal", "drop.UnlinkWal"} /\ out = "ok"
-     \/ Settled(w) /\ me[w].live = {}
+     \/ CanClose(w) /\ me[w].live = {}
   /\ fs' = IF out # "ok" THEN fs
            ELSE Unlink(CASE pc[w] \in {"merge.UnlinkWal", "retire.UnlinkWal"} -> Cur[w]
                          [] pc[w] \in {"drop.UnlinkWal", "discard.UnlinkWal"} -> New[w]
@@ -567,7 +582,7 @@ Kill(w) ==
 
 \* A recovered file is read and never appended to, so of its content only the valid records matter.
 Readable(c) == LinesOf(RecordsOf(c))
-Recovered(f) ==
+AfterCrash(f) ==
   [f EXCEPT !.ino = [i \in Inodes |->
      LET c == Readable(f.ino[i].mem)
      IN  [mem |-> c, want |-> <<c, << >>>>, disk |-> {<<c, << >>>>}]]]
@@ -575,7 +590,7 @@ Recovered(f) ==
 \* What a host crash leaves is on the disk, and what it took is gone: no question stays open.
 HostCrash ==
   /\ Spend("crashes")
-  /\ fs' \in {Recovered(f) : f \in FsHostCrashes(fs)}
+  /\ fs' \in {AfterCrash(f) : f \in FsHostCrashes(fs)}
   /\ pc' = [w \in Workers |-> "down"]
   /\ me' = [w \in Workers |-> NoMemory]
   /\ word' = [t \in Tasks |-> IF word[t] \in {"open", "acked", "removed"}
@@ -658,7 +673,6 @@ NoSyncedLoss == \A t \in Tasks : word[t] = "synced" => t \in Seen(fs) \cup InMem
 NothingComesBack == \A t \in Tasks : word[t] = "gone" /\ t \notin twin => t \notin Seen(fs)
 
 \* Exactly the owner writes a file, under its lock (W2, W13).
-Writing(w) == Open(Own[w]) \/ (Open(New[w]) /\ New[w] \in fs.lk)
 OneWriter ==
   \A w \in Workers :
     /\ Open(Own[w]) => /\ Own[w] \in fs.lk
@@ -696,12 +710,12 @@ StartRecovers ==
 Spent(what) == left'[what] < left[what]
 Ahead(w) ==
   {fs.dir[n] : n \in me[w].todo} \cup (IF pc[w] = "skip.CloseWal" THEN {} ELSE {fs.fd[Cur[w]]})
-Orphans == Named(fs.dir) \ ({0} \cup {fs.fd[d] : d \in fs.lk})
+OrphanFiles == Named(fs.dir) \ ({0} \cup {fs.fd[d] : d \in fs.lk})
 NoOrphanIsPassedOver ==
   [][\A w \in Workers : Smooth' /\ pc'[w] \notin {pc[w], "down"} =>
        /\ Spent("starts") \/ (pc[w] = "idle" /\ pc'[w] = "start.ClaimOpen") =>
-            Orphans \subseteq Ahead(w)'
-       /\ ~me[w].one => Ahead(w) \cap Orphans' \subseteq Ahead(w)']_vars
+            OrphanFiles \subseteq Ahead(w)'
+       /\ ~me[w].one => Ahead(w) \cap OrphanFiles' \subseteq Ahead(w)']_vars
 
 \* A worker that is down can start, and an idle worker has its own file open and no other.
 CanStart ==
@@ -803,11 +817,11 @@ CallsWork ==
               /\ word[t] = "new" /\ Producers \subseteq {w} =>
                    ENABLED (AppendWal(w, Put[t], "ok") /\ t \in me'[w].live)
               /\ t \in me[w].live <=> ENABLED (AppendWal(w, Rem[t], "ok") /\ t \in me'[w].out)
-         /\ IsNamed(Own[w]) /\ Dirty(w) =>
-              ENABLED (FsyncWal(w, "sync", "ok") /\ ~Dirty(w)' /\ pc'[w] = "idle")
+         /\ IsNamed(Own[w]) /\ Unsynced(w) =>
+              ENABLED (FsyncWal(w, "sync", "ok") /\ ~Unsynced(w)' /\ pc'[w] = "idle")
          /\ IsNamed(Own[w]) /\ w \notin Producers =>
               ENABLED ((FsyncWal(w, "close", "ok") \/ UnlinkWal(w, "ok")) /\ pc'[w] # "idle")
-         /\ Adopts /\ w \notin Producers /\ ~Dirty(w) <=> ENABLED ListWals(w)
+         /\ Adopts /\ w \notin Producers /\ ~Unsynced(w) <=> ENABLED ListWals(w)
 
 -----------------------------------------------------------------------------
 (***************************************************************************)

@@ -8,14 +8,14 @@
 EXTENDS Wal
 
 \* A start keeps the first file that it wins as its own (the letter of W2).
-Keep(w, f) ==
+KeepClaimed(w, f) ==
   [f EXCEPT !.fd[Own[w]] = f.fd[Cur[w]], !.fd[Cur[w]] = 0, !.lk = (@ \ {Cur[w]}) \cup {Own[w]}]
 Keeping(w, f) ==
   LET got == Replay(FsContent(fs, Cur[w]))
   IN  IF Open(Own[w])
       THEN /\ Set(w, [me[w] EXCEPT !.got = got]) /\ UNCHANGED fs
            /\ Goto(w, IF got = {} THEN "merge.UnlinkWal" ELSE "merge.ReadWal") /\ UNCHANGED word
-      ELSE fs' = Keep(w, f) /\ Onward(w, [me[w] EXCEPT !.live = got])
+      ELSE fs' = KeepClaimed(w, f) /\ Onward(w, [me[w] EXCEPT !.live = got])
 
 \* ... and appends where the last owner stopped, a fragment or not.
 ReadWalKeepsTorn(w, out) ==
@@ -47,7 +47,7 @@ ReadWalOneHistory(w, out) ==
 \* The copy is not made durable before the original goes (W5).
 CopyWalUnsynced(w, out) ==
   /\ pc[w] = "rotate.CopyWal" /\ out = "ok"
-  /\ fs' = Adopt(FsAppend(fs, New[w], Lines(FsContent(fs, Own[w]), me[w].live)), w)
+  /\ fs' = MakeOwn(FsAppend(fs, New[w], Lines(FsContent(fs, Own[w]), me[w].live)), w)
   /\ Set(w, [me[w] EXCEPT !.got = {}, !.more = {}, !.tail = {}])
   /\ Goto(w, "retire.UnlinkWal")
   /\ UNCHANGED <<left, History>>
@@ -55,7 +55,7 @@ CopyWalUnsynced(w, out) ==
 \* A rotation reads everything back from the file and keeps no line in memory (W9).
 FsyncWalDirForgets(w, out) ==
   /\ pc[w] \in {"new.FsyncWalDir", "settle.FsyncWalDir"} /\ out = "ok"
-  /\ fs' = IF pc[w] = "new.FsyncWalDir" /\ ~Open(Own[w]) THEN Adopt(FsSyncDir(fs), w)
+  /\ fs' = IF pc[w] = "new.FsyncWalDir" /\ ~Open(Own[w]) THEN MakeOwn(FsSyncDir(fs), w)
            ELSE FsSyncDir(fs)
   /\ IF pc[w] = "new.FsyncWalDir" /\ ~Open(Own[w]) THEN Goto(w, "idle") /\ UNCHANGED <<me, word>>
      ELSE IF pc[w] = "new.FsyncWalDir"
@@ -70,13 +70,13 @@ Never(d) == FALSE
 \* The new name is not made durable (W2) ...
 OwnCheckUnsyncedName(w, out) ==
   /\ out = "ok" /\ pc[w] = "new.OwnCheck" /\ ~Open(Own[w]) /\ ~Open(Cur[w])
-  /\ fs' = Adopt(fs, w) /\ Goto(w, "idle")
+  /\ fs' = MakeOwn(fs, w) /\ Goto(w, "idle")
   /\ UNCHANGED <<me, left, History>>
 
 \* ... or only at the end of the start, after the files that were merged into it are unlinked.
 OwnCheckNameLast(w, out) ==
   /\ out = "ok" /\ pc[w] = "new.OwnCheck"
-  /\ IF Open(Cur[w]) THEN fs' = Adopt(fs, w) /\ Goto(w, "merge.ReadWal")
+  /\ IF Open(Cur[w]) THEN fs' = MakeOwn(fs, w) /\ Goto(w, "merge.ReadWal")
      ELSE UNCHANGED fs /\ Goto(w, "new.FsyncWalDir")
   /\ UNCHANGED <<me, left, History>>
 
@@ -115,7 +115,7 @@ CloseWalUnlinks(w) ==
 -----------------------------------------------------------------------------
 \* Acknowledged while the line waits in a buffer of the process (W8).
 AppendWalBuffered(w, r, out) ==
-  /\ pc[w] = "idle" /\ Open(Own[w]) /\ ~me[w].sus /\ MayWrite(w, r) /\ out = "ok"
+  /\ pc[w] = "idle" /\ Open(Own[w]) /\ ~me[w].sus /\ CallerMayWrite(w, r) /\ out = "ok"
   /\ Set(w, Applied(w, r)) /\ Say(r, "acked", "removed")
   /\ UNCHANGED <<fs, pc, left, twin>>
 
@@ -128,7 +128,7 @@ TruncateWalNot(w, out) ==
 
 \* A failed fsync is reported, and the next one believed (W9).
 FsyncWalBelieved(w, why, out) ==
-  /\ pc[w] = "idle" /\ Open(Own[w]) /\ Dirty(w) /\ why = "sync"
+  /\ pc[w] = "idle" /\ Open(Own[w]) /\ Unsynced(w) /\ why = "sync"
   /\ IF out = "ok"
      THEN fs' = FsSync(fs, Own[w]) /\ Set(w, Covered(w)) /\ word' = Vouched(w)
      ELSE fs' \in FsSyncFails(fs, Own[w]) /\ UNCHANGED <<me, word>>
@@ -141,7 +141,7 @@ FsyncWalDirSticky(w, out) ==
   /\ (out = "fail" => pc[w] = "settle.FsyncWalDir")
   /\ IF out = "fail" THEN fs' \in FsSyncDirFails(fs) /\ UNCHANGED <<pc, me, word>>
      ELSE IF pc[w] = "new.FsyncWalDir" /\ ~Open(Own[w])
-     THEN fs' = Adopt(FsSyncDir(fs), w) /\ Goto(w, "idle") /\ UNCHANGED <<me, word>>
+     THEN fs' = MakeOwn(FsSyncDir(fs), w) /\ Goto(w, "idle") /\ UNCHANGED <<me, word>>
      ELSE IF pc[w] = "new.FsyncWalDir"
      THEN /\ fs' = FsSyncDir(fs) /\ UNCHANGED word
           /\ Set(w, [me[w] EXCEPT !.got = me[w].live])

@@ -22,15 +22,16 @@ VARIABLES
   clock,  \* the wall clock of the host
   last,   \* last[w]: the stamp of w's last id, or of the newest one it has seen
   up,     \* workers that run
-  held,   \* held[w]: ids in the file of w
+  owned,  \* owned[w]: ids in the file of w
   free,   \* ids in files without an owner
-  seen,   \* history: seen[w], the newest stamp that w has met
+  met,    \* history: met[w], the newest stamp that w has met
   made,   \* history: all ids ever made
-  count,  \* history: how many were made
+  draws,  \* how many were made; stands for the source of random numbers
   sorted  \* history: no id was made below one that its maker had met
 
-files == <<held, free>>
-vars == <<clock, last, up, held, free, seen, made, count, sorted>>
+History == <<met, made, sorted>>
+files == <<owned, free>>
+vars == <<clock, last, up, owned, free, met, made, draws, sorted>>
 
 Max2(a, b) == IF a > b THEN a ELSE b
 Newest(ids) ==
@@ -38,23 +39,23 @@ Newest(ids) ==
 
 TypeOK ==
   /\ clock \in 0..MaxClock
-  /\ last \in [Workers -> 0..(MaxClock + MaxIds)] /\ seen \in [Workers -> 0..(MaxClock + MaxIds)]
-  /\ free \cup UNION {held[w] : w \in Workers} \subseteq made
+  /\ last \in [Workers -> 0..(MaxClock + MaxIds)] /\ met \in [Workers -> 0..(MaxClock + MaxIds)]
+  /\ free \cup UNION {owned[w] : w \in Workers} \subseteq made
 
 Init ==
   /\ clock = 0
   /\ last = [w \in Workers |-> 0]
   /\ up = {}
-  /\ held = [w \in Workers |-> {}] /\ free = {}
-  /\ made = {} /\ count = 0
-  /\ seen = last
+  /\ owned = [w \in Workers |-> {}] /\ free = {}
+  /\ made = {} /\ draws = 0
+  /\ met = last
   /\ sorted = TRUE
 
 \* The clock is set, by time or by hand.
 SetClock(c) ==
-  /\ c # clock /\ count < MaxIds
+  /\ c # clock /\ draws < MaxIds
   /\ clock' = c
-  /\ UNCHANGED <<last, up, files, seen, made, count, sorted>>
+  /\ UNCHANGED <<last, up, files, met, made, draws, sorted>>
 
 \* A start takes over every file without an owner, and learns from it.
 Seed(w) == Newest(free)
@@ -62,57 +63,57 @@ StartWorker(w) ==
   /\ w \notin up
   /\ up' = up \cup {w}
   /\ last' = [last EXCEPT ![w] = Seed(w)]
-  /\ seen' = [seen EXCEPT ![w] = Newest(free)]
-  /\ held' = [held EXCEPT ![w] = free] /\ free' = {}
-  /\ UNCHANGED <<clock, made, count, sorted>>
+  /\ met' = [met EXCEPT ![w] = Newest(free)]
+  /\ owned' = [owned EXCEPT ![w] = free] /\ free' = {}
+  /\ UNCHANGED <<clock, made, draws, sorted>>
 
 StopWorker(w) ==
   /\ w \in up
   /\ up' = up \ {w}
   /\ last' = [last EXCEPT ![w] = 0]
-  /\ seen' = [seen EXCEPT ![w] = 0]
-  /\ free' = free \cup held[w] /\ held' = [held EXCEPT ![w] = {}]
-  /\ UNCHANGED <<clock, made, count, sorted>>
+  /\ met' = [met EXCEPT ![w] = 0]
+  /\ free' = free \cup owned[w] /\ owned' = [owned EXCEPT ![w] = {}]
+  /\ UNCHANGED <<clock, made, draws, sorted>>
 
 \* The child has its parent's clock, and no file.
 ForkWorker(w, child) ==
   /\ w \in up /\ child \notin up
   /\ up' = up \cup {child}
   /\ last' = [last EXCEPT ![child] = last[w]]
-  /\ seen' = [seen EXCEPT ![child] = seen[w]]
-  /\ UNCHANGED <<clock, files, made, count, sorted>>
+  /\ met' = [met EXCEPT ![child] = met[w]]
+  /\ UNCHANGED <<clock, files, made, draws, sorted>>
 
 Stamp(w) == Max2(last[w] + 1, clock)
-Draw == count + 1
+Draw == draws + 1
 
 MakeId(w) ==
   LET id == <<Stamp(w), Draw>>
-  IN  /\ w \in up /\ count < MaxIds
+  IN  /\ w \in up /\ draws < MaxIds
       /\ last' = [last EXCEPT ![w] = id[1]]
-      /\ held' = [held EXCEPT ![w] = @ \cup {id}]
+      /\ owned' = [owned EXCEPT ![w] = @ \cup {id}]
       /\ made' = made \cup {id}
-      /\ count' = count + 1
-      /\ sorted' = (sorted /\ id[1] > seen[w])
-      /\ seen' = [seen EXCEPT ![w] = Max2(@, id[1])]
+      /\ draws' = draws + 1
+      /\ sorted' = (sorted /\ id[1] > met[w])
+      /\ met' = [met EXCEPT ![w] = Max2(@, id[1])]
       /\ UNCHANGED <<clock, up, free>>
 
 \* A task ends, or a host crash takes it: its id is in no file any more.
-Forget(id) ==
-  /\ id \in free \cup UNION {held[w] : w \in Workers}
+RemoveId(id) ==
+  /\ id \in free \cup UNION {owned[w] : w \in Workers}
   /\ free' = free \ {id}
-  /\ held' = [w \in Workers |-> held[w] \ {id}]
-  /\ UNCHANGED <<clock, last, up, seen, made, count, sorted>>
+  /\ owned' = [w \in Workers |-> owned[w] \ {id}]
+  /\ UNCHANGED <<clock, last, up, met, made, draws, sorted>>
 
 Next ==
   \/ \E c \in 0..MaxClock : SetClock(c)
   \/ \E w \in Workers : StartWorker(w) \/ StopWorker(w) \/ MakeId(w)
   \/ \E w, child \in Workers : ForkWorker(w, child)
-  \/ \E s \in 1..(MaxClock + MaxIds), d \in 0..MaxIds : Forget(<<s, d>>)
+  \/ \E s \in 1..(MaxClock + MaxIds), d \in 0..MaxIds : RemoveId(<<s, d>>)
 
 Spec == Init /\ [][Next]_vars
 
 \* No id is ever made twice: not by two workers, a restart, a fork, or a clock that went backward.
-NeverTwice == Cardinality(made) = count
+NeverTwice == Cardinality(made) = draws
 
 \* Ids grow: what a worker makes is above all that it has met.
 Grows == sorted
@@ -120,22 +121,22 @@ Grows == sorted
 \* A worker that runs is ahead of all that is in its file; one that does not has nothing.
 AheadOfFile ==
   \A w \in Workers :
-    IF w \in up THEN \A id \in held[w] : id[1] <= last[w] /\ id[1] <= seen[w]
-    ELSE held[w] = {} /\ last[w] = 0 /\ seen[w] = 0
+    IF w \in up THEN \A id \in owned[w] : id[1] <= last[w] /\ id[1] <= met[w]
+    ELSE owned[w] = {} /\ last[w] = 0 /\ met[w] = 0
 
 \* What must happen: anybody can start and make an id, whatever the clock says.
 AnybodyCanMakeIds ==
-  \A w \in Workers : IF w \in up THEN count < MaxIds => ENABLED MakeId(w)
+  \A w \in Workers : IF w \in up THEN draws < MaxIds => ENABLED MakeId(w)
                      ELSE ENABLED (StartWorker(w) /\ up' = up \cup {w})
 
 \* A new id is in its maker's file, and as young as the clock says.  A start takes every file
 \* without an owner, an end leaves its own, and nobody else's ids go away but one by one.
 FilesKeepIds ==
-  [][/\ count' > count => \E w \in up : \E id \in held'[w] \ held[w] : id[1] >= clock
-     /\ \A w \in up' \ up : \/ held'[w] = free /\ free' = {}
-                            \/ held'[w] = {} /\ free' = free
-     /\ \A w \in up \ up' : free' = free \cup held[w]
-     /\ \A w \in up \cap up' : Cardinality(held[w] \ held'[w]) <= 1]_vars
+  [][/\ draws' > draws => \E w \in up : \E id \in owned'[w] \ owned[w] : id[1] >= clock
+     /\ \A w \in up' \ up : \/ owned'[w] = free /\ free' = {}
+                            \/ owned'[w] = {} /\ free' = free
+     /\ \A w \in up \ up' : free' = free \cup owned[w]
+     /\ \A w \in up \cap up' : Cardinality(owned[w] \ owned'[w]) <= 1]_vars
 
 THEOREM Spec => [](TypeOK /\ NeverTwice /\ Grows)
 THEOREM Spec => [](AheadOfFile /\ AnybodyCanMakeIds) /\ FilesKeepIds

@@ -23,7 +23,7 @@ WalIsKept == Abstract!Spec
 StepsAreKept == [][Abstract!Next]_<<word, at, disk, twin>>
 ProgressIsKept ==
   [][\A w \in Workers : /\ StartEnds(w) => Abstract!Recovered'
-                        /\ Workers = {w} /\ Closes(w) => Abstract!Durable']_<<vars, at, disk>>
+                        /\ Workers = {w} /\ Closes(w) => Abstract!AllSynced']_<<vars, at, disk>>
 PromiseIsKept == Abstract!TypeOK /\ Abstract!Promise
 
 THEOREM RefSpec => []PromiseIsKept /\ WalIsKept /\ ProgressIsKept

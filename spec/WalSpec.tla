@@ -115,7 +115,7 @@ HostCrash ==
   /\ twin \subseteq twin'
 
 \* Steps inside an operation: nothing to see, but open tasks may change.
-Inside == (\A t \in Tasks : word[t] = "open" \/ Still(t)) /\ UNCHANGED <<word, twin>>
+Internal == (\A t \in Tasks : word[t] = "open" \/ Still(t)) /\ UNCHANGED <<word, twin>>
 
 Next ==
   \/ \E w \in Workers : Take(w) \/ Leave(w)
@@ -123,7 +123,7 @@ Next ==
   \/ \E t \in Tasks : Try(t)
   \/ \E w \in Workers, added, removed \in SUBSET Tasks : Sync(w, added, removed)
   \/ HostCrash
-  \/ Inside
+  \/ Internal
 
 Spec == Init /\ [][Next]_vars
 
@@ -139,7 +139,7 @@ TypedSpec == Init /\ [][Values /\ Next]_vars
 (* was acknowledged.  WalRefines says when that is.                        *)
 (***************************************************************************)
 Recovered == \A t \in Tasks : Nobody \notin at[t]
-Durable == \A t \in Tasks : word[t] # "acked"
+AllSynced == \A t \in Tasks : word[t] # "acked"
 
 \* Only a removal takes a promise back, and nothing is promised of a task before it is added.
 PromisesStay ==

@@ -78,12 +78,12 @@ def _renamed(state: CrashState, ended: bool) -> str:
 
 
 _BACK = """
-PlanBack == <<{Add("b")}, {Remove("a")}, {Remove("b")}>>
+PlanBack == <<{Adds("b")}, {Removes("a")}, {Removes("b")}>>
 \\* One call after another, the first and the last by w1.
 TakeTurns ==
   \\A w \\in Workers :
     pc[w]["f1"] = "idle" /\\ pc'[w]["f1"] # "idle" =>
-      /\\ \\A v \\in Workers \\ {w} : pc[v]["f1"] \\in Rest
+      /\\ \\A v \\in Workers \\ {w} : pc[v]["f1"] \\in Resting
       /\\ (left.calls = 2) = (w = "w2")
 """
 

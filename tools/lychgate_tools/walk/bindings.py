@@ -50,6 +50,7 @@ _WITHOUT_ENGINE = {
     "BackendSpec": "a guarantee without steps of its own: Queue and Store refine it",
     "Journal": "a design that was not taken: no engine is built so",
     "AtomicReplace": "an example for other people's specifications",
+    "FileSystemExamples": "examples of what we assume of a disk",
 }
 
 

@@ -76,7 +76,7 @@ class DeliveryModel(EngineBinding):
         return mapping(self.value(state, "me")["st"])
 
     def may_change(self, state: int) -> list[tuple[int, str]]:
-        """`Allowed` of the spec: which number may go over into which state."""
+        """`CallerMayChange` of the spec: which number may go over into which state."""
         me, found = self.value(state, "me"), list[tuple[int, str]]()
         for s, now in self.standing(state).items():
             if s == me["high"] + 1:

@@ -73,7 +73,7 @@ class IdsWorld:
         self._files = 0
         self._workers: dict[Any, _IdsProcess] = {}
         for w in sorted(self._value(state, "up"), key=str):
-            self._put(self._value(state, "held")[w])
+            self._put(self._value(state, "owned")[w])
             worker = self._start(w)
             worker.ids._last = self._value(state, "last")[w]
         self._put(self._value(state, "free"))
@@ -103,7 +103,7 @@ class IdsWorld:
     def step(self, source: int, action: str, target: int) -> None:
         if action == "SetClock":
             self._machine.clock = self._value(target, "clock") * _TICK_S
-        elif action == "Forget":
+        elif action == "RemoveId":
             self._forget(self._all_ids(source) - self._all_ids(target))
         elif action == "MakeId":
             (made,) = self._value(target, "made") - self._value(source, "made")
@@ -133,7 +133,7 @@ class IdsWorld:
 
     def _all_ids(self, state: int) -> frozenset[Id]:
         found: frozenset[Id] = self._value(state, "free")
-        return found.union(*self._value(state, "held").values())
+        return found.union(*self._value(state, "owned").values())
 
     def _forget(self, gone: frozenset[Id]) -> None:
         (text,) = [text for text, known in self._known.items() if known in gone]
@@ -153,7 +153,7 @@ class IdsWorld:
         for w, worker in self._workers.items():
             model[f"last of {w}"] = self._value(state, "last")[w]
             engine[f"last of {w}"] = worker.ids._last
-            model[f"ids of {w}"] = self._value(state, "held")[w]
+            model[f"ids of {w}"] = self._value(state, "owned")[w]
             engine[f"ids of {w}"] = self._model_ids(worker.held())
             owned |= worker.held()
         model["free"] = self._value(state, "free")

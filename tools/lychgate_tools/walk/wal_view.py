@@ -69,7 +69,7 @@ class WalModel(EngineBinding):
         return fs["ino"][inode - 1]["mem"] if inode else None
 
     def batch(self, state: int, w: str) -> tuple[str, ...]:
-        """What CopyWal is to write: `Batch` of the spec, its last cell after a short write."""
+        """What CopyWal is to write: `ToCopy` of the spec, its last cell after a short write."""
         me, pc = self.value(state, "me")[w], self.value(state, "pc")[w]
         source = self.mem_of(state, w, "cur" if pc == "merge.CopyWal" else "own")
         assert source is not None
@@ -86,7 +86,7 @@ class WalModel(EngineBinding):
         return len(self._looked) > before
 
     def may_add(self, state: int, w: str, task: str) -> bool:
-        """`MayWrite` of the spec: callers use an id once, and again as often as the model says."""
+        """`CallerMayWrite` of the spec: an id is used once, then as often as the model says."""
         word = self.value(state, "word")[task]
         again = self.value(state, "left")["again"] > 0
         if self.producers and w not in self.producers:

@@ -43,7 +43,7 @@ _ORDER = (
     ("Look up", (
         "guarantees", "commands", "formats", "protocol", "steps", "glossary", "CHANGELOG",
     )),
-    ("Understand", ("spec-tour", "file-system-spec", "testing", "decisions")),
+    ("Understand", ("spec-tour", "spec-names", "file-system-spec", "testing", "decisions")),
     ("Evidence", ("crash-results", "results", "litmus", "performance", "diagrams")),
 )  # fmt: skip
 """Groups of the navigation; a page that is not named comes in a group of its own."""

@@ -1,0 +1,88 @@
+"""What a reader of the specification relies on: a name has one meaning in all modules, and no step
+of a store depends on what the observer remembers."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from lychgate_tools.check.spec_dir import Spec
+from lychgate_tools.check.spec_text import read_module, without_comments
+from lychgate_tools.tlc import sany, toolchain
+
+ROOT = Path(__file__).resolve().parents[2]
+MODULES = Spec(ROOT / "spec").modules()
+USUAL = {"Init", "Next", "Spec", "FairSpec", "Fairness", "TypeOK", "vars"}  # in all of TLA+
+DECLARED = re.compile(r"(?m)^(?:CONSTANT|VARIABLE)S?\s+(\w+(?:\s*,\s*\w+)*)")
+
+
+def shared_names() -> dict[str, set[str]]:
+    """Each name that several modules define or declare, with these modules."""
+    homes = defaultdict(set)
+    for module, source in MODULES.items():
+        declared = re.findall(r"\w+", " ".join(DECLARED.findall(without_comments(source))))
+        for name in {*declared, *read_module(source).definitions} - USUAL:
+            homes[name].add(module)
+    return {name: modules for name, modules in homes.items() if len(modules) > 1}
+
+
+def test_a_shared_name_has_one_written_meaning() -> None:
+    """A new use of a name fails here, until somebody has compared it with the meaning."""
+    page = (ROOT / "docs" / "spec-names.md").read_text(encoding="utf-8")
+    listed = [
+        (name, set(modules.split(", ")))
+        for names, modules in re.findall(r"(?m)^\| (`.*?) \| .+ \| (.+) \|$", page)
+        for name in re.findall(r"\w+", names)
+    ]
+    assert len(listed) == len(dict(listed)), "a name has two rows"
+    assert dict(listed) == shared_names(), "choose another name, or update docs/spec-names.md"
+
+
+def _readers_of_history(root: str, steps: str) -> set[str]:
+    """The definitions that read a variable of `History`, other than to update one."""
+    parsed = sany.parse(toolchain.find(), MODULES, root)
+    history = parsed.named("History")
+    assert history is not None
+    observed = {node.name for node in history.body.operands}
+
+    def readers(node: sany.Expr, home: str, seen: set[str]) -> Iterator[str]:
+        target = [it.name for left in node.operands[:1] if node.name == "=" for it in left.walk()]
+        if node.name == "UNCHANGED" or target in (["'", name] for name in observed):
+            return
+        if node.uid in parsed.definitions:
+            if node.uid not in seen:
+                seen.add(node.uid)
+                yield from readers(parsed.definitions[node.uid].body, node.name, seen)
+        elif node.uid and node.name in observed:
+            yield home
+        for operand in node.operands:
+            yield from readers(operand, home, seen)
+
+    start = parsed.named(steps)
+    assert start is not None
+    return set(readers(start.body, steps, set()))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("root", "steps", "outsiders"),
+    [
+        ("DeadTasks", "DeadNext", set()),
+        ("Delivery", "Next", {"Foreign"}),
+        ("DeliverySpec", "Next", set()),
+        ("Handover", "Next", set()),
+        ("Journal", "JNext", set()),
+        ("Queue", "Next", set()),
+        ("Sql", "Next", {"CallerMayUse"}),
+        ("Store", "Next", set()),
+        ("Wal", "Next", {"CallerMayWrite", "CallerNeedsFile", "CallerReuses"}),
+        ("WalIds", "Next", set()),
+    ],
+)
+def test_no_store_reads_the_observer(root: str, steps: str, outsiders: set[str]) -> None:
+    """The engine has no such memory. Callers know what they did and what they were told."""
+    assert _readers_of_history(root, steps) == outsiders
