@@ -119,7 +119,7 @@ BUDGET = {
     "lychgate_tools/project/site": 650,  # lessons, and what file systems guarantee
     "lychgate_tools/project/soak": 450,
     "lychgate_tools/simulator": 4_250,  # the simulated machine came from the suite
-    "lychgate_tools/tlc": 1_610,
+    "lychgate_tools/tlc": 1_630,  # Java processes wait for their next model
     "lychgate_tools/trace": 2_600,
     "lychgate_tools/walk": 4_900,  # group commit
 }

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 import stat
 from dataclasses import replace
 from pathlib import Path
@@ -115,7 +116,7 @@ def test_tlc_answers_the_same_with_any(tmp_path: Path) -> None:
     tools = toolchain.find()
     (tmp_path / "none.jsa").write_bytes(b"no archive")
     config = "SPECIFICATION BadSpec\nINVARIANT Mutex\nCONSTANTS Workers = {a, b} Max = 1\n"
-    task = TlcTask({"Tiny": tiny.MODULE}, "Tiny", config, coverage=False)
+    task = TlcTask({"Tiny": tiny.MODULE}, "Tiny", config)
     wrong = Toolchain(tools.jar, tools.java, tmp_path / "none.jsa")
     with Runner(tools) as good, Runner(wrong) as bad:
         runs = [runner.run(task) for runner in (good, bad)]
@@ -130,12 +131,12 @@ def test_tlc_answers_the_same_with_any(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_a_series_answers_like_separate_processes() -> None:
     """Verdicts, traces and counts, whatever ran before: a violation, a spec that does not parse, a
-    liveness model, another root module, a model that ran out of time."""
+    liveness model, other variables, names in another order, a model that ran out of time."""
     constants = "CONSTANTS Workers = {a, b} Max = 2\n"
     other = tiny.MODULE.replace("MODULE Tiny", "MODULE Other").replace("held", "among")
     modules = {"Tiny": tiny.MODULE, "Other": other}
     config = f"SPECIFICATION Spec\nINVARIANT Mutex\n{constants}"
-    good = TlcTask(modules, "Tiny", config, coverage=False)
+    good = TlcTask(modules, "Tiny", config)
     barged = replace(good, config=good.config.replace("Spec", "BadSpec", 1))
     lazy = f"SPECIFICATION LazySpec\nPROPERTY Ends\n{constants}"
     tasks = [
@@ -143,25 +144,37 @@ def test_a_series_answers_like_separate_processes() -> None:
         barged,
         replace(good, modules={"Tiny": "---- MODULE Tiny ----"}),
         replace(good, config=lazy, liveness=True),
+        replace(good, config=lazy, liveness=True),
         replace(barged, root="Other"),
-        replace(good, coverage=True),
+        replace(barged, config=barged.config.replace("{a, b}", "{b, a}")),
+        replace(good, modules={"User": "---- MODULE User ----\nEXTENDS Tiny\n===="}, root="User"),
         replace(good, timeout_s=0.0),
         barged,
     ]
-    with Runner(toolchain.find()) as runner:
-        series = [run.verdict for run in runner.run_series(tasks)]
-        alone = [runner.run(task).verdict for task in tasks]
+    tools = toolchain.find()
+    with Runner(tools) as shared, Runner(replace(tools, pinned=False)) as separate:
+        series = [shared.run(task).verdict for task in tasks]
+        alone = [separate.run(task).verdict for task in tasks]
     assert [verdict.said for verdict in series] == [
-        "ok", "violates Mutex", "error parse", "violates Ends", "violates Mutex", "ok",
-        "error timeout", "violates Mutex",
+        "ok", "violates Mutex", "error parse", "violates Ends", "violates Ends", "violates Mutex",
+        "violates Mutex", "error parse", "error timeout", "violates Mutex",
     ]  # fmt: skip
     assert series == alone
 
 
-@pytest.mark.parametrize("name", ["Series", "LychgateSwitch"])
+def test_steps_are_counted_as_by_tlc() -> None:
+    config = "SPECIFICATION Spec\nCONSTANTS Workers = {a, b} Max = 2\n"
+    with Runner(toolchain.find()) as runner:
+        run = runner.run(TlcTask({"Tiny": tiny.MODULE}, "Tiny", config, extra=("-coverage", "1")))
+    table = "\n".join(message.text for message in run.output.messages if message.code == 2772)
+    theirs = {("Tiny", name): int(steps) for name, steps in re.findall(r"<(\w+) .*:(\d+)", table)}
+    assert theirs and dict(run.verdict.coverage) == theirs
+
+
+@pytest.mark.parametrize("name", ["Series", "LychgateSwitch", "cache/tlc2/tool/impl/FastTool"])
 def test_each_class_is_made_from_its_source(name: str) -> None:
-    source = Path(archive.__file__).with_name(f"{name}.java").read_text(encoding="utf-8")
+    source = Path(archive.__file__).parent.joinpath(f"{name}.java").read_text(encoding="utf-8")
     rest = "".join(line for line in source.splitlines(True) if "String SOURCE" not in line)
     digest = hashlib.sha256(rest.encode()).hexdigest()[:32]
     assert f'SOURCE = "{digest}"' in source, f"compile {name}.java again and write this digest"
-    assert digest.encode() in Path(archive.__file__).with_name(f"{name}.class").read_bytes()
+    assert digest.encode() in Path(archive.__file__).parent.joinpath(f"{name}.class").read_bytes()

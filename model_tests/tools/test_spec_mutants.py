@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import tomllib
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -14,7 +15,7 @@ from lychgate_tools.check.mutants import Mutation, replaced
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.cli import main
 from lychgate_tools.main_job import MANY_MUTANTS
-from lychgate_tools.tlc import sany, toolchain
+from lychgate_tools.tlc import cfg, sany, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.sany import Parsed, TextSpan
 from lychgate_tools.ui import ExitCode, UserError
@@ -271,8 +272,8 @@ def test_switches_agree_with_plain_tlc() -> None:
             runner, TlcTask(modules, "Save", config), dict.fromkeys(found, 100)
         )
         outcomes = {mutant: outcome for mutant, outcome, _ in said}
-        tasks = (TlcTask(it.applied(modules), "Save", config, coverage=False) for it in found)
-        verdicts = [run.verdict for run in runner.run_series(tasks)]
+        tasks = (TlcTask(it.applied(modules), "Save", config) for it in found)
+        verdicts = [runner.run(task).verdict for task in tasks]
     for mutant, verdict in zip(found, verdicts, strict=True):
         assert verdict.kind != "parse", mutant.name
         assert (outcomes[mutant] == "noticed") == (verdict.outcome != "ok"), mutant.name
@@ -284,6 +285,35 @@ def test_switches_agree_with_plain_tlc() -> None:
         ("some", "Sync", "same"),
         ("bound", "Sync", "same"),
     } <= {(mutant.operator, mutant.definition, outcomes[mutant]) for mutant in found}
+
+
+@pytest.mark.slow
+def test_the_cache_hides_no_violation() -> None:
+    """Mutants of the lock: the same verdict, counter-example and counts as without the cache."""
+    modules, tools = locate().modules(), toolchain.find()
+    text = locate().config("models/LockFibers.cfg")
+    config = cfg.parse(text)
+    parsed = sany.parse(tools, modules, "MCLock")
+    tasks = [
+        TlcTask(it.applied(modules), "MCLock", text, lenient=True)
+        for it in mutants.mutants(parsed, modules, (config.behaviour,), config.checked)
+        if it.operator in ("frozen", "condition")
+        and it.definition in ("Attempt", "Sleep", "Unlock", "LockTry", "FailLock", "Restart")
+    ]
+    with Runner(tools) as runner:
+        plain = [runner.run(task).verdict for task in tasks]
+        assert [runner.run(replace(task, cached=True)).verdict for task in tasks] == plain
+    violated = {verdict.violated for verdict in plain}
+    assert violated & set(config.invariants) and violated & set(config.properties)
+
+
+def test_steps_of_a_table_are_swapped() -> None:
+    rows = 'CASE s = "a" -> [ok |-> "{}"] [] s = "b" -> [ok |-> "{}"] [] s = "c" -> [ok |-> "{}"]'
+    text = f"---- MODULE T ----\nVARIABLE pc\nP(s) == {rows}\nNext == pc' = P(pc).ok\n===="
+    modules = {"T": text.format("b", "c", "end")}
+    found = mutants.mutants(sany.parse(toolchain.find(), modules, "T"), modules, ("Next",), ())
+    [swapped] = [it.applied(modules)["T"] for it in found if it.operator == "swaps"]
+    assert swapped.replace(" ", "") == text.format("c", "end", "b").replace(" ", "")
 
 
 ABSTRACT = """---- MODULE Abstract ----
@@ -326,7 +356,7 @@ def test_a_module_that_refines_notices_a_step_that_it_needs(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("module", [it for it in USUAL if it not in MANY_MUTANTS])
+@pytest.mark.parametrize("module", sorted(USUAL.keys() - {*MANY_MUTANTS, "FileSystemExamples"}))
 def test_every_survivor_of_our_models_is_explained(
     module: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -334,6 +364,15 @@ def test_every_survivor_of_our_models_is_explained(
     code = main(["mutate", str(SPEC / f"{module}.tla"), "--jobs", "1", "--budget", "9m"])
     out = capsys.readouterr().out
     assert code == ExitCode.OK and "no unexplained survivor is left" in out, out
+
+
+@pytest.mark.slow
+def test_the_examples_pin_the_file_system_down(capsys: pytest.CaptureFixture[str]) -> None:
+    """A mutant that changes no example counts as equivalent. Here it needs a reason as well."""
+    main(["mutate", str(SPEC / "FileSystemExamples.tla"), "--jobs", "1", "--json"])
+    found = json.loads(capsys.readouterr().out)["mutants"]
+    assert {one["place"].split(":")[0] for one in found} == {"FileSystem", "Lines"}
+    assert not [one["mutant"] for one in found if not one["noticed_by"] and not one["reason"]]
 
 
 def test_mutate_needs_a_spec_that_holds(

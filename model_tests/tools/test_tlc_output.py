@@ -165,11 +165,10 @@ def test_nested_and_cut_off_messages() -> None:
     assert (got.kind, got.detail) == ("config", "at line 3")
 
 
-def test_coverage_takes_the_last_table() -> None:
-    early = said(2772, "<LockTry line 7, col 1 to line 7, col 10 of module Lock>: 1:2")
-    late = said(2772, "<LockTry line 7, col 1 to line 7, col 10 of module Lock>: 6:8")
-    (line,) = verdict(early + late + COMPLETED + STATS).coverage
-    assert (line.module, line.action, line.distinct, line.generated) == ("Lock", "LockTry", 6, 8)
+def test_coverage_adds_up_the_parts_of_an_action() -> None:
+    counts = "@!@!@ACTION Lock Try 2\n@!@!@ACTION Lock Try 6\n@!@!@ACTION Lock Kill 0\n"
+    found = verdict(COMPLETED + STATS + counts).coverage
+    assert dict(found) == {("Lock", "Try"): 8, ("Lock", "Kill"): 0}
 
 
 def test_progress_is_reported_while_it_runs() -> None:

@@ -84,7 +84,6 @@ def _task(modules: Mapping[str, str], root: str, config: str, extra: tuple[str, 
         root=root,
         config=config,
         deadlock=False,
-        coverage=False,
         memory="2g",
         extra=extra,
     )

@@ -73,13 +73,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--all", action="store_true", help="with --mutants: the whole matrix, not one killer each"
     )
+    parser.add_argument(
+        "--plain", action="store_true", help="let TLC repeat evaluations whose result is known"
+    )
     parser.add_argument("--spec", metavar="DIR", help="the directory with manifest.toml")
     parser.add_argument("--reports", metavar="DIR", help="where to write the report")
     parser.add_argument(
         "--jobs",
         type=positive,
         metavar="N",
-        help="models at once (default: one more than processors, at most 4; large ones: 1)",
+        help="models at once (default: 2 quick ones if there are more than 2 processors, else 1)",
     )
     parser.add_argument(
         "--memory", type=memory, metavar="SIZE", help="Java heap of each model, e.g. 2g"
@@ -98,9 +101,9 @@ def run(args: argparse.Namespace) -> int:
     names = [args.trace] if args.trace else args.models
     chosen = manifest.chosen(names, args.time_class)
     left_out = []
-    if args.cpu_max:  # to be quick, so do without the count of how often each action is taken
+    if args.cpu_max:
         left_out = [model.name for model in chosen if model.usual_s > args.cpu_max]
-        chosen = [replace(it, coverage=False) for it in chosen if it.name not in left_out]
+        chosen = [model for model in chosen if model.name not in left_out]
     if args.list:
         return _list(manifest, args.json)
     if not chosen:
@@ -137,20 +140,16 @@ def run(args: argparse.Namespace) -> int:
     return code
 
 
-def limits_for(
-    time_class: str, jobs: int | None, memory: str | None, timeout_s: float | None
-) -> TlcLimits:
-    """The limits that were asked for, else those of the class."""
-    return TlcLimits(
-        jobs or default_jobs(time_class),
-        memory or ("1g" if time_class == "quick" else "2g"),
-        timeout_s or _TIMEOUT_S[time_class],
-    )
-
-
 def _limits(args: argparse.Namespace, chosen: list[TlcModel]) -> TlcLimits:
+    """The limits that were asked for, else those of the class. Each Java process compiles TLC
+    again, so there are few of them."""
     largest = max((model.time_class for model in chosen), key=manifests.CLASSES.index)
-    return limits_for(largest, args.jobs, args.memory, args.timeout)
+    return TlcLimits(
+        args.jobs or max(1, default_jobs(largest) // 2),
+        args.memory or ("1g" if largest == "quick" else "2g"),
+        args.timeout or _TIMEOUT_S[largest],
+        cached=not args.plain,
+    )
 
 
 # --- results ----------------------------------------------------------------------------------
@@ -173,8 +172,8 @@ def _report(results: list[ModelResult], dead: list[tuple[str, str]], code: int) 
         "exit_code": int(code),
         "models": [_result_json(result) for result in results],
         "actions": [
-            {"module": line.module, "action": line.action, "generated": line.generated}
-            for line in merged_coverage(results)
+            {"module": module, "action": action, "generated": steps}
+            for (module, action), steps in merged_coverage(results).items()
         ],
         "dead_actions": [{"module": module, "action": action} for module, action in dead],
     }

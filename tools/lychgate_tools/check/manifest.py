@@ -9,8 +9,7 @@
     class = "quick"                # quick, full, nightly
     liveness = true                # a temporal property is checked; default false
     deadlock = false               # a deadlock is no error; default true
-    coverage = false               # TLC need not count how often each action is taken, which may
-                                   # double its time; default true, and for quick models only
+    coverage = false               # its actions do not count in the search for dead ones
     distinct = 162                 # measured: distinct states, depth of the graph,
     depth = 19                     # states of the counter-example
     trace_length = 7

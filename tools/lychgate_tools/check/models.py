@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import os
+import re
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
-from dataclasses import dataclass
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
+from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from lychgate_tools.check.manifest import MEASURED, TlcModel
 from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.check.spec_text import Source
 from lychgate_tools.tlc import cfg
-from lychgate_tools.tlc.output import Coverage, TlcVerdict
+from lychgate_tools.tlc.output import TlcVerdict
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.ui import ExitCode, Progress, UserError
 
@@ -28,6 +30,7 @@ class TlcLimits:
     jobs: int
     memory: str
     timeout_s: float | None
+    cached: bool = False  # whether TLC may leave out evaluations that it has made before
 
 
 @dataclass(frozen=True)
@@ -50,6 +53,8 @@ class ModelResult:
 
 
 _SMALL_MAX = 50_000
+_SHORT_MAX_S = 20.0  # of work for one process; above it the optimising compiler pays
+_SIDE_EFFECT = re.compile(r"\b(TLCGet|TLCSet|JavaTime|PrintT?|RandomElement|Randomization)\b")
 _ERROR_CODES = {
     "memory": ExitCode.FAULT,
     "killed": ExitCode.FAULT,
@@ -77,7 +82,6 @@ def task_of(spec: Spec, modules: dict[str, str], model: TlcModel, limits: TlcLim
         config=config,
         liveness=model.liveness,
         deadlock=model.deadlock,
-        coverage=model.time_class == "quick" and model.positive and model.coverage,
         small=model.time_class == "quick" and (model.distinct or 0) < _SMALL_MAX,
         memory=limits.memory,
         timeout_s=limits.timeout_s,
@@ -96,41 +100,20 @@ def run_models(
     source = Source(modules)
     tasks = {model.name: task_of(spec, modules, model, limits) for model in models}
     states = _StateCount(models, progress)
+    long = sum(model.usual_s for model in models) > _SHORT_MAX_S * limits.jobs
+    cached = limits.cached and not any(map(_SIDE_EFFECT.search, modules.values()))
 
-    def series(group: Sequence[TlcModel]) -> list[ModelResult]:
-        """Run models of one root module, one after another."""
-        running = list(group[:1])
+    def one(model: TlcModel) -> ModelResult:
+        task = tasks[model.name]
+        task = replace(task, small=task.small and not long, cached=cached)
+        run = runner.run(task, lambda found: states.partly(model, found))
+        states.done(model, run.verdict.distinct)
+        verdict = _named(run.verdict, source, model.module, cfg.parse(task.config).properties)
+        return ModelResult(model, verdict, run.seconds, tuple(compare(model, verdict)), run.cpu_s)
 
-        def begun() -> Iterator[TlcTask]:
-            for model in group:
-                running[0] = model
-                yield tasks[model.name]
-
-        results: list[ModelResult] = []
-        for run in runner.run_series(begun(), lambda found: states.partly(running[0], found)):
-            [model] = running
-            states.done(model, run.verdict.distinct)
-            checked = cfg.parse(tasks[model.name].config).properties
-            verdict = _named(run.verdict, source, model.module, checked)
-            problems = tuple(compare(model, verdict))
-            results.append(ModelResult(model, verdict, run.seconds, problems, run.cpu_s))
-        return results
-
-    groups = in_parallel(series, _groups(models), limits.jobs, runner, states.show)
-    found = {result.model.name: result for group in groups for result in group}
-    return [found[model.name] for model in models]
-
-
-def _groups(models: Sequence[TlcModel]) -> list[list[TlcModel]]:
-    """What one Java process runs after another, the longest first. A liveness model has its own."""
-    groups: dict[tuple[str, ...], list[TlcModel]] = {}
-    for model in models:
-        own = (model.name,) if model.liveness else ()
-        groups.setdefault((model.module, str(model.coverage), *own), []).append(model)
-    return sorted(
-        groups.values(),
-        key=lambda group: -sum(model.usual_s for model in group),
-    )
+    longest_first = sorted(models, key=lambda model: -model.usual_s)
+    results = in_parallel(one, longest_first, limits.jobs, runner, states.show)
+    return sorted(results, key=lambda result: models.index(result.model))
 
 
 def in_parallel(
@@ -146,7 +129,7 @@ def in_parallel(
         futures: list[Future[Answer]] = [pool.submit(call, item) for item in items]
         waiting = set(futures)
         while waiting:
-            done, waiting = wait(waiting, timeout=0.2, return_when=FIRST_COMPLETED)
+            done, waiting = wait(waiting, timeout=0.5, return_when=FIRST_EXCEPTION)
             for future in done:
                 future.result()
             tick()
@@ -199,30 +182,18 @@ def measurements(model: TlcModel, verdict: TlcVerdict) -> dict[str, int]:
 
 
 def dead_actions(results: Iterable[ModelResult]) -> list[tuple[str, str]]:
-    """Module and action of every action that some quick model has and none ever takes. Models that
-    must fail do not count: a step that only a rejected design takes would go unnoticed."""
-    taken: dict[tuple[str, str], int] = {}
-    for result in results:
-        for line in result.verdict.coverage:
-            key = (line.module, line.action)
-            taken[key] = taken.get(key, 0) + line.generated
-    return sorted(key for key, count in taken.items() if count == 0)
+    """Module and action of every action that some model has and none ever takes."""
+    return [key for key, steps in merged_coverage(results).items() if steps == 0]
 
 
-def merged_coverage(results: Iterable[ModelResult]) -> list[Coverage]:
-    """Per action, over all models."""
-    found: dict[tuple[str, str], Coverage] = {}
+def merged_coverage(results: Iterable[ModelResult]) -> dict[tuple[str, str], int]:
+    """The steps of each action, over all models. Models that must fail do not count: a step that
+    only a rejected design takes would go unnoticed."""
+    taken: Counter[tuple[str, str]] = Counter()
     for result in results:
-        for line in result.verdict.coverage:
-            key = (line.module, line.action)
-            before = found.get(key, Coverage(line.module, line.action, 0, 0))
-            found[key] = Coverage(
-                line.module,
-                line.action,
-                before.distinct + line.distinct,
-                before.generated + line.generated,
-            )
-    return [found[key] for key in sorted(found)]
+        if result.model.positive and result.model.coverage:
+            taken.update(result.verdict.coverage)
+    return dict(sorted(taken.items()))
 
 
 class _StateCount:

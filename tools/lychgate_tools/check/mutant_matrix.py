@@ -281,7 +281,6 @@ class _Campaign:
             config=text,
             liveness=self.task.liveness and temporal,
             deadlock=False,
-            coverage=False,
             small=self.task.small,
             memory=self.limits.memory,
             timeout_s=self.limits.timeout_s or (self.patience_s if mutant else None),

@@ -70,7 +70,7 @@ class Pass:
     root: str
     config: cfg.Config
     names: tuple[str, ...]  # the properties
-    live: bool  # whether they are liveness properties, which need a process for each run
+    live: bool  # whether they are liveness properties, which need a run for each mutant
     deadlock: bool
     limits: TlcLimits
 
@@ -82,7 +82,6 @@ class Pass:
             config=self.config.without("SYMMETRY", "VIEW").checking(frozenset(self.names)),
             liveness=self.live,
             deadlock=self.deadlock,
-            coverage=False,
             memory=self.limits.memory,
             timeout_s=timeout_s,
             lenient=True,

@@ -17,8 +17,7 @@ from typing import Any
 
 from lychgate_conformance.crash.state import CrashState
 from lychgate_tools.check import manifest as manifests
-from lychgate_tools.check.command import limits_for
-from lychgate_tools.check.models import task_of
+from lychgate_tools.check.models import TlcLimits, task_of
 from lychgate_tools.check.spec_dir import in_words, locate
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.page import from_litmus, from_simulator, from_tlc, lessons, output, real_files
@@ -190,15 +189,14 @@ def _from_tlc(source: lessons.FromModel) -> tuple[Builder, RealFiles]:
     spec = locate()
     (model,) = manifests.load(spec.manifest).chosen([source.name], "quick")
     modules = in_words(spec.modules())
-    task = task_of(spec, modules, model, limits_for("quick", 1, None, _TLC_LIMIT_S))
+    task = task_of(spec, modules, model, TlcLimits(1, "1g", _TLC_LIMIT_S))
     if source.extra:
         root, config = "Lesson", task.config
         for old, new in source.changes:
             assert old in config, f"{model.config} has no line {old}"
             config = config.replace(old, new) if old else f"{config}\n{new}\n"
         text = f"---- MODULE {root} ----\nEXTENDS {model.module}\n{source.extra}\n====\n"
-        task = replace(task, modules={**task.modules, root: text}, root=root, config=config,
-                       coverage=False)  # fmt: skip
+        task = replace(task, modules={**task.modules, root: text}, root=root, config=config)
     with Runner(toolchain.find()) as runner:
         verdict = runner.run(task, lambda _: None).verdict
     if not verdict.trace or verdict.outcome != "violates":

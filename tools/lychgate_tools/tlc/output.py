@@ -17,6 +17,7 @@ kind that the caller can act on: `parse`, `config`, `memory`, `killed`, `timeout
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
@@ -28,7 +29,7 @@ _STATS = re.compile(
     r"([\d,]+) states generated[^,]*(?:, | \([^)]*\), )([\d,]+) distinct states found"
     r"(?: \([^)]*\))?, ([\d,]+) states left on queue"
 )
-_COVERED = re.compile(r"<(\S+) line (\d+), .* of module (\S+?)>: (\d+):(\d+)")
+_TAKEN = re.compile(r"@!@!@ACTION (\S+) (\S+) (\d+)")  # printed by Series.java
 _STEP = re.compile(r"\d+: <?(Initial predicate|\S+)(?:.* of module (\S+?)>)?")
 
 _ERROR, _BUG = 1, 2  # severities of TLC's message codes
@@ -50,22 +51,13 @@ class TraceState:
     values: dict[str, Value]
 
 
-@dataclass(frozen=True)
-class Coverage:
-    """How often an action was taken: new states it found, steps it made."""
-
-    module: str
-    action: str
-    distinct: int
-    generated: int
-
-
 @dataclass
 class Output:
     """Everything that a run of TLC said, by message; fed line by line while it runs."""
 
     messages: list[Message] = field(default_factory=list)
     loose: list[str] = field(default_factory=list)  # lines outside of any message
+    taken: Counter[tuple[str, str]] = field(default_factory=Counter)  # module, action -> steps
     on_progress: Callable[[int], None] | None = None  # called with the distinct states so far
     _open: list[tuple[int, int, list[str]]] = field(default_factory=list)
 
@@ -90,6 +82,8 @@ class Output:
     def _keep(self, text: str) -> None:
         if self._open:
             self._open[-1][2].append(text)
+        elif count := _TAKEN.match(text):  # one line for each value of the action's arguments
+            self.taken[count[1], count[2]] += int(count[3])
         elif text.strip():
             self.loose.append(text)
 
@@ -119,7 +113,7 @@ class TlcVerdict:
     depth: int | None = None
     trace: tuple[TraceState, ...] = ()
     loop_to: int | None = None  # the state (from 1) to which a lasso returns; 0: it stutters
-    coverage: tuple[Coverage, ...] = ()
+    coverage: Counter[tuple[str, str]] = field(default_factory=Counter)  # module, action -> steps
 
     @property
     def said(self) -> str:
@@ -226,7 +220,7 @@ def _measure(output: Output) -> TlcVerdict:
         depth=int(level[1]) if level else None,
         trace=trace,
         loop_to=loop_to,
-        coverage=_coverage(output),
+        coverage=output.taken,
     )
 
 
@@ -251,19 +245,6 @@ def _trace(output: Output) -> tuple[tuple[TraceState, ...], int | None]:
             if body.strip():
                 states.append(TraceState("Initial predicate", "", parse_state(body)))
     return tuple(states), loop_to
-
-
-def _coverage(output: Output) -> tuple[Coverage, ...]:
-    """Per action, the last count: TLC prints the table again each time the interval passes."""
-    found: dict[tuple[str, str, int], Coverage] = {}
-    for message in output.messages:
-        if message.code != 2772:
-            continue
-        match = _COVERED.search(message.text)
-        if match is not None:
-            name, line, module = match[1], int(match[2]), match[3]
-            found[module, name, line] = Coverage(module, name, int(match[4]), int(match[5]))
-    return tuple(found.values())
 
 
 def _violated_name(kind: str, text: str, temporal: str) -> str:

@@ -12,10 +12,14 @@ Why each flag is there (every one was earned by a failure):
   * a private user.home: TLC sends statistics if a file in the user's home says so;
   * ExitOnOutOfMemoryError and the GC limits: TLC was seen to hang for ever on a full heap;
   * TieredStopAtLevel=1 for small models: below some 50,000 states the optimising compiler costs
-    more than it gives (measured: 2.8 s of processor time in place of 6.3 s at 6,000 states).
+    more than it gives (measured: 2.8 s of processor time in place of 6.3 s at 6,000 states);
+  * for the others, trap limits of 0: else Java compiles TLC's evaluator again whenever a model uses
+    a new operator. compiler.json leaves the parser to the quick compiler, and inlines no recursion.
+    With -Xbatch, TLC waits for compiled code and spends no processor time on slow code meanwhile;
+  * -fpmem: by default TLC sets aside a quarter of the heap for fingerprints in each run.
 
-Half of the time of a small model is Java starting and TLC's classes warming up. So one process runs
-many models (Series.java), one after another, as long as that is sound; see `run_series`.
+Most of the time of a small model is Java starting and compiling TLC's classes. So a process that
+has ended a run waits for the next one (Series.java), as long as that is sound; see `Runner.run`.
 
 The spec is copied flat into the private directory first. So a path with spaces, a read-only
 checkout and a spec mutant are all the same case.
@@ -32,7 +36,7 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
@@ -43,6 +47,16 @@ from lychgate_tools.tlc.output import Output, TlcVerdict, judge
 from lychgate_tools.tlc.toolchain import Toolchain, environment
 
 _END_OF_RUN = re.compile(r"@!@!@ENDRUN (\d+) @!@!@")
+_HERE = Path(__file__).parent
+_OPTIMISING = (
+    "-XX:+IgnoreUnrecognizedVMOptions",
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:+UseTransparentHugePages",
+    "-Xbatch",
+    "-XX:PerMethodTrapLimit=0",
+    "-XX:PerBytecodeTrapLimit=0",
+    f"-XX:CompilerDirectivesFile={_HERE / 'compiler.json'}",
+)
 
 
 @dataclass(frozen=True)
@@ -54,12 +68,12 @@ class TlcTask:
     config: str
     liveness: bool = False
     deadlock: bool = True  # whether a deadlock is an error
-    coverage: bool = True
-    small: bool = True  # fewer than some 50,000 states
+    small: bool = True  # fewer than some 50,000 states, with the other tasks of its process
     memory: str = "1g"
     timeout_s: float | None = None
     extra: tuple[str, ...] = ()  # further arguments of TLC, e.g. -dump
     lenient: bool = False  # whether it may turn out that there is no liveness to check
+    cached: bool = False  # whether repeated evaluations may be left out: FastTool.java in cache/
 
 
 @dataclass(frozen=True)
@@ -80,6 +94,7 @@ class Runner:
     def __init__(self, tools: Toolchain) -> None:
         self.tools = tools
         self._children: set[subprocess.Popen[str]] = set()
+        self._waiting: list[_Java] = []
         self._guard = threading.Lock()
         self._stopped = False
 
@@ -99,40 +114,42 @@ class Runner:
         with self._guard:
             self._stopped = True
             children = list(self._children)
+            waiting, self._waiting = self._waiting, []
         for child in children:
             _end(child)
+        for java in waiting:
+            self._close(java)
 
     def run(self, task: TlcTask, on_progress: Callable[[int], None] | None = None) -> TlcRun:
-        """Run one task to its end, its time-out or `stop`. `on_progress` gets distinct states."""
-        [run] = self.run_series([task], on_progress)
-        return run
+        """Run one task to its end, its time-out or `stop`. `on_progress` gets distinct states.
 
-    def run_series(
-        self, tasks: Iterable[TlcTask], on_progress: Callable[[int], None] | None = None
-    ) -> Iterator[TlcRun]:
-        """Run tasks one after another, in one Java process as long as that is sound.
-
-        A new process begins with another root module (TLC keeps the places of variables in static
-        fields, and gives wrong answers), with other options, before and after a liveness model (its
-        counter-example was lost), and after an error. The next task is taken when the last one has
-        been handed out, so a caller may choose it by the results so far.
+        The process stays for the next task, unless Series.java cannot reset it: after an error,
+        after further arguments, and with a TLC other than ours.
         """
-        java: _Java | None = None
-        ended = False
+        assert task.root in task.modules, f"no module {task.root}"
+        assert not (task.liveness and "-dfid" in task.extra), "-dfid leaves liveness out"
+        java = self._take(task) or self._open(task, ("Series", str(self.tools.pinned)))
+        stays = False
         try:
-            for task in tasks:
-                assert task.root in task.modules, f"no module {task.root}"
-                assert not (task.liveness and "-dfid" in task.extra), "-dfid leaves liveness out"
-                if java is not None and (ended or java.kind != _kind(task)):
-                    self._close(java)
-                    java = None
-                java = java or self._open(task)
-                run = self._run_in(java, task, on_progress)
-                ended = run.verdict.outcome == "error"
-                yield run
+            run = self._run_in(java, task, on_progress)
+            stays = self.tools.pinned and not task.extra and run.verdict.outcome != "error"
+            return run
         finally:
-            if java is not None:
+            with self._guard:
+                stays = stays and not self._stopped
+                if stays:
+                    self._waiting.append(java)
+            if not stays:
                 self._close(java)
+
+    def _take(self, task: TlcTask) -> _Java | None:
+        """A process that waits and suits the task. One that does not suit it makes room."""
+        with self._guard:
+            java = self._waiting.pop() if self._waiting else None
+        if java is not None and (java.kind != _kind(task) or java.child.poll() is not None):
+            self._close(java)
+            return None
+        return java
 
     def lines(self, task: TlcTask, program: Sequence[str]) -> Generator[str, None, None]:
         """What another Java class of this folder prints, until it ends or the time is over."""
@@ -176,15 +193,18 @@ class Runner:
         liveness = None if task.lenient else task.liveness
         return judge(output, code, stderr, liveness, only)
 
-    def _open(self, task: TlcTask, program: Sequence[str] = ("Series",)) -> _Java:
+    def _open(self, task: TlcTask, program: Sequence[str]) -> _Java:
         """Start Java with a private directory for its files."""
         private = Path(tempfile.mkdtemp(prefix="lychgate-tlc-"))
-        _lay_out(private, task)
+        _lay_out(private, task, {})
+        classes = [self.tools.jar, _HERE]
+        if task.cached and self.tools.pinned:
+            classes.insert(0, _HERE / "cache")
         command = [
             str(self.tools.java),
             "-Xss8m",
             f"-Xmx{task.memory}",
-            *(["-XX:TieredStopAtLevel=1"] if task.small else []),
+            *(["-XX:TieredStopAtLevel=1"] if task.small else _OPTIMISING),
             "-XX:+UseParallelGC",
             *archive.flags(self.tools.archive),
             "-XX:+ExitOnOutOfMemoryError",
@@ -193,7 +213,7 @@ class Runner:
             f"-Djava.io.tmpdir={private}",
             f"-Duser.home={private}",
             "-cp",
-            f"{self.tools.jar}{os.pathsep}{Path(__file__).parent}",
+            os.pathsep.join(map(str, classes)),
             *program,
         ]
         stderr = (private / "stderr").open("w+", encoding="utf-8", errors="replace")
@@ -214,7 +234,7 @@ class Runner:
             stopped = self._stopped
         if stopped:
             _end(child)
-        return _Java(_kind(task), private, child, stderr)
+        return _Java(_kind(task), private, child, stderr, dict(task.modules))
 
     def _close(self, java: _Java) -> None:
         """End the process and remove its directory. One that waits for its next task leaves by
@@ -234,9 +254,8 @@ class Runner:
 
 
 def _kind(task: TlcTask) -> tuple[object, ...]:
-    """Tasks of one kind may share a process. A liveness model is the only one of its kind."""
-    own = object() if task.liveness else None
-    return task.root, task.coverage, task.small, task.memory, task.extra, own
+    """Tasks of one kind may share a process."""
+    return task.small, task.memory, task.extra, task.cached
 
 
 @dataclass
@@ -247,20 +266,19 @@ class _Java:
     private: Path
     child: subprocess.Popen[str]
     stderr: IO[str]
-    runs: int = 0
+    modules: Mapping[str, str]  # that lie in its directory
     idle: bool = False  # whether the last run has ended
 
     def begin(self, task: TlcTask) -> None:
         self.idle = False
-        if self.runs:
-            _lay_out(self.private, task)
-        self.runs += 1
-        meta = str(self.private / f"meta{self.runs}")
+        _lay_out(self.private, task, self.modules)
+        self.modules = dict(task.modules)
+        meta = str(self.private / "meta")
+        shutil.rmtree(meta, ignore_errors=True)  # TLC keeps its files after a violation
         words = ["-tool", "-metadir", meta, "-fp", "0", "-workers", "1", "-checkpoint", "0"]
-        words += ["-lncheck", "final"] if task.liveness else []
-        words += ["-coverage", "1"] if task.coverage else []
+        words += ["-lncheck", "final", "-fpmem", "0.02"]
         words += [] if task.deadlock else ["-deadlock"]
-        words += [*task.extra, "-config", "MODEL.cfg", f"{task.root}.tla"]
+        words += [*task.extra, "MODEL.tla"]
         assert self.child.stdin is not None
         with contextlib.suppress(BrokenPipeError):  # it has ended, which `follow` notices
             self.child.stdin.write("\t".join(words) + "\n")
@@ -293,8 +311,13 @@ class _Java:
         return self.stderr.read()
 
 
-def _lay_out(private: Path, task: TlcTask) -> None:
-    place(private / "spec", task.modules)
+def _lay_out(private: Path, task: TlcTask, before: Mapping[str, str]) -> None:
+    """Make the directory hold the files of this task, in place of the modules `before`."""
+    for name in before.keys() - task.modules.keys():
+        (private / "spec" / f"{name}.tla").unlink()
+    place(private / "spec", dict(task.modules.items() - before.items()))
+    # TLC searches its root module for PlusCal, which takes a third of the time to read a model.
+    place(private / "spec", {"MODEL": f"---- MODULE MODEL ----\nEXTENDS {task.root}\n====\n"})
     (private / "spec" / "MODEL.cfg").write_text(task.config, encoding="utf-8")
 
 

@@ -38,12 +38,14 @@ class Toolchain:
     jar: Path
     java: Path
     archive: Path | None = None  # what makes Java start faster, see tlc/archive.py
+    pinned: bool = False  # whether the jar is the one of JAR_SHA256
 
 
 def find() -> Toolchain:
     """TLC and Java, fetched if need be; `UserError` with one line when that is impossible."""
     jar, java = find_jar(), find_java()
-    return Toolchain(jar, java, archive.find(jar, java, cache_dir(), environment()))
+    classes = archive.find(jar, java, cache_dir(), environment())
+    return Toolchain(jar, java, classes, _sha256(jar) == JAR_SHA256)
 
 
 def environment() -> dict[str, str]:

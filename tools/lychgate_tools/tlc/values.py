@@ -14,6 +14,7 @@ it and are read as printed. `<< >>` is the empty function as well as the empty t
 
 from __future__ import annotations
 
+import functools
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -79,6 +80,7 @@ _TOKEN = re.compile(
 _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "f": "\f"}
 
 
+@functools.lru_cache(256)  # most variables keep their value from one state of a trace to the next
 def parse(text: str) -> Value:
     """The one value that `text` is."""
     reader = _Reader(text)
@@ -98,8 +100,8 @@ class _Reader:
     def __init__(self, text: str) -> None:
         self.text = text
         self.tokens: list[tuple[str, str]] = []
-        position = 0
-        while position < len(text.rstrip()):
+        position, end = 0, len(text.rstrip())
+        while position < end:
             match = _TOKEN.match(text, position)
             if match is None or match.lastgroup is None:
                 raise ValueSyntaxError(f"no TLA+ value at {text[position : position + 40]!r}")

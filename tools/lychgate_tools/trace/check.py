@@ -150,7 +150,6 @@ class TraceChecker:
             root=module.ROOT,
             config="\n".join(config) + "\n",
             deadlock=False,
-            coverage=False,
             small=True,  # one state after another: the optimising compiler costs more than it gives
             memory=self.memory,
             timeout_s=self.timeout_s,

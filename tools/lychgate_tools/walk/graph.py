@@ -88,7 +88,6 @@ def _from_tlc(modules: Mapping[str, str], root: str, config: str) -> Graph:
             root=root,
             config=cfg.parse(config).checking(frozenset()),  # `lychgate check` checks properties
             deadlock=False,
-            coverage=False,
             memory="2g",
             extra=("-dump", "dot,actionlabels", str(dump)),
         )
