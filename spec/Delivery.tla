@@ -607,6 +607,7 @@ IdleIsExact ==
     /\ \E v \in {Found(fs)} :
          <<me.gen, me.segs, me.last, me.high, FALSE>> = <<v.gen, v.segs, v.last, v.high, v.cut>>
     /\ may = [s \in Seqs |-> {me.st[s]}] /\ given = 1..me.high
+    /\ me.segs > 0 => FsIsNamed(fs, "seg", SegName(me.gen, me.segs))
     /\ \A n \in Names : FsExists(fs, n) /\ left.fails = FailMax =>
          n \in {ManifestFile, FormatFile} \cup SegmentsOf(me.gen)
 
