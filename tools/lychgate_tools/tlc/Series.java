@@ -23,7 +23,7 @@ import util.UniqueString;
  * A test compares SOURCE, which begins the SHA-256 of all other lines, with both.
  */
 public final class Series {
-  public static final String SOURCE = "45dd33c67d7c8aa008108dc5dcd91d15";
+  public static final String SOURCE = "4ed496c2deb2d76ccfd04ed62cea8703";
 
   /** All classes that keep interned strings in constants. */
   private static final String[] KEEPERS = {
@@ -49,7 +49,7 @@ public final class Series {
     tlc.setResolver(new SimpleFilenameToStream());
     Map<Action, Long> steps = countSteps(tlc);
     int code = tlc.process();
-    if (code == EC.NO_ERROR) {
+    if (code == EC.NO_ERROR && TLCGlobals.mainChecker != null) { // a simulation has none
       for (Action action : TLCGlobals.mainChecker.tool.getActions()) {
         if (!action.isDeclared()) continue;
         String name = action.getDeclaration().source() + " " + action.getName();
