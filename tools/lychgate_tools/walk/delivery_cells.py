@@ -126,6 +126,17 @@ def cells_before(files: Mapping[str, bytes], boundary: Manifest) -> int:
     return found
 
 
+def has_its_log(data: bytes, files: Mapping[str, bytes]) -> bool:
+    """Whether this is a manifest whose segments are there and whole. Then they decide its cells:
+    one offset may be the end of a long record, or the first byte behind a shorter one."""
+    found = parse_manifest(data)
+    if not isinstance(found, Manifest):
+        return False
+    places = [(found.generation, number) for number in range(1, found.segment + 1)]
+    segments = [segment_cells(files.get(segment_name(*it), b""), *it) for it in places]
+    return all(cells and cells[-1].endswith(">") for cells in segments)
+
+
 def manifest_name(manifest: Manifest, count: int) -> str:
     return f"m{manifest.generation}{count}{manifest.high}"
 

@@ -31,6 +31,7 @@ from lychgate_tools.walk.delivery_cells import (
     cells_before,
     file_cells,
     file_name,
+    has_its_log,
     letter_of,
     name_of,
     place_of,
@@ -160,7 +161,7 @@ class DeliveryModel(EngineBinding):
     def cells_of(self, name: str, data: bytes, files: Mapping[str, bytes]) -> Cells:
         """What a file of the engine holds."""
         known = self._known.get(data)
-        if known is not None:
+        if known is not None and not has_its_log(data, files):
             return known
         cells = file_cells(name, data, files)
         if cells and cells[0][0] == "m":  # its boundary may be compacted away
