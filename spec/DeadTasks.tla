@@ -100,7 +100,7 @@ Removing(step) ==
     [] step = "ClearMark"     -> [ok |-> "Unlock"]
     [] step = "UnlinkStaging" -> [ok |-> "Unlock", orphan |-> "CreateStaging"]
 
-\* A find is the same.
+\* A find is the same, but reads from the end and stops at its record.
 Listing(step) ==
   CASE step = "OpenData"  -> [ok |-> "StatData", missing |-> "Unlock"]
     [] step = "StatData"  -> [ok |-> "ReadTail", empty |-> "Unlock"]
