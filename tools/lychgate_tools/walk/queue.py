@@ -92,7 +92,7 @@ class QueueWorld:
             self._leave(w, gently=action == "Stop")
         elif action == "Sync":
             for worker in self._workers.values():
-                worker.whole(run_loop.turn(worker.core))
+                worker.whole(run_loop._tick(worker.core))  # a whole turn would adopt tasks, too
         elif action == "Enqueue":
             (i,) = self._value(target, "used") - self._value(source, "used")
             worker = self._workers[self._value(target, "at")[i]]
