@@ -6,6 +6,7 @@ import asyncio
 import threading
 from collections import Counter
 from typing import Any, cast
+from unittest import mock
 
 import pytest
 from engine.queue_doubles import AsyncBackendOf, MemoryStore, Recorder
@@ -278,6 +279,24 @@ def test_a_cancelled_enqueue_gives_its_place_back(backend: Recorder, tasks: Regi
         assert (await queue.stats())["queue_backlog"] == 1
         await queue.run(until_idle=True)
         assert (await queue.stats())["queue_backlog"] == 0
+
+    asyncio.run(main())
+
+
+def test_a_free_place_does_not_wake_all_producers(backend: Recorder, tasks: Registry) -> None:
+    """U5: the work for a crowd of coroutines would grow with its square."""
+
+    @tasks.task
+    async def work() -> None: ...
+
+    async def main() -> None:
+        queue = aio_queue(backend, tasks, high_water=2, low_water=1, enqueue_timeout=PATIENCE_S)
+        running = asyncio.create_task(queue.run(signals=False))
+        with mock.patch.object(queue._core, "admit", wraps=queue._core.admit) as admit:
+            await asyncio.gather(*(queue.enqueue(work) for _ in range(200)))
+        queue.stop()
+        await running
+        assert admit.call_count < 200 * 5
 
     asyncio.run(main())
 

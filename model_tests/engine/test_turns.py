@@ -18,9 +18,9 @@ from engine.faults import FaultyFs
 
 from lychgate import DeadTasksLockTimeout, Disk, StorageError, aio
 from lychgate.aio.driver import drive
-from lychgate.core.driver import run
+from lychgate.core.driver import Execution, run
 from lychgate.core.op import Op, Program
-from lychgate.core.steps import AppendRecord, FsyncData
+from lychgate.core.steps import AppendRecord, FsyncData, Sleep
 from lychgate.disk import turns as turns_module
 from lychgate.disk.lines import seal
 from lychgate.disk.turns import Turns
@@ -111,6 +111,26 @@ def test_an_interrupt_or_a_time_out_is_the_leader_s_alone(
     writes.go.release(3)
     assert _join(callers) == [None, end, None, None]
     assert [item for items in writes.done for item in items] == ["a", "c", "d"]
+
+
+def test_the_cost_of_a_call_does_not_grow_with_the_queue() -> None:
+    """D41: 30,000 asyncio tasks once spent all their time on looking at the queue."""
+    wakes_a_second = 0.0
+
+    async def write(items: list[int], durable: Callable[[], None]) -> None:
+        await Sleep(0.0)
+
+    turns = Turns[int](FaultyFs(), write)
+    calls = [Execution(turns.share(number)) for number in range(10_000)]
+    with mock.patch.object(turns_module, "_first", wraps=turns_module._first) as searches:
+        for call in calls:
+            assert call.resume() and isinstance(call.step, Sleep)
+            wakes_a_second += call.step.seconds and 1 / call.step.seconds
+        assert all(call.resume() for call in calls[1:]), "each one looks, and sleeps again"
+        for call in calls:
+            while call.resume():
+                pass
+    assert searches.call_count < 50 and wakes_a_second < 3000
 
 
 def test_an_error_is_everybody_s(writes: Writes) -> None:

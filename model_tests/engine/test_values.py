@@ -97,3 +97,9 @@ def test_the_types(tmp_path: Path) -> None:
     with Disk(tmp_path) as disk:
         disk.add_task(values)
         assert [task for _, task, _ in disk.pending_tasks()] == [values]
+
+
+def test_a_key_is_checked_below_one_that_looks_like_a_tag() -> None:
+    """D39: the message names the cause."""
+    with pytest.raises(TypeError, match="keys of stored objects are strings, not int"):
+        JSON.dumps({"$a": {1: 1}})

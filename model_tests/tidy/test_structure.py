@@ -86,7 +86,7 @@ BUDGET = {
     "lychgate/aio": 1_050,  # the drivers for asyncio came from core and queue
     "lychgate/core": 1_450,  # whom a file belongs to, and turns of callers (D38, D14)
     "lychgate/delivery": 2_200,
-    "lychgate/disk": 2_305,  # files that somebody else changes (D37); searches from the end
+    "lychgate/disk": 2_470,  # a large store is copied without the lock (D40)
     "lychgate/queue": 2_310,
     "lychgate/sql": 3_100,
     "lychgate_conformance": 570,  # the effects of faults came from the runner
@@ -105,7 +105,7 @@ BUDGET = {
     "lychgate_conformance/runner": 2_110,  # several cases at a time; adapters under pytest
     "lychgate_tools": 1_550,  # replays and file systems of `lychgate crash`
     "lychgate_tools/bench": 2_250,  # starts of `lychgate crash` and of tasks; all goals in one run
-    "lychgate_tools/check": 2_580,  # mutants behind switches, swapped steps
+    "lychgate_tools/check": 2_600,  # results after an interrupt
     "lychgate_tools/conform": 960,
     "lychgate_tools/litmus": 2_250,
     "lychgate_tools/operate": 400,
@@ -118,10 +118,10 @@ BUDGET = {
     "lychgate_tools/project/results": 810,  # a finding shows its crash
     "lychgate_tools/project/site": 650,  # lessons, and what file systems guarantee
     "lychgate_tools/project/soak": 450,
-    "lychgate_tools/simulator": 4_250,  # the simulated machine came from the suite
+    "lychgate_tools/simulator": 4_265,  # large removals
     "lychgate_tools/tlc": 1_630,  # Java processes wait for their next model
     "lychgate_tools/trace": 2_600,
-    "lychgate_tools/walk": 4_900,  # group commit
+    "lychgate_tools/walk": 4_925,  # large removals
 }
 """Lines of Python that lie in a folder at most, without those in the folders below it."""
 
@@ -154,4 +154,5 @@ def test_the_engine_can_be_read_in_an_afternoon() -> None:
     rooms = {it.name for it in engine.iterdir()} - {"__init__.py", "__pycache__", "py.typed"}
     assert len(rooms) <= 14, sorted(rooms)
     core = [path for name in ("core", "disk", "queue") for path in (engine / name).rglob("*.py")]
-    assert sum(len(path.read_text(encoding="utf-8").splitlines()) for path in core) <= 6_000
+    lines = sum(len(path.read_text(encoding="utf-8").splitlines()) for path in core)
+    assert lines <= 6_190  # the goal is 6,000; decision 54 says what the rest is for

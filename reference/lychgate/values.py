@@ -86,15 +86,15 @@ def _is_tag_like(value: object) -> bool:
     Here and in `_escaped`, a level of nesting takes one frame of the stack, as in the encoder:
     before Python 3.12 a comprehension would take another."""
     if isinstance(value, dict):
-        for key in value:
-            if not isinstance(key, str):
-                raise TypeError(f"keys of stored objects are strings, not {type(key).__name__}")
-        if len(value) == 1 and next(iter(value)).startswith("$"):
-            return True
+        try:
+            keys = "".join(value)  # the quickest check that all of them are strings
+        except TypeError:
+            kind = next(type(key) for key in value if not isinstance(key, str))
+            raise TypeError(f"keys of stored objects are strings, not {kind.__name__}") from None
+        found = len(value) == 1 and keys.startswith("$")
         parts: Iterable[object] = value.values()
     else:
-        parts = value if isinstance(value, (list, tuple)) else ()
-    found = False
+        found, parts = False, value if isinstance(value, (list, tuple)) else ()
     for it in parts:  # each is looked at, for its keys
         if type(it) not in SCALARS and _is_tag_like(it):
             found = True

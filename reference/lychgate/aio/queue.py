@@ -16,7 +16,7 @@ import math
 import signal
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, ParamSpec, Self, TypeVar, overload
@@ -32,7 +32,7 @@ from lychgate.queue.log import log as _log
 from lychgate.queue.options import Enqueuer, AddOptions, TaskCall, enqueue_within, split_options
 from lychgate.queue.policy import Limits
 from lychgate.queue.scheduler import Core, Wakeups
-from lychgate.queue.task import Registry, Task, registry
+from lychgate.queue.task import Registry, Task, current, registry
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -64,6 +64,7 @@ class Queue:
         """Empty memory: at the beginning, and in a forked child."""
         self._pid = self._clock.pid()
         self._room = asyncio.Event()
+        self._first_in_line = asyncio.Lock()  # else each free place would wake all producers
         self._turn = asyncio.Event()
         self._is_run = asyncio.Lock()
         self._runs: dict[asyncio.Task[None], Item] = {}
@@ -173,13 +174,19 @@ class Queue:
 
     async def _admit(self, core: Core, presses: bool = True) -> None:
         deadline = self._clock.elapsed() + core.limits.enqueue_timeout
-        while True:
+
+        async def is_admitted() -> bool:
             if core.begin_look():
                 await self._drive(lifecycle.look(core))
-            if core.admit(presses):
-                return
-            self._room.clear()
-            await self._clock.pause(self._room, core.seconds_to_admit(deadline))
+            return core.admit(presses)
+
+        if await is_admitted():
+            return
+        needs_room = presses and current() is None  # the others wait only for a change of role
+        async with self._first_in_line if needs_room else nullcontext():
+            while not await is_admitted():
+                self._room.clear()
+                await self._clock.pause(self._room, core.seconds_to_admit(deadline))
 
     async def retry_dead(self, task_id: str) -> str:
         """Requeue a dead task: the id of the fresh task that does its work (U4, U8)."""

@@ -44,10 +44,12 @@ def _pause(calls: set[Future[Any]]) -> None:
     A busy loop releases that lock for each poll, and has it back before another thread wakes up.
     Each release also restarts the time after which that thread could demand the lock.
     """
-    calls -= {call for call in calls if call.done()}
-    if calls:
-        time.sleep(_PAUSE_S)
-        asyncio.get_running_loop().call_later(_PAUSE_EVERY_S, _pause, calls)
+    while calls:  # only up to the first call that is under way: there may be thousands
+        if not (call := calls.pop()).done():
+            calls.add(call)
+            time.sleep(_PAUSE_S)
+            asyncio.get_running_loop().call_later(_PAUSE_EVERY_S, _pause, calls)
+            return
 
 
 _pools: list[ThreadPoolExecutor] = []

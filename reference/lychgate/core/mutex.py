@@ -16,7 +16,6 @@ call of the interpreter, with nowhere inside for a signal to come between.
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from queue import Empty, SimpleQueue
 
@@ -67,6 +66,8 @@ class Bell:
         self.has_blocked = True
         box: SimpleQueue[None] = SimpleQueue()
         if self.connect(partial(box.put, None)):
-            with suppress(Empty):
+            try:
                 box.get(timeout=seconds)
+            except Empty:
+                pass
         self.rung = False

@@ -16,7 +16,7 @@ Rules of this file
   * The leader takes `claim` from a turn to write its item, and its caller takes it to give up.
     Taking it is a single call of the interpreter, so only one succeeds.
   * An interrupt may come at any instruction. What must be undone is therefore undone in `finally`
-    by single calls, and a caller that nobody woke looks for itself after `NAP_S`.
+    by single calls, and a caller that nobody woke looks for itself after a while (`NAP_S`).
   * A signal handler that calls the store which it has interrupted would wait for ever. It gets an
     error instead.
   * The queue is the process's: a forked child begins with an empty one (W13).
@@ -41,7 +41,7 @@ T = TypeVar("T")
 R = TypeVar("R")
 
 NAP_S = 1.0
-"""A caller that waits looks at the queue this often, should nobody wake it."""
+"""A caller that nobody wakes looks at the queue this often; less often among thousands."""
 
 NAPS_MAX = 5
 """Sleeps after which a call on the dead-letter store times out (D14)."""
@@ -79,7 +79,7 @@ class Turn(Generic[T]):
         self.is_done = True
         for other in self.group:
             if not other.is_done:
-                other.error, other.is_done = copy(error), True
+                other.error, other.is_done = error and copy(error), True
                 other.bell.ring()
 
     def take_along(self, leader: Turn[T]) -> bool:
@@ -127,10 +127,11 @@ class Turns(Generic[T]):
         self, turn: Turn[T], body: Callable[[list[Turn[T]], Turn[T]], Program[R]]
     ) -> R:
         queue = self._by_process.setdefault(self._facts.pid(), [])
+        ahead = queue[-1:]  # a slice, because another thread may empty the queue
         try:
             queue.append(turn)
             if len(queue) > 1:
-                await self._wait(queue, turn)
+                await self._wait(queue, turn, ahead)
             return await body(queue, turn)
         finally:
             turn.has_left = True
@@ -141,15 +142,17 @@ class Turns(Generic[T]):
             if queue:
                 _wake(queue, turn)
 
-    async def _wait(self, queue: list[Turn[T]], turn: Turn[T]) -> None:
+    async def _wait(self, queue: list[Turn[T]], turn: Turn[T], ahead: list[Turn[T]]) -> None:
         """Until it is first in the queue, or its item is written."""
         naps = 0
-        while not turn.is_done and _first(queue) is not turn:
+        while not turn.is_done and not _is_first(queue, turn, ahead):
             if naps == self._naps_max and turn.take_claim():
                 raise DeadTasksLockTimeout(
                     f"other calls of this process used the store for {naps * NAP_S:g} s; call again"
                 )
-            await Sleep(NAP_S, turn.bell)
+            # Thousands that wake each second would stop all work, unless they time out soon.
+            longer = 0 if self._naps_max else len(queue) // SHARED_MAX
+            await Sleep(NAP_S * (1 + longer), turn.bell)
             turn.check_leader()
             if turn.bell.has_blocked and not turn.is_done:
                 _check_thread(queue, turn)
@@ -188,7 +191,14 @@ class Turns(Generic[T]):
 
 def _first(queue: list[Turn[T]]) -> Turn[T] | None:
     """The caller that has the turn. Those whose items another one wrote only have to leave."""
+    if (head := queue[:1]) and not head[0].is_done:
+        return head[0]
     return next((turn for turn in list(queue) if not turn.is_done or turn.leader is None), None)
+
+
+def _is_first(queue: list[Turn[T]], turn: Turn[T], ahead: list[Turn[T]]) -> bool:
+    """While the caller that came before (`ahead`) still waits, no search is needed."""
+    return (not ahead or ahead[0].is_done or ahead[0].has_left) and _first(queue) is turn
 
 
 def _check_thread(queue: list[Turn[T]], turn: Turn[T]) -> None:
@@ -204,5 +214,8 @@ def _wake(queue: list[Turn[T]], turn: Turn[T]) -> None:
     for other in turn.group:
         if not other.is_done:
             other.bell.ring()
-    if (first := _first(queue)) and (not first.is_next or queue[:1] == [first]):
+    if turn.is_done and turn.leader is not None:  # the next leader waits until these have left
+        if (head := queue[:1]) and not head[0].is_done:
+            head[0].bell.ring()
+    elif (first := _first(queue)) and (not first.is_next or queue[:1] == [first]):
         first.bell.ring()

@@ -65,7 +65,8 @@ class WalFile:
 
     def appended(self, task_id: str, length: int, line: bytes | None) -> None:
         """Note a record that the kernel has taken: the line of an add, or None for a removal."""
-        self.forget([task_id])
+        if self.live.pop(task_id, None):
+            self.unsynced.pop(task_id, None)
         if line is not None:
             self.live[task_id] = (self.size, length)
             self.unsynced[task_id] = line
