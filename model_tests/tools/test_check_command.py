@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import _thread
 import json
 import os
 import re
 import shutil
+import signal
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -14,6 +17,7 @@ from tools import tiny
 
 from lychgate_tools.cli import main
 from lychgate_tools.tlc import java, toolchain
+from lychgate_tools.tlc.runner import Runner, TlcRun, TlcTask
 from lychgate_tools.ui import ExitCode
 
 
@@ -156,6 +160,40 @@ def test_list_needs_no_tlc(
     assert code == ExitCode.OK
     assert "Barged" in out
     assert "violates Mutex" in out
+    for choice in (["Good"], ["--class", "full"]):
+        assert "Barged" not in _lychgate(capsys, "check", "--spec", str(spec), "--list", *choice)[1]
+
+
+def test_a_budget_is_not_ignored(capsys: pytest.CaptureFixture[str]) -> None:
+    code, _, err = _lychgate(capsys, "check", "--budget", "1m")
+    assert code == ExitCode.USAGE and "--timeout" in err
+
+
+def test_an_interrupt_keeps_the_results_so_far(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The model that is cut short has no verdict, and is no drift."""
+    run, begun = Runner.run, list[TlcTask]()
+
+    def interrupt_second(runner: Runner, task: TlcTask, progress: object) -> TlcRun:
+        begun.append(task)
+        if len(begun) == 2:
+            _thread.interrupt_main()
+            while not runner.is_stopped:
+                time.sleep(0.01)
+        return run(runner, task)
+
+    monkeypatch.setattr(Runner, "run", interrupt_second)
+    options = "--spec", str(tiny.write(tmp_path / "spec")), "--reports", str(tmp_path)
+    handler = signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell may ignore it
+    try:
+        code, out, _ = _lychgate(capsys, "check", *options, "--jobs", "1")
+    finally:
+        signal.signal(signal.SIGINT, handler)
+    report = json.loads((tmp_path / "check.json").read_text())
+    assert code == report["exit_code"] == ExitCode.INTERRUPTED
+    assert [model["name"] for model in report["models"]] == ["Good"]
+    assert "not checked before the interrupt: Barged Lazy" in out and "DRIFT" not in out
 
 
 ROOT = Path(__file__).resolve().parents[2]

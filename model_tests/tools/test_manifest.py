@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import replace
 
 import pytest
 
 from lychgate_tools.check import manifest as manifests
 from lychgate_tools.check.manifest import TlcModel, parse, rewritten, with_efforts
-from lychgate_tools.check.models import compare, measurements
+from lychgate_tools.check.models import ModelResult, compare, dead_actions, measurements
 from lychgate_tools.tlc.output import TraceState, TlcVerdict
 from lychgate_tools.ui import ExitCode, UserError
 
@@ -98,6 +99,19 @@ def test_length_of_a_counter_example() -> None:
     assert measurements(BROKEN, verdict) == {"trace_length": 5}
     assert compare(replace(BROKEN, trace_length=5), verdict) == []
     assert compare(replace(BROKEN, trace_length=4), verdict) == ["trace_length was 4, is 5"]
+
+
+def test_another_tlc_may_find_another_loop_but_no_other_verdict() -> None:
+    model, trace = replace(BROKEN, trace_length=4), (TraceState("A", "M", {}),)
+    loop = TlcVerdict("violates", violated="Mutex", trace=trace, loop_to=1)
+    assert compare(model, loop) and not compare(model, loop, is_pinned=False)
+    assert compare(model, replace(loop, loop_to=None), is_pinned=False)
+    assert compare(model, replace(loop, violated="Other"), is_pinned=False)
+
+
+def test_a_disjunct_over_an_empty_set_is_no_dead_action() -> None:
+    verdict = replace(OK, coverage=Counter({("M", "Next"): 0, ("M", "Never"): 0}))
+    assert dead_actions([ModelResult(LOCK, verdict, 0.0, ())]) == [("M", "Never")]
 
 
 def test_recording_changes_numbers_only() -> None:

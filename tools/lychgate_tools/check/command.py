@@ -11,10 +11,10 @@ import argparse
 import json
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
 from lychgate_tools.check import manifest as manifests, trace_text
-from lychgate_tools.check.manifest import SpecManifest, TlcModel
+from lychgate_tools.check.manifest import TlcModel
 from lychgate_tools.check.models import (
     TlcLimits,
     ModelResult,
@@ -42,7 +42,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--class",
         dest="time_class",
         choices=manifests.CLASSES,
-        default="quick",
         help="all models of a time class (default: quick)",
     )
     parser.add_argument(
@@ -66,7 +65,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--budget",
         type=duration,
-        default=900.0,
         metavar="TIME",
         help="time for --mutants, e.g. 90s, 15m, 2h (default: 15m)",
     )
@@ -95,19 +93,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     spec = locate(args.spec)
     manifest = manifests.load(spec.manifest)
-    if args.page and not args.trace:
-        raise UserError("--page writes the trace of one model: name it with --trace",
-                        ExitCode.USAGE)  # fmt: skip
+    _check_options(args)
+    time_class = args.time_class or "quick"
     names = [args.trace] if args.trace else args.models
-    chosen = manifest.chosen(names, args.time_class)
+    chosen = manifest.chosen(names, time_class)
     left_out = []
     if args.cpu_max:
         left_out = [model.name for model in chosen if model.usual_s > args.cpu_max]
         chosen = [model for model in chosen if model.name not in left_out]
     if args.list:
-        return _list(manifest, args.json)
+        is_narrowed = names or args.time_class or args.cpu_max
+        return _list(chosen if is_narrowed else list(manifest.models), args.json)
     if not chosen:
-        raise UserError(f"{spec.manifest} has no {args.time_class} model", ExitCode.USAGE)
+        raise UserError(f"{spec.manifest} has no {time_class} model", ExitCode.USAGE)
     if args.mutants:
         from lychgate_tools.check import mutant_matrix
 
@@ -116,6 +114,8 @@ def run(args: argparse.Namespace) -> int:
     modules = in_words(spec.modules()) if args.trace and not chosen[0].positive else spec.modules()
     with Runner(tools) as runner, Progress("TLC", unit="states") as progress:
         results = run_models(spec, modules, chosen, runner, _limits(args, chosen), progress)
+    if len(results) < len(chosen):
+        _interrupted(args, spec, results, chosen, left_out)
     if args.trace:
         [result] = results
         if result.verdict.loop_to is not None and result.verdict.said == result.model.expect:
@@ -125,19 +125,51 @@ def run(args: argparse.Namespace) -> int:
         return _print_trace(result, args.json)
     if args.record:
         return _record(spec, results)
-    whole = not args.models and args.time_class == "quick" and not args.cpu_max
+    whole = not args.models and time_class == "quick" and not args.cpu_max
     dead = dead_actions(results) if whole else []
     code = _exit_code(results, dead)
-    report = {**_report(results, dead, code), "left_out": left_out}
+    _show(args, results, dead, {**_report(results, dead, code), "left_out": left_out})
+    return code
+
+
+def _check_options(args: argparse.Namespace) -> None:
+    if args.page and not args.trace:
+        raise UserError("--page writes the trace of one model: name it with --trace",
+                        ExitCode.USAGE)  # fmt: skip
+    if (args.budget or args.all) and not args.mutants:
+        raise UserError("--budget and --all need --mutants; --timeout limits each model",
+                        ExitCode.USAGE)  # fmt: skip
+
+
+def _interrupted(
+    args: argparse.Namespace, spec: Spec, results: list[ModelResult], chosen: list[TlcModel],
+    left_out: list[str],
+) -> NoReturn:
+    """Show or record the results so far: they may have taken hours."""
+    ended = {result.model.name for result in results}
+    report = _report(results, [], ExitCode.INTERRUPTED) | {"left_out": left_out}
+    report["not_checked"] = [model.name for model in chosen if model.name not in ended]
+    if results and args.record:
+        _record(spec, results)
+    elif results:
+        _show(args, results, [], report)
+    raise KeyboardInterrupt
+
+
+def _show(
+    args: argparse.Namespace, results: list[ModelResult], dead: list[tuple[str, str]],
+    report: dict[str, Any],
+) -> None:
     if args.reports:
         _write(reports_dir(args.reports) / "check.json", report)
     if args.json:
         print_json(report)
     else:
         _print(results, dead, args.reports)
-        if left_out:
-            print(f"left out, because they take longer: {', '.join(left_out)}")
-    return code
+        if names := report["left_out"]:
+            print(f"left out, because they take longer: {', '.join(names)}")
+        if names := report["not_checked"]:
+            print(f"not checked before the interrupt: {' '.join(names)}")
 
 
 def _limits(args: argparse.Namespace, chosen: list[TlcModel]) -> TlcLimits:
@@ -171,6 +203,7 @@ def _report(results: list[ModelResult], dead: list[tuple[str, str]], code: int) 
         "schema": "lychgate-check-1",
         "exit_code": int(code),
         "models": [_result_json(result) for result in results],
+        "not_checked": [],
         "actions": [
             {"module": module, "action": action, "generated": steps}
             for (module, action), steps in merged_coverage(results).items()
@@ -223,8 +256,8 @@ def _print(results: list[ModelResult], dead: list[tuple[str, str]], reports: str
         print(f"report: {Path(reports) / 'check.json'}")
 
 
-def _list(manifest: SpecManifest, as_json: bool) -> int:
-    rows = [(m.name, m.time_class, m.expect, m.about) for m in manifest.models]
+def _list(models: list[TlcModel], as_json: bool) -> int:
+    rows = [(m.name, m.time_class, m.expect, m.about) for m in models]
     if as_json:
         keys = ("name", "class", "expect", "about")
         print_json([dict(zip(keys, row, strict=True)) for row in rows])

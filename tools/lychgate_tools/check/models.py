@@ -8,6 +8,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
@@ -96,23 +97,28 @@ def run_models(
     limits: TlcLimits,
     progress: Progress,
 ) -> list[ModelResult]:
-    """Run all models and return the results in the manifest's order."""
+    """Run all models and return the results in the manifest's order. After an interrupt, return
+    those that have ended."""
     source = Source(modules)
     tasks = {model.name: task_of(spec, modules, model, limits) for model in models}
     states = _StateCount(models, progress)
     long = sum(model.usual_s for model in models) > _SHORT_MAX_S * limits.jobs
     cached = limits.cached and not any(map(_SIDE_EFFECT.search, modules.values()))
+    results: list[ModelResult] = []
 
-    def one(model: TlcModel) -> ModelResult:
+    def one(model: TlcModel) -> None:
         task = tasks[model.name]
         task = replace(task, small=task.small and not long, cached=cached)
         run = runner.run(task, lambda found: states.partly(model, found))
         states.done(model, run.verdict.distinct)
         verdict = _named(run.verdict, source, model.module, cfg.parse(task.config).properties)
-        return ModelResult(model, verdict, run.seconds, tuple(compare(model, verdict)), run.cpu_s)
+        if not runner.is_stopped:
+            problems = tuple(compare(model, verdict, runner.tools.pinned))
+            results.append(ModelResult(model, verdict, run.seconds, problems, run.cpu_s))
 
     longest_first = sorted(models, key=lambda model: -model.usual_s)
-    results = in_parallel(one, longest_first, limits.jobs, runner, states.show)
+    with suppress(KeyboardInterrupt):
+        in_parallel(one, longest_first, limits.jobs, runner, states.show)
     return sorted(results, key=lambda result: models.index(result.model))
 
 
@@ -152,11 +158,13 @@ def _named(
     return TlcVerdict(**{**vars(verdict), "violated": name})
 
 
-def compare(model: TlcModel, verdict: TlcVerdict) -> list[str]:
-    """What differs from the manifest, one line each."""
+def compare(model: TlcModel, verdict: TlcVerdict, is_pinned: bool = True) -> list[str]:
+    """What differs from the manifest, one line each. `is_pinned`: by the TLC that recorded it."""
     if verdict.said != model.expect:
         detail = f" ({verdict.detail})" if verdict.detail else ""
         return [f"expected {model.expect}, got {verdict.said}{detail}"]
+    if verdict.loop_to is not None and not is_pinned:
+        return []  # TLC does not look for the shortest loop, and each version finds another one
     problems: list[str] = []
     measured = measurements(model, verdict)
     for key in MEASURED:
@@ -182,8 +190,9 @@ def measurements(model: TlcModel, verdict: TlcVerdict) -> dict[str, int]:
 
 
 def dead_actions(results: Iterable[ModelResult]) -> list[tuple[str, str]]:
-    """Module and action of every action that some model has and none ever takes."""
-    return [key for key, steps in merged_coverage(results).items() if steps == 0]
+    """Module and action of every action that some model has and none ever takes. A newer TLC
+    calls a disjunct over an empty set `Next`, which is no action."""
+    return [key for key, n in merged_coverage(results).items() if n == 0 and key[1] != "Next"]
 
 
 def merged_coverage(results: Iterable[ModelResult]) -> dict[tuple[str, str], int]:

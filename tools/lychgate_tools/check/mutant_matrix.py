@@ -75,7 +75,7 @@ def run(args: argparse.Namespace, spec: Spec, models: list[TlcModel]) -> int:
         raise UserError("no model that is expected to pass: nothing to mutate", ExitCode.USAGE)
     reports = reports_dir(args.reports)
     limits = TlcLimits(args.jobs or default_jobs("quick"), args.memory or "1g", args.timeout)
-    deadline = time.monotonic() + args.budget
+    deadline = time.monotonic() + (args.budget or 15 * 60)
     source = Source(spec.modules())
     ordered = sorted(models, key=lambda model: model.distinct or 0)
     keys = {model.name: _keys(spec, source, model) for model in ordered}

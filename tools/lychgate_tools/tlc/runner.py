@@ -9,7 +9,7 @@ Why each flag is there (every one was earned by a failure):
     the length of a counter-example would depend on the speed of the machine;
   * -checkpoint 0: a recovered run counts wrongly, so there is nothing to recover to;
   * -Xss8m: recursive operators overflow the default stack at 500 levels;
-  * a private user.home: TLC sends statistics if a file in the user's home says so;
+  * a private user.home with NO_STATISTICS: else a newer TLC looks for a server to report to;
   * ExitOnOutOfMemoryError and the GC limits: TLC was seen to hang for ever on a full heap;
   * TieredStopAtLevel=1 for small models: below some 50,000 states the optimising compiler costs
     more than it gives (measured: 2.8 s of processor time in place of 6.3 s at 6,000 states);
@@ -96,7 +96,7 @@ class Runner:
         self._children: set[subprocess.Popen[str]] = set()
         self._waiting: list[_Java] = []
         self._guard = threading.Lock()
-        self._stopped = False
+        self.is_stopped = False
 
     def __enter__(self) -> Runner:
         return self
@@ -112,7 +112,7 @@ class Runner:
     def stop(self) -> None:
         """End every child; later runs end at once."""
         with self._guard:
-            self._stopped = True
+            self.is_stopped = True
             children = list(self._children)
             waiting, self._waiting = self._waiting, []
         for child in children:
@@ -136,7 +136,7 @@ class Runner:
             return run
         finally:
             with self._guard:
-                stays = stays and not self._stopped
+                stays = stays and not self.is_stopped
                 if stays:
                     self._waiting.append(java)
             if not stays:
@@ -182,7 +182,7 @@ class Runner:
     def _judge(
         self, task: TlcTask, output: Output, code: int, stderr: str, timed_out: bool
     ) -> TlcVerdict:
-        if self._stopped:
+        if self.is_stopped:
             return TlcVerdict("error", kind="stopped", detail="stopped before its end")
         if timed_out:
             return TlcVerdict(
@@ -197,6 +197,8 @@ class Runner:
         """Start Java with a private directory for its files."""
         private = Path(tempfile.mkdtemp(prefix="lychgate-tlc-"))
         _lay_out(private, task, {})
+        (private / ".tlaplus").mkdir()
+        (private / ".tlaplus" / "esc.txt").write_text("NO_STATISTICS\n", encoding="ascii")
         classes = [self.tools.jar, _HERE]
         if task.cached and self.tools.pinned:
             classes.insert(0, _HERE / "cache")
@@ -231,7 +233,7 @@ class Runner:
                 start_new_session=True,
             )
             self._children.add(child)
-            stopped = self._stopped
+            stopped = self.is_stopped
         if stopped:
             _end(child)
         return _Java(_kind(task), private, child, stderr, dict(task.modules))
