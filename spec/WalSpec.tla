@@ -61,8 +61,10 @@ Add(w, t) ==
   /\ Others(t)
   /\ twin' = IF word[t] = "removed" THEN twin \cup {t} ELSE twin
 
+\* Each holder of a twin removes its own copy, whatever the other one was told.
 Remove(w, t) ==
-  /\ word[t] \in {"open", "acked", "synced"} /\ Say(t, "removed")
+  /\ word[t] \in {"open", "acked", "synced"} \/ (t \in twin /\ w \in at[t])
+  /\ Say(t, "removed")
   /\ at'[t] = at[t] \ {w}
   /\ disk'[t] \subseteq disk[t] \cup {FALSE}
   /\ Others(t) /\ UNCHANGED twin
@@ -145,7 +147,10 @@ AllSynced == \A t \in Tasks : word[t] # "acked"
 PromisesStay ==
   [][\A t \in Tasks :
        /\ word[t] = "synced" => word'[t] \in {"synced", "open", "removed"}
-       /\ word[t] \in {"new", "gone"} => word'[t] \in {word[t], "open", "acked"}]_vars
+       /\ word[t] \in {"new", "gone"} => \/ word'[t] \in {word[t], "open", "acked"}
+                                         \/ word'[t] = "removed" /\ at[t] # {}
+       /\ word[t] = "removed" /\ word'[t] = "removed" /\ t \notin twin =>
+            disk'[t] \subseteq disk[t]]_vars
 
 THEOREM TypedSpec => [](TypeOK /\ Promise) /\ PromisesStay
 =============================================================================
