@@ -653,8 +653,11 @@ InitFrom(f) ==
   /\ me = [w \in Workers |-> NoMemory]
   /\ left = Budget
   /\ word = [t \in Tasks |-> IF t \in Seen(fs) THEN "synced" ELSE "new"]
-  /\ twin = {}
-LeftSystem == InitFrom(LeftFile(FsEmpty, 1, Line(Put[TheTask]))) /\ [][Next]_vars
+  /\ twin = Doubles(fs)
+WithTask(f, n) == LeftFile(f, n, Line(Put[TheTask]))
+LeftFiles == WithTask(FsEmpty, 1)
+LeftTwins == WithTask(WithTask(FsEmpty, 1), 2)  \* as after a crash in a merge
+LeftSystem == InitFrom(LeftFiles) /\ [][Next]_vars
 
 -----------------------------------------------------------------------------
 (***************************************************************************)

@@ -15,7 +15,7 @@ RefSpec == Init /\ at = AtMap /\ disk = DiskMap /\ [][RefNext]_<<vars, at, disk>
 
 \* From a file that was left, whose task counts as synced: then only the steps can be asked for.
 RefLeftSpec ==
-  /\ InitFrom(LeftFile(FsEmpty, 1, Line(Put[TheTask])))
+  /\ InitFrom(LeftFiles)
   /\ at = AtMap /\ disk = DiskMap
   /\ [][RefNext]_<<vars, at, disk>>
 

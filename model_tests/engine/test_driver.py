@@ -119,6 +119,7 @@ def _signals_come_in(frame: FrameType, event: str) -> bool:
 CALLS: dict[str, Callable[[Store, str], object]] = {
     "add_dead": lambda store, key: store.add_dead(key),
     "remove_dead": lambda store, key: store.remove_dead("a"),
+    "remove_dead, large": lambda store, key: store.remove_large("a"),
     "dead": lambda store, key: store.dead(),
     "add": lambda store, key: store.add(1, key),
     "remove": lambda store, key: store.remove("a"),
@@ -164,8 +165,9 @@ def test_interrupts_at_any_instruction_leave_no_lock(tmp_path: Path, call: str) 
         finally:
             sys.setprofile(None)
         assert is_free(store.lock_file()) and not store.programs._dead._lock._mine().flag
+        assert is_free(store.data_file())
     assert 20 < place < 999
-    assert "a" in store.dead() or call == "remove_dead"
+    assert "a" in store.dead() or call.startswith("remove_dead")
     assert "a" in store.pending() or call == "remove"
     store.kill()
 

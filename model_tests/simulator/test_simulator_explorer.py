@@ -6,6 +6,7 @@ everywhere; `lychgate explore --budget 3600` runs the same for longer.
 
 from __future__ import annotations
 
+import errno
 import random
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -26,6 +27,7 @@ from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_tools.simulator.campaign import PARTS, CampaignPart, Search, run_part
 from lychgate_tools.simulator.explorer import EngineExplorer, EngineFinding, ExplorerBounds
 from lychgate_tools.simulator.fault_sweep import faults_of
+from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.plan import RunPlan, parse_plan
 from lychgate_tools.simulator.recovery import Recoverer, RecoveryOutcome
 from lychgate_tools.simulator.replay import command, replay
@@ -119,6 +121,14 @@ def test_a_second_crash_during_recovery_brings_nothing_back() -> None:
         SimulatedEngine(), "clean;0;add:a", ExplorerBounds(depth=2, second_states=1)
     ).totals
     assert not totals.findings and totals.runs > 5
+
+
+def test_a_fault_that_meets_a_sleep_is_no_finding() -> None:
+    """F2: in another schedule, the call of that number is the sleep of a second thread."""
+    explorer = EngineExplorer(SimulatedEngine(), bounds=ExplorerBounds(1))
+    faults = [SimulatedFault(number, errno.EIO) for number in range(17, 22)]
+    explorer.explore(parse_workload("new;0;remove:a|remove:p"), faults)
+    assert not explorer.totals.findings
 
 
 def test_every_fault_of_an_add_and_a_task() -> None:

@@ -31,6 +31,7 @@ LongBudget == [faults |-> 4, kills |-> 2, crashes |-> 1, remounts |-> 1, fails |
 ====
 """
 LONG_DEAD = {
+    '{"f1"}': '{"f1", "f2"}',
     "MaxTries = 1": "MaxTries = 4",
     "PlanPair3": "LongPlan",
     "KillFailCrash": "LongBudget",
@@ -38,8 +39,6 @@ LONG_DEAD = {
 }
 LONG_WAL = {
     '{"a"}': '{"a", "b", "c"}',
-    "{1, 2, 3, 4}": "{1, 2, 3, 4, 5, 6}",
-    "{1, 2, 3, 4, 5}": "{1, 2, 3, 4, 5, 6, 7}",
     "StartMax = 3": "StartMax = 6",
     "RotationMax = 0": "RotationMax = 2",
     "ForkMax = 0": "ForkMax = 1",

@@ -4,8 +4,8 @@ Rules of this file
   * A method is one call: it happens or it raises `OSError`; no method retries or loops.
   * Descriptors are small integers bound to inodes, never to paths. An advisory lock (`try_lock`)
     belongs to the open file description, as `flock(2)` has it.
-  * `now`, `random`, `pid` and `boot` are facts, not steps: they change nothing and a trace does
-    not show them. Everything else is a step and has exactly one `Op` class in `steps.py`.
+  * The methods of `Facts` are not steps: they change nothing, and a trace does not show them.
+    Everything else is a step and has exactly one `Op` class in `steps.py`.
 
 Two implementations: `os_fs.OsFs` on the real system, and the simulated file system of the
 simulator. Source of the semantics: POSIX.1-2024 and the Linux manual pages of the calls named
@@ -47,6 +47,9 @@ class Facts(Protocol):
 
     def resolve(self, path: str) -> str:
         """The absolute path with every symlink followed, existing or not (D27, W14)."""
+
+    def size(self, path: str) -> int:
+        """Bytes of a file, 0 if unknown. A hint: every program is correct with any answer (D40)."""
 
     def now(self) -> float:
         """Wall-clock time."""

@@ -106,6 +106,14 @@ class _TryLock(Op[bool]):
 
 
 @step
+class _Unlock(Op[None]):
+    fd: int
+
+    def perform(self, fs: Fs) -> None:
+        fs.unlock(self.fd)
+
+
+@step
 class _IsNamed(Op[bool]):
     """Whether the path still names the locked inode (D24, W11)."""
 
@@ -178,12 +186,7 @@ class ClearMark(_Overwrite):
     """Marks the store finished: everything before it is durable, names included."""
 
 
-@step
-class Unlock(Op[None]):
-    fd: int
-
-    def perform(self, fs: Fs) -> None:
-        fs.unlock(self.fd)
+class Unlock(_Unlock): ...
 
 
 class CloseLock(_Close): ...
@@ -270,6 +273,19 @@ class RenameStaging(Op[None]):
 
 class FsyncDir(_FsyncDir):
     """Makes the live name durable."""
+
+
+class CopyTry(_TryLock):
+    """Locks the live file against other large removals (spec/LargeRemoval.tla)."""
+
+
+class CopyUnlock(_Unlock): ...
+
+
+class CheckData(_IsNamed): ...
+
+
+class EmptyStaging(_Truncate): ...
 
 
 # --- the WAL (spec/Wal.tla) -------------------------------------------------------------------

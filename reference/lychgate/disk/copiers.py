@@ -14,10 +14,15 @@ SEARCHED_MAX = 5
 class Dropping:
     """Drops and counts the lines whose body is `chosen`, and bad ones. A torn tail is no line."""
 
-    def __init__(self, chosen: Callable[[bytes], bool]) -> None:
+    def __init__(self, chosen: Callable[[bytes], bool], waits: bool = True) -> None:
         self._chosen = chosen
+        self.waits = waits  # for another removal from a large store
+        self.reset()
+
+    def reset(self) -> None:
         self._scanner = LineScanner()
         self.count = self.bad = 0
+        self.found: set[bytes] = set()  # the ids that `DroppingIds` has dropped
 
     def feed(self, chunk: bytes) -> bytes:
         """The bytes to write for the bytes read."""
@@ -42,7 +47,6 @@ class DroppingIds(Dropping):
         super().__init__(self._has_id)
         self._ids = ids
         self._starts = {task_id.partition(b'"')[0] for task_id in ids}
-        self.found: set[bytes] = set()
 
     def _may_drop(self, block: bytes, lines: list[bytes]) -> bool:
         if len(self._ids) > SEARCHED_MAX:

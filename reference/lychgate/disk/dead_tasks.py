@@ -12,7 +12,7 @@ Rules of this file
   * Published means: fsync staging, rename, fsync the directory, in this order (D12).
   * Readers hold the lock to open the live file and to find its last newline, not to read (D36).
     What stands before that newline never changes: an append goes behind it, and everything else
-    makes another file.
+    makes another file. `large_removal.py` builds on that.
   * A failure is definite until the first step that makes the change visible (D17).
 """
 
@@ -73,12 +73,9 @@ InTurn = Callable[[Callable[[], Program[None]]], Program[None]]
 class Snapshot:
     """What stood in the store at one moment: an open file, up to its last newline of then."""
 
-    def __init__(self) -> None:
-        self.fd: int | None = None
-        """None where there is no file."""
-        self.end = 0
-        self.size = 0
-        """Larger than `end` where the last line is torn."""
+    fd: int | None = None  # None where there is no file
+    end = 0
+    size = 0  # larger than `end` where the last line is torn
 
 
 class Attempt:
@@ -103,6 +100,7 @@ class DeadStore:
         self._live = facts.resolve(f"{directory}/{dead_data_name(prefix)}")
         self._staging = staging_name(self._live)
         self._directory = self._live.rpartition("/")[0] or "/"
+        self._facts = facts
         self._stats = stats
         self._lock = StoreLock(lock_path, facts, stats)
 
@@ -139,22 +137,24 @@ class DeadStore:
 
         await self._locked(body)
 
-    async def remove(self, ids: frozenset[bytes]) -> int:
+    async def remove(self, ids: frozenset[bytes], in_turn: InTurn = call) -> int:
         """Drop every line of these ids (`id_text`); how many of them were there (D12, D26)."""
         if not ids:
             return 0
         dropping = DroppingIds(ids)
-        await self._remove(dropping)
+        await self._remove(dropping, in_turn)
         return len(dropping.found)
 
-    async def drop(self, chosen: Callable[[bytes], bool]) -> int:
-        """Drop every valid line whose body is `chosen`; how many. The steps are those of `remove`:
-        what is chosen is decided under the lock, so a later record of the same id stays."""
-        dropping = Dropping(chosen)
-        await self._remove(dropping)
+    async def drop(
+        self, chosen: Callable[[bytes], bool], in_turn: InTurn = call, waits: bool = True
+    ) -> int:
+        """Drop every valid line whose body is `chosen`; how many. The steps are those of `remove`,
+        but a later record of the same id stays."""
+        dropping = Dropping(chosen, waits)
+        await self._remove(dropping, in_turn)
         return dropping.count
 
-    async def _remove(self, dropping: Dropping) -> None:
+    async def _remove(self, dropping: Dropping, in_turn: InTurn) -> None:
         async def body(attempt: Attempt) -> None:
             clean = await self._lock.is_clean(attempt.held)
 
@@ -164,15 +164,12 @@ class DeadStore:
                 await self._lock.set_mark(attempt.held)
                 return True
 
-            if not await self._stage(dropping, worth_publishing):
+            if await self._stage(dropping, worth_publishing):
+                await self._commit(attempt, dropping)
+            else:
                 await UnlinkStaging(self._staging)
-                return
-            attempt.definite = False
-            await self._publish()
-            await self._finish(attempt)
-            self._stats.count("dead_lines_dropped", dropping.bad)
 
-        await self._locked(body)
+        await in_turn(lambda: self._locked(body))
 
     async def scan(self, visit: Visit, in_turn: InTurn = call, start: bytes = b"") -> bool:
         """Show every valid line to `visit`, in file order (D8, D16); with `start`, those that begin
@@ -199,13 +196,7 @@ class DeadStore:
     async def open_snapshot(self, snapshot: Snapshot, locks: bool = True) -> None:
         """Open the live file; the caller closes it, also after an error. Without the lock, a change
         at the same time may make this fail."""
-
-        async def look() -> None:
-            snapshot.fd = await self._open_live()
-            if snapshot.fd is not None:
-                snapshot.size = (await StatData(snapshot.fd)).size
-                snapshot.end = await self._end_of_last_line(snapshot.fd, snapshot.size)
-
+        look = partial(self._look, snapshot)
         await (self._locked(lambda attempt: look()) if locks else self._reporting(look(), []))
 
     async def close(self) -> None:
@@ -245,6 +236,12 @@ class DeadStore:
             if is_missing(error):
                 return None
             raise
+
+    async def _look(self, snapshot: Snapshot) -> None:
+        snapshot.fd = await self._open_live()
+        if snapshot.fd is not None:
+            snapshot.size = (await StatData(snapshot.fd)).size
+            snapshot.end = await self._end_of_last_line(snapshot.fd, snapshot.size)
 
     async def _append(self, fd: int, line: bytes, attempt: Attempt) -> None:
         size = (await StatData(fd)).size
@@ -312,6 +309,12 @@ class DeadStore:
         await self._publish()
         self._stats.count("dead_files_republished")
 
+    async def _commit(self, attempt: Attempt, dropping: Dropping) -> None:
+        attempt.definite = False
+        await self._publish()
+        await self._finish(attempt)
+        self._stats.count("dead_lines_dropped", dropping.bad)
+
     async def _publish(self) -> None:
         await RenameStaging(self._staging, self._live)
         await FsyncDir(self._directory)
@@ -353,7 +356,11 @@ class DeadStore:
             if end < status.size:
                 self._stats.count("dead_tails_truncated")
         await MatchOwner(staging, status.mode, status.uid, status.gid)
-        offset = 0
+        await self._copy_part(live, staging, dropping, 0, end)
+
+    async def _copy_part(
+        self, live: int, staging: int, dropping: Dropping | None, offset: int, end: int
+    ) -> None:
         while offset < end:
             chunk = await read_some(ReadLive, live, offset, min(CHUNK_BYTES, end - offset))
             offset += len(chunk)

@@ -249,24 +249,40 @@ def compaction(plan: Plan) -> list[Figure]:
 
 
 def lock_timeout(plan: Plan) -> list[Figure]:
-    """The store size at which a compaction makes a concurrent add time out (D14)."""
+    """How long an add waits for a removal, and the store size at which a second removal would time
+    out (D14, D40)."""
     patience = LOCK_ATTEMPTS_MAX * LOCK_SLEEP_S
     with scratch(plan, "lock-timeout") as base:
         plan.note(f"making a store of {plan.size:,} records")
         data = write_dead(base / "big", plan.size)
         size_bytes = data.stat().st_size
         plan.note("compacting it")
-        runs = [in_child("remove", str(data.parent), task_id(n)) for n in range(_BIG_ROUNDS)]
-    seconds = sorted(run.seconds for run in runs)[len(runs) // 2]
+        runs = [_adds_during("remove", data.parent, task_id(n)) for n in range(_BIG_ROUNDS)]
+    slowest, seconds = (sorted(some)[len(runs) // 2] for some in zip(*runs, strict=True))
     rate = size_bytes / seconds
     records = int(plan.size * patience / seconds)
     return [
-        Figure("bytes of a store whose compaction lasts as long as an add waits",
+        Figure("slowest add_dead_task during a removal", slowest,
+               f"the removal, {plan.size:,} records", seconds, slowest / seconds),
+        Figure("bytes of a store from which a second removal times out",
                rate * patience, "bytes compacted in this run", size_bytes,
                patience / seconds, unit="bytes",
                note=f"extrapolated: {records:,} records like these, from {rate / 1e6:.0f} MB/s; "
-               f"an add waits {patience:g} s"),
+               f"a call waits {patience:g} s"),
     ]  # fmt: skip
+
+
+def _adds_during(job: str, store: Path, *arguments: str) -> tuple[float, float]:
+    """Seconds of the slowest add while another process does a job, and seconds of the job."""
+    with Disk(store) as disk, ThreadPoolExecutor(1) as pool:
+        add, slowest = dead_adder(disk), 0.0
+        child = pool.submit(in_child, job, str(store), *arguments)
+        while not child.done():
+            start = time.perf_counter()
+            with suppress(DeadTasksLockTimeout):
+                add()
+            slowest = max(slowest, time.perf_counter() - start)
+    return slowest, child.result().seconds
 
 
 def first_page(plan: Plan) -> list[Figure]:
@@ -303,20 +319,12 @@ def reads(plan: Plan) -> list[Figure]:
         data = write_dead(base / "big", plan.size)
         size_bytes = data.stat().st_size
         write_dead(base / "listed", listed)
-        with Disk(base / "listed") as disk, ThreadPoolExecutor(1) as pool:
-            plan.note("add_dead_task while another process lists")
-            add, adds = dead_adder(disk), [0.0]
-            listing = pool.submit(in_child, "list", str(base / "listed"))
-            while not listing.done():
-                start = time.perf_counter()
-                with suppress(DeadTasksLockTimeout):
-                    add()
-                adds.append(time.perf_counter() - start)
+        plan.note("add_dead_task while another process lists")
+        slowest, seconds = _adds_during("list", base / "listed")
         with Disk(base / "big") as disk:
             plan.note("find_dead_task next to reading the file")
             find = timed(lambda: disk.find_dead_task(task_id(plan.size // 2)))
             times = compare(find, timed(lambda: read_files(data)), 2 * _BIG_ROUNDS + 1)
-    slowest, seconds = max(adds), listing.result().seconds
     return [
         Figure("slowest add_dead_task during a list", slowest,
                f"the list, {listed:,} records", seconds, slowest / seconds),

@@ -15,6 +15,7 @@ import errno
 import hashlib
 from asyncio import CancelledError
 from collections.abc import Callable
+from contextlib import suppress
 
 from lychgate.core.fs import OpenMode, Status
 from lychgate.core.mutex import Bell
@@ -300,12 +301,20 @@ class SimFs:
         return sorted(self._machine.directory(path).entries)
 
     def sleep(self, seconds: float, bell: Bell | None = None) -> None:
-        self._enter("sleep")
+        with suppress(OSError):  # a fault is placed by its number, and a sleep cannot fail
+            self._enter("sleep")
 
     # --- facts ----------------------------------------------------------------------------------
 
     def resolve(self, path: str) -> str:
         return self._machine.resolve(path)
+
+    def size(self, path: str) -> int:
+        try:
+            node = self._machine.look_up(path)
+        except OSError:
+            return 0
+        return len(node.data) if node else 0
 
     def now(self) -> float:
         return self._machine.clock

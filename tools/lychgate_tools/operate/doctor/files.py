@@ -90,7 +90,7 @@ def _describe(
     state, parts, fix = OK, [], ""
     if store["data"]:
         parts.append(f"{store['data'][0].st_size:,} bytes of dead tasks")
-    busy = locked is not None and store["lock"] and store["lock"][0].st_ino in locked
+    busy = any(file.st_ino in (locked or ()) for file in store["lock"] + store["data"])
     if busy:
         parts.append("somebody works on it now")
     elif store["lock"]:
