@@ -33,6 +33,11 @@ def test_each_configuration_belongs_to_one_model() -> None:
     assert sorted(named) == sorted(found)
 
 
+def test_each_model_has_run_to_its_end() -> None:
+    """CI does not run the large models. Without recorded numbers, nobody has seen one hold."""
+    assert not [model.name for model in MODELS if not (model.distinct or model.trace_length)]
+
+
 def test_each_claim_is_a_theorem() -> None:
     """What TLC checks of a model that holds stands in a module as `THEOREM Spec => []Claim`."""
     modules = SPEC.modules()
