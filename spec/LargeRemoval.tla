@@ -31,23 +31,38 @@ Abandons(w, f, j) ==
 Unless(w, f, wrong, step) ==
   IF wrong THEN Abandons(w, f, job[w][f]) ELSE Moves(w, f, job[w][f], step)
 
+\* The first copy ends with this line.  A read fails if somebody has cut it off.
+IsCut(j, d) == Len(FsContent(fs, d)) < j.end
+LastLine(j, d) == SubSeq(FsContent(fs, d), j.end - 1, j.end)
+AfterLastLine(w, f, step) == IF job[w][f].end = 0 THEN step ELSE "ReadLastLine"
+
 \* The rejected designs at the end replace these.
 IsBusy(d) == ~FsLockFree(fs, d)
 LostLive(d) == ~FsIsNamed(fs, d, "live")
 LostStaging(d) == ~FsIsNamed(fs, d, "tmp")
+LostLastLine(j, d) == LastLine(j, d) # j.there
 SizeNow(j, d) == Len(FsContent(fs, d))
 
 -----------------------------------------------------------------------------
-\* Four steps that only this call takes.
+\* Five steps that only this call takes.
 CopyTry(w, f) ==
   /\ pc[w][f] = "CopyTry"
   /\ fs' = IF IsBusy(Data(w, f)) THEN fs ELSE FsLock(fs, Data(w, f))
-  /\ Unless(w, f, IsBusy(Data(w, f)), "CreateStaging")
+  /\ Unless(w, f, IsBusy(Data(w, f)), AfterLastLine(w, f, "CreateStaging"))
   /\ UNCHANGED <<flag, lock, inherited, left, known>>
 
 CheckData(w, f) ==
   /\ pc[w][f] = "CheckData"
-  /\ Unless(w, f, LostLive(Data(w, f)), "StatData")
+  /\ Unless(w, f, LostLive(Data(w, f)), AfterLastLine(w, f, "StatData"))
+  /\ UNCHANGED <<fs, flag, lock, inherited, left, known>>
+
+\* Before and after the first copy.  If the line is still there, no new record stands before it.
+ReadLastLine(w, f) ==
+  /\ pc[w][f] = "ReadLastLine"
+  /\ LET j == job[w][f]
+         d == Data(w, f)
+     IN  IF j.mode = "" THEN Moves(w, f, [j EXCEPT !.there = LastLine(j, d)], "CreateStaging")
+         ELSE Unless(w, f, IsCut(j, d) \/ LostLastLine(j, d), "StatData")
   /\ UNCHANGED <<fs, flag, lock, inherited, left, known>>
 
 CopyUnlock(w, f) ==
@@ -68,6 +83,7 @@ EmptyStaging(w, f) ==
 (* The other steps have the names and the effects of DeadTasks.tla.  The   *)
 (* first table has the effects, and the second one has the program.  Of    *)
 (* the locals, end is where the first copy ends, and size the second.      *)
+(* As in a listing, there has bytes that stood in the file at the start.   *)
 (***************************************************************************)
 LargeEffect(w, f, j, step) ==
   CASE step = "OpenData" /\ FsExists(fs, "live") -> FsOpen(fs, Data(w, f), "live")
@@ -100,10 +116,11 @@ LargeProgram(w, f, j, step) ==
              Moves(w, f, [j EXCEPT !.mode = "ahead", !.tries = 0],
                    IF j.end = 0 THEN "FsyncStaging" ELSE "ReadLive")
         [] step = "ReadLive" ->
-             Moves(w, f, [j EXCEPT !.buf = kept, !.found = @ \/ j.rec \in SetOf(part)],
-                   IF kept = << >> THEN "FsyncStaging" ELSE "WriteStaging")
+             IF IsCut(j, Data(w, f)) THEN Abandons(w, f, j)
+             ELSE Moves(w, f, [j EXCEPT !.buf = kept, !.found = @ \/ j.rec \in SetOf(part)],
+                        IF kept = << >> THEN "FsyncStaging" ELSE "WriteStaging")
         [] step = "WriteStaging" -> Moves(w, f, [j EXCEPT !.buf = << >>], "FsyncStaging")
-        \* The first fsync leads to the lock (Relocks), to ReadMark, CheckData, and then to
+        \* After the first fsync come the lock (Relocks), ReadMark, CheckData and ReadLastLine.
         [] step = "StatData" /\ j.mode = "rest" ->
              Moves(w, f, [j EXCEPT !.size = SizeNow(j, Data(w, f))], "MatchOwner")
         [] step = "MatchOwner" -> to(IF j.size = j.end THEN "FsyncStaging" ELSE "ReadLive")
@@ -141,7 +158,7 @@ LargeStep(w, f) ==
 Publishing == {"RenameStaging", "FsyncDir"}
 LargeFail(w, f) ==
   /\ IsLarge(w, f)
-  /\ pc[w][f] \in MayFail \cup {"CopyTry", "CheckData", "FsyncStaging", "FsyncDir"}
+  /\ pc[w][f] \in MayFail \cup {"CopyTry", "CheckData", "ReadLastLine", "FsyncStaging", "FsyncDir"}
   /\ Spend("fails")
   /\ fs' \in CASE pc[w][f] = "FsyncStaging" -> FsSyncFails(fs, Staging(w, f))
                [] pc[w][f] = "FsyncDir" -> FsSyncDirFails(fs)
@@ -172,11 +189,22 @@ LargeNext ==
   \/ \E w \in Workers, f \in Fibers :
        \/ Call(w, f) \/ UsualStep(w, f) \/ UsualFail(w, f)
        \/ CopyTry(w, f) \/ CheckData(w, f) \/ CopyUnlock(w, f) \/ EmptyStaging(w, f)
-       \/ LargeStep(w, f) \/ LargeFail(w, f)
+       \/ ReadLastLine(w, f) \/ LargeStep(w, f) \/ LargeFail(w, f)
   \/ \E w \in Workers : Kill(w) \/ Restart(w)
   \/ ReplaceData \/ HostCrash \/ Finished
 
 LargeSpec == DeadInit /\ [][LargeNext]_vars
+
+\* While the lock is free, somebody empties the live file in place, as `cp` does first.  Its records
+\* are gone, which DeadTasksSpec does not allow.  Records that are added later must survive.
+EmptyData ==
+  /\ \A w \in Workers : flag[w] = ""
+  /\ Spend("meddles")
+  /\ fs' = [fs EXCEPT !.ino[fs.dir["live"]] = FsEmpty.ino[1]]
+  /\ known' = [r \in Records |-> "absent"]
+  /\ UNCHANGED <<pc, job, flag, lock, inherited>>
+
+InPlaceNext == LargeNext \/ EmptyData
 
 -----------------------------------------------------------------------------
 \* The long steps are taken without the lock: the first copy, and freeing the space of a file.
@@ -235,7 +263,7 @@ LargeWaits ==
 \* The next step can be taken, and a removal that ends well has told its caller.
 LargeGoesOn ==
   \A w \in Workers, f \in Fibers : IsLarge(w, f) =>
-    ENABLED (/\ \/ UsualStep(w, f) \/ LargeStep(w, f)
+    ENABLED (/\ \/ UsualStep(w, f) \/ LargeStep(w, f) \/ ReadLastLine(w, f)
                 \/ CopyTry(w, f) \/ CheckData(w, f) \/ CopyUnlock(w, f) \/ EmptyStaging(w, f)
              /\ pc'[w][f] # pc[w][f] \/ pc[w][f] = "Sleep"
              /\ job[w][f].mode = "done" /\ pc[w][f] = "Unlock" /\ ~job[w][f].err =>
@@ -245,6 +273,7 @@ THEOREM LargeSpec => [](DeadTypeOK /\ AcknowledgedSurvives /\ AbsentStaysAbsent 
 THEOREM LargeSpec => [](ChangesAreMarked /\ IdleHoldsNothing) /\ EarlierIntact /\ AbstractSpec
 THEOREM LargeSpec => [](OthersNeedNotWait /\ OneCopier /\ RemovalSucceeds)
 THEOREM LargeSpec => [](LeavesNothing /\ LargeHasWork /\ LargeGoesOn) /\ LargeWaits
+THEOREM DeadInit /\ [][InPlaceNext]_vars => [](AcknowledgedSurvives /\ AbsentStaysAbsent)
 
 -----------------------------------------------------------------------------
 \* Constants of the models, and the rejected designs.
@@ -256,6 +285,7 @@ PlanLarge3 == <<{Large("a"), Large("b")}, {Adds("b"), Removes("c")},
 MeddleOnce == [NoFaults EXCEPT !.meddles = 1]
 
 NotChecked(d) == FALSE
+NotCompared(j, d) == FALSE
 SizeThen(j, d) == j.end
 NoStepPublishes == {}
 =============================================================================

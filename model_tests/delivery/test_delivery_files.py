@@ -300,3 +300,17 @@ def test_somebody_else_touches_the_log_in_use(tmp_path: Path, how: str) -> None:
     if how != "replaced":
         with pytest.raises(DeliveryCorrupt, match=segment.name):
             DeliveryQueue(tmp_path / "queue")
+
+
+def test_somebody_appends_to_the_segment_in_use(tmp_path: Path) -> None:
+    """L16, D37: a recovery would drop the next item as a torn tail, so it is not acknowledged."""
+    with DeliveryQueue(tmp_path) as queue:
+        queue.enqueue(b"first")
+        (segment,) = tmp_path.glob("segment-*")
+        segment.write_bytes(segment.read_bytes() + b"\n")
+        with pytest.raises(StorageError, match="somebody else"):
+            queue.enqueue(b"second")
+        queue.recover()
+        queue.enqueue(b"second")
+    with DeliveryQueue(tmp_path) as queue:
+        assert [item.sequence for item in queue.items()] == [1, 2]

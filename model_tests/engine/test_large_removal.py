@@ -20,6 +20,7 @@ from lychgate.core.driver import run
 from lychgate.core.op import Op
 from lychgate.core.steps import ReadLive
 from lychgate.disk import large_removal
+from lychgate.disk.dead_tasks import CHUNK_BYTES
 
 LARGE_BYTES = large_removal.LARGE_BYTES
 
@@ -141,6 +142,43 @@ def test_somebody_changes_the_file(large: Store, change: Callable[[Path], None],
 
     assert remove_a(large, meanwhile) == ("b" in left)
     assert large.dead() == list(left)
+
+
+@pytest.mark.parametrize("size", [10, 2 * CHUNK_BYTES])
+@pytest.mark.parametrize("after", ["Unlock", "WriteStaging", "FsyncStaging"])
+@pytest.mark.parametrize("added", ["", "e", "ef"])
+def test_somebody_copies_a_backup_over_the_file(
+    large: Store, added: str, after: str, size: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """D37, D40: `cp` keeps the inode. Then e takes the place of d, and differs only in its id."""
+    monkeypatch.setattr(large.fs, "now", lambda: 1.0)
+    backup = large.data_file().read_bytes()
+    large.add_dead("d", "x" * size)
+
+    def meanwhile() -> None:
+        large.data_file().write_bytes(backup)
+        with Disk(large.path) as disk:
+            monkeypatch.setattr(disk._fs, "now", large.fs.now)
+            for task_id in added:
+                disk.add_dead_task(task_id, "x" * size, ValueError("no"), "Job", 3)
+
+    assert remove_a(large, meanwhile, after) == 1
+    assert large.dead() == ["b", "c", *added]
+
+
+def test_somebody_overwrites_the_file_and_restores_it(large: Store) -> None:
+    """D37, D40: the last line is back, but the copy has read other bytes."""
+    content = large.data_file().read_bytes()
+    contents = {"Unlock": content[:-1] + b"x", "FsyncStaging": content}
+
+    def observe(op: Op[Any], result: object, error: BaseException | None) -> None:
+        if op.action in contents:
+            large.data_file().write_bytes(contents.pop(op.action))
+            if not contents:
+                large.add_dead("d")
+
+    assert run(large.programs.remove_dead_tasks(["a"]), large.fs, observe) == 1
+    assert large.dead() == ["b", "c", "d"]
 
 
 def test_the_copy_gets_the_newest_mode(large: Store) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 from pathlib import Path
+from unittest import mock
 from zlib import crc32
 
 import pytest
@@ -16,7 +17,7 @@ from hypothesis import strategies as st
 from lychgate import Disk, StorageError
 from lychgate.core.fs import OpenMode
 from lychgate.core.os_fs import OsFs
-from lychgate.disk import wal_file
+from lychgate.disk import wal, wal_file
 from lychgate.disk.format import parse_usual
 from lychgate.disk.lines import LineScanner, seal
 from lychgate.disk.wal_file import Replay, replay_wal
@@ -201,8 +202,7 @@ def test_usual_lines_are_read_at_once() -> None:
     """W16: those of `add_task` and `remove_task`, with own ids, too."""
     lines = [add("a"), seal(b"add:b:1767225700.125:{}"), rem("a")]
     found = parse_usual(b"".join(lines))
-    assert found is not None and found.task_ids == ["a", "b", "a"]
-    assert found.lengths == [len(line) for line in lines]
+    assert found == (["a", "b", "a"], [None, None, b"a"], [len(line) for line in lines])
 
 
 def test_a_task_that_cannot_be_read_is_kept(tmp_path: Path) -> None:
@@ -414,6 +414,49 @@ def test_somebody_else_touches_the_file_in_use(
     again = Store(tmp_path / "store").open()
     assert set(again.pending()) == {*kept, "c"}
     again.close()
+
+
+@pytest.mark.parametrize("then", ["nothing", "rotation", "append", "fsync"])
+@pytest.mark.parametrize("content", [b"", add("old") * 9, b"x" * 500], ids=["cut", "old", "torn"])
+def test_somebody_overwrites_the_file_in_use(
+    tmp_path: Path, content: bytes, then: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """D37: neither a rotation nor a failed call hides the change, and later tasks survive."""
+    monkeypatch.setattr(wal, "ROTATE_BYTES", 1000)
+    store = Store(tmp_path, frequency=3600).open()
+    store.add(1, "a")
+    store.do(store.programs.sync())
+    store.wal_files()[0].write_bytes(content)
+    store.fs.arm(Fault(0, OSError(errno.ENOSPC, "full"), only=then))
+    errors = []
+    for task_id in "bcd":
+        try:
+            store.add("x" * (1000 if then == "rotation" else 50), task_id)
+            store.do(store.programs.sync())
+        except StorageError as error:
+            errors.append(error.errno)
+    assert errors.count(errno.ESTALE) == store.stats()["wal_tasks_lost"] == 1
+    pending = store.pending()
+    store.check_clean()
+    store.kill()
+    with Disk(tmp_path) as again:
+        assert [it[0] for it in again.pending_tasks()] == pending
+    assert {"d"} <= {*pending} <= {*"bcd"}
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, TimeoutError])
+def test_an_interrupted_write_is_no_change_by_others(store: Store, error: type[Exception]) -> None:
+    """D37: a signal handler raises when the system call has returned."""
+    store.add(1, "a")
+
+    def interrupted(fd: int, data: bytes) -> int:
+        os.writev(fd, [data])
+        raise error
+
+    with mock.patch("os.write", interrupted), pytest.raises((error, StorageError)):
+        store.remove("a")
+    store.add(2, "b")
+    assert store.pending() == ["a", "b"] and "wal_tasks_lost" not in store.stats()
 
 
 def test_a_directory_that_went_is_reported_until_it_is_back(tmp_path: Path) -> None:

@@ -118,10 +118,10 @@ BUDGET = {
     "lychgate_tools/project/results": 810,  # a finding shows its crash
     "lychgate_tools/project/site": 650,  # lessons, and what file systems guarantee
     "lychgate_tools/project/soak": 450,
-    "lychgate_tools/simulator": 4_265,  # large removals
+    "lychgate_tools/simulator": 4_270,  # large removals
     "lychgate_tools/tlc": 1_630,  # Java processes wait for their next model
     "lychgate_tools/trace": 2_600,
-    "lychgate_tools/walk": 4_925,  # large removals
+    "lychgate_tools/walk": 4_930,  # large removals
 }
 """Lines of Python that lie in a folder at most, without those in the folders below it."""
 
@@ -155,4 +155,4 @@ def test_the_engine_can_be_read_in_an_afternoon() -> None:
     assert len(rooms) <= 14, sorted(rooms)
     core = [path for name in ("core", "disk", "queue") for path in (engine / name).rglob("*.py")]
     lines = sum(len(path.read_text(encoding="utf-8").splitlines()) for path in core)
-    assert lines <= 6_190  # the goal is 6,000; decision 54 says what the rest is for
+    assert lines <= 6_210  # the goal is 6,000; decisions 54 and 56 say what the rest is for

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+from posixpath import dirname
 
 from lychgate.core.io import is_missing
 from lychgate.core.op import StepError
@@ -11,10 +12,6 @@ from lychgate.core.steps import FsyncParent, MakeDir
 _NOT_OURS = (errno.EACCES, errno.EPERM, errno.EROFS, errno.EINVAL, errno.ENOTSUP)
 """Errors by which a directory that we have not made cannot be synced, and need not be: it is
 somebody else's, or on a file system that does not change or has no such call."""
-
-
-def _parent(path: str) -> str:
-    return path.rpartition("/")[0] or "/"
 
 
 async def make_directory(path: str) -> None:
@@ -26,7 +23,7 @@ async def make_directory(path: str) -> None:
     """
     made = await _make(path)
     while path != "/":
-        parent = _parent(path)
+        parent = dirname(path)
         try:
             await FsyncParent(parent)
         except StepError as error:
@@ -45,4 +42,4 @@ async def _make(path: str, parents: bool = True) -> set[str]:
             return set()
         if not (is_missing(error) and parents and path != "/"):
             raise
-    return await _make(_parent(path)) | await _make(path, parents=False)
+    return await _make(dirname(path)) | await _make(path, parents=False)

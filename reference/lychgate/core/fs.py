@@ -39,7 +39,7 @@ class Status(NamedTuple):
 
 
 class FileCut(OSError):
-    """Somebody else has cut a file that is open here: what was written is not all there (D37)."""
+    """Somebody else has cut or extended an open file, so its records may have moved (D37)."""
 
 
 class Facts(Protocol):
@@ -50,6 +50,9 @@ class Facts(Protocol):
 
     def size(self, path: str) -> int:
         """Bytes of a file, 0 if unknown. A hint: every program is correct with any answer (D40)."""
+
+    def is_resized(self, fd: int) -> bool:
+        """Whether somebody else has changed the size of an open file (D37)."""
 
     def now(self) -> float:
         """Wall-clock time."""
@@ -83,14 +86,13 @@ class Fs(Facts, Protocol):
         """`pwrite(2)`: in place; may write fewer bytes than given. Bytes written."""
 
     def truncate(self, fd: int, size: int) -> None:
-        """`ftruncate(2)`."""
+        """`ftruncate(2)`. `FileCut` if the file `is_resized`, which the call would hide."""
 
     def fsync(self, fd: int) -> None:
         """`fsync(2)`, F_FULLFSYNC on macOS (F1).
 
         ESTALE when the path by which the file was opened no longer leads to it: such an fsync would
-        protect nothing that the next start finds (D37). `FileCut`, with ESTALE, for a file that is
-        shorter than this process knows it.
+        protect nothing that the next start finds (D37). `FileCut`, with ESTALE, if it `is_resized`.
         """
 
     def status(self, fd: int) -> Status:

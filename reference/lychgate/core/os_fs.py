@@ -49,6 +49,7 @@ _ALWAYS = os.O_CLOEXEC | os.O_NOCTTY | os.O_NONBLOCK | os.O_NOFOLLOW
 
 _LINKS_MAX = 40  # as in the kernel; a longer chain is left as it is, and fails when it is opened
 
+_RESIZED = "the file was extended or cut by somebody else"
 _F_FULLFSYNC = 51  # <sys/fcntl.h> of macOS
 
 
@@ -59,7 +60,7 @@ class OsFs:
         self._clock = clock or time.time
         self._fds: set[int] = set()
         self._places: dict[int, tuple[str, os.stat_result]] = {}  # as each file was opened
-        self._sizes: dict[int, int] = {}  # bytes that a file has at least
+        self._sizes: dict[int, int] = {}  # as this process has left each file
         self._pid = os.getpid()
         self._ancestors: list[int] = []
         self._random = self._pid, BytesIO()
@@ -89,14 +90,21 @@ class OsFs:
         return os.pread(fd, size, offset)
 
     def append(self, fd: int, data: bytes) -> int:
-        written = os.write(fd, data)
-        self._sizes[fd] += written
-        return written
+        before = self._sizes[fd]
+        try:
+            self._sizes[fd] += os.write(fd, data)
+        except BaseException:  # a signal handler may have raised after the write
+            if before < (size := os.fstat(fd).st_size) <= before + len(data):
+                self._sizes[fd] = size
+            raise
+        return self._sizes[fd] - before
 
     def overwrite(self, fd: int, offset: int, data: bytes) -> int:
         return os.pwrite(fd, data, offset)
 
     def truncate(self, fd: int, size: int) -> None:
+        if self.is_resized(fd):
+            raise FileCut(errno.ESTALE, _RESIZED, self._places[fd][0])
         os.ftruncate(fd, size)
         self._sizes[fd] = size
 
@@ -113,8 +121,13 @@ class OsFs:
             raise OSError(errno.ESTALE, "the file was deleted or renamed", path) from None
         if not os.path.samestat(found, opened):
             raise OSError(errno.ESTALE, "another file was put in the file's place", path)
-        if found.st_size < self._sizes[fd]:
-            raise FileCut(errno.ESTALE, "the file was cut by somebody else", path)
+        if found.st_size != self._sizes[fd]:
+            raise FileCut(errno.ESTALE, _RESIZED, path)
+
+    def is_resized(self, fd: int) -> bool:
+        with suppress(OSError):  # the next step reports it
+            return os.fstat(fd).st_size != self._sizes[fd]
+        return False
 
     def status(self, fd: int) -> Status:
         found = os.fstat(fd)

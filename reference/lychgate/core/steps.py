@@ -285,6 +285,10 @@ class CopyUnlock(_Unlock): ...
 class CheckData(_IsNamed): ...
 
 
+class ReadLastLine(_Read):
+    waits_for_disk = True
+
+
 class EmptyStaging(_Truncate): ...
 
 

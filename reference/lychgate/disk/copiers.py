@@ -20,13 +20,13 @@ class Dropping:
         self.reset()
 
     def reset(self) -> None:
-        self._scanner = LineScanner()
+        self.scanner = LineScanner()
         self.count = self.bad = 0
         self.found: set[bytes] = set()  # the ids that `DroppingIds` has dropped
 
     def feed(self, chunk: bytes) -> bytes:
         """The bytes to write for the bytes read."""
-        lines = self._scanner.lines(chunk)
+        lines = self.scanner.lines(chunk)
         valid = lines if all_valid(lines) else [line for line in lines if all_valid([line])]
         self.bad += len(lines) - len(valid)
         block = b"".join(valid)

@@ -126,18 +126,11 @@ _USUAL_LINE = re.compile(
 )
 
 
-class UsualLines(NamedTuple):
-    """Lines of a WAL as columns: what `parse_wal` says of each of them, but for the payloads."""
+def parse_usual(block: bytes) -> tuple[list[str], list[bytes | None], list[int]] | None:
+    """A block's lines as three columns: the id, the id again for a removal, and the length.
 
-    task_ids: list[str]
-    removed: list[bytes | None]
-    """The id again where the line removes a task."""
-    lengths: list[int]
-
-
-def parse_usual(block: bytes) -> UsualLines | None:
-    """What the lines of a block say, at a fifth of the cost; None when any line of them is damaged
-    or so unusual that `parse_wal` has to look: an id with quoted characters, a time like 1e+20."""
+    This costs a fifth of `parse_wal`. None if a line is damaged, or so unusual that `parse_wal` has
+    to look: an id with quoted characters, a time like 1e+20."""
     parts = _USUAL_LINE.split(block)
     between, headers, bodies, added, removed = (parts[start::5] for start in range(5))
     if any(between) or not all_match(headers, [*map(crc32, bodies)]):
@@ -150,7 +143,7 @@ def parse_usual(block: bytes) -> UsualLines | None:
         return None
     if len(task_ids) != len(bodies):  # an id with a newline is none of ours
         return None
-    return UsualLines(task_ids, removed, [len(body) + HEADER_BYTES + 1 for body in bodies])
+    return task_ids, removed, [len(body) + HEADER_BYTES + 1 for body in bodies]
 
 
 # --- dead-task lines --------------------------------------------------------------------------

@@ -6,8 +6,8 @@
 
 Rules of this file
   * A removal holds `flock` on the live file, so a second one waits for it.
-  * If the flag is dirty, or somebody has replaced either file (D37), it copies under the lock after
-    all. That copy repairs the store, and needs space only for the records that stay.
+  * If the flag is dirty, or somebody has replaced or overwritten a file (D37), it copies under the
+    lock after all. That copy repairs the store, and needs space only for the records that stay.
   * Both files stay open until the lock is free, because the last close of a large file takes long.
 """
 
@@ -16,15 +16,18 @@ from __future__ import annotations
 import errno
 from contextlib import suppress
 from functools import partial
+from zlib import crc32
 
 from lychgate.core import lock
+from lychgate.core.io import read_all
 from lychgate.core.op import StepError, with_undo
 from lychgate.core.steps import (
     CheckData, CloseData, CloseStaging, CopyTry, CopyUnlock, EmptyStaging, FsyncStaging, MatchOwner,
-    Sleep, StatData, UnlinkStaging,
+    ReadLastLine, Sleep, StatData, UnlinkStaging,
 )  # fmt: skip
 from lychgate.disk.copiers import Dropping
-from lychgate.disk.dead_tasks import Attempt, DeadStore, InTurn, Snapshot
+from lychgate.disk.dead_tasks import CHUNK_BYTES, Attempt, DeadStore, InTurn, Snapshot
+from lychgate.disk.lines import windows_backward
 from lychgate.errors import DeadTasksLockTimeout, StorageError
 
 LARGE_BYTES = 4 * 1024 * 1024
@@ -35,6 +38,7 @@ class Removal(Snapshot):
     """The files of a removal, and how far it came."""
 
     staging: int | None = None
+    checksum = 0  # while the line before `end` is the same, all new records stand behind it
     has_rival = False  # another removal has locked the live file
     is_final = False  # it can no longer be undone: the copy may be the live file
 
@@ -92,8 +96,8 @@ class LargeDeadStore(DeadStore):
 
         try:
             await self._reporting(with_undo(steps(), removal.close), [])
-        except StorageError as error:  # the fsync reports if another call has replaced staging
-            if (error.action, error.errno) != (FsyncStaging.action, errno.ESTALE):
+        except StorageError as error:  # ESTALE: somebody has replaced or cut a file
+            if error.errno != errno.ESTALE or removal.is_final:
                 raise
         return removal
 
@@ -102,16 +106,19 @@ class LargeDeadStore(DeadStore):
             await self._look(removal)
         if removal.fd is not None:
             removal.has_rival = not await CopyTry(removal.fd)
-            removal.staging = None if removal.has_rival else await self._create_staging()
+            if not removal.has_rival:
+                removal.checksum = await _last_line_checksum(removal.fd, removal.end)
+                removal.staging = await self._create_staging()
 
     async def _end(self, removal: Removal, dropping: Dropping, attempt: Attempt) -> None:
         live, staging = removal.fd, removal.staging
         assert live is not None and staging is not None, "the removal has begun"
         if not await self._lock.is_clean(attempt.held) or not await CheckData(live, self._live):
             return
-        status = await StatData(live)
-        if status.size < removal.end:  # somebody has truncated the file
+        checksum = await _last_line_checksum(live, removal.end)
+        if checksum != removal.checksum or dropping.scanner.torn_bytes:
             return
+        status = await StatData(live)
         await MatchOwner(staging, status.mode, status.uid, status.gid)
         await self._copy_part(live, staging, dropping, removal.end, status.size)
         await FsyncStaging(staging)
@@ -122,3 +129,14 @@ class LargeDeadStore(DeadStore):
         await self._lock.set_mark(attempt.held)
         removal.is_final = True
         await self._commit(attempt, dropping)
+
+
+async def _last_line_checksum(fd: int, end: int) -> int:
+    """The CRC of the chunks that hold the last line before `end`."""
+    checksum = 0
+    for offset, length in windows_backward(end, CHUNK_BYTES):
+        chunk = await read_all(ReadLastLine, fd, offset, length)
+        checksum = crc32(chunk, checksum)
+        if b"\n" in chunk[: end - offset - 1]:  # apart from the line's own newline
+            break
+    return checksum

@@ -9,7 +9,7 @@ Rules of this file
   * A file is unlinked while it is locked, and unlocked by closing (W11). The copy is durable before
     the unlink, and the unlink is durable before anything else is acknowledged (W5).
   * After a failed fsync nothing is acknowledged until every live record stands in a new file that
-    is durable (W9). The same holds when somebody else deleted, renamed, replaced or cut the file,
+    is durable (W9). The same holds when somebody deleted, renamed, replaced or resized the file,
     which the fsync reports (D37); then the call that finds it writes the new file itself.
   * Calls of one process come one at a time: `turns.py` sees to that. A forked child starts without
     a file (W13).
@@ -20,6 +20,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Collection, Sequence
 from contextlib import suppress
+from datetime import UTC, datetime
 from functools import partial
 
 from lychgate.core.fs import Facts, FileCut
@@ -39,7 +40,7 @@ from lychgate.core.steps import (
     UnlinkWal,
 )
 from lychgate.disk.format import wal_remove_line
-from lychgate.disk.names import is_wal_name
+from lychgate.disk.names import is_wal_name, wal_name
 from lychgate.disk.wal_file import (
     Own,
     Replay,
@@ -49,7 +50,6 @@ from lychgate.disk.wal_file import (
     close_wal,
     copy_live,
     discard_wal,
-    new_name,
     read_due_times,
     replay_wal,
     visit_live,
@@ -199,7 +199,9 @@ class Wal:
     async def _create(self) -> WalFile:
         """A new, locked file whose name is durable (W2)."""
         for _ in range(_CREATE_ATTEMPTS):
-            path = f"{self._directory}/{new_name(self._prefix, self._facts)}"
+            date = datetime.fromtimestamp(self._facts.now(), UTC).strftime("%Y%m%d")
+            name = wal_name(self._prefix, date, self._facts.pid(), self._facts.random(8))
+            path = f"{self._directory}/{name}"
             file = WalFile(path, await CreateWal(path))
             if await with_undo(self._lock_new(file), partial(discard_wal, file, self._stats)):
                 return file
@@ -238,7 +240,7 @@ class Wal:
         except BaseException as error:  # a cancelled fsync may have failed unseen
             file.suspect = True
             if is_displaced(error):
-                await self._replace(own, file, error)
+                await self._replace(own)
                 return
             self._stats.count("wal_fsyncs_failed")
             if isinstance(error, StepError):
@@ -247,19 +249,14 @@ class Wal:
         file.synced()
         own.due = None
 
-    async def _replace(self, own: Own, file: WalFile, error: StepError) -> None:
+    async def _replace(self, own: Own) -> None:
         """Write the live tasks to a new file, since somebody else touched the own one (D37)."""
         self._stats.count("wal_files_displaced")
-        is_cut = isinstance(error.cause, FileCut)
         try:
-            lost = file.keep((await replay_wal(file.fd)).live) if is_cut else 0
-            self._stats.count("wal_tasks_lost", lost)
             await self._rotate(own)
             await self._settle(own)
         except StepError as failure:  # memory has this call's change, and the next one writes it
             raise own.error(failure, definite=False) from failure.cause
-        if lost:
-            raise own.error(error, definite=False) from error.cause
 
     async def _make_durable(self, own: Own) -> None:
         if own.file is not None and own.file.suspect:
@@ -299,8 +296,11 @@ class Wal:
 
     async def _rotate(self, own: Own) -> None:
         """Copy the live records into a new file; from then on that is the own file (W5)."""
-        old = own.file
+        old, lost = own.file, 0
         assert old is not None
+        if self._facts.is_resized(old.fd):  # its records are no longer where they were (D37)
+            lost = old.keep((await replay_wal(old.fd)).live)
+            self._stats.count("wal_tasks_lost", lost)
         await self._unlink_retired(own)
         new = await self._create()
 
@@ -320,6 +320,10 @@ class Wal:
         own.file, own.due = new, None
         own.retired.append(old)
         self._stats.count("wal_rotations")
+        if lost:
+            await self._settle(own)
+            cause = FileCut(errno.ESTALE, f"the file was cut by somebody else (lost tasks: {lost})")
+            raise StorageError("ReadWal", cause, old.path, definite=False)
 
     async def _take_over(self, own: Own, path: str) -> None:
         """Copy what is live in another's file into the own one, and retire it (W2, W5)."""

@@ -9,12 +9,10 @@ from bisect import bisect
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from functools import partial
 from itertools import accumulate, pairwise
 from operator import itemgetter
 
-from lychgate.core.fs import Facts
 from lychgate.core.ids import added_at, newest_id
 from lychgate.core.io import append_all, is_missing, read_all
 from lychgate.core.op import StepError, with_release, with_undo
@@ -32,7 +30,6 @@ from lychgate.core.steps import (
 )
 from lychgate.disk.format import WalAdd, parse_usual, parse_wal
 from lychgate.disk.lines import Line, LineScanner
-from lychgate.disk.names import wal_name
 from lychgate.errors import StorageError
 
 BATCH_BYTES = 256 * 1024
@@ -184,12 +181,6 @@ def runs(slots: Iterable[Slot]) -> Iterator[list[Slot]]:
         else:
             gaps = [n for n in range(1, len(batch)) if sum(batch[n - 1]) != batch[n][0]]
             yield from (batch[a:b] for a, b in pairwise([0, *gaps, len(batch)]))
-
-
-def new_name(prefix: str, facts: Facts) -> str:
-    """The name of a file that this process makes now."""
-    date = datetime.fromtimestamp(facts.now(), UTC).strftime("%Y%m%d")
-    return wal_name(prefix, date, facts.pid(), facts.random(8))
 
 
 async def close_wal(fd: int) -> None:

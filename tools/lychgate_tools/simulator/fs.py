@@ -316,6 +316,9 @@ class SimFs:
             return 0
         return len(node.data) if node else 0
 
+    def is_resized(self, fd: int) -> bool:
+        return False  # no workload changes a WAL file in place
+
     def now(self) -> float:
         return self._machine.clock
 

@@ -78,6 +78,8 @@ class StoreWorld:
             return self._machine.unlink(f"{PATH}/{FILES['lock']}")
         if action == "ReplaceData":
             return self._replace_data()
+        if action == "EmptyData":
+            return self._empty_data()
         if action in ("Kill", "Restart", "Fork", "DropInherited", "KillInWrite"):
             return self._process_step(source, action, target)
         w, f = self._model.who(source, action, target).split(".")
@@ -101,6 +103,11 @@ class StoreWorld:
         fs.append(fd, files_on(self._machine)[FILES["live"]])
         fs.close(fd)
         fs.rename(f"{PATH}/restored", f"{PATH}/{FILES['live']}")
+
+    def _empty_data(self) -> None:
+        fs = SimFs(self._machine)
+        fs.truncate(OpenData(f"{PATH}/{FILES['live']}").perform(fs), 0)
+        fs.close_all()
 
     def _worker(self, w: str) -> DeadTasksWorker:
         worker = self._workers.get(w)
