@@ -123,5 +123,9 @@ CallsWork ==
     /\ ENABLED (AddDead(i) /\ dead'[i].now /\ i \in owed')
     /\ ENABLED (DropDead({i}) /\ dead'[i] = Absent)
 
+\* A graceful stop is no crash.  It changes no entry, and adds no death to the tasks that it leaves.
+\* died[i] workers have really died while they ran i, and a worker that takes i counts blamed[i].
+StopIsNoCrash(ids, died, blamed) == UNCHANGED vars /\ \A i \in ids : blamed'[i] = died[i]
+
 THEOREM Spec => [](TypeOK /\ Promise /\ CallsWork)
 =============================================================================

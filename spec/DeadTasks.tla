@@ -522,6 +522,11 @@ AbstractSpec ==
   /\ [][\/ UNCHANGED known /\ (UNCHANGED <<fs.dir, fs.dirs, fs.ino>> \/ UNCHANGED LiveFiles)
         \/ Abstract!Next]_(Abstract!vars)
 
+\* A call that is alone never sleeps (D14).
+CallsAt(ls) == {c \in Workers \X Fibers : pc[c[1]][c[2]] \in ls}
+AloneNeverWaits ==
+  [][Abstract!TakesFreeLock((Workers \X Fibers) \ CallsAt(Resting), CallsAt({"Sleep"}))]_vars
+
 \* A listing that ends well returns what was there at one moment: when it gave the lock back.
 ListingIsComplete ==
   [][\A w \in Workers, f \in Fibers :
@@ -587,7 +592,7 @@ LeavesByUnlock ==
 THEOREM DeadSpec => [](DeadTypeOK /\ MutualExclusion /\ HolderKeepsLock)
 THEOREM DeadSpec => [](AcknowledgedSurvives /\ AbsentStaysAbsent /\ NoGhostWrite)
 THEOREM DeadSpec => TimeoutHarmless /\ EarlierIntact /\ AbstractSpec
-THEOREM DeadSpec => ListingIsComplete /\ MarkIsCleared
+THEOREM DeadSpec => ListingIsComplete /\ AloneNeverWaits /\ MarkIsCleared
 THEOREM FairDeadSpec => CallEnds /\ LockFreed
 THEOREM DeadSpec => [](ChangesAreMarked /\ StepsHaveWork /\ CanGoOn)
 THEOREM DeadSpec => MarkIsBelieved /\ StagingIsTidy /\ LeavesByUnlock /\ CallsAreAnswered

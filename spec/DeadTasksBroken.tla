@@ -225,4 +225,10 @@ ReadsFirst(w, f) ==
   /\ Keep(w, f, [job[w][f] EXCEPT !.buf = SubSeq(FsContent(fs, Data(w, f)), 1, 2)])
   /\ Goto(w, f, "CloseData")
   /\ UNCHANGED <<fs, flag, lock, inherited, left, known>>
+
+\* D14: a call that times out takes the flag with it, so every later call of its worker times out.
+TimeoutTakesFlag(w, f) ==
+  /\ pc[w][f] = "Sleep"
+  /\ Goto(w, f, "idle") /\ Keep(w, f, NoJob) /\ flag' = [flag EXCEPT ![w] = f]
+  /\ UNCHANGED <<fs, lock, inherited, left, known>>
 =============================================================================

@@ -64,6 +64,10 @@ Spec == Init /\ [][Next]_vars
 \* What must happen: a listing that ends well returns exactly what is there.
 Lists(found) == found = seen
 
+\* A free lock can be taken: of the calls that are running, one begins to wait only if there is
+\* another.  So no earlier call, however it ended, makes a later one time out.
+TakesFreeLock(running, waiting) == \A c \in waiting' \ waiting : running \ {c} # {}
+
 \* An add begins where nothing is, and nothing else begins there.
 BeginsOnce ==
   [][\A r \in Records : known'[r] # known[r] => (known[r] = "absent" <=> known'[r] = "adding")]_vars

@@ -642,6 +642,12 @@ CanGoOn ==
     [] OTHER -> pc \notin {"SetMark", "ListQueue", "ReadMeta", "ReadSegment", "corrupt"} =>
                   ENABLED (WritingStep /\ (pc' # pc \/ fs'.dir # fs.dir))
 
+\* The open of a poisoned queue ends well, if nothing else goes wrong (Reopen in DeliverySpec.tla).
+OpeningStep == ReadMark \/ SetMark \/ ListQueue \/ ReadMeta \/ ReadSegment \/ WritingStep
+FairDelivery == DeliverySystem /\ WF_vars(OpeningStep)
+OpensAgain ==
+  (pc = "poisoned" /\ left.opens > 0 /\ left.fails + left.kills + left.crashes = 0) ~> pc = "idle"
+
 \* A failed step poisons the instance, and nothing else does.  A close ends all the same, and an
 \* old generation that cannot be removed is left to the next publication (L11).
 FailuresPoison ==
@@ -690,4 +696,5 @@ THEOREM DeliverySystem => [](MemoryIsBacked /\ DiskBound)
 THEOREM DeliverySystem => [](CorruptionHasCause /\ IdleIsExact /\ DurableInTime)
 THEOREM DeliverySystem => [](NothingStaysBehind /\ CanGoOn /\ ClaimComesFirst)
 THEOREM DeliverySystem => FailuresPoison /\ MarkTellsTheEnd /\ CopiesIfInDoubt /\ PublishesInOrder
+THEOREM FairDelivery => OpensAgain
 =============================================================================

@@ -128,4 +128,10 @@ IsEndKnownAlways == TRUE
 
 \* Staging begins beside what earlier ones left.
 InactiveNever(f, g) == {}
+
+\* L11: an open of a poisoned instance finds it poisoned, and rejects the call like any other.
+ListQueueRejects ==
+  /\ \/ pc = "ListQueue" /\ From("ListQueue", "new") /\ UNCHANGED left
+     \/ pc = "poisoned" /\ Spend("opens") /\ UNCHANGED pc
+  /\ UNCHANGED <<fs, mark, me, History>>
 =============================================================================

@@ -17,6 +17,10 @@
 (*                                                                         *)
 (* Order: of the items that can be claimed, the one with the lowest        *)
 (* number.  Numbers are given once.                                        *)
+(*                                                                         *)
+(* A failure poisons the queue: it rejects every call until somebody opens *)
+(* it again (L11).  A change that fails may have happened.  That is the    *)
+(* change here, and then Fail.                                             *)
 (***************************************************************************)
 EXTENDS Integers, FiniteSets
 
@@ -26,58 +30,64 @@ CONSTANTS Items,      \* 1..n, in the order of their numbers
           AttemptMax, JumpMax
 
 VARIABLES now, jumpsLeft,
+          poisoned,
           item,   \* per number: [st, attempt, until, length, reason]
           next,   \* the number that the next item gets
           holds,  \* per consumer: claims that it has made, <<number, receipt>>
           ended   \* per number: <<receipt shown, attempt then>> of its end, if one was shown
 
 History == <<ended>>
-vars == <<now, jumpsLeft, item, next, holds, ended>>
+vars == <<now, jumpsLeft, poisoned, item, next, holds, ended>>
 
 NoItem == [st |-> "-", attempt |-> 0, until |-> 0, length |-> 0, reason |-> ""]
 Held(i, t) == i.until - 2 * i.length <= t /\ t < i.until
 Available(s) == item[s].st \in {"p", "c"} /\ ~Held(item[s], now)
 Choice == {s \in Items : Available(s) /\ \A r \in Items : r < s => ~Available(r)}
 
-Init == /\ now = Lease /\ jumpsLeft = JumpMax
+Init == /\ now = Lease /\ jumpsLeft = JumpMax /\ poisoned = FALSE
         /\ item = [s \in Items |-> NoItem] /\ next = 1
         /\ holds = [c \in Consumers |-> {}]
         /\ ended = [s \in Items |-> <<>>]
 
-Enqueue == /\ next \in Items
+Enqueue == /\ ~poisoned /\ next \in Items
            /\ item' = [item EXCEPT ![next].st = "p"] /\ next' = next + 1
-           /\ UNCHANGED <<now, jumpsLeft, holds, ended>>
+           /\ UNCHANGED <<now, jumpsLeft, poisoned, holds, ended>>
 
 Claim(c, s) ==
-  /\ s \in Choice /\ item[s].attempt < AttemptMax
+  /\ ~poisoned /\ s \in Choice /\ item[s].attempt < AttemptMax
   /\ item' = [item EXCEPT ![s] = [@ EXCEPT !.st = "c", !.attempt = @ + 1, !.until = now + Lease,
                                            !.length = Lease]]
   /\ holds' = [holds EXCEPT ![c] = @ \cup {<<s, item[s].attempt + 1>>}]
-  /\ UNCHANGED <<now, jumpsLeft, next, ended>>
+  /\ UNCHANGED <<now, jumpsLeft, poisoned, next, ended>>
 
 \* A consumer that holds claim h of an item acts on it; `shown`: with its receipt.
-May(h, shown) == item[h[1]].st = "c" /\ (shown => h[2] = item[h[1]].attempt)
+May(h, shown) == ~poisoned /\ item[h[1]].st = "c" /\ (shown => h[2] = item[h[1]].attempt)
 NoteEnd(h, shown) ==
   ended' = [ended EXCEPT ![h[1]] = IF shown THEN <<h[2], item[h[1]].attempt>> ELSE << >>]
 
 Ack(c, s, n, shown) ==
   /\ <<s, n>> \in holds[c] /\ May(<<s, n>>, shown)
   /\ item' = [item EXCEPT ![s].st = "a"] /\ NoteEnd(<<s, n>>, shown)
-  /\ UNCHANGED <<now, jumpsLeft, next, holds>>
+  /\ UNCHANGED <<now, jumpsLeft, poisoned, next, holds>>
 Quarantine(c, s, n, shown, reason) ==
   /\ <<s, n>> \in holds[c] /\ May(<<s, n>>, shown)
   /\ item' = [item EXCEPT ![s].st = "q", ![s].reason = reason] /\ NoteEnd(<<s, n>>, shown)
-  /\ UNCHANGED <<now, jumpsLeft, next, holds>>
+  /\ UNCHANGED <<now, jumpsLeft, poisoned, next, holds>>
 Retry(c, s, n, shown) ==
   /\ <<s, n>> \in holds[c] /\ May(<<s, n>>, shown)
   /\ item' = [item EXCEPT ![s].st = "p", ![s].until = now + Delay, ![s].length = Delay]
-  /\ UNCHANGED <<now, jumpsLeft, next, holds, ended>>
+  /\ UNCHANGED <<now, jumpsLeft, poisoned, next, holds, ended>>
 
-Tick == now < Latest /\ now' = now + 1 /\ UNCHANGED <<jumpsLeft, item, next, holds, ended>>
+\* Delivery.tla proves that an open ends (OpensAgain), and finds the items as they were (Promise).
+Fail == ~poisoned /\ poisoned' = TRUE /\ UNCHANGED <<now, jumpsLeft, item, next, holds, ended>>
+Reopen == poisoned /\ poisoned' = FALSE /\ UNCHANGED <<now, jumpsLeft, item, next, holds, ended>>
+
+Tick == /\ now < Latest /\ now' = now + 1
+        /\ UNCHANGED <<jumpsLeft, poisoned, item, next, holds, ended>>
 Jump(t) == /\ jumpsLeft > 0 /\ jumpsLeft' = jumpsLeft - 1 /\ now' = t
-           /\ UNCHANGED <<item, next, holds, ended>>
+           /\ UNCHANGED <<poisoned, item, next, holds, ended>>
 
-Next == \/ Enqueue \/ Tick
+Next == \/ Enqueue \/ Fail \/ Reopen \/ Tick
         \/ \E t \in 0..Latest : Jump(t)
         \/ \E c \in Consumers, s \in Items : Claim(c, s)
         \/ \E c \in Consumers, s \in Items, n \in 1..AttemptMax, shown \in BOOLEAN :
@@ -117,7 +127,7 @@ LeaseKept ==
        now >= item[s].until]_vars
 
 \* An item whose lease or delay is over can be claimed, by anybody, once the older ones are taken.
-Expired(s) == item[s].st \in {"p", "c"} /\ now >= item[s].until
+Expired(s) == ~poisoned /\ item[s].st \in {"p", "c"} /\ now >= item[s].until
 ExpiredIsFree ==
   \A s \in Items, c \in Consumers :
     Expired(s) /\ item[s].attempt < AttemptMax /\ (\A r \in Items : r < s => ~Available(r))
@@ -126,7 +136,7 @@ ExpiredIsFree ==
 
 \* While an item is claimed, a holder of its claim can end it in each of the three ways.
 HolderDecides ==
-  \A c \in Consumers : \A h \in holds[c] : item[h[1]].st = "c" =>
+  \A c \in Consumers : \A h \in holds[c] : ~poisoned /\ item[h[1]].st = "c" =>
     /\ ENABLED (Ack(c, h[1], h[2], FALSE) /\ item'[h[1]].st = "a")
     /\ ENABLED (Retry(c, h[1], h[2], FALSE) /\ item'[h[1]].st = "p")
     /\ \A r \in Reasons : ENABLED (/\ Quarantine(c, h[1], h[2], FALSE, r)
@@ -142,10 +152,14 @@ RetriesAreExact ==
             item'[s].until = now + Delay /\ item'[s].length = Delay]_vars
 
 \* As long as there are numbers, an item can be added; and time passes.
-Progress == /\ next \in Items => ENABLED (Enqueue /\ item'[next].st = "p")
+Progress == /\ ~poisoned /\ next \in Items => ENABLED (Enqueue /\ item'[next].st = "p")
             /\ now < Latest => ENABLED (Tick /\ now' > now)
 
+\* A poisoned queue can be opened again.  Until then nothing changes, and the open ends no lease.
+CanReopen == poisoned => ENABLED (Reopen /\ ~poisoned')
+PoisonedRests == [][poisoned => UNCHANGED <<item, next, holds>>]_vars
+
 THEOREM Spec => [](TypeOK /\ Fenced /\ NotStarved /\ Numbered)
-THEOREM Spec => [](ExpiredIsFree /\ HolderDecides /\ Progress)
-THEOREM Spec => EndsStay /\ InOrder /\ LeaseKept /\ RetriesAreExact
+THEOREM Spec => [](ExpiredIsFree /\ HolderDecides /\ Progress /\ CanReopen)
+THEOREM Spec => EndsStay /\ InOrder /\ LeaseKept /\ RetriesAreExact /\ PoisonedRests
 =============================================================================

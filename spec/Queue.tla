@@ -14,7 +14,7 @@
 (* DeadTasks, and Store puts the pieces together again.                    *)
 (*                                                                         *)
 (* The actions are grouped by program, in this order:                      *)
-(*   a worker     Start, Stop, Enqueue, Adopt, Sync                        *)
+(*   a worker     Start, Stop, StopEarly, Enqueue, Adopt, Sync             *)
 (*   run          Count, then RunOk RemoveTask, or RunFails Retry          *)
 (*   dead-letter  RunFails or TakeExhausted, then AddDead RemoveTask       *)
 (*   requeue      RetryDead RetrySync RetryDrop                            *)
@@ -34,7 +34,8 @@
 (* Enqueue), tasks that cannot be loaded (U6: a run that fails at once),   *)
 (* WAL calls that fail (Wal has them; the queue does nothing on them), two *)
 (* copies of one task after a crash inside a merge (the task then runs     *)
-(* twice, and every step below may as well have happened twice).           *)
+(* twice, and every step below may as well have happened twice), a grace   *)
+(* time that ends while a fiber stores the end of a run (that is a Kill).  *)
 (***************************************************************************)
 EXTENDS Naturals, FiniteSets
 
@@ -49,7 +50,8 @@ CONSTANTS
   Nobody,       \* no worker; also no id
   Producer,     \* TRUE: there is a process that enqueues and runs no tasks (U10)
   Adopts,       \* TRUE: workers take over what has no owner while they run, too (W15)
-  KillMax, CrashMax, TimeoutMax  \* budgets: in the guards, not in a CONSTRAINT, for liveness
+  KillMax,      \* kills and early stops together
+  CrashMax, TimeoutMax  \* budgets: in the guards, not in a CONSTRAINT, for liveness
 
 VARIABLES
   task, dead, owed,  \* as in BackendSpec
@@ -86,7 +88,7 @@ Deaths(i) == count[i].deaths + IF count[i].open THEN 1 ELSE 0
 TypeOK ==
   /\ Backend!TypeOK
   /\ at \in [Ids -> Workers \cup {Nobody}]
-  /\ \A i \in Ids : /\ count[i].runs \in 0..(MaxAttempts + DeathsMax)
+  /\ \A i \in Ids : /\ count[i].runs \in 0..(MaxAttempts + DeathsMax * (1 + TimeoutMax))
                       /\ count[i].deaths \in 0..DeathsMax
   /\ used \subseteq Ids
   /\ up \subseteq Workers
@@ -138,16 +140,33 @@ Start(w) ==
 Parked(w) ==
   {i \in Ids : task[i].now /\ at[i] = w /\ i \notin ready[w] /\ \A p \in FibersOf(w) : cur[p] # i}
 
-\* A graceful stop, for instance of a deployment: idle fibers, nothing lost.
-Stop(w) ==
-  /\ w \in up
-  /\ ready[w] = {}
-  /\ \A p \in FibersOf(w) : pc[p] = "idle"
-  /\ Parked(w) # {}
+\* A process ends: its memory is gone, its WAL file has no owner, the kernel keeps what it has (W8).
+Exits(w) ==
   /\ up' = up \ {w}
   /\ at' = [i \in Ids |-> IF at[i] = w THEN Nobody ELSE at[i]]
-  /\ UNCHANGED <<task, dead, owed, count, used, ready, pc, cur, jobs, over,
-                 kills, crashes, timeouts>>
+  /\ ready' = [ready EXCEPT ![w] = {}]
+  /\ pc' = [p \in Procs |-> IF p[1] = w THEN "idle" ELSE pc[p]]
+  /\ cur' = [p \in Procs |-> IF p[1] = w THEN Nobody ELSE cur[p]]
+  /\ UNCHANGED <<task, dead, owed, used, jobs, over>>
+
+\* A graceful stop (U7, U9).  The worker first writes into the WAL that its runs are no longer open.
+\* It takes back the runs that it cuts short.  The last run of a parked task has ended.
+UnderWay(w) == {cur[p] : p \in {q \in FibersOf(w) : pc[q] = "run"}}
+TakenBack(c) == [c EXCEPT !.runs = @ - 1, !.open = FALSE]
+SeenToEnd(c) == IF c.open THEN [c EXCEPT !.open = FALSE, !.deaths = 0] ELSE c
+StopsGracefully(w) ==
+  /\ w \in up /\ \A p \in FibersOf(w) : pc[p] \in {"idle", "run"}
+  /\ count' = [i \in Ids |-> IF i \in UnderWay(w) THEN TakenBack(count[i])
+                             ELSE IF i \in Parked(w) THEN SeenToEnd(count[i]) ELSE count[i]]
+  /\ Exits(w) /\ UNCHANGED <<crashes, timeouts>>
+
+\* A deployment may come at any time.  Without a budget, no run would have to end.
+StopEarly(w) == kills < KillMax /\ kills' = kills + 1 /\ StopsGracefully(w)
+
+\* A worker that has only parked tasks is stopped some day.
+Stop(w) ==
+  /\ ready[w] \cup UnderWay(w) = {} /\ Parked(w) # {}
+  /\ StopsGracefully(w) /\ UNCHANGED kills
 
 \* U1: the backend first, then the schedule.
 Enqueue(p, j) ==
@@ -204,8 +223,9 @@ Count(p, i) ==
 TakeExhausted(p, i) ==
   /\ Idle(p) /\ i \in ready[p[1]] /\ Deaths(i) >= DeathsMax
   /\ ready' = [ready EXCEPT ![p[1]] = @ \ {i}]
+  /\ count' = [count EXCEPT ![i].open = FALSE, ![i].deaths = Deaths(i)]  \* as many deaths as before
   /\ Goto(p, "giveup", i)
-  /\ UNCHANGED <<store, at, count, used, up, jobs, over, kills, crashes, timeouts>>
+  /\ UNCHANGED <<store, at, used, up, jobs, over, kills, crashes, timeouts>>
 
 RunOk(p) ==
   /\ pc[p] = "run" /\ Job(cur[p]) \notin Poison
@@ -305,14 +325,8 @@ Forget(p, i) ==
   /\ UNCHANGED <<at, count, used, up, ready, pc, cur, kills, crashes, timeouts>>
 
 -----------------------------------------------------------------------------
-\* A process dies: its memory is gone, its WAL file has no owner, the kernel keeps what it has (W8).
-Die(w) ==
-  /\ up' = up \ {w}
-  /\ at' = [i \in Ids |-> IF at[i] = w THEN Nobody ELSE at[i]]
-  /\ ready' = [ready EXCEPT ![w] = {}]
-  /\ pc' = [p \in Procs |-> IF p[1] = w THEN "idle" ELSE pc[p]]
-  /\ cur' = [p \in Procs |-> IF p[1] = w THEN Nobody ELSE cur[p]]
-  /\ UNCHANGED <<task, dead, owed, count, used, jobs, over>>
+\* A process that dies leaves its runs open.
+Die(w) == Exits(w) /\ UNCHANGED count
 
 Kill(w) ==
   w \in up /\ kills < KillMax /\ kills' = kills + 1 /\ Die(w) /\ UNCHANGED <<crashes, timeouts>>
@@ -349,7 +363,7 @@ Step(p) ==
   \/ RetrySync(p) \/ RetryDrop(p)
 
 Next ==
-  \/ \E w \in Workers : Start(w) \/ Stop(w) \/ Adopt(w) \/ Sync(w) \/ Kill(w)
+  \/ \E w \in Workers : Start(w) \/ Stop(w) \/ StopEarly(w) \/ Adopt(w) \/ Sync(w) \/ Kill(w)
   \/ \E j \in Jobs : EnqueueElsewhere(j)
   \/ \E p \in Procs, j \in Jobs : Enqueue(p, j)
   \/ \E p \in Procs, i \in Ids :
@@ -422,9 +436,12 @@ CanGoOn ==
     /\ pc[p] # "idle" => ENABLED Step(p)
     /\ pc[p] = "run" /\ Job(cur[p]) \notin Poison => ENABLED RunOk(p) /\ ENABLED RunFails(p)
 
-\* What may begin: a start, a new task, the retry of a dead one, a sync that has something to write.
+\* What may begin: a start, a stop that waits for no run, a new task, the retry of a dead one, a
+\* sync that has something to write.
 CanBegin ==
   /\ \A w \in Workers \ up : ENABLED (Start(w) /\ w \in up')
+  /\ \A w \in Workers : ENABLED (StopEarly(w) /\ w \notin up' /\ kills' > kills) <=>
+       w \in up /\ kills < KillMax /\ \A p \in FibersOf(w) : pc[p] \in {"idle", "run"}
   /\ \A w \in up, i \in Ids : at[i] = w /\ task[i].disk # {task[i].now} => ENABLED Sync(w)
   /\ \A j \in Jobs : Producer /\ <<j, 0>> \notin used => ENABLED EnqueueElsewhere(j)
   /\ \A p \in Procs : p[1] \in up /\ pc[p] = "idle" =>
@@ -447,10 +464,15 @@ JobsEndWell ==
 StartTakesAll ==
   [][\A w \in up' \ up, i \in Ids : task[i].now /\ at[i] = Nobody => i \in ready'[w]]_vars
 
-\* A graceful stop is no death: it brings no task nearer to its give-up.
+\* A graceful stop is no death, and a run that it cuts short is no attempt.  Any run that ends
+\* breaks a row of deaths.
+RealDeaths(w) ==
+  [i \in Ids |-> IF i \in UnderWay(w) THEN count[i].deaths
+                 ELSE IF i \in Parked(w) /\ count[i].open THEN 0 ELSE Deaths(i)]
 StopCountsNothing ==
-  [][\A w \in up \ up' : (\A p \in FibersOf(w) : pc[p] = "idle") /\ UNCHANGED budgets
-       => UNCHANGED count]_vars
+  [][\A w \in up \ up' : Stop(w) \/ StopEarly(w) =>
+       /\ Backend!StopIsNoCrash(Ids, RealDeaths(w), [i \in Ids |-> Deaths(i)])
+       /\ \A i \in Ids : count'[i].runs = count[i].runs - IF i \in UnderWay(w) THEN 1 ELSE 0]_vars
 
 \* A task is run again until its attempts are used up, and not once more; each run is counted.  A
 \* fiber is done with one task before it takes the next.
@@ -460,7 +482,9 @@ AttemptsAreExact ==
        /\ pc[p] = "run" /\ pc'[p] = "retry" => count[cur[p]].runs < MaxAttempts
        /\ pc[p] = "run" /\ pc'[p] = "giveup" => count[cur[p]].runs >= MaxAttempts
        /\ pc[p] = "idle" /\ pc'[p] = "giveup" =>
-            Deaths(cur'[p]) >= DeathsMax \/ cur'[p] \in Parked(p[1])
+            \/ cur'[p] \in Parked(p[1])
+            \/ /\ Deaths(cur'[p]) >= DeathsMax
+               /\ ~count'[cur'[p]].open /\ count'[cur'[p]].deaths = Deaths(cur'[p])
        /\ pc[p] = "idle" /\ pc'[p] \in {"run", "giveup"} =>
             task[cur'[p]].now /\ at[cur'[p]] = p[1]
        /\ pc[p] = "idle" /\ pc'[p] = "run" =>

@@ -88,12 +88,6 @@ HalfFairSpec ==
   /\ \A w \in Workers : WF_vars(Start(w)) /\ WF_vars(TakeReady(w))
   /\ \A p \in Procs : WF_vars(Step(p))
 
-\* A graceful stop is counted as a death: deployments bring tasks to the dead-task store.
-StopCounts(w) ==
-  /\ w \in up /\ ready[w] = {} /\ \A p \in FibersOf(w) : pc[p] = "idle"
-  /\ Parked(w) # {}
-  /\ up' = up \ {w}
-  /\ at' = [i \in Ids |-> IF at[i] = w THEN Nobody ELSE at[i]]
-  /\ count' = [i \in Ids |-> IF at[i] = w THEN [count[i] EXCEPT !.deaths = 1] ELSE count[i]]
-  /\ UNCHANGED <<task, dead, owed, used, ready, pc, cur, jobs, over, kills, crashes, timeouts>>
+\* A graceful stop leaves a run open, so the next worker counts a death.
+LeftOpen(c) == c
 =============================================================================

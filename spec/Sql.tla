@@ -583,7 +583,8 @@ BeginsAfresh ==
 
 \* A graceful stop is no death: it takes its claims back (U7, Q10).
 StopCountsNothing ==
-  [][\A i \in here : owner[i] \in up \ (up' \cup listed') => n'[i] = n[i] - 1]_vars
+  [][\A w \in up \ (up' \cup listed') :
+       Backend!StopIsNoCrash({i \in here : owner[i] = w}, [i \in Ids |-> n[i] - 1], n)]_vars
 
 \* Only the owner ends a task, as its run has ended; else a claim does, of a task that is worn out.
 \* A retry uses up one attempt and waits for its delay (Q6, U2, U7).

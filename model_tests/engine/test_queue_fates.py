@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
 from engine.queue_doubles import Broken, FakeClock, MemoryStore, Recorder
 from engine.queue_rig import JOB, MakeRig, backend, clock, make_rig, quiet, run_until_idle, tasks
 
+from lychgate import Disk, Queue
 from lychgate.errors import Refused
 from lychgate.queue.errors import NotRetriable
+from lychgate.queue.job import found, from_json
 from lychgate.queue.task import Registry, Task, current
 from lychgate.records import Undecodable
 
@@ -132,6 +135,36 @@ def test_dead_lettering_that_fails_is_tried_again(
     run_until_idle(rig)
     run_until_idle(make_rig())
     assert len(runs) == 3 and backend.live() == {} and len(backend.list_dead_tasks()) == 2
+
+
+@pytest.mark.parametrize("stops", [True, False], ids=["stop", "idle"])
+@pytest.mark.parametrize("failing", ["add_task", "add_dead_task"])
+def test_a_failed_call_does_not_turn_a_graceful_end_into_a_crash(
+    tmp_path: Path, failing: str, stops: bool
+) -> None:
+    """U7: the store could not be told how the run ended. After three such deployments, the task
+    was dead-lettered with WorkerDied in place of its own error."""
+    disk, tasks = Disk(tmp_path), Registry()
+    queue = Queue(disk, registry=tasks)
+
+    def fail_once(*args: object) -> None:
+        delattr(disk, failing)
+        raise Broken()
+
+    @tasks.task(max_retries=int(failing == "add_task"))
+    def work() -> None:
+        setattr(disk, failing, fail_once)
+        if stops:
+            queue.stop()
+        raise KeyError
+
+    with queue:
+        queue.enqueue(work)
+        queue.run(until_idle=True, signals=False)
+    with Disk(tmp_path) as again:
+        ((_, value, due),) = again.pending_tasks()
+    job = found(from_json(value))
+    assert (job.attempts, job.crashes, due is not None) == (1, 0, failing == "add_task")
 
 
 def test_what_cannot_be_written_back_is_dead(

@@ -160,3 +160,9 @@ def test_a_clock_set_back_before_an_open_ends_the_walk(leases: Small) -> None:
     """L5: a lease counts from when it was made, also for an instance that did not make it."""
     with mock.patch.object(ItemIndex, "_wake", _asleep):
         assert "the engine would claim None" in leases.outcome()
+
+
+def test_a_recovery_that_recovers_nothing_ends_the_walk(leases: Small) -> None:
+    """L11: the queue stays poisoned."""
+    with mock.patch.object(DeliveryPrograms, "recover", _nothing):
+        assert "+ engine poisoned: TRUE" in leases.outcome()

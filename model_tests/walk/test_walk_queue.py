@@ -112,6 +112,10 @@ async def _unscheduled(core: Core, *rest: Any) -> str:
     return await add_task(to_json(rest[1]), rest[2])
 
 
+async def _left_running(core: Core, *item: Item) -> None:
+    """A worker that stops does not store that a task no longer runs."""
+
+
 MUTANTS: list[tuple[object, str, Callable[..., Any], str]] = [
     (lifecycle, "dead_letter", _remove_first, '+ engine fiber (w1, 1): <<"remove", "j1/0">>'),
     (lifecycle, "_count", _uncounted, "the model takes Count"),
@@ -120,6 +124,8 @@ MUTANTS: list[tuple[object, str, Callable[..., Any], str]] = [
     (run_loop, "found", _forgiving, "+ engine task j1/0"),
     (lifecycle, "ended", _ended, "+ engine task j1/"),
     (lifecycle, "enqueue", _unscheduled, "+ engine memory of w1"),
+    (run_loop, "give_back", _left_running, "+ engine task j1/"),
+    (run_loop, "_close_runs", _left_running, "+ engine task j1/"),
 ]
 
 

@@ -177,7 +177,7 @@ async def _count(core: Core, item: Item) -> bool:
         core.forget(item)
     except Exception:
         store_failed(core, "task %s was not run: its run could not be counted", item.task_id)
-        due = core.clock.now() + STORE_RETRY_S
+        due, item.is_stored = core.clock.now() + STORE_RETRY_S, False
         core.reschedule(item, given_back(item.job), item.publish_at, due)
     return False
 
@@ -203,7 +203,9 @@ async def _failed(core: Core, item: Item, error: BaseException) -> None:
         return
     except Exception:
         store_failed(core, "the retry of task %s could not be stored; memory has it", item.task_id)
+        item.is_stored = False
     else:
+        item.is_stored = True
         core.count("retried")
         if core.abilities.claims:
             core.forget(item)  # the store gave it back, and some worker will claim it when due
@@ -248,12 +250,17 @@ async def give_back(core: Core, item: Item) -> None:
     if not core.release(item):
         return
     core.count("released")
+    await close_run(core, item.task_id, to_json(given_back(item.job)), item.publish_at)
+
+
+async def close_run(core: Core, task_id: str, value: object, publish_at: float | None) -> None:
+    """Store that a task no longer runs, or the next worker counts the death of this one (U7)."""
     try:
-        await add_task(to_json(given_back(item.job)), item.publish_at, item.task_id)
+        await add_task(value, publish_at, task_id)
     except ClaimLost:
-        lost(core, item.task_id)
+        lost(core, task_id)
     except Exception:
-        store_failed(core, "the run of task %s could not be taken back", item.task_id)
+        store_failed(core, "task %s is still stored as running, which counts as a crash", task_id)
 
 
 def lost(core: Core, task_id: str) -> None:

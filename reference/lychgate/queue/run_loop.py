@@ -19,7 +19,7 @@ from lychgate.backend import (
 )
 from lychgate.queue.errors import Unloadable, WorkerDied
 from lychgate.queue.job import Job, found, from_json, to_json
-from lychgate.queue.lifecycle import dead_letter, give_back, lost, remove, store_failed
+from lychgate.queue.lifecycle import close_run, dead_letter, give_back, lost, remove, store_failed
 from lychgate.queue.log import log as _log
 from lychgate.queue.scheduler import STORE_RETRY_S, Core
 from lychgate.queue.task import TaskSpec
@@ -46,6 +46,8 @@ async def load(core: Core) -> None:
 async def unload(core: Core) -> None:
     """Become a producer again: what waits is left to the other workers, and to the next run."""
     _log.info("this process runs no more tasks")
+    if not core.stopping:  # else `leave` has done it
+        await _close_runs(core)
     try:
         await set_running(False)
     except Exception:
@@ -183,11 +185,21 @@ async def _tick(core: Core) -> None:
     core.ticked(changes, seconds)
 
 
+async def _close_runs(core: Core) -> None:
+    """Store the end of each run that a failed call has left open in the store (U7)."""
+    for item in core.unstored():
+        await close_run(core, item.task_id, to_json(item.job), item.publish_at)
+    while core.to_dead_letter:  # the next worker runs them again (U3)
+        task_id, (context, error) = core.to_dead_letter.popitem()
+        if not (core.abilities.claims or isinstance(error, Unloadable)):
+            await close_run(core, task_id, context, None)
+
+
 async def leave(core: Core) -> None:
     """The end of a stopped run: give back what still runs, and make all of it durable (U9)."""
     for item in core.running():
         await give_back(core, item)
-    core.to_dead_letter.clear()  # the next worker runs them again (U3)
+    await _close_runs(core)
     await _pay(core)
     if core.abilities.sync:
         try:

@@ -233,6 +233,11 @@ class Core:
             self._wait(item, due)
             self._after_run()
 
+    def unstored(self) -> list[Item]:
+        """The waiting tasks whose last change the store may lack."""
+        with self.lock:
+            return [i for i in self._items.values() if not i.is_stored and i.phase is Phase.WAITING]
+
     def _wait(self, item: Item, due: float | None) -> None:
         """`due` is wall-clock time, as it is stored."""
         if due is None or due <= self.clock.now():

@@ -6,18 +6,19 @@ number; which item would be claimed now; and what every claim that a consumer ho
 shown and not shown, where the model has no edge. What an acked item once was, the engine forgets.
 
 Any state can be built: a snapshot with its items, behind a clean end. The model does not say
-whether a retry showed its receipt, so it does in every other state.
+whether a retry showed its receipt, so it does in every other state. `Fail` is a write that fails.
 """
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Mapping
 from typing import Any
 
 from lychgate.core.driver import run
 from lychgate.core.lock import clean_mark
 from lychgate.core.op import Program
-from lychgate.delivery.errors import Result
+from lychgate.delivery.errors import DeliveryPoisoned, Result
 from lychgate.delivery.format import (
     FORMAT_MARKER,
     ItemBody,
@@ -34,6 +35,7 @@ from lychgate.delivery.results import Claim, Claimed, Enqueued
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, segment_name
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.starts import BOOT, PATH, machine_with
+from lychgate_tools.simulator.stepped import SteppedCall
 from lychgate_tools.tlc.cfg import constant
 from lychgate_tools.tlc.values import mapping
 from lychgate_tools.walk.compare import EngineBinding, Mismatch, compare_views
@@ -55,6 +57,8 @@ class LeasesWorld:
         self._fs = SimFs(self._machine)
         self._queue = DeliveryPrograms(PATH, Capacity(), self._fs)
         run(self._queue.open(), self._fs)
+        if side.value(state, "poisoned"):
+            self._fail()
 
     def close(self) -> None:
         self._fs.kill()
@@ -88,6 +92,10 @@ class LeasesWorld:
         side = self._side
         if action in ("Tick", "Jump"):
             return self._set_clock(target)
+        if action == "Fail":
+            return self._fail()
+        if action == "Reopen":
+            return run(self._queue.recover(), self._fs)
         before, after = side.items(source), side.items(target)
         (s,) = [s for s in before if before[s] != after[s]]
         item = after[s]
@@ -106,6 +114,12 @@ class LeasesWorld:
             receipt = ended[0] if ended else None
             self._expect(self._finish(s, item["st"], item["reason"], receipt), Result.OK)
 
+    def _fail(self) -> None:
+        call = SteppedCall(self._queue.enqueue(b""))
+        while call.step.action != "AppendEvent":
+            call.take_step(self._fs)
+        call.resume(error=OSError(errno.EIO, "injected"))
+
     def _finish(self, s: int, st: str, reason: str, receipt: int | None) -> Program[Result]:
         if st == "a":
             return self._queue.ack(s, receipt)
@@ -120,6 +134,10 @@ class LeasesWorld:
 
     def compare(self, state: int) -> None:
         side = self._side
+        is_poisoned = isinstance(SteppedCall(self._queue.read(99)).result, DeliveryPoisoned)
+        compare_views({"poisoned": is_poisoned}, {"poisoned": side.value(state, "poisoned")})
+        if is_poisoned:
+            return
         model: dict[str, object] = {"next": side.value(state, "next")}
         engine: dict[str, object] = {"next": self._queue._index.high + 1}
         for s, item in side.items(state).items():

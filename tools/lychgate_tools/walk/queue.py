@@ -11,6 +11,7 @@ Mapped, with the reason
     the model leaves out;
   * what took too many workers with it is dead-lettered by the start; in the model by the
     fiber that finds it, and nobody runs before the start is over;
+  * an open run counts as a death on both sides, as it does for the next start;
   * a tick or sync shows nothing; what a host crash leaves is taken from the model's state.
 """
 
@@ -87,9 +88,9 @@ class QueueWorld:
             model = self._model
             self._workers[w] = QueueWorker(w, self._store, model.registry, model.limits)
             self._workers[w].take_in(run_loop.load(self._workers[w].core))
-        elif action in ("Stop", "Kill", "RunKills"):
+        elif action in ("Stop", "StopEarly", "Kill", "RunKills"):
             (w,) = up - up2
-            self._leave(w, gently=action == "Stop")
+            self._leave(w, gently=action.startswith("Stop"))
         elif action == "Sync":
             for worker in self._workers.values():
                 worker.whole(run_loop._tick(worker.core))  # a whole turn would adopt tasks, too
@@ -192,7 +193,7 @@ class QueueWorld:
         }
         for i, entry in task.items():
             if entry["now"]:
-                runs = tuple(count[i][name] for name in ("runs", "open", "deaths"))
+                runs = count[i]["runs"], count[i]["deaths"] + count[i]["open"]
                 owner = at[i] if at[i] in self._value(state, "ready") else None
                 found[f"task {id_text(i)}"] = str(owner), runs
         for w in self._value(state, "up"):
@@ -208,7 +209,7 @@ class QueueWorld:
             "dead": frozenset(store.dead), "up": frozenset(self._workers),
         }  # fmt: skip
         for key, task in store.tasks.items():
-            runs = task["attempts"], task["running"], task["crashes"]
+            runs = task["attempts"], task["crashes"] + task["running"]
             found[f"task {key}"] = str(store.owners[key]), runs
         for w, worker in self._workers.items():
             found[f"memory of {w}"] = worker.waiting()
