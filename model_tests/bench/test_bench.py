@@ -145,11 +145,11 @@ def test_goals_compare_with_another_checkout(tmp_path: Path) -> None:
     """D14, W16: both sides do their work; here the other version is this one."""
     checkout = Path(lychgate.__file__).parents[2]
     plan = Plan(tmp_path, 100, 1, lambda _: None)
-    adds, opening = goals._next_to_before(plan, tmp_path, checkout)
-    assert adds.value > 0 and opening.value > 0
+    adds, longest, opening = goals._next_to_before(plan, tmp_path, checkout)
+    assert adds.value > 0 and longest.value >= goals._SLOW_FSYNC_S and opening.value > 0
     for place in (tmp_path / "now", tmp_path / "before"):
         with Disk(place) as disk:
-            assert len(disk.list_dead_tasks()) == goals.PROCESSES
+            assert len(disk.list_dead_tasks()) == 2 * goals.PROCESSES
     for place in tmp_path.glob("open-*"):
         with Disk(place) as disk:
             assert len(disk.pending_tasks()) == 100

@@ -9,6 +9,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from random import Random
 
 import pytest
 from engine.faults import Fault, Store, is_free, no_leak
@@ -64,9 +65,49 @@ def test_a_time_out_changes_nothing(store: Store) -> None:
     assert store.dead() == ["a", "b"]
 
 
-def test_cap_and_sleep_have_their_stated_values() -> None:
-    """D14: five seconds."""
-    assert (lock.LOCK_ATTEMPTS_MAX, lock.LOCK_SLEEP_S) == (500, 0.01)
+class Rival:
+    """Another process that has the lock unless `is_free(seconds)`. Only sleeps move this clock, and
+    each takes `late()` seconds longer than it should."""
+
+    def __init__(
+        self, store: Store, patch: pytest.MonkeyPatch, is_free: Callable[[float], bool],
+        late: Callable[[], float],
+    ) -> None:
+        self.seconds, try_lock = 0.0, store.fs.try_lock
+
+        def sleep(seconds: float, bell: object) -> None:
+            self.seconds += seconds + late()
+
+        patch.setattr(store.fs, "sleep", sleep)
+        patch.setattr(store.fs, "elapsed", lambda: self.seconds)
+        patch.setattr(store.fs, "try_lock", lambda fd: is_free(self.seconds) and try_lock(fd))
+
+
+@pytest.mark.parametrize("late", [0.0, 0.02], ids=["idle", "busy"])
+def test_a_call_waits_five_seconds(
+    store: Store, monkeypatch: pytest.MonkeyPatch, late: float
+) -> None:
+    """D14: also on a machine that is so busy that each sleep takes longer."""
+    rival = Rival(store, monkeypatch, lambda _: False, lambda: late)
+    with pytest.raises(DeadTasksLockTimeout, match="for 5 s"):
+        store.add_dead("a")
+    assert 5 <= rival.seconds < 5.1
+
+
+def test_a_stopped_process_tries_again(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    """D14: it was stopped for an hour in its first sleep, and the lock has long been free."""
+    Rival(store, monkeypatch, lambda seconds: seconds > 0, lambda: 3600)
+    store.add_dead("a")
+
+
+def test_a_busy_process_starves_no_other(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    """D14: its fsyncs take 30 ms, and it frees the lock for 0.1 ms between two of them. With one
+    attempt in 10 ms, every fifth call timed out."""
+    chance = Random(1)
+    rival = Rival(store, monkeypatch, lambda at: at % 0.03 < 1e-4, lambda: chance.random() * 2e-4)
+    for _ in range(30):
+        rival.seconds = chance.random()
+        store.dead()
 
 
 @pytest.mark.usefixtures("impatient")

@@ -57,6 +57,9 @@ class Facts(Protocol):
     def now(self) -> float:
         """Wall-clock time."""
 
+    def elapsed(self) -> float:
+        """Seconds since some moment of this machine; never goes back (U11)."""
+
     def random(self, size: int) -> bytes:
         """`size` unpredictable bytes."""
 

@@ -19,7 +19,7 @@ is found by its process id, so a forked child starts with nothing (D23).
 from __future__ import annotations
 
 import errno
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import cache, partial
 from typing import TypeVar
@@ -43,11 +43,11 @@ from lychgate.errors import ClosedError, DeadTasksLockTimeout
 
 R = TypeVar("R")
 
-LOCK_ATTEMPTS_MAX = 500
-"""Attempts on the lock before `DeadTasksLockTimeout` (D14)."""
+LOCK_WAIT_S, LOCK_ATTEMPTS_MAX = 5.0, 10_000
+"""Seconds and attempts, after either of which a call gets `DeadTasksLockTimeout` (D14)."""
 
 LOCK_SLEEP_S = 0.01
-"""Seconds between two attempts: 500 of them are five seconds."""
+"""Seconds between the first two attempts."""
 
 _REPLACED_MAX = 500  # lock files replaced in a row, after which somebody fights over the path
 
@@ -63,6 +63,17 @@ def clean_mark(boot: str) -> bytes:
 
 
 UNFINISHED_MARK = b"unfinished".ljust(_MARK_BYTES - 1) + b"\n"
+
+
+def sleeps(facts: Facts) -> Iterator[float]:
+    """Seconds to sleep after each attempt, until the time-out. They shrink to a twentieth: a busy
+    process frees the lock only for moments, and the longest waiter is to find one first (D14)."""
+    end = facts.elapsed() + LOCK_WAIT_S
+    for number in range(LOCK_ATTEMPTS_MAX):
+        is_last = facts.elapsed() >= end  # a process that was stopped gets another attempt
+        yield LOCK_SLEEP_S * max(0.95**number, 0.05)
+        if is_last:
+            return
 
 
 class Held:
@@ -112,17 +123,17 @@ class StoreLock:
                 held.flag.remove(caller)  # memory, so it cannot fail
 
     async def _acquire(self, held: Held, caller: object) -> None:
-        for _ in range(LOCK_ATTEMPTS_MAX):
+        for seconds in sleeps(self._facts):
             if held.flag.take(caller):
                 if held.closed:
                     raise ClosedError("this backend was closed; open a new one")
                 if await self._attempt(held):
                     return
                 held.flag.remove(caller)
-            await Sleep(LOCK_SLEEP_S)
+            await Sleep(seconds)
         self._stats.count("lock_timeouts")
         raise DeadTasksLockTimeout(
-            f"{self._path} stayed locked for {LOCK_ATTEMPTS_MAX * LOCK_SLEEP_S:g} s; "
+            f"{self._path} stayed locked for {LOCK_WAIT_S:g} s; "
             "call again, or look for the process that holds it (lsof)"
         )
 

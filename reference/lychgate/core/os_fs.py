@@ -224,7 +224,6 @@ class OsFs:
         return self._clock()
 
     def elapsed(self) -> float:
-        """Seconds since some moment of this machine; never goes back (U11)."""
         return time.monotonic()
 
     def random(self, size: int) -> bytes:

@@ -64,7 +64,7 @@ class LargeDeadStore(DeadStore):
     """The store for files of any size."""
 
     async def _remove(self, dropping: Dropping, in_turn: InTurn) -> None:
-        sleeps = 0
+        sleeps = lock.sleeps(self._facts)
         while self._facts.size(self._live) > LARGE_BYTES:
             removal = await self._try_removal(dropping, in_turn)
             if removal.is_final:
@@ -72,14 +72,13 @@ class LargeDeadStore(DeadStore):
             if not removal.has_rival:
                 dropping.reset()
                 break
-            if sleeps == lock.LOCK_ATTEMPTS_MAX or not dropping.waits:
+            if not dropping.waits or next(sleeps, None) is None:
                 self._stats.count("lock_timeouts", dropping.waits)
                 raise DeadTasksLockTimeout(
                     f"another removal is still copying {self._live}; "
                     "call again, or look for the process that has it open (lsof)"
                 )
-            await Sleep(lock.LOCK_SLEEP_S)
-            sleeps += 1
+            await Sleep(lock.LOCK_SLEEP_S)  # never shorter: each attempt takes the lock from adds
         await DeadStore._remove(self, dropping, in_turn)
 
     async def _try_removal(self, dropping: Dropping, in_turn: InTurn) -> Removal:

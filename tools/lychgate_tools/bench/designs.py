@@ -18,12 +18,14 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from lychgate.core.lock import LOCK_SLEEP_S
+from lychgate.core.lock import LOCK_SLEEP_S, sleeps
+from lychgate.core.os_fs import OsFs
 from lychgate_tools.bench.measure import Figure, Side, compare, timed, together
 from lychgate_tools.bench.store import Plan, read_files, scratch, write_dead
 
 _LINE = b"x" * 299 + b"\n"
 _ROUNDS = 3
+_FACTS = OsFs()
 
 
 def designs(plan: Plan) -> list[Figure]:
@@ -122,8 +124,9 @@ def _writers(plan: Plan, second_lock: bool) -> float:
 
 
 def _lock(fd: int, is_needed: Callable[[], bool] = lambda: True) -> None:
+    seconds = sleeps(_FACTS)
     while is_needed():
         try:
             return fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            time.sleep(LOCK_SLEEP_S)
+            time.sleep(next(seconds, LOCK_SLEEP_S))

@@ -9,16 +9,16 @@ Rules of this file
 
 from __future__ import annotations
 
+import asyncio
 import os
 import statistics
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 import lychgate
-from lychgate import DeadTask, Disk, JsonCodec, Limits, Queue, Registry
+from lychgate import DeadTask, Disk, JsonCodec, Limits, Queue, Registry, aio
 from lychgate.disk.format import dead_line
 from lychgate.disk.names import dead_data_name, wal_name
 from lychgate_tools.bench.measure import Figure, at_once, compare, timed, together
@@ -31,20 +31,25 @@ CALLERS = (1, 8, 64)
 PROCESSES = 8
 _ROUNDS = 5
 _BIG_ROUNDS = 3
+_SLOW_FSYNC_S = 0.01  # of a spinning disk
 
 _ADDER = """
-import json, sys, time
+import json, os, sys, time
 from lychgate import DeadTasksLockTimeout, Disk
-disk = Disk(sys.argv[1])
+disk, fsync, delay = Disk(sys.argv[1]), os.fsync, float(sys.argv[3])
+if delay:
+    os.fsync = lambda fd: (fsync(fd), time.sleep(delay))
 input("ready\\n")
-start, left = time.monotonic(), int(sys.argv[2])
-while left:
+times = [time.monotonic()]
+while len(times) <= int(sys.argv[2]):
     try:
-        disk.add_dead_task(f"task-{left}", {}, ValueError("no"), "work", 1)
-        left -= 1
+        disk.add_dead_task(f"task-{len(times)}", {}, ValueError("no"), "work", 1)
+        times.append(time.monotonic())
     except DeadTasksLockTimeout:
         pass
-print(json.dumps({"start": start, "end": time.monotonic()}))
+disk.close()
+longest = max(after - before for before, after in zip(times, times[1:]))
+print(json.dumps({"start": times[0], "end": times[-1], "longest": longest}))
 """
 _OPENER = """
 import json, os, sys, time
@@ -72,26 +77,26 @@ def goals(plan: Plan) -> list[Figure]:
         if plan.before is not None:
             plan.note("next to version 0.1.0")
             found += _next_to_before(plan, base, plan.before)
-    return [*found, replace(dead_add(plan)[0], goal=1.3), compaction(plan)[0]]
+    return [*found, *dead_add(plan)[:2], compaction(plan)[0]]
 
 
 # --- callers at the same time -------------------------------------------------------------------
 
 
 def callers(plan: Plan) -> list[Figure]:
-    """Threads that add tasks at the same time, next to other queues and next to one thread."""
+    """Callers that add tasks at the same time, next to other queues and next to one thread."""
     found: list[Figure] = []
     with scratch(plan, "callers") as base:
         for number, goal in zip(CALLERS, (None, 1 / 3, 1 / 5), strict=True):
             plan.note(f"{number} callers next to other queues")
-            found.append(_next_to_peers(plan, base / str(number), number, goal))
+            found += _next_to_peers(plan, base / str(number), number, goal)
         plan.note("64 threads next to one")
         found += _threads(plan, base / "threads")
     return found
 
 
-def _next_to_peers(plan: Plan, base: Path, callers: int, goal: float | None) -> Figure:
-    """`add_task` next to the fastest of the peers in each round."""
+def _next_to_peers(plan: Plan, base: Path, callers: int, goal: float | None) -> Iterator[Figure]:
+    """`add_task` next to the fastest of the peers in each round. The peers always get threads."""
     base.mkdir()
     seconds: dict[str, list[float]] = {}
     with Disk(base / "own", PREFIX, 0) as disk:
@@ -104,14 +109,32 @@ def _next_to_peers(plan: Plan, base: Path, callers: int, goal: float | None) -> 
             seconds.setdefault(name, []).append(together(puts[name], callers, plan.count)[0])
             return seconds[name][-1]
 
-        times = compare(
-            lambda: side("lychgate"), lambda: min(side(name) for name in PEERS), _rounds(plan)
-        )
-    rates = (f"{name} {1 / statistics.median(some):,.0f}" for name, some in seconds.items())
-    return times.row(
-        f"add_task, durable, callers: {callers}", "the fastest of the peers", goal=goal,
-        note=f"calls a second: {', '.join(rates)}",
-    )  # fmt: skip
+        for kind, own in {
+            "threads": lambda: side("lychgate"),
+            "asyncio tasks": lambda: asyncio.run(_in_loop(base / "aio", callers, plan.count)),
+        }.items():
+            seconds.clear()
+            times = compare(own, lambda: min(side(name) for name in PEERS), _rounds(plan))
+            rates = (f"{name} {1 / statistics.median(it):,.0f}" for name, it in seconds.items())
+            yield times.row(
+                f"add_task, durable, {kind}: {callers}", "the fastest of the peers", goal=goal,
+                note=f"calls a second: {', '.join(rates)}",
+            )  # fmt: skip
+
+
+async def _in_loop(place: Path, callers: int, calls: int) -> float:
+    """Seconds for each durable `add_task` of so many asyncio tasks."""
+    each = max(1, calls // callers)
+
+    async def add() -> None:
+        for _ in range(each):
+            await disk.add_task(TASK)
+
+    async with await aio.Disk.open(place, PREFIX, 0) as disk:
+        await disk.add_task(TASK)  # takes over the file of the last round
+        start = time.perf_counter()
+        await asyncio.gather(*(add() for _ in range(callers)))
+        return (time.perf_counter() - start) / (each * callers)
 
 
 def _threads(plan: Plan, place: Path) -> Iterator[Figure]:
@@ -202,27 +225,28 @@ def _lives(plan: Plan, base: Path) -> Iterator[Figure]:
 def _next_to_before(plan: Plan, base: Path, before: Path) -> Iterator[Figure]:
     now = Path(lychgate.__file__).parents[1]
     adds = max(1, plan.count // PROCESSES)
-    times = compare(
-        partial(_processes, now, base / "now", adds),
-        partial(_processes, before / "reference", base / "before", adds), _rounds(plan),
-    )  # fmt: skip
+    ours = partial(_processes, now, base / "now", adds)
+    theirs = partial(_processes, before / "reference", base / "before", adds)
+    times = compare(lambda: ours(0)[0], lambda: theirs(0)[0], _rounds(plan))
     yield times.row(f"add_dead_task of {PROCESSES} processes", "version 0.1.0", goal=1 / 3)
+    slow, rounds = _SLOW_FSYNC_S, _rounds(plan, _BIG_ROUNDS)
+    times = compare(lambda: ours(slow)[1], lambda: theirs(slow)[1], rounds)
+    yield times.row(f"their longest wait, if an fsync takes {slow * 1000:g} ms", "version 0.1.0")
     orphan = base / "orphan"
     write_wal(orphan, plan.size)
-    times = compare(
-        partial(_open, now, orphan), partial(_open, before / "reference", orphan),
-        _rounds(plan, _BIG_ROUNDS),
-    )  # fmt: skip
+    times = compare(lambda: _open(now, orphan), lambda: _open(before / "reference", orphan), rounds)
     yield times.row(
         f"opening over {plan.size:,} waiting tasks", "version 0.1.0", goal=0.2,
         note="processor time",
     )  # fmt: skip
 
 
-def _processes(version: Path, place: Path, adds: int) -> float:
-    """Seconds for each dead task that several processes add at the same time."""
-    seconds, _ = at_once(PROCESSES, "-c", _ADDER, str(place), str(adds), PYTHONPATH=str(version))
-    return seconds / (adds * PROCESSES)
+def _processes(version: Path, place: Path, adds: int, delay_s: float) -> tuple[float, float]:
+    """Seconds for each dead task that several processes add at the same time, and for the slowest
+    one. `delay_s` is added to each fsync."""
+    words = map(str, (place, adds, delay_s))
+    seconds, said = at_once(PROCESSES, "-c", _ADDER, *words, PYTHONPATH=str(version))
+    return seconds / (adds * PROCESSES), max(it["longest"] for it in said)
 
 
 def _open(version: Path, orphan: Path) -> float:

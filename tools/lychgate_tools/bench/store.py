@@ -20,10 +20,12 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from lychgate import DeadTasksLockTimeout, Disk
-from lychgate.core.lock import LOCK_ATTEMPTS_MAX, LOCK_SLEEP_S
+from lychgate import DeadTask, DeadTasksLockTimeout, Disk
+from lychgate.core.lock import LOCK_WAIT_S
+from lychgate.disk.format import dead_line
 from lychgate.disk.lines import seal
 from lychgate.disk.names import dead_data_name, wal_name
+from lychgate.records import JSON
 from lychgate_tools.bench.child import PAGE
 from lychgate_tools.bench.measure import Comparison, Figure, Side, compare, in_child, timed
 
@@ -31,6 +33,7 @@ PREFIX = "deferred-"
 CONTEXT = {"args": ["ada@example.org", 3], "kwargs": {}, "enqueued_at": 1767225600.25}
 TASK = {"task": "mail.send", "args": ["ada@example.org", 3], "kwargs": {}}
 ERROR = ConnectionError("connection refused by mail.example.org:25")
+DEAD = DeadTask("0" * 37, "mail.send", 21, CONTEXT, "ConnectionError", str(ERROR), 1767225700.125)
 
 _EACH = 25
 _CHUNK_BYTES = 1024 * 1024
@@ -135,16 +138,19 @@ def dead_add(plan: Plan) -> list[Figure]:
             plan.note("add_dead_task next to bare calls")
             bare = _bare_durable(base / "bare", line)
             with_bare = compare(timed(add), bare, plan.rounds, plan.each)
+            encode = timed(lambda: dead_line(JSON, DEAD))
+            with_encoding = compare(lambda: encode() + bare(), bare, plan.rounds, plan.each)
             plan.note("a big store next to a small one")
             with_small = compare(timed(add_big), timed(add), plan.rounds, plan.each)
     over = with_bare.first - with_bare.second
-    reach = over / 0.15  # the reference time from which on the same overhead is within 15 %
+    reach = over / 0.3  # the reference time from which on the same overhead is within the goal
     return [
         with_bare.row(
-            "add_dead_task", "open, flock, write, fsync, close of the same bytes", goal=1.15,
-            note=f"{over * 1e6:.0f} µs above it; within 1.15 where the bare calls take "
+            "add_dead_task", "open, flock, write, fsync, close of the same bytes", goal=1.3,
+            note=f"{over * 1e6:.0f} µs above it; within 1.3 where the bare calls take "
             f"{reach * 1e3:.2f} ms or more",
         ),
+        with_encoding.row("encoding the record, and these five calls", "the five calls"),
         with_small.row(
             f"add_dead_task, {big_size:,} records", "add_dead_task, small store", goal=1.05,
             note="cost independent of the store's size",
@@ -251,7 +257,6 @@ def compaction(plan: Plan) -> list[Figure]:
 def lock_timeout(plan: Plan) -> list[Figure]:
     """How long an add waits for a removal, and the store size at which a second removal would time
     out (D14, D40)."""
-    patience = LOCK_ATTEMPTS_MAX * LOCK_SLEEP_S
     with scratch(plan, "lock-timeout") as base:
         plan.note(f"making a store of {plan.size:,} records")
         data = write_dead(base / "big", plan.size)
@@ -260,15 +265,15 @@ def lock_timeout(plan: Plan) -> list[Figure]:
         runs = [_adds_during("remove", data.parent, task_id(n)) for n in range(_BIG_ROUNDS)]
     slowest, seconds = (sorted(some)[len(runs) // 2] for some in zip(*runs, strict=True))
     rate = size_bytes / seconds
-    records = int(plan.size * patience / seconds)
+    records = int(plan.size * LOCK_WAIT_S / seconds)
     return [
         Figure("slowest add_dead_task during a removal", slowest,
                f"the removal, {plan.size:,} records", seconds, slowest / seconds),
         Figure("bytes of a store from which a second removal times out",
-               rate * patience, "bytes compacted in this run", size_bytes,
-               patience / seconds, unit="bytes",
+               rate * LOCK_WAIT_S, "bytes compacted in this run", size_bytes,
+               LOCK_WAIT_S / seconds, unit="bytes",
                note=f"extrapolated: {records:,} records like these, from {rate / 1e6:.0f} MB/s; "
-               f"a call waits {patience:g} s"),
+               f"a call waits {LOCK_WAIT_S:g} s"),
     ]  # fmt: skip
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from random import Random
 from typing import Any
 
-from lychgate.core import lock, steps
+from lychgate.core import steps
 from lychgate.core.lock import clean_mark
 from lychgate.core.op import Op, Program
 from lychgate.disk import turns
@@ -46,7 +46,7 @@ class DeadTasksRecorder(TraceRecorder):
 
     def arguments(self, worker: str, op: Op[Any], error: str) -> dict[str, Any] | None:
         match op:
-            case steps.Sleep() if op.seconds not in (lock.LOCK_SLEEP_S, turns.NAP_S):
+            case steps.Sleep() if op.bell and op.seconds != turns.NAP_S:
                 return None  # it waits neither for the file lock nor for its turn
             case steps.AppendRecord() | steps.WriteStaging() if not error:
                 return {"data": self.cells(op.data)}

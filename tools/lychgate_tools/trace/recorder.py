@@ -9,6 +9,7 @@ records several fibers or processes must make sure of that, and each source says
 from __future__ import annotations
 
 import errno
+import math
 import tempfile
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping
@@ -42,7 +43,7 @@ def settings(tries: int = TRIES, rotate_bytes: int = 400) -> Iterator[None]:
     """The engine with numbers that make a short run tell much."""
     with (
         SimulatedEngine(ENGINE, tries, rotate_bytes).constants(),
-        mock.patch.object(lock, "LOCK_SLEEP_S", SLEEP_S),
+        mock.patch.multiple(lock, LOCK_SLEEP_S=SLEEP_S, LOCK_WAIT_S=math.inf),  # the model counts
         mock.patch.object(turns, "SHARED_MAX", 1),  # sharing: GroupCommit.tla
     ):
         yield
