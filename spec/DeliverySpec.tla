@@ -19,8 +19,8 @@
 (* number.  Numbers are given once.                                        *)
 (*                                                                         *)
 (* A failure poisons the queue: it rejects every call until somebody opens *)
-(* it again (L11).  A change that fails may have happened.  That is the    *)
-(* change here, and then Fail.                                             *)
+(* it again (L11).  A change that fails may still have happened.  The      *)
+(* model then takes the change, and Fail after it.                         *)
 (***************************************************************************)
 EXTENDS Integers, FiniteSets
 
@@ -78,7 +78,7 @@ Retry(c, s, n, shown) ==
   /\ item' = [item EXCEPT ![s].st = "p", ![s].until = now + Delay, ![s].length = Delay]
   /\ UNCHANGED <<now, jumpsLeft, poisoned, next, holds, ended>>
 
-\* Delivery.tla proves that an open ends (OpensAgain), and finds the items as they were (Promise).
+\* In Delivery.tla, an open ends if nothing else fails (OpensAgain), and keeps the items (Promise).
 Fail == ~poisoned /\ poisoned' = TRUE /\ UNCHANGED <<now, jumpsLeft, item, next, holds, ended>>
 Reopen == poisoned /\ poisoned' = FALSE /\ UNCHANGED <<now, jumpsLeft, item, next, holds, ended>>
 

@@ -56,7 +56,7 @@ CheckData(w, f) ==
   /\ Unless(w, f, LostLive(Data(w, f)), AfterLastLine(w, f, "StatData"))
   /\ UNCHANGED <<fs, flag, lock, inherited, left, known>>
 
-\* Before and after the first copy.  If the line is still there, no new record stands before it.
+\* Read before and after the first copy.  If the line is unchanged, all new records follow it.
 ReadLastLine(w, f) ==
   /\ pc[w][f] = "ReadLastLine"
   /\ LET j == job[w][f]
@@ -83,7 +83,7 @@ EmptyStaging(w, f) ==
 (* The other steps have the names and the effects of DeadTasks.tla.  The   *)
 (* first table has the effects, and the second one has the program.  Of    *)
 (* the locals, end is where the first copy ends, and size the second.      *)
-(* As in a listing, there has bytes that stood in the file at the start.   *)
+(* The field `there` holds the last line, as it was before the copy.       *)
 (***************************************************************************)
 LargeEffect(w, f, j, step) ==
   CASE step = "OpenData" /\ FsExists(fs, "live") -> FsOpen(fs, Data(w, f), "live")

@@ -2,7 +2,7 @@
 (***************************************************************************)
 (* The queue over a backend: enqueue, run, retry under the same id,        *)
 (* give-up, retry of a dead task under a fresh id, restart and replay.     *)
-(* Requirements U1-U4, U7, U8, U10, W15.                                   *)
+(* Requirements U1-U4, U7-U10, W15.                                        *)
 (*                                                                         *)
 (* A worker is a process, a fiber p is <<worker, k>>.  The backend is the  *)
 (* abstract one: the WAL at the level of WalSpec (what the kernel shows,   *)
@@ -32,7 +32,7 @@
 (* Left out, with the reason: times and delays (a task that is not due is  *)
 (* one that no fiber has taken yet), backpressure (U5: it only delays      *)
 (* Enqueue), tasks that cannot be loaded (U6: a run that fails at once),   *)
-(* WAL calls that fail (Wal has them; the queue does nothing on them), two *)
+(* WAL calls that fail (Wal has them; tests cover their repetition), two   *)
 (* copies of one task after a crash inside a merge (the task then runs     *)
 (* twice, and every step below may as well have happened twice), a grace   *)
 (* time that ends while a fiber stores the end of a run (that is a Kill).  *)
@@ -160,7 +160,7 @@ StopsGracefully(w) ==
                              ELSE IF i \in Parked(w) THEN SeenToEnd(count[i]) ELSE count[i]]
   /\ Exits(w) /\ UNCHANGED <<crashes, timeouts>>
 
-\* A deployment may come at any time.  Without a budget, no run would have to end.
+\* A deployment may come between or during runs.  The budget keeps it from cutting all runs short.
 StopEarly(w) == kills < KillMax /\ kills' = kills + 1 /\ StopsGracefully(w)
 
 \* A worker that has only parked tasks is stopped some day.

@@ -66,11 +66,11 @@ def test_a_time_out_changes_nothing(store: Store) -> None:
 
 
 class Rival:
-    """Another process that has the lock unless `is_free(seconds)`. Only sleeps move this clock, and
-    each takes `late()` seconds longer than it should."""
+    """Another process that has the lock unless `is_free_at(seconds)`. Only sleeps move this clock,
+    and each takes `late()` seconds longer than it should."""
 
     def __init__(
-        self, store: Store, patch: pytest.MonkeyPatch, is_free: Callable[[float], bool],
+        self, store: Store, patch: pytest.MonkeyPatch, is_free_at: Callable[[float], bool],
         late: Callable[[], float],
     ) -> None:
         self.seconds, try_lock = 0.0, store.fs.try_lock
@@ -80,7 +80,7 @@ class Rival:
 
         patch.setattr(store.fs, "sleep", sleep)
         patch.setattr(store.fs, "elapsed", lambda: self.seconds)
-        patch.setattr(store.fs, "try_lock", lambda fd: is_free(self.seconds) and try_lock(fd))
+        patch.setattr(store.fs, "try_lock", lambda fd: is_free_at(self.seconds) and try_lock(fd))
 
 
 @pytest.mark.parametrize("late", [0.0, 0.02], ids=["idle", "busy"])

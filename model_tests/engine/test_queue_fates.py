@@ -3,20 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 from engine.queue_doubles import Broken, FakeClock, MemoryStore, Recorder
 from engine.queue_rig import JOB, MakeRig, backend, clock, make_rig, quiet, run_until_idle, tasks
 
-from lychgate import Disk, Queue
+from lychgate import Disk, Queue, aio
 from lychgate.errors import Refused
 from lychgate.queue.errors import NotRetriable
 from lychgate.queue.job import found, from_json
 from lychgate.queue.task import Registry, Task, current
 from lychgate.records import Undecodable
+
+
+def _fails() -> None:
+    raise ValueError
 
 
 # --- retries (U2) --------------------------------------------------------------------------------
@@ -165,6 +171,85 @@ def test_a_failed_call_does_not_turn_a_graceful_end_into_a_crash(
         ((_, value, due),) = again.pending_tasks()
     job = found(from_json(value))
     assert (job.attempts, job.crashes, due is not None) == (1, 0, failing == "add_task")
+
+
+def test_a_close_stores_the_end_of_a_run(
+    make_rig: MakeRig, backend: Recorder, tasks: Registry
+) -> None:
+    """U7: with a backend that knows no roles, and a run that nobody has stopped."""
+    rig = make_rig()
+    task_id = rig.enqueue(tasks.task(max_retries=0)(_fails))
+    backend.faults["add_dead_task"].append(Broken())
+    run_until_idle(rig)
+    rig.close()
+    assert backend.live()[task_id][0]["running"] is False
+
+
+def test_a_close_gives_up_on_a_store_that_fails(
+    make_rig: MakeRig, backend: Recorder, tasks: Registry
+) -> None:
+    """U9: each call might wait for a time-out of 30 s."""
+    rig, work = make_rig(), tasks.task(_fails)
+    for _ in range(10):
+        rig.enqueue(work)
+    backend.faults["add_task"].extend(Broken() for _ in range(20))
+    run_until_idle(rig)
+    before = backend.calls.count("add_task")
+    rig.close()
+    assert backend.calls.count("add_task") == before + 1
+
+
+@pytest.mark.parametrize("failing", ["remove_task", "add_dead_task"])
+def test_an_id_is_taken_until_the_store_knows_its_end(
+    make_rig: MakeRig, backend: Recorder, tasks: Registry, clock: FakeClock, failing: str
+) -> None:
+    """U13: the repeated call would remove the new task, although the store has acknowledged it."""
+    rig, work = make_rig(), tasks.task(max_retries=0)(_fails)
+    rig.enqueue(work, task_id="x")
+    backend.faults[failing].append(Broken())
+    run_until_idle(rig)
+    stored = backend.live()
+    rig.enqueue(work, task_id="x", delay=60)
+    assert backend.live() == stored
+    clock.time += 5
+    run_until_idle(rig)
+    rig.enqueue(work, task_id="x", delay=60)
+    assert backend.live()["x"][1] == clock.time + 60
+
+
+def test_a_queue_that_owes_nothing_sleeps(tmp_path: Path, tasks: Registry) -> None:
+    """U9: after a failed dead-lettering and the end of `run`, the next `run` took a whole core."""
+    with Queue(disk := Disk(tmp_path), registry=tasks) as queue:
+        queue.enqueue(tasks.task(max_retries=0)(_fails))
+        with mock.patch.object(disk, "add_dead_task", side_effect=Broken):
+            queue.run(until_idle=True, signals=False)
+        queue._core.tick_at = math.inf
+        assert queue._core.seconds_to_turn() == math.inf
+
+
+def test_an_interrupt_at_the_end_of_a_run_blocks_no_enqueue(
+    tmp_path: Path, tasks: Registry
+) -> None:
+    """U10: the queue stayed in its change of roles, for which an enqueue waits without a limit."""
+    work = tasks.task(_fails)
+    with Queue(disk := Disk(tmp_path), registry=tasks) as queue:
+        with mock.patch.object(disk, "set_running", side_effect=[None, KeyboardInterrupt]):
+            with pytest.raises(KeyboardInterrupt):
+                queue.run(until_idle=True, signals=False)
+        assert not queue._core.changing_role
+        with mock.patch.object(disk, "set_running") as told:
+            queue.enqueue(work)
+        told.assert_called_once_with(False)
+
+    async def under_asyncio() -> None:
+        ends = [None, asyncio.CancelledError, asyncio.CancelledError]
+        async with aio.Queue(disk := await aio.Disk.open(tmp_path / "aio")) as queue:
+            with mock.patch.object(disk, "set_running", side_effect=ends):
+                with pytest.raises(asyncio.CancelledError):
+                    await queue.run(until_idle=True, signals=False)
+            assert not queue._core.changing_role
+
+    asyncio.run(under_asyncio())
 
 
 def test_what_cannot_be_written_back_is_dead(

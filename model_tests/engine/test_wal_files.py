@@ -436,6 +436,7 @@ def test_somebody_overwrites_the_file_in_use(
         except StorageError as error:
             errors.append(error.errno)
     assert errors.count(errno.ESTALE) == store.stats()["wal_tasks_lost"] == 1
+    assert store.stats()["wal_files_displaced"] == 1
     pending = store.pending()
     store.check_clean()
     store.kill()

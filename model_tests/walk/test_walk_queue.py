@@ -125,7 +125,7 @@ MUTANTS: list[tuple[object, str, Callable[..., Any], str]] = [
     (lifecycle, "ended", _ended, "+ engine task j1/"),
     (lifecycle, "enqueue", _unscheduled, "+ engine memory of w1"),
     (run_loop, "give_back", _left_running, "+ engine task j1/"),
-    (run_loop, "_close_runs", _left_running, "+ engine task j1/"),
+    (run_loop, "close_runs", _left_running, "+ engine task j1/"),
 ]
 
 

@@ -249,20 +249,19 @@ class Queue:
         """Begin or end to run tasks; no enqueue is under way meanwhile."""
         if not running and not core.abilities.set_running:
             return
+        is_loaded = False
         try:
             while not core.change_role():
                 self._turn.clear()
                 await self._clock.pause(self._turn, math.inf)
-            if running:
-                await self._drive(run_loop.load(core))
+            await self._drive(run_loop.load(core) if running else run_loop.unload(core))
+            is_loaded = running
         except BaseException as error:
             if core.abilities.set_running and not isinstance(error, GeneratorExit):
                 await self._drive(run_loop.unload(core))
-            core.role_changed(False)
             raise
-        if not running:
-            await self._drive(run_loop.unload(core))
-        core.role_changed(running)
+        finally:
+            core.role_changed(is_loaded)
         self._keep(core)
 
     async def _run(self, core: Core, until_idle: bool) -> None:
@@ -336,6 +335,7 @@ class Queue:
         async with self._is_run:
             if core.closed:
                 return
+            await self._drive(run_loop.close_runs(core))
             core.closed = True
         if self._abilities.close:
             await getattr(self._backend, "close")()

@@ -38,10 +38,6 @@ class Status(NamedTuple):
     gid: int
 
 
-class FileCut(OSError):
-    """Somebody else has cut or extended an open file, so its records may have moved (D37)."""
-
-
 class Facts(Protocol):
     """What a program may know of the world without taking a step."""
 
@@ -89,13 +85,13 @@ class Fs(Facts, Protocol):
         """`pwrite(2)`: in place; may write fewer bytes than given. Bytes written."""
 
     def truncate(self, fd: int, size: int) -> None:
-        """`ftruncate(2)`. `FileCut` if the file `is_resized`, which the call would hide."""
+        """`ftruncate(2)`. ESTALE if the file `is_resized`, which the call would hide."""
 
     def fsync(self, fd: int) -> None:
         """`fsync(2)`, F_FULLFSYNC on macOS (F1).
 
         ESTALE when the path by which the file was opened no longer leads to it: such an fsync would
-        protect nothing that the next start finds (D37). `FileCut`, with ESTALE, if it `is_resized`.
+        protect nothing that the next start finds (D37). The same if the file `is_resized`.
         """
 
     def status(self, fd: int) -> Status:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 from typing import TypeGuard
 
-from lychgate.core.fs import FileCut
 from lychgate.core.op import StepError
 from lychgate.core.steps import _Append, _Read
 
@@ -23,7 +22,7 @@ async def read_some(step: type[_Read], fd: int, offset: int, size: int) -> bytes
     """At least one byte of what must be there: what was not read must not pass for absent."""
     data = await step(fd, offset, size)
     if not data:
-        raise StepError(step.action, FileCut(errno.ESTALE, "the file was cut by somebody else"))
+        raise StepError(step.action, OSError(errno.ESTALE, "the file was cut by somebody else"))
     return data
 
 
@@ -36,7 +35,7 @@ async def read_all(step: type[_Read], fd: int, offset: int, size: int) -> bytes:
 
 
 def is_displaced(error: BaseException) -> TypeGuard[StepError]:
-    """Whether a step failed because somebody else deleted, replaced or cut the file (D37)."""
+    """Whether a step failed because somebody else deleted, replaced or resized the file (D37)."""
     return isinstance(error, StepError) and error.cause.errno == errno.ESTALE
 
 

@@ -43,8 +43,11 @@ from lychgate.errors import ClosedError, DeadTasksLockTimeout
 
 R = TypeVar("R")
 
-LOCK_WAIT_S, LOCK_ATTEMPTS_MAX = 5.0, 10_000
-"""Seconds and attempts, after either of which a call gets `DeadTasksLockTimeout` (D14)."""
+LOCK_WAIT_S = 5.0
+"""Seconds after which a call gets `DeadTasksLockTimeout` (D14)."""
+
+LOCK_ATTEMPTS_MAX = 10_000
+"""Real time ends a wait first. A simulated clock stands still, and models lower this number."""
 
 LOCK_SLEEP_S = 0.01
 """Seconds between the first two attempts."""
@@ -66,8 +69,8 @@ UNFINISHED_MARK = b"unfinished".ljust(_MARK_BYTES - 1) + b"\n"
 
 
 def sleeps(facts: Facts) -> Iterator[float]:
-    """Seconds to sleep after each attempt, until the time-out. They shrink to a twentieth: a busy
-    process frees the lock only for moments, and the longest waiter is to find one first (D14)."""
+    """Seconds to sleep after each attempt, until the time-out. A busy process frees the lock
+    only for moments. The sleeps shrink, so the longest waiter has the best chance (D14)."""
     end = facts.elapsed() + LOCK_WAIT_S
     for number in range(LOCK_ATTEMPTS_MAX):
         is_last = facts.elapsed() >= end  # a process that was stopped gets another attempt

@@ -26,7 +26,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from io import BytesIO
 
-from lychgate.core.fs import FileCut, OpenMode, Status
+from lychgate.core.fs import OpenMode, Status
 from lychgate.core.mutex import Bell
 from lychgate.errors import StorageError, UnsupportedPlatform
 
@@ -104,7 +104,7 @@ class OsFs:
 
     def truncate(self, fd: int, size: int) -> None:
         if self.is_resized(fd):
-            raise FileCut(errno.ESTALE, _RESIZED, self._places[fd][0])
+            raise OSError(errno.ESTALE, _RESIZED, self._places[fd][0])
         os.ftruncate(fd, size)
         self._sizes[fd] = size
 
@@ -113,7 +113,7 @@ class OsFs:
         self._check_place(fd)
 
     def _check_place(self, fd: int) -> None:
-        """Raise unless the file is still where it was opened, with all that was written (D37)."""
+        """Raise unless the file is still at its path, and has the expected size (D37)."""
         path, opened = self._places[fd]
         try:
             found = os.lstat(path)
@@ -122,7 +122,7 @@ class OsFs:
         if not os.path.samestat(found, opened):
             raise OSError(errno.ESTALE, "another file was put in the file's place", path)
         if found.st_size != self._sizes[fd]:
-            raise FileCut(errno.ESTALE, _RESIZED, path)
+            raise OSError(errno.ESTALE, _RESIZED, path)
 
     def is_resized(self, fd: int) -> bool:
         with suppress(OSError):  # the next step reports it

@@ -95,7 +95,7 @@ class LargeDeadStore(DeadStore):
 
         try:
             await self._reporting(with_undo(steps(), removal.close), [])
-        except StorageError as error:  # ESTALE: somebody has replaced or cut a file
+        except StorageError as error:  # ESTALE: somebody has replaced or resized a file
             if error.errno != errno.ESTALE or removal.is_final:
                 raise
         return removal
@@ -116,7 +116,7 @@ class LargeDeadStore(DeadStore):
             return
         checksum = await _last_line_checksum(live, removal.end)
         if checksum != removal.checksum or dropping.scanner.torn_bytes:
-            return
+            return  # somebody has overwritten the file: even if it is restored, the copy is torn
         status = await StatData(live)
         await MatchOwner(staging, status.mode, status.uid, status.gid)
         await self._copy_part(live, staging, dropping, removal.end, status.size)

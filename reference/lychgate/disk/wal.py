@@ -23,7 +23,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 
-from lychgate.core.fs import Facts, FileCut
+from lychgate.core.fs import Facts
 from lychgate.core.ids import TaskIds
 from lychgate.core.io import is_displaced, is_missing
 from lychgate.core.op import StepError, with_release, with_undo
@@ -251,7 +251,8 @@ class Wal:
 
     async def _replace(self, own: Own) -> None:
         """Write the live tasks to a new file, since somebody else touched the own one (D37)."""
-        self._stats.count("wal_files_displaced")
+        if own.file and not self._facts.is_resized(own.file.fd):  # else the rotation counts it
+            self._stats.count("wal_files_displaced")
         try:
             await self._rotate(own)
             await self._settle(own)
@@ -279,7 +280,7 @@ class Wal:
     # --- replacing files ----------------------------------------------------------------------
 
     async def _rotate_by_size(self, own: Own) -> None:
-        """The operation that made the file too large is done; a failure here only puts this off."""
+        """The change that filled the file is done, so only lost tasks raise an error (D37)."""
         try:
             await self._rotate(own)
             await self._settle(own)
@@ -299,6 +300,7 @@ class Wal:
         old, lost = own.file, 0
         assert old is not None
         if self._facts.is_resized(old.fd):  # its records are no longer where they were (D37)
+            self._stats.count("wal_files_displaced")
             lost = old.keep((await replay_wal(old.fd)).live)
             self._stats.count("wal_tasks_lost", lost)
         await self._unlink_retired(own)
@@ -322,7 +324,7 @@ class Wal:
         self._stats.count("wal_rotations")
         if lost:
             await self._settle(own)
-            cause = FileCut(errno.ESTALE, f"the file was cut by somebody else (lost tasks: {lost})")
+            cause = OSError(errno.ESTALE, f"somebody else resized the file (lost tasks: {lost})")
             raise StorageError("ReadWal", cause, old.path, definite=False)
 
     async def _take_over(self, own: Own, path: str) -> None:

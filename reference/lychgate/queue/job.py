@@ -56,7 +56,6 @@ class Item:
     job: Job
     publish_at: float | None
     phase: Phase = Phase.WAITING
-    is_stored: bool = True  # False after a failed call: the store may have an older job
 
 
 def begun(job: Job) -> Job:

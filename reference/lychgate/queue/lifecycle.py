@@ -74,7 +74,7 @@ async def enqueue(
 ) -> str:
     """Store, then schedule (U1). The caller was admitted. With an id of its own that waits or runs
     already, nothing is added (U13)."""
-    if own_id is not None and core.knows(own_id):
+    if own_id is not None and (core.knows(own_id) or core.owes(own_id)):
         core.admitted()
         return own_id
     try:
@@ -177,8 +177,10 @@ async def _count(core: Core, item: Item) -> bool:
         core.forget(item)
     except Exception:
         store_failed(core, "task %s was not run: its run could not be counted", item.task_id)
-        due, item.is_stored = core.clock.now() + STORE_RETRY_S, False
-        core.reschedule(item, given_back(item.job), item.publish_at, due)
+        due = core.clock.now() + STORE_RETRY_S
+        with core.lock:
+            core.reschedule(item, given_back(item.job), item.publish_at, due)
+            core.unstored[item.task_id] = item
     return False
 
 
@@ -203,14 +205,15 @@ async def _failed(core: Core, item: Item, error: BaseException) -> None:
         return
     except Exception:
         store_failed(core, "the retry of task %s could not be stored; memory has it", item.task_id)
-        item.is_stored = False
+        with core.lock:
+            core.reschedule(item, job, due, due)
+            core.unstored[item.task_id] = item
+        return
+    core.count("retried")
+    if core.abilities.claims:
+        core.forget(item)  # the store gave it back, and some worker will claim it when due
     else:
-        item.is_stored = True
-        core.count("retried")
-        if core.abilities.claims:
-            core.forget(item)  # the store gave it back, and some worker will claim it when due
-            return
-    core.reschedule(item, job, due, due)
+        core.reschedule(item, job, due, due)
 
 
 async def dead_letter(core: Core, task_id: str, context: object, error: BaseException) -> None:
@@ -224,6 +227,7 @@ async def dead_letter(core: Core, task_id: str, context: object, error: BaseExce
             await add_dead_task(task_id, text, error, name_of(context), attempts)
     except ClaimLost:
         lost(core, task_id)
+        core.paid(task_id)
         return
     except Exception:
         _log.exception("task %s could not be dead-lettered yet; trying again", task_id)
@@ -243,6 +247,9 @@ async def remove(core: Core, task_id: str) -> None:
     except Exception:
         store_failed(core, "task %s is done and could not be removed yet", task_id)
         core.owe(task_id)
+        return
+    if core.owes(task_id):
+        core.paid(task_id)
 
 
 async def give_back(core: Core, item: Item) -> None:
@@ -253,14 +260,17 @@ async def give_back(core: Core, item: Item) -> None:
     await close_run(core, item.task_id, to_json(given_back(item.job)), item.publish_at)
 
 
-async def close_run(core: Core, task_id: str, value: object, publish_at: float | None) -> None:
-    """Store that a task no longer runs, or the next worker counts the death of this one (U7)."""
+async def close_run(core: Core, task_id: str, value: object, publish_at: float | None) -> bool:
+    """Store that a task no longer runs, or the next worker counts the death of this one (U7).
+    False if the store fails."""
     try:
         await add_task(value, publish_at, task_id)
     except ClaimLost:
         lost(core, task_id)
-    except Exception:
+    except Exception as error:
         store_failed(core, "task %s is still stored as running, which counts as a crash", task_id)
+        return isinstance(error, Refused)
+    return True
 
 
 def lost(core: Core, task_id: str) -> None:

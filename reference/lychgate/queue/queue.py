@@ -265,9 +265,11 @@ class Queue:
                 self._drive(run_loop.load(core))
                 is_loaded = True
         finally:
-            if not is_loaded and core.abilities.set_running:
-                self._drive(run_loop.unload(core))
-            core.role_changed(is_loaded)
+            try:
+                if not is_loaded and core.abilities.set_running:
+                    self._drive(run_loop.unload(core))
+            finally:
+                core.role_changed(is_loaded)
             self._keep(core)
 
     def _run(self, core: Core, until_idle: bool) -> None:
@@ -340,10 +342,12 @@ class Queue:
         """Stop, wait for `run` to return, and close the backend. May be called again."""
         core = self._mine()
         core.stop()
-        with self._is_run, core.lock:
+        with self._is_run:
             if core.closed:
                 return
-            core.closed = True
+            self._drive(run_loop.close_runs(core))
+            with core.lock:
+                core.closed = True
         if self._abilities.close:
             getattr(self._backend, "close")()
 

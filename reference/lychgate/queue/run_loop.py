@@ -46,10 +46,11 @@ async def load(core: Core) -> None:
 async def unload(core: Core) -> None:
     """Become a producer again: what waits is left to the other workers, and to the next run."""
     _log.info("this process runs no more tasks")
-    if not core.stopping:  # else `leave` has done it
-        await _close_runs(core)
+    core.is_role_known = False  # if this is interrupted, the next enqueue tells the store
+    await close_runs(core)
     try:
         await set_running(False)
+        core.is_role_known = True
     except Exception:
         store_failed(core, "the store keeps tasks for this process, which runs none any more")
 
@@ -160,14 +161,12 @@ async def turn(core: Core) -> None:
 
 async def _pay(core: Core) -> None:
     for task_id in list(core.owed):
-        core.paid(task_id)
         await remove(core, task_id)
-        if task_id in core.owed:
+        if core.owes(task_id):
             return  # the store still fails: later
     for task_id, (context, error) in list(core.to_dead_letter.items()):
-        core.paid(task_id)
         await dead_letter(core, task_id, context, error)
-        if task_id in core.to_dead_letter:
+        if core.owes(task_id):
             return
 
 
@@ -185,21 +184,24 @@ async def _tick(core: Core) -> None:
     core.ticked(changes, seconds)
 
 
-async def _close_runs(core: Core) -> None:
-    """Store the end of each run that a failed call has left open in the store (U7)."""
-    for item in core.unstored():
-        await close_run(core, item.task_id, to_json(item.job), item.publish_at)
-    while core.to_dead_letter:  # the next worker runs them again (U3)
-        task_id, (context, error) = core.to_dead_letter.popitem()
+async def close_runs(core: Core) -> None:
+    """Store the end of each run that a failed call has left open in the store (U7). The first
+    failure ends this: each further call might wait for a time-out."""
+    works = True
+    for task_id, item in list(core.unstored.items()):
+        works = works and await close_run(core, task_id, to_json(item.job), item.publish_at)
+        core.unstored.pop(task_id, None)
+    for task_id, (context, error) in list(core.to_dead_letter.items()):
         if not (core.abilities.claims or isinstance(error, Unloadable)):
-            await close_run(core, task_id, context, None)
+            works = works and await close_run(core, task_id, context, None)
+        core.paid(task_id)  # the next worker runs it again (U3)
 
 
 async def leave(core: Core) -> None:
     """The end of a stopped run: give back what still runs, and make all of it durable (U9)."""
     for item in core.running():
         await give_back(core, item)
-    await _close_runs(core)
+    await close_runs(core)
     await _pay(core)
     if core.abilities.sync:
         try:

@@ -95,6 +95,7 @@ class Core:
         self._delayed = Timetable[Item](self.clock)
         self.unread: dict[str, float] = {}  # tasks of which memory has only id and time (W16)
         self._to_read = Timetable[str](self.clock)
+        self.unstored: dict[str, Item] = {}  # waiting tasks whose last change the store may lack
         self.unloadable = Unloadables(self.limits.unloadable_timeout, self.clock, self.time)
         self.to_dead_letter: dict[str, tuple[object, BaseException]] = {}  # a move has failed
 
@@ -203,9 +204,10 @@ class Core:
     # --- waiting tasks ------------------------------------------------------------------------
 
     def knows(self, task_id: str) -> bool:
-        """Whether a task is in memory already."""
-        is_left = not self.abilities.claims and task_id in self.unloadable.since
-        return is_left or task_id in self.unread or task_id in self._items
+        """Whether a task is in memory already. A store with claims may hand it out again."""
+        is_left = task_id in self.unloadable.since or self.owes(task_id)
+        is_held = task_id in self.unread or task_id in self._items
+        return is_held or (is_left and not self.abilities.claims)
 
     def read_later(self, task_id: str, publish_at: float, due: float) -> None:
         """Note a task whose value stays in the store until it is due."""
@@ -232,11 +234,6 @@ class Core:
             item.job, item.publish_at, item.phase = job, publish_at, Phase.WAITING
             self._wait(item, due)
             self._after_run()
-
-    def unstored(self) -> list[Item]:
-        """The waiting tasks whose last change the store may lack."""
-        with self.lock:
-            return [i for i in self._items.values() if not i.is_stored and i.phase is Phase.WAITING]
 
     def _wait(self, item: Item, due: float | None) -> None:
         """`due` is wall-clock time, as it is stored."""
@@ -275,6 +272,7 @@ class Core:
             assert item.phase is Phase.WAITING, "a task runs once at a time"
             item.phase, item.job = Phase.RUNNING, begun(item.job)
             self._running[item.task_id] = item
+            self.unstored.pop(item.task_id, None)
             return item
 
     def conclude(self, item: Item) -> bool:
@@ -287,10 +285,9 @@ class Core:
     def release(self, item: Item) -> bool:
         """Grace ran out. False when the run has ended after all."""
         with self.lock:
-            if item.phase is not Phase.RUNNING:
-                return False
-            item.phase = Phase.RELEASED
-            return True
+            if is_running := item.phase is Phase.RUNNING:
+                item.phase = Phase.RELEASED
+            return is_running
 
     def forget(self, item: Item) -> None:
         """The task is removed, dead, lost to another worker, or left for the next start."""
@@ -327,29 +324,31 @@ class Core:
         with self.lock:
             if dead is None:
                 self.owed[task_id] = None
+                self.to_dead_letter.pop(task_id, None)
             else:
                 self.to_dead_letter[task_id] = dead
             self.owed_at = self.time.now() + STORE_RETRY_S
             self._weigh()
             self._wakeups.loop()
 
+    def owes(self, task_id: str) -> bool:
+        """Whether a call on this id is to be repeated. It would hit a new task with the same id."""
+        return task_id in self.owed or task_id in self.to_dead_letter
+
     def paid(self, task_id: str) -> None:
-        """The removal was made after all."""
+        """Nothing more is owed for this id."""
         with self.lock:
             self.owed.pop(task_id, None)
             self.to_dead_letter.pop(task_id, None)
-            if not (self.owed or self.to_dead_letter):
-                self.owed_at = math.inf
             self._weigh()
 
     def ticked(self, changes: int, seconds: float | None) -> None:
         """A tick, begun when `changes` calls had been made, wants to be called again then."""
         with self.lock:
-            now = self.time.now()
             if seconds is not None:
-                self.tick_at = now + max(seconds, _TICK_S_MIN)
+                self.tick_at = self.time.now() + max(seconds, _TICK_S_MIN)
             else:
-                self.tick_at = math.inf if self.changes == changes else now
+                self.tick_at = math.inf if self.changes == changes else self.time.now()
 
     def touched(self) -> None:
         """A call changed the store: the backend may want a tick that it did not ask for (D1)."""
@@ -380,7 +379,8 @@ class Core:
         with self.lock:
             self._promote()
             claim_at = self.claim_at if self._has_room() else math.inf
-            first = min(self.owed_at, self.tick_at, claim_at) - self.time.now()
+            owed_at = self.owed_at if self.owed or self.to_dead_letter else math.inf
+            first = min(owed_at, self.tick_at, claim_at) - self.time.now()
             tables = (self._delayed, self._to_read, self.unloadable.again)
             return max(0.0, min(first, *(table.seconds() for table in tables)))
 

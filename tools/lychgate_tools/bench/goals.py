@@ -105,15 +105,17 @@ def _next_to_peers(plan: Plan, base: Path, callers: int, goal: float | None) -> 
             (base / name).mkdir()
             puts[name] = make(base / name, True)
 
-        def side(name: str) -> float:
-            seconds.setdefault(name, []).append(together(puts[name], callers, plan.count)[0])
-            return seconds[name][-1]
+        def side(name: str, in_loop: bool = False) -> float:
+            if in_loop:
+                taken = asyncio.run(_in_loop(base / "aio", callers, plan.count))
+            else:
+                taken, _ = together(puts[name], callers, plan.count)
+            seconds.setdefault(name, []).append(taken)
+            return taken
 
-        for kind, own in {
-            "threads": lambda: side("lychgate"),
-            "asyncio tasks": lambda: asyncio.run(_in_loop(base / "aio", callers, plan.count)),
-        }.items():
+        for kind in ("threads", "asyncio tasks"):
             seconds.clear()
+            own = partial(side, "lychgate", in_loop=kind != "threads")
             times = compare(own, lambda: min(side(name) for name in PEERS), _rounds(plan))
             rates = (f"{name} {1 / statistics.median(it):,.0f}" for name, it in seconds.items())
             yield times.row(
