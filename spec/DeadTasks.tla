@@ -581,6 +581,11 @@ CallsAreAnswered ==
        /\ job[w][f].op = "remove" => known'[job[w][f].rec] = "absent"
        /\ job[w][f].op = "list" => Abstract!Looked]_vars
 
+\* A call whose step has failed ends with an error, so a list never passes for a shorter one (F2).
+FailedCallsRaise ==
+  [][left'.fails < left.fails => \A w \in Workers, f \in Fibers :
+       Fail(w, f) \/ FailFsync(w, f) => job'[w][f].err]_vars
+
 \* Inside, the next step can be taken, and the only way out is Unlock (D10).
 CanGoOn ==
   \A w \in Workers, f \in Fibers :
@@ -589,11 +594,15 @@ LeavesByUnlock ==
   [][\A w \in Workers, f \in Fibers :
        Inside(w, f) /\ ~Inside(w, f)' => pc[w][f] = "Unlock" \/ pc'[w][f] = "down"]_vars
 
-THEOREM DeadSpec => [](DeadTypeOK /\ MutualExclusion /\ HolderKeepsLock)
-THEOREM DeadSpec => [](AcknowledgedSurvives /\ AbsentStaysAbsent /\ NoGhostWrite)
-THEOREM DeadSpec => TimeoutHarmless /\ EarlierIntact /\ AbstractSpec
-THEOREM DeadSpec => ListingIsComplete /\ AloneNeverWaits /\ MarkIsCleared
-THEOREM FairDeadSpec => CallEnds /\ LockFreed
-THEOREM DeadSpec => [](ChangesAreMarked /\ StepsHaveWork /\ CanGoOn)
-THEOREM DeadSpec => MarkIsBelieved /\ StagingIsTidy /\ LeavesByUnlock /\ CallsAreAnswered
+\* Storage that is lost without a reboot must not show old bytes (DeadTasksRemountStale).
+Trusted == Assumed /\ (StaleTails => Budget.remounts = 0)
+
+THEOREM Trusted /\ DeadSpec => [](DeadTypeOK /\ MutualExclusion /\ HolderKeepsLock)
+THEOREM Trusted /\ DeadSpec => [](AcknowledgedSurvives /\ AbsentStaysAbsent /\ NoGhostWrite)
+THEOREM Trusted /\ DeadSpec => TimeoutHarmless /\ EarlierIntact /\ AbstractSpec
+THEOREM Trusted /\ DeadSpec => ListingIsComplete /\ AloneNeverWaits /\ MarkIsCleared
+THEOREM Trusted /\ DeadSpec => FailedCallsRaise
+THEOREM Trusted /\ FairDeadSpec => CallEnds /\ LockFreed
+THEOREM Trusted /\ DeadSpec => [](ChangesAreMarked /\ StepsHaveWork /\ CanGoOn)
+THEOREM Trusted /\ DeadSpec => MarkIsBelieved /\ StagingIsTidy /\ LeavesByUnlock /\ CallsAreAnswered
 =============================================================================

@@ -691,10 +691,11 @@ ClaimComesFirst ==
   pc = "FsyncSegment" =>
     <<me.st[me.ev[1]], me.ev[2]>> \in {<<"-", "p">>, <<"p", "c">>} \cup ({"c"} \X States)
 
-THEOREM DeliverySystem => [](TypeOK /\ Promise /\ DamageIsTold /\ FreshNumbers)
-THEOREM DeliverySystem => [](MemoryIsBacked /\ DiskBound)
-THEOREM DeliverySystem => [](CorruptionHasCause /\ IdleIsExact /\ DurableInTime)
-THEOREM DeliverySystem => [](NothingStaysBehind /\ CanGoOn /\ ClaimComesFirst)
-THEOREM DeliverySystem => FailuresPoison /\ MarkTellsTheEnd /\ CopiesIfInDoubt /\ PublishesInOrder
-THEOREM FairDelivery => OpensAgain
+THEOREM Assumed /\ DeliverySystem => [](TypeOK /\ Promise /\ DamageIsTold /\ FreshNumbers)
+THEOREM Assumed /\ DeliverySystem => []MemoryIsBacked /\ (FailMax = 0 => []DiskBound)
+THEOREM Assumed /\ DeliverySystem => [](CorruptionHasCause /\ IdleIsExact /\ DurableInTime)
+THEOREM Assumed /\ DeliverySystem => [](NothingStaysBehind /\ CanGoOn /\ ClaimComesFirst)
+THEOREM Assumed /\ DeliverySystem =>
+          FailuresPoison /\ MarkTellsTheEnd /\ CopiesIfInDoubt /\ PublishesInOrder
+THEOREM Assumed /\ FairDelivery => OpensAgain
 =============================================================================

@@ -144,6 +144,7 @@ QuarantineStays ==
 CompactsLast ==
   [][log' = Place(log, bytes' - bytes) \/ ~Direct(bytes' - Total(Sizes(items)))]_vars
 
-THEOREM Spec => [](TypeOK /\ Counted /\ NeverStuck /\ StaysAdmitted /\ DiskBound /\ Progress)
+THEOREM Reasons \subseteq 0..ReasonMax /\ Spec =>
+          [](TypeOK /\ Counted /\ NeverStuck /\ StaysAdmitted /\ DiskBound /\ Progress)
 THEOREM Spec => QuarantineStays /\ CompactsLast
 =============================================================================

@@ -134,18 +134,23 @@ ExpiredIsFree ==
       => ENABLED (Claim(c, s) /\ <<s, item[s].attempt + 1>> \in holds'[c]
                              /\ item'[s].st = "c" /\ item'[s].attempt = item[s].attempt + 1)
 
-\* While an item is claimed, a holder of its claim can end it in each of the three ways.
+\* While an item is claimed, a holder of its claim can end it in each of the three ways.  If it
+\* shows its receipt, it can do so exactly while the item was not claimed again.
 HolderDecides ==
   \A c \in Consumers : \A h \in holds[c] : ~poisoned /\ item[h[1]].st = "c" =>
     /\ ENABLED (Ack(c, h[1], h[2], FALSE) /\ item'[h[1]].st = "a")
     /\ ENABLED (Retry(c, h[1], h[2], FALSE) /\ item'[h[1]].st = "p")
     /\ \A r \in Reasons : ENABLED (/\ Quarantine(c, h[1], h[2], FALSE, r)
                                   /\ item'[h[1]].st = "q" /\ item'[h[1]].reason = r)
+    /\ {ENABLED Ack(c, h[1], h[2], TRUE), ENABLED Retry(c, h[1], h[2], TRUE)}
+         \cup {ENABLED Quarantine(c, h[1], h[2], TRUE, r) : r \in Reasons}
+         = {h[2] = item[h[1]].attempt}
 
 \* A claim uses up one attempt, a retry waits for its delay, and nothing else touches either.
 RetriesAreExact ==
   [][\A s \in Items :
        /\ item'[s].attempt \in {item[s].attempt, item[s].attempt + 1}
+       /\ item'[s].st = item[s].st /\ item'[s].attempt = item[s].attempt => item'[s] = item[s]
        /\ item'[s].attempt > item[s].attempt =>
             item'[s].st = "c" /\ item'[s].until = now + Lease /\ item'[s].length = Lease
        /\ item[s].st = "c" /\ item'[s].st = "p" =>

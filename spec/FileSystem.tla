@@ -48,7 +48,7 @@ ASSUME /\ \A s \in {AtomicRename, HonestFsync, TornWrites, NulTails, StaleTails}
 \* A file is a sequence of cells: strings or model values of your choice, as fine as you need them.
 \* Nul is the cell that a crash may show where a byte never arrived.  If your cells are tuples or
 \* records, replace it by one of them in the configuration: TLC cannot compare those with a string.
-Nul == "0"
+Nul == "NUL"
 
 LOCAL Min(a, b) == IF a < b THEN a ELSE b
 LOCAL Max(a, b) == IF a > b THEN a ELSE b

@@ -217,8 +217,10 @@ CallsAreAnswered ==
             [] job.op = "remove" -> known'[job.rec] = "absent"
             [] OTHER -> pc = "start" /\ Abstract!Looked]_vars
 
-THEOREM JInit /\ [][JNext]_vars => [](JTypeOK /\ AcknowledgedSurvives /\ AbsentStaysAbsent)
-THEOREM JInit /\ [][JNext]_vars => AbstractSpec /\ []NothingStaysBehind /\ CallsAreAnswered
+THEOREM Assumed /\ JInit /\ [][JNext]_vars =>
+          [](JTypeOK /\ AcknowledgedSurvives /\ AbsentStaysAbsent)
+THEOREM Assumed /\ JInit /\ [][JNext]_vars =>
+          AbstractSpec /\ []NothingStaysBehind /\ CallsAreAnswered
 
 ----------------------------------------------------------------------------
 \* Constants of the models; the configurations choose them.

@@ -269,11 +269,13 @@ LargeGoesOn ==
              /\ job[w][f].mode = "done" /\ pc[w][f] = "Unlock" /\ ~job[w][f].err =>
                   known'[job[w][f].rec] = "absent")
 
-THEOREM LargeSpec => [](DeadTypeOK /\ AcknowledgedSurvives /\ AbsentStaysAbsent /\ NoGhostWrite)
-THEOREM LargeSpec => [](ChangesAreMarked /\ IdleHoldsNothing) /\ EarlierIntact /\ AbstractSpec
-THEOREM LargeSpec => [](OthersNeedNotWait /\ OneCopier /\ RemovalSucceeds)
-THEOREM LargeSpec => [](LeavesNothing /\ LargeHasWork /\ LargeGoesOn) /\ LargeWaits
-THEOREM DeadInit /\ [][InPlaceNext]_vars => [](AcknowledgedSurvives /\ AbsentStaysAbsent)
+THEOREM Trusted /\ LargeSpec =>
+          [](DeadTypeOK /\ AcknowledgedSurvives /\ AbsentStaysAbsent /\ NoGhostWrite)
+THEOREM Trusted /\ LargeSpec =>
+          [](ChangesAreMarked /\ IdleHoldsNothing) /\ EarlierIntact /\ AbstractSpec
+THEOREM Trusted /\ LargeSpec => [](OthersNeedNotWait /\ OneCopier /\ RemovalSucceeds)
+THEOREM Trusted /\ LargeSpec => [](LeavesNothing /\ LargeHasWork /\ LargeGoesOn) /\ LargeWaits
+THEOREM Trusted /\ DeadInit /\ [][InPlaceNext]_vars => [](AcknowledgedSurvives /\ AbsentStaysAbsent)
 
 -----------------------------------------------------------------------------
 \* Constants of the models, and the rejected designs.

@@ -13,6 +13,7 @@ CONSTANT Records  \* record names, e.g. {"a", "b"}
 
 None == Id(<< >>)       \* where an identifier may stand and none does
 NulCell == Id(<<"0">>)  \* each configuration says Nul <- NulCell
+Assumed == AtomicRename /\ HonestFsync  \* F1: the theorems about our stores need this
 Front == [r \in Records |-> Id(<<r, "<">>)]
 Back == [r \in Records |-> Id(<<r, ">">>)]
 Line(r) == <<Front[r], Back[r]>>

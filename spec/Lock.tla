@@ -404,7 +404,15 @@ CanStart ==
   \A w \in Workers : (\A f \in Fibers : pc[w][f] = "down") =>
                         ENABLED (Restart(w) /\ \A f \in Fibers : pc'[w][f] = "idle")
 
-THEOREM LockSpec => [](LockTypeOK /\ MutualExclusion /\ HolderKeepsLock)
+\* Each call of the plan can be made, and each sleep brings it nearer to its time-out.
+CanCall ==
+  \A w \in Workers, f \in Fibers :
+    /\ pc[w][f] = "idle" /\ left.calls > 0 => \A c \in Plan[Len(Plan) - left.calls + 1] :
+         ENABLED (Call(w, f) /\ <<job'[w][f].op, job'[w][f].rec>> = c)
+    /\ pc[w][f] = "Sleep" =>
+         ENABLED (Sleep(w, f) /\ (pc'[w][f] = "idle" \/ job'[w][f].tries = job[w][f].tries + 1))
+
+THEOREM LockSpec => [](LockTypeOK /\ MutualExclusion /\ HolderKeepsLock /\ CanCall)
 THEOREM LockSpec => [](FlagHasOwner /\ IdleHoldsNothing /\ ErrorsHaveCauses /\ CanStart)
 THEOREM LockSpec => TimeoutHarmless /\ WaitsForSomebody /\ WaitsLongEnough
 THEOREM LockSpec => FailuresAreTold /\ ReplacedIsReopened

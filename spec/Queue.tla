@@ -26,8 +26,8 @@
 (* the WAL: before a run its record says that one began, and a retry's     *)
 (* that it was seen to end.  Who finds the first at a start counts a       *)
 (* death; too many in a row, and the task is given up unrun.  Attempts     *)
-(* (MaxAttempts) and deaths (DeathsMax) are counted apart: a task that a   *)
-(* kill interrupted has not failed.                                        *)
+(* (MaxAttempts) and deaths (DeathsMax) are counted apart.  A run that a   *)
+(* kill interrupts uses up an attempt, but is no failure.                  *)
 (*                                                                         *)
 (* Left out, with the reason: times and delays (a task that is not due is  *)
 (* one that no fiber has taken yet), backpressure (U5: it only delays      *)
@@ -466,13 +466,14 @@ StartTakesAll ==
 
 \* A graceful stop is no death, and a run that it cuts short is no attempt.  Any run that ends
 \* breaks a row of deaths.
+IsCutShort(w, i) == \E p \in FibersOf(w) : cur[p] = i
 RealDeaths(w) ==
-  [i \in Ids |-> IF i \in UnderWay(w) THEN count[i].deaths
-                 ELSE IF i \in Parked(w) /\ count[i].open THEN 0 ELSE Deaths(i)]
+  [i \in Ids |-> IF IsCutShort(w, i) THEN count[i].deaths
+                 ELSE IF at[i] = w /\ i \notin ready[w] /\ count[i].open THEN 0 ELSE Deaths(i)]
 StopCountsNothing ==
   [][\A w \in up \ up' : Stop(w) \/ StopEarly(w) =>
        /\ Backend!StopIsNoCrash(Ids, RealDeaths(w), [i \in Ids |-> Deaths(i)])
-       /\ \A i \in Ids : count'[i].runs = count[i].runs - IF i \in UnderWay(w) THEN 1 ELSE 0]_vars
+       /\ \A i \in Ids : count'[i].runs = count[i].runs - IF IsCutShort(w, i) THEN 1 ELSE 0]_vars
 
 \* A task is run again until its attempts are used up, and not once more; each run is counted.  A
 \* fiber is done with one task before it takes the next.
@@ -492,6 +493,14 @@ AttemptsAreExact ==
        /\ pc[p] = "retry" /\ pc'[p] = "idle" /\ p[1] \in up' =>
             cur[p] \in ready'[p[1]] /\ ~count'[cur[p]].open /\ count'[cur[p]].deaths = 0]_vars
 
+\* Only the start of a run counts one, and keeps the deaths.  A run that ends well is the last one.
+RunsAreCounted ==
+  [][/\ \A i \in Ids : count'[i].runs > count[i].runs => \E p \in Procs : Idle(p) /\ cur'[p] = i
+     /\ \A p \in Procs :
+          /\ pc[p] = "idle" /\ pc'[p] = "run" =>
+               count'[cur'[p]].open /\ count'[cur'[p]].deaths = Deaths(cur'[p])
+          /\ RunOk(p) => pc'[p] = "remove"]_vars
+
 \* Liveness.  A task whose give-up timed out, or that a host crash brings back to the WAL, runs once
 \* more after the next start, and may run well then.
 GivingUp(i) == \E p \in Procs : pc[p] = "giveup" /\ cur[p] = i
@@ -502,7 +511,7 @@ EveryTaskSettles == \A i \in Ids : task[i].now ~> ~task[i].now
 THEOREM Spec => [](TypeOK /\ NoGivenUpLoss /\ MemoryIsBacked /\ RunsOnce) /\ BackendIsKept
 THEOREM Spec => [](OwnersRun /\ HeldIsKnown /\ HistoryIsWhole /\ CanGoOn /\ CanBegin)
 THEOREM ~Piecemeal /\ Spec => StartTakesAll
-THEOREM Spec => StopCountsNothing /\ AttemptsAreExact
+THEOREM Spec => StopCountsNothing /\ AttemptsAreExact /\ RunsAreCounted
 THEOREM Spec => IdsAreMadeOnce /\ JobsEndWell
 THEOREM Adopts /\ SurvivorSpec => EveryTaskSettles
 THEOREM (Piecemeal => Adopts) /\ FairSpec => EveryTaskSettles /\ GiveUpReachesDeadTasks

@@ -657,6 +657,7 @@ InitFrom(f) ==
 WithTask(f, n) == LeftFile(f, n, Line(Put[TheTask]))
 LeftFiles == WithTask(FsEmpty, 1)
 LeftTwins == WithTask(WithTask(FsEmpty, 1), 2)  \* as after a crash in a merge
+LeftPair == LeftFile(WithTask(FsEmpty, 1), 2, Line(Put[CHOOSE t \in Tasks : t # TheTask]))
 LeftSystem == InitFrom(LeftFiles) /\ [][Next]_vars
 
 -----------------------------------------------------------------------------
@@ -810,7 +811,7 @@ FailuresAreHandled ==
           \/ pc'[w] = "add.AppendWal" \/ pc[w] = "start.ClaimOpen"
           \/ pc'[w] = "idle" /\ me'[w].sus]_vars
 
-\* An idle worker can get a sound file, and then add, remove, sync, close and adopt.
+\* An idle worker can get a sound file, and then add, remove, sync, rotate, close and adopt.
 CallsWork ==
   \A w \in Workers : pc[w] = "idle" =>
     IF ~Open(Own[w]) \/ me[w].sus
@@ -825,6 +826,10 @@ CallsWork ==
          /\ IsNamed(Own[w]) /\ w \notin Producers =>
               ENABLED ((FsyncWal(w, "close", "ok") \/ UnlinkWal(w, "ok")) /\ pc'[w] # "idle")
          /\ Adopts /\ w \notin Producers /\ ~Unsynced(w) <=> ENABLED ListWals(w)
+         /\ Adopts /\ w \notin Producers /\ ~Unsynced(w) /\ OrphanFiles # {} =>
+              ENABLED (ListWals(w) /\ pc'[w] # "idle")
+         /\ w \notin Producers /\ left.rotations > 0 /\ Unused # {} /\ FreeInodes(fs) # {} =>
+              ENABLED CreateWal(w, "ok")
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
@@ -856,11 +861,12 @@ ToldIsDurable ==
 
 (* WalRefines.tla checks that this is a behaviour of WalSpec. *)
 
-THEOREM WalSystem => [](TypeOK /\ OneWriter /\ OneOwner /\ NoGhostWrite /\ MemoryIsBacked)
-THEOREM WalSystem => [](CanStart /\ NothingLeftOpen /\ AddsAreAnswered)
-THEOREM WalSystem => StartRecovers /\ CloseIsDurable
-THEOREM WalSystem => [](NoAcknowledgedLoss /\ NoSyncedLoss /\ NothingComesBack)
-THEOREM WalSystem => [](IdleIsExact /\ StepsHaveWork /\ ErrorsHaveCauses /\ CallsWork)
-THEOREM WalSystem => [](TwinsAreKnown /\ LoopsEnd) /\ EndsAsTold /\ WordsFollow
-THEOREM WalSystem => []ToldIsDurable /\ NoOrphanIsPassedOver /\ FailuresAreHandled
+THEOREM Assumed /\ WalSystem =>
+          [](TypeOK /\ OneWriter /\ OneOwner /\ NoGhostWrite /\ MemoryIsBacked)
+THEOREM Assumed /\ WalSystem => [](CanStart /\ NothingLeftOpen /\ AddsAreAnswered)
+THEOREM Assumed /\ WalSystem => StartRecovers /\ CloseIsDurable
+THEOREM Assumed /\ WalSystem => [](NoAcknowledgedLoss /\ NoSyncedLoss /\ NothingComesBack)
+THEOREM Assumed /\ WalSystem => [](IdleIsExact /\ StepsHaveWork /\ ErrorsHaveCauses /\ CallsWork)
+THEOREM Assumed /\ WalSystem => [](TwinsAreKnown /\ LoopsEnd) /\ EndsAsTold /\ WordsFollow
+THEOREM Assumed /\ WalSystem => []ToldIsDurable /\ NoOrphanIsPassedOver /\ FailuresAreHandled
 =============================================================================

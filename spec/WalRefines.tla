@@ -26,6 +26,6 @@ ProgressIsKept ==
                         /\ Workers = {w} /\ Closes(w) => Abstract!AllSynced']_<<vars, at, disk>>
 PromiseIsKept == Abstract!TypeOK /\ Abstract!Promise
 
-THEOREM RefSpec => []PromiseIsKept /\ WalIsKept /\ ProgressIsKept
-THEOREM RefLeftSpec => []PromiseIsKept /\ StepsAreKept
+THEOREM Assumed /\ RefSpec => []PromiseIsKept /\ WalIsKept /\ ProgressIsKept
+THEOREM Assumed /\ RefLeftSpec => []PromiseIsKept /\ StepsAreKept
 =============================================================================

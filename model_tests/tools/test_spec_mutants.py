@@ -375,6 +375,21 @@ def test_the_examples_pin_the_file_system_down(capsys: pytest.CaptureFixture[str
     assert not [one["mutant"] for one in found if not one["noticed_by"] and not one["reason"]]
 
 
+def test_mutate_reads_the_configuration_of_a_newer_tlc(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Keywords share a line, and TLC 2.15 lacks two of them. The table names an endless mutant."""
+    (tmp_path / "Counter.tla").write_text(COUNTER.replace(" \\/ Done", ""))
+    config = "INIT Init NEXT Next INVARIANT Answered\nALIAS vars\n"
+    (tmp_path / "Counter.cfg").write_text(config)
+    words = ["mutate", str(tmp_path / "Counter.tla"), "--only", "Ask", "--states", "50"]
+    assert main(words) == ExitCode.SHORT
+    assert "or pass --no-deadlock" in capsys.readouterr().err
+    (tmp_path / "Counter.cfg").write_text(config + "CHECK_DEADLOCK FALSE\n")
+    main(words)
+    assert "guard Ask: n < 3 -> TRUE" in capsys.readouterr().out.partition("did not end")[2]
+
+
 def test_mutate_needs_a_spec_that_holds(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -76,12 +76,13 @@ class Pass:
 
     def task(self, timeout_s: float | None, mutant: Mutation | None = None) -> TlcTask:
         """Without symmetry and view: they merge states, and a mutant need not respect that."""
+        config = self.config.without("SYMMETRY", "VIEW", *cfg.NEWER)
         return TlcTask(
             modules=mutant.applied(self.modules) if mutant else self.modules,
             root=self.root,
-            config=self.config.without("SYMMETRY", "VIEW").checking(frozenset(self.names)),
+            config=config.checking(frozenset(self.names)),
             liveness=self.live,
-            deadlock=self.deadlock,
+            deadlock=self.deadlock and self.config.names("CHECK_DEADLOCK") != ("FALSE",),
             memory=self.limits.memory,
             timeout_s=timeout_s,
             lenient=True,
@@ -272,7 +273,8 @@ class Passes:
         run = self.runner.run(one.task(None))
         if run.verdict.outcome != "ok":
             said = f"{run.verdict.said} ({run.verdict.detail})"
-            raise UserError(f"{one.root} as it is: {said}: fix that first", ExitCode.SHORT)
+            other = ", or pass --no-deadlock" * (run.verdict.violated == "Deadlock")
+            raise UserError(f"{one.root} as it is: {said}: fix that first{other}", ExitCode.SHORT)
         return run.seconds
 
 
@@ -357,11 +359,10 @@ def _report(tried: Sequence[Tried], took_s: float) -> dict[str, Any]:
 
 def _print(tried: Sequence[Tried], report: dict[str, Any]) -> None:
     """The survivors first: they are what the command is for."""
-    survivors = [one for one in tried if one.said == "survived"]
-    if survivors:
-        rows = [(one.place, one.name[:_SHOWN]) for one in survivors]
-        print(table(("place", "no property notices"), rows))
-        print()
+    for said, head in ("survived", "no property notices"), ("undecided", "the search did not end"):
+        shown = [one for one in tried if one.said == said and not one.late]
+        if shown:
+            print(table(("place", head), [(one.place, one.name[:_SHOWN]) for one in shown]) + "\n")
     kinds = ("noticed", "equivalent", "explained", "survived", "undecided")
     counts = {kind: sum(one.said == kind for one in tried) for kind in kinds}
     told = ", ".join(f"{count} {kind}" for kind, count in counts.items() if count)
@@ -370,7 +371,7 @@ def _print(tried: Sequence[Tried], report: dict[str, Any]) -> None:
         late = report["not_tried"]
         why = "the budget or the memory ended first"
         print(colour(f"{late} were not tried with every configuration: {why}", "note"))
-    if survivors:
+    if counts["survived"]:
         print(f"for each survivor: a property that notices it, or a reason in {REASONS}")
     elif report["exit_code"] == ExitCode.OK:
         print(colour("no unexplained survivor is left", "good"))

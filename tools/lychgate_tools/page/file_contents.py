@@ -151,7 +151,7 @@ def of_cells(cells: Sequence[str]) -> list[Piece]:
             glued = bool(found) and found[-1]["kind"] in ("torn", "nul")
             found.append(piece("bad" if glued else "record", cell[:-1]))
             place += 1
-        elif cell == "0":
+        elif cell in ("0", "NUL"):  # of Lines.tla, and of FileSystem.tla
             found.append(_nul(1))
         elif cell.endswith("<"):
             found.append(piece("torn", cell[:-1]))

@@ -1,13 +1,15 @@
 """Model files (.cfg): read for what they check, written with other properties.
 
-Only the keywords that TLC 2.15 knows. Some combinations make TLC answer wrongly without a word;
-`unsound` names them.
+Some combinations make TLC answer wrongly without a word; `unsound` names them.
 """
 
 from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+
+NEWER = ("CHECK_DEADLOCK", "ALIAS", "POSTCONDITION", "POSTCONDITIONS")
+"""Keywords that TLC 2.15 does not know."""
 
 _SECTIONS = {
     "CONSTANT": "CONSTANTS",
@@ -27,8 +29,8 @@ _SECTIONS = {
     "SYMMETRY": "SYMMETRY",
     "TYPE": "TYPE",
     "TYPE_CONSTRAINT": "TYPE_CONSTRAINT",
-}
-_WORD = re.compile(r"[A-Za-z_]+")
+} | {word: word for word in NEWER}
+_WORD = re.compile(r'"[^"]*"|\w+')
 
 
 @dataclass(frozen=True)
@@ -96,13 +98,9 @@ def parse(text: str) -> Config:
     """Read a model file. A word that TLC does not know is left to TLC, which says so."""
     text = re.sub(r"\(\*.*?\*\)", " ", text, flags=re.S)
     text = re.sub(r"\\\*[^\n]*", "", text)
-    sections: list[tuple[str, list[str]]] = []
-    for line in text.splitlines():
-        rest = line
-        match = _WORD.match(line.strip())
-        if match is not None and match[0] in _SECTIONS:
-            sections.append((_SECTIONS[match[0]], []))
-            rest = line.strip()[match.end() :]
-        if sections and rest.strip():
-            sections[-1][1].append(rest.rstrip())
-    return Config(tuple((head, "\n".join(lines)) for head, lines in sections))
+    heads = [word for word in _WORD.finditer(text) if word[0] in _SECTIONS]
+    sections = []
+    for head, end in zip(heads, [*(it.start() for it in heads[1:]), len(text)]):
+        lines = [line.rstrip() for line in text[head.end() : end].splitlines() if line.strip()]
+        sections.append((_SECTIONS[head[0]], "\n".join(lines)))
+    return Config(tuple(sections))
