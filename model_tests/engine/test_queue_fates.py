@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import threading
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -13,12 +14,14 @@ import pytest
 from engine.queue_doubles import Broken, FakeClock, MemoryStore, Recorder
 from engine.queue_rig import JOB, MakeRig, backend, clock, make_rig, quiet, run_until_idle, tasks
 
-from lychgate import Disk, Queue, aio
+from lychgate import Disk, Limits, Queue, Sql, aio
 from lychgate.errors import Refused
 from lychgate.queue.errors import NotRetriable
 from lychgate.queue.job import found, from_json
 from lychgate.queue.task import Registry, Task, current
 from lychgate.records import Undecodable
+from lychgate.sql.options import driver_of
+from lychgate.sql.schema import apply
 
 
 def _fails() -> None:
@@ -215,6 +218,88 @@ def test_an_id_is_taken_until_the_store_knows_its_end(
     run_until_idle(rig)
     rig.enqueue(work, task_id="x", delay=60)
     assert backend.live()["x"][1] == clock.time + 60
+
+
+def test_no_failure_holds_up_the_repetition_of_another_call(
+    make_rig: MakeRig, backend: Recorder, tasks: Registry, clock: FakeClock
+) -> None:
+    """U3: the first call fails again, and a new one fails in between."""
+    rig, work = make_rig(concurrency=1), tasks.task(max_retries=0)(_fails)
+    backend.faults["add_dead_task"].extend(Broken() for _ in range(4))
+    for task_id, seconds in ("a", 0), ("b", 4), ("c", 1):
+        rig.enqueue(work, task_id=task_id)
+        run_until_idle(rig)
+        clock.time += seconds
+    for _ in range(2):
+        run_until_idle(rig)
+        clock.time += 5
+    assert [dead.task_id for dead in backend.list_dead_tasks()] == ["b", "c", "a"]
+
+
+def test_a_removal_gets_a_last_try_before_the_tasks_are_handed_over(
+    tmp_path: Path, tasks: Registry
+) -> None:
+    """U7: a task that had ended well ran again, and counted a death."""
+    with Queue(disk := Disk(tmp_path), registry=tasks) as queue:
+        queue.enqueue(tasks.task(name="work")(lambda: None))
+        ends = [Broken(), mock.DEFAULT]
+        with mock.patch.object(disk, "remove_task", wraps=disk.remove_task, side_effect=ends):
+            queue.run(until_idle=True, signals=False)
+        assert queue.depth().waiting == 0
+
+
+def test_a_call_that_fails_after_the_grace_time_is_not_repeated(
+    tmp_path: Path, tasks: Registry
+) -> None:
+    """U9, U13: other workers have the task by then, and its id may belong to a new one."""
+    queue = Queue(disk := Disk(tmp_path), Limits(grace=0), registry=tasks)
+    has_stopped, threads = threading.Event(), list[threading.Thread]()
+
+    def late(*args: object) -> None:
+        threads.append(threading.current_thread())
+        queue.stop()
+        has_stopped.wait(30)
+        raise Broken()
+
+    with queue, mock.patch.object(disk, "add_dead_task", late):
+        queue.enqueue(tasks.task(max_retries=0)(_fails), task_id="x")
+        queue.run(signals=False)
+        has_stopped.set()
+        threads[0].join(30)
+        with Disk(tmp_path) as other:
+            other.remove_task("x")
+        queue.enqueue(_fails, task_id="x", delay=60)
+    with Disk(tmp_path) as other:
+        assert [due is not None for _, _, due in other.pending_tasks()] == [True]
+
+
+def test_an_id_is_taken_while_a_start_dead_letters_its_task(
+    tmp_path: Path, tasks: Registry
+) -> None:
+    """U13: the removal that follows would hit the new task."""
+    queue, taken = Queue(disk := Disk(tmp_path), registry=tasks), list[bool]()
+    disk.add_task("no job", task_id="x")
+    with queue, mock.patch.object(disk, "add_dead_task") as add:
+        add.side_effect = lambda *_: taken.append(queue._core.knows("x"))
+        queue.run(until_idle=True, signals=False)
+        assert taken == [True] and not queue._core.knows("x")
+
+
+def test_sql_dead_letters_with_one_call(tmp_path: Path, tasks: Registry) -> None:
+    """Q7, U13: another process uses the id again as soon as the transaction has freed it."""
+    url = f"sqlite:///{tmp_path}/tasks.db"
+    apply(driver_of(url, str))
+    with Queue(sql := Sql(url), registry=tasks) as queue, Sql(url) as other:
+        move = sql.add_dead_task
+
+        def move_and_add(*args: Any) -> None:
+            move(*args)
+            other.add_task("new", 4e9, "x")
+
+        queue.enqueue(tasks.task(max_retries=0)(_fails), task_id="x")
+        with mock.patch.object(sql, "add_dead_task", move_and_add):
+            queue.run(until_idle=True, signals=False)
+        assert queue.depth().waiting == 1
 
 
 def test_a_queue_that_owes_nothing_sleeps(tmp_path: Path, tasks: Registry) -> None:

@@ -24,11 +24,12 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from lychgate.backend import Call, ClaimLost, probe
 from lychgate.core.driver import Execution
 from lychgate.queue import lifecycle, requeue, run_loop
+from lychgate.queue.clock import Wakeups
 from lychgate.queue.driver import Effect, Program, Run
 from lychgate.queue.errors import NotRetriable
 from lychgate.queue.policy import Limits
 from lychgate.queue.job import Item
-from lychgate.queue.scheduler import Core, Wakeups
+from lychgate.queue.scheduler import Core
 from lychgate.queue.task import Registry
 
 CRASHES_MAX = 2

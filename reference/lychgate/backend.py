@@ -12,6 +12,8 @@ Rules of this file
     `due_unclaimed`: a batch of due tasks that this worker now owns, asked for again and again,
     every `claim_interval` seconds at least; delayed tasks wait in the store, and a retry gives the
     task back. Such a backend counts its claims itself, so the queue writes no count (U7).
+  * `moves_dead_tasks = True` says that `add_dead_task` removes the task, too. The queue then makes
+    no `remove_task`, which could hit a new task with the same id (Q7).
   * Two roles: producers enqueue, workers run. A process that does not run tasks keeps none
     for itself. Only the queue knows its role, and tells the backend by `set_running`. Until then a
     process is a producer. A backend without that method leaves a task to the process that added it.
@@ -192,6 +194,7 @@ class Abilities:
     add_task_within: bool = False
     add_tasks: bool = False
     read_tasks: bool = False
+    moves_dead_tasks: bool = False
 
 
 def probe(backend: object) -> Abilities:
@@ -206,6 +209,7 @@ def probe(backend: object) -> Abilities:
     if scope not in ("owned_all", "due_unclaimed"):
         raise ConfigError(f"pending_scope is 'owned_all' or 'due_unclaimed', not {scope!r}")
     optional = {name: callable(getattr(backend, name, None)) for name in _OPTIONAL}
+    optional["moves_dead_tasks"] = bool(getattr(backend, "moves_dead_tasks", False))
     optional["adopt_tasks"] &= scope == "owned_all"
     readers = [getattr(backend, name, None) for name in ("pending_tasks", "adopt_tasks")]
     # a subclass may inherit `read_tasks`, and have a reader of its own that takes no time

@@ -24,14 +24,14 @@ from typing import Any, ParamSpec, Self, TypeVar, overload
 from lychgate.aio.driver import drive_async, run_in_loop, run_in_thread
 from lychgate.backend import CHANGES, AsyncBackend, Depth, probe
 from lychgate.queue import lifecycle, requeue, run_loop
-from lychgate.queue.clock import Clock, SystemClock
+from lychgate.queue.clock import Clock, SystemClock, Wakeups
 from lychgate.queue.driver import Effect, Program, Run
 from lychgate.queue.errors import QueueBusy, QueueClosed
 from lychgate.queue.job import Item, Phase
 from lychgate.queue.log import log as _log
 from lychgate.queue.options import Enqueuer, AddOptions, TaskCall, enqueue_within, split_options
 from lychgate.queue.policy import Limits
-from lychgate.queue.scheduler import Core, Wakeups
+from lychgate.queue.scheduler import Core
 from lychgate.queue.task import Registry, Task, current, registry
 
 P = ParamSpec("P")
@@ -335,7 +335,8 @@ class Queue:
         async with self._is_run:
             if core.closed:
                 return
-            await self._drive(run_loop.close_runs(core))
+            if not core.is_producer:  # else other workers have its tasks by now
+                await self._drive(run_loop.close_runs(core))
             core.closed = True
         if self._abilities.close:
             await getattr(self._backend, "close")()

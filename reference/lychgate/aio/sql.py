@@ -21,6 +21,7 @@ class Sql:
     """`lychgate.Sql` as coroutines; see there for what each method does and raises."""
 
     pending_scope = _Sql.pending_scope
+    moves_dead_tasks = _Sql.moves_dead_tasks
 
     def __init__(self, inner: _Sql) -> None:
         self._inner = inner

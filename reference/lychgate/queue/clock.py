@@ -20,10 +20,10 @@ import os
 import random
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import count
-from typing import Generic, Protocol, TypeVar
+from typing import Generic, NamedTuple, Protocol, TypeVar
 
 from lychgate.queue.policy import DRAW_MAX
 
@@ -53,6 +53,14 @@ class Clock(Protocol):
 
     async def pause(self, event: asyncio.Event, seconds: float) -> None:
         """Wait for an event, `seconds` at most."""
+
+
+class Wakeups(NamedTuple):
+    """How the core tells its queue that somebody may go on. Called with the lock held."""
+
+    work: Callable[[], None]  # a task is due and a run may start
+    room: Callable[[], None]  # producers need not wait any longer
+    loop: Callable[[], None]  # the run loop's next turn comes earlier than it thinks
 
 
 _JUMP_S = 1.0  # smaller differences between the clocks are drift, or the time between two calls

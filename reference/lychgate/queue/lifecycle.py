@@ -235,7 +235,10 @@ async def dead_letter(core: Core, task_id: str, context: object, error: BaseExce
         core.owe(task_id, (context, error))
         return
     core.count("dead_lettered")
-    await remove(core, task_id)
+    if core.abilities.moves_dead_tasks:
+        core.paid(task_id)
+    else:
+        await remove(core, task_id)
 
 
 async def remove(core: Core, task_id: str) -> None:

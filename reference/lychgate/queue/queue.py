@@ -27,14 +27,14 @@ from typing import ParamSpec, Self, TypeVar, overload
 
 from lychgate.backend import CHANGES, Backend, Depth, probe
 from lychgate.queue import lifecycle, requeue, run_loop
-from lychgate.queue.clock import Clock, SystemClock
+from lychgate.queue.clock import Clock, SystemClock, Wakeups
 from lychgate.queue.driver import Effect, Program, Run, drive, run_here
 from lychgate.queue.errors import QueueBusy, QueueClosed
 from lychgate.queue.job import Item
 from lychgate.queue.log import log as _log
 from lychgate.queue.options import Enqueuer, AddOptions, TaskCall, enqueue_within, split_options
 from lychgate.queue.policy import Limits
-from lychgate.queue.scheduler import Core, Wakeups
+from lychgate.queue.scheduler import Core
 from lychgate.queue.task import Registry, Task, registry
 
 P = ParamSpec("P")
@@ -123,7 +123,7 @@ class Queue:
         """The same `enqueue` with options, which cannot be taken for arguments of the task (U14).
 
         `delay` counts from now; `delay_until` is seconds since the epoch or an aware datetime.
-        While a task of this `task_id` waits or runs, it is not added a second time (U13).
+        While a task of this `task_id` waits or runs, no second one is added (U13).
         `transaction` is a connection or cursor of your own to the database of an SQL backend: the
         task exists if and only if the transaction commits, which is up to you (Q12).
         """
@@ -342,14 +342,16 @@ class Queue:
         """Stop, wait for `run` to return, and close the backend. May be called again."""
         core = self._mine()
         core.stop()
-        with self._is_run:
+        with self._is_run, core.lock:
             if core.closed:
                 return
-            self._drive(run_loop.close_runs(core))
-            with core.lock:
-                core.closed = True
-        if self._abilities.close:
-            getattr(self._backend, "close")()
+            core.closed = True
+        try:
+            if not core.is_producer:  # else other workers have its tasks by now
+                self._drive(run_loop.close_runs(core))
+        finally:
+            if self._abilities.close:
+                getattr(self._backend, "close")()
 
     def __enter__(self) -> Self:
         return self

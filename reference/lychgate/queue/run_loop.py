@@ -98,12 +98,14 @@ async def _revive(core: Core, task_id: str, value: object, publish_at: float | N
         if not (error.elsewhere and await _leave(core, task_id, value, publish_at, error)):
             _log.error("task %s cannot be loaded: %s", task_id, error)
             core.count("unloadable")
+            core.owe(task_id, (value, error))  # its id is taken meanwhile (U13)
             await dead_letter(core, task_id, value, error)
         return
     core.unloadable.since.pop(task_id, None)
     if job.crashes >= core.limits.crashes_max:
         died = WorkerDied(f"{job.crashes} workers in a row died while they ran this task")
         _log.error("task %s (%s): %s", task_id, job.task, died)
+        core.owe(task_id, (to_json(job), died))
         await dead_letter(core, task_id, to_json(job), died)
         return
     core.schedule(task_id, spec, job, publish_at)
@@ -195,6 +197,11 @@ async def close_runs(core: Core) -> None:
         if not (core.abilities.claims or isinstance(error, Unloadable)):
             works = works and await close_run(core, task_id, context, None)
         core.paid(task_id)  # the next worker runs it again (U3)
+    for task_id in list(core.owed):
+        if works:
+            await remove(core, task_id)
+        works = works and not core.owes(task_id)
+        core.paid(task_id)
 
 
 async def leave(core: Core) -> None:
@@ -202,7 +209,6 @@ async def leave(core: Core) -> None:
     for item in core.running():
         await give_back(core, item)
     await close_runs(core)
-    await _pay(core)
     if core.abilities.sync:
         try:
             await sync()

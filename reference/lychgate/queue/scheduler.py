@@ -16,12 +16,10 @@ from __future__ import annotations
 import math
 import threading
 from collections import Counter, deque
-from collections.abc import Callable
 from itertools import islice
-from typing import NamedTuple
 
 from lychgate.backend import Abilities
-from lychgate.queue.clock import Clock, DueTime, Timetable
+from lychgate.queue.clock import Clock, DueTime, Timetable, Wakeups
 from lychgate.queue.errors import QueueClosed, QueueFull
 from lychgate.queue.job import Item, Job, Phase, begun
 from lychgate.queue.policy import Limits, under_pressure
@@ -38,14 +36,6 @@ READ_MAX = 1000
 """Unread tasks that one turn of the run loop reads."""
 
 _TICK_S_MIN = 0.01  # a backend that names a time already past must not make the loop spin
-
-
-class Wakeups(NamedTuple):
-    """How the core tells its queue that somebody may go on. Called with the lock held."""
-
-    work: Callable[[], None]  # a task is due and a run may start
-    room: Callable[[], None]  # producers need not wait any longer
-    loop: Callable[[], None]  # the run loop's next turn comes earlier than it thinks
 
 
 class Core:
@@ -74,7 +64,6 @@ class Core:
         self.stopping = False
         self.closed = False
         self.interrupted = False  # a task raised KeyboardInterrupt
-        self.owed: dict[str, None] = {}  # ids to remove again: the first removal failed
         self.changes = 0  # calls since the start after which a tick may be wanted
         self.tick_at = 0.0 if abilities.tick else math.inf
         self.claim_at = 0.0 if abilities.claims else math.inf  # also: when to adopt tasks
@@ -97,6 +86,7 @@ class Core:
         self._to_read = Timetable[str](self.clock)
         self.unstored: dict[str, Item] = {}  # waiting tasks whose last change the store may lack
         self.unloadable = Unloadables(self.limits.unloadable_timeout, self.clock, self.time)
+        self.owed: dict[str, None] = {}  # ids to remove again: the first removal failed
         self.to_dead_letter: dict[str, tuple[object, BaseException]] = {}  # a move has failed
 
     # --- producers ----------------------------------------------------------------------------
@@ -175,8 +165,8 @@ class Core:
             self._wakeups.room()
 
     def needs_keeper(self) -> bool:
-        """Whether a producer has ticks or removals to make, but no run loop (U18)."""
-        has_work = self.tick_at < math.inf or bool(self.owed)
+        """Whether a producer has ticks to make, but no run loop (U18)."""
+        has_work = self.tick_at < math.inf
         return self.is_producer and not self.changing_role and not self.closed and has_work
 
     def begin_look(self) -> bool:
@@ -322,12 +312,15 @@ class Core:
     def owe(self, task_id: str, dead: tuple[object, BaseException] | None = None) -> None:
         """The task is done, or `dead`, and the store could not be told yet (U3)."""
         with self.lock:
+            if self.is_producer and not self.changing_role:
+                return  # the task outstayed its grace, and belongs to the other workers by now
+            if self.owes(task_id) or not (self.owed or self.to_dead_letter):
+                self.owed_at = self.time.now() + STORE_RETRY_S  # a new failure delays no older one
+            self.paid(task_id)  # so that it is the last to be repeated
             if dead is None:
                 self.owed[task_id] = None
-                self.to_dead_letter.pop(task_id, None)
             else:
                 self.to_dead_letter[task_id] = dead
-            self.owed_at = self.time.now() + STORE_RETRY_S
             self._weigh()
             self._wakeups.loop()
 

@@ -63,6 +63,7 @@ class Sql:
     """
 
     pending_scope = "due_unclaimed"
+    moves_dead_tasks = True
 
     def __init__(
         self,

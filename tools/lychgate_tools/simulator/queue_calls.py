@@ -26,11 +26,11 @@ from lychgate.backend import Abilities, Call as Effect
 from lychgate.core.driver import Execution
 from lychgate.errors import LychgateError
 from lychgate.queue import lifecycle, requeue, run_loop
-from lychgate.queue.clock import SystemClock
+from lychgate.queue.clock import SystemClock, Wakeups
 from lychgate.queue.driver import Program, Run
 from lychgate.queue.job import Item, Job
 from lychgate.queue.policy import DRAW_MAX, Limits
-from lychgate.queue.scheduler import Core, Wakeups
+from lychgate.queue.scheduler import Core
 from lychgate.queue.task import Registry
 from lychgate_tools.simulator.calls import Calls, FacadeCall, Violated
 from lychgate_tools.simulator.fs import SimFs
