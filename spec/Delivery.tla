@@ -617,6 +617,13 @@ DurableInTime ==
        \A n \in {ManifestFile, FormatFile} \cup SegmentsOf(me.gen) : IsDurable(n)
   /\ pc = "man.RenameMeta" /\ me.why \in {"open", "compact"} =>
        \A n \in SegmentsOf(me.new) : IsDurable(n)
+  \* The manifest of a snapshot counts all its records, so that a lost segment is told (L16).
+  /\ pc = "man.FsyncQueueDir" /\ me.why \in {"open", "compact"} =>
+       \E m \in ManifestOf(fs) : m[2] = 2 * Len(Snapshot(me.st))
+  \* A snapshot has its items in the order in which they were accepted.
+  /\ pc = "names.FsyncQueueDir" =>
+       \E rs \in {Joined([n \in 1..(me.n - 1) |-> Content(fs, SegName(me.new, n))], me.n - 1)} :
+         \A k \in 2..Len(rs) : Meaning[rs[k - 1]][1] < Meaning[rs[k]][1]
   /\ pc = "clean" /\ (\E p \in Present(fs) : p[1] # me.gen) => IsDurable(ManifestFile)
 
 \* An instance that has ended, or that recovers, keeps nothing of before.
@@ -639,6 +646,11 @@ CanGoOn ==
               left[what] > 0 => ENABLED (WritingStep /\ Spent(what))
          /\ me.high < SeqMax /\ (me.segs < SegMax \/ me.last < Room) =>
               ENABLED (AppendEvent(me.high + 1, "p", "ok") \/ CreateSegment("ok"))
+         \* While there is room, an item can be claimed, and a claim can end in every way.
+         /\ \A s \in Seqs, t \in States :
+              /\ me.segs > 0 /\ me.last < Room
+              /\ me.st[s] = "c" \/ <<me.st[s], t>> = <<"p", "c">>
+              => ENABLED AppendEvent(s, t, "ok")
     [] OTHER -> pc \notin {"SetMark", "ListQueue", "ReadMeta", "ReadSegment", "corrupt"} =>
                   ENABLED (WritingStep /\ (pc' # pc \/ fs'.dir # fs.dir))
 

@@ -174,6 +174,10 @@ Answers ==
   [][\A c \in Callers :
        IF told[c] # "nothing" THEN told'[c] = told[c]
        ELSE /\ c \in Waiting \ Waiting' => told'[c] # "nothing"
+            \* A caller that was taken along is acknowledged by the sync of its item.
+            /\ disk'[c] > disk[c] /\ c \in Waiting' => told'[c] = "durable"
+            \* A leader's time-out is its own: nobody who goes on waiting is refused.
+            /\ told'[c] = "failed" => c \notin Waiting'
             /\ told'[c] = "open" /\ queue' # << >> =>
                  cache[c] = 1 \/ c \in unsure' \/ (c \in group /\ group # {c})]_vars
 

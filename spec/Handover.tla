@@ -129,6 +129,9 @@ OneOwner == \A x, y \in Processes : x # y => has[x] \cap has[y] = {}
 \* What was added has ended, or is in some file.
 NothingLost == [][Added \subseteq Added']_vars
 
+\* Later tasks do not put off the time at which a producer leaves its file (U10).
+FirstTaskCounts == [][\A p \in Producers : has[p] # {} => since'[p] >= since[p]]_vars
+
 \* A task that has ended is in no file and in no worker, so that it does not run again.
 EndsOnce ==
   done \cap (Orphans \cup UNION {has[x] : x \in Processes}
@@ -150,6 +153,6 @@ Progress ==
   /\ (\A x \in Processes : has[x] = {}) /\ (\A w \in Workers \cap up : since[w] < Interval) =>
        ENABLED Tick
 
-THEOREM Spec => [](TypeOK /\ OneOwner /\ EndsOnce /\ Progress) /\ NothingLost
+THEOREM Spec => [](TypeOK /\ OneOwner /\ EndsOnce /\ Progress) /\ NothingLost /\ FirstTaskCounts
 THEOREM Spec => [](BatchMax = 1 => StartsInTime)
 =============================================================================

@@ -555,6 +555,9 @@ CallsWork ==
          /\ \A i \in Ids \ used :
               /\ w \in listed <=> ENABLED EnqueueNow(w, i, TRUE)
               /\ w \notin listed <=> ENABLED EnqueueUnowned(w, i)
+              \* A task without a delay has used one claim if it has an owner, and else it is due.
+              /\ ~ENABLED (EnqueueNow(w, i, TRUE) /\ n'[i] # 1)
+              /\ ~ENABLED (EnqueueUnowned(w, i) /\ ~IsDue(i)')
               /\ Delay > 0 <=> ENABLED (EnqueueLater(w, i) /\ wait'[i] >= Delay)
          /\ \A i \in Ids :
               /\ IsDue(i) /\ w \in listed \ unsure /\ held[w][i] = 0 =>
@@ -592,6 +595,10 @@ OwnerWants(i, how) == owner[i] # Nobody /\ want[owner[i]][i] = how
 EndsAreFenced ==
   [][\A i \in here :
        /\ i \in done' => OwnerWants(i, "finish")
+       \* Only time shortens a delay, and no call of a worker does.
+       /\ wait'[i] < wait[i] => wait'[i] = wait[i] - 1 /\ UNCHANGED <<listed, memory>>
+       \* Only a claim counts towards wearing a task out, and it counts once.
+       /\ n'[i] > n[i] => i \in LockedIds /\ n'[i] = n[i] + 1
        /\ i \in dead' => OwnerWants(i, "dead-letter") \/ (i \in LockedIds /\ n[i] = ClaimMax)
        /\ i \in here' /\ tries'[i] # tries[i] =>
             /\ OwnerWants(i, "retry") /\ tries'[i] = tries[i] + 1

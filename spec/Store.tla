@@ -372,7 +372,10 @@ IdsAreMadeOnce ==
      /\ \A i \in used : ~task[i].now /\ task'[i].now => crashes' # crashes]_vars
 
 \* A record is added to the dead-task store while its task is still in the WAL (U3).
-DeadWereTasks == [][\A i \in live' \ live : task[i].now \/ crashes' # crashes]_vars
+DeadWereTasks ==
+  [][/\ \A i \in live' \ live : task[i].now \/ crashes' # crashes
+     \* A run that ends well is not given up.
+     /\ over' # over => \A p \in Procs : pc'[p] = "add" => pc[p] = "add"]_vars
 
 \* A call that went well clears the mark before it gives the lock back (D32).
 MarkIsCleared == [][holder # Nobody /\ holder' = Nobody /\ UNCHANGED budgets => ~marked']_vars

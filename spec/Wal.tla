@@ -759,6 +759,10 @@ StepsHaveWork ==
     /\ pc[w] \in {"start.ReadWal", "merge.UnlinkWal"} => Cur[w] \in fs.lk /\ IsNamed(Cur[w])
     /\ pc[w] = "retire.UnlinkWal" => Cur[w] \in fs.lk /\ ~me[w].sus /\ me[w].tail = {}
     /\ pc[w] = "rotate.ReadWal" => me[w].got \cap me[w].tail = {}
+    \* A rotation keeps the tasks in the order in which they were added.
+    /\ pc[w] = "rotate.FsyncWal" /\ Smooth =>
+         LET Before(d, t, u) == EndOf(FsContent(fs, d), t) < EndOf(FsContent(fs, d), u)
+         IN  \A t, u \in me[w].live : Before(Own[w], t, u) => Before(New[w], t, u)
     /\ pc[w] = "ack.FsyncWal" => Eager
     /\ pc[w] = "new.OwnTry" => Open(New[w])
     /\ pc[w] = "discard.CloseWal" /\ IsNamed(New[w]) => left.fails <= FailMax - 2
@@ -823,7 +827,8 @@ CallsWork ==
               /\ t \in me[w].live <=> ENABLED (AppendWal(w, Rem[t], "ok") /\ t \in me'[w].out)
          /\ IsNamed(Own[w]) /\ Unsynced(w) =>
               ENABLED (FsyncWal(w, "sync", "ok") /\ ~Unsynced(w)' /\ pc'[w] = "idle")
-         /\ IsNamed(Own[w]) /\ w \notin Producers =>
+         \* A producer can leave a file with tasks, too: until then no worker gets them (U10).
+         /\ IsNamed(Own[w]) /\ (w \notin Producers \/ me[w].live # {}) =>
               ENABLED ((FsyncWal(w, "close", "ok") \/ UnlinkWal(w, "ok")) /\ pc'[w] # "idle")
          /\ Adopts /\ w \notin Producers /\ ~Unsynced(w) <=> ENABLED ListWals(w)
          /\ Adopts /\ w \notin Producers /\ ~Unsynced(w) /\ OrphanFiles # {} =>
