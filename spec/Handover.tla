@@ -132,6 +132,9 @@ NothingLost == [][Added \subseteq Added']_vars
 \* Later tasks do not put off the time at which a producer leaves its file (U10).
 FirstTaskCounts == [][\A p \in Producers : has[p] # {} => since'[p] >= since[p]]_vars
 
+\* A worker begins a task only when its last one has ended.
+OneRunAtATime == [][\A w \in Workers : running[w] # {} => running'[w] \subseteq running[w]]_vars
+
 \* A task that has ended is in no file and in no worker, so that it does not run again.
 EndsOnce ==
   done \cap (Orphans \cup UNION {has[x] : x \in Processes}
@@ -154,5 +157,5 @@ Progress ==
        ENABLED Tick
 
 THEOREM Spec => [](TypeOK /\ OneOwner /\ EndsOnce /\ Progress) /\ NothingLost /\ FirstTaskCounts
-THEOREM Spec => [](BatchMax = 1 => StartsInTime)
+THEOREM Spec => [](BatchMax = 1 => StartsInTime) /\ OneRunAtATime
 =============================================================================
