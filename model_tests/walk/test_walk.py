@@ -190,6 +190,7 @@ SMALL = """CONSTANTS
   Fds <- AllFds
   Inodes <- Inodes4
   Records = {"a", "b"}
+  Nul <- NulCell
   AtomicRename = TRUE
   HonestFsync = TRUE
   TornWrites = TRUE

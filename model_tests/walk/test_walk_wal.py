@@ -30,6 +30,7 @@ CONSTANTS
   Inodes = {1, 2, 3, 4, 5}
   Fds <- AllFds
   Records <- AllRecords
+  Nul <- NulCell
   AtomicRename = TRUE
   HonestFsync = TRUE
   TornWrites = FALSE

@@ -326,7 +326,8 @@ class Core:
 
     def owes(self, task_id: str) -> bool:
         """Whether a call on this id is to be repeated. It would hit a new task with the same id."""
-        return task_id in self.owed or task_id in self.to_dead_letter
+        with self.lock:
+            return task_id in self.owed or task_id in self.to_dead_letter
 
     def paid(self, task_id: str) -> None:
         """Nothing more is owed for this id."""

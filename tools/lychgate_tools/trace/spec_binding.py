@@ -46,7 +46,7 @@ def shared(crashes: bool = False) -> dict[str, str]:
     word = "= TRUE" if crashes else "= FALSE"
     return {
         "AtomicRename": "= TRUE", "HonestFsync": "= TRUE", "TornWrites": word, "NulTails": word,
-        "StaleTails": "= FALSE", "FailModes": '= {"drop", "keep"}',
+        "StaleTails": "= FALSE", "FailModes": '= {"drop", "keep"}', "Nul": "<- NulCell",
     }  # fmt: skip
 
 
