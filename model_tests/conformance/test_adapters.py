@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import sqlite3
 import subprocess
+import threading
 from pathlib import Path
 
 import pytest
 
 from conformance.languages import LANGUAGES, STORE, adapter, python_adapter
 from lychgate_conformance import Options, Report, Verdict, all_cases, load_target, run
-from lychgate_conformance.adapters import HOME
+from lychgate_conformance.adapters import HOME, sqlite_store
 from lychgate_conformance.cases.support import faults
 from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.protocol.session import Command
@@ -131,6 +133,15 @@ def test_example_in_python_bears_a_failed_fsync() -> None:
     """F2: also that of the directory above, and those of the change to a write-ahead log."""
     target = load_target("lychgate_conformance.adapters.sqlite_store:Wal")
     assert trouble(run(target, Options(case_ids=("L4-SYNC-002",)))) == []
+
+
+def test_example_in_python_opens_while_another_process_writes(tmp_path: Path) -> None:
+    """D31: the change to a write-ahead log failed at once with "database is locked"."""
+    other = sqlite3.connect(tmp_path / "db", isolation_level=None, check_same_thread=False)
+    other.execute("BEGIN IMMEDIATE")
+    (end := threading.Timer(0.2, other.close)).start()
+    sqlite_store.Wal(str(tmp_path), "").close()
+    end.join()
 
 
 def test_smoke_leaves_out_what_is_not_claimed() -> None:

@@ -30,6 +30,17 @@ def _fsync(directory: Path) -> None:
         os.close(fd)
 
 
+def _set(db: sqlite3.Connection, pragma: str) -> object:
+    """SQLite does not wait for a writer when it changes the journal mode, so this does."""
+    while True:
+        try:
+            return db.execute(f"PRAGMA {pragma}").fetchall()  # its error comes after its row
+        except sqlite3.OperationalError as error:
+            if error.sqlite_errorname != "SQLITE_BUSY":
+                raise
+        db.executescript("BEGIN EXCLUSIVE; ROLLBACK")  # waits, or raises after the time-out
+
+
 def make_directory(directory: Path) -> None:
     """Creates it with its parents, and makes each new directory entry durable. If it exists,
     its creator may have died or failed before the fsync."""
@@ -73,7 +84,7 @@ class Rollback:
         os.close(os.open(file, os.O_RDWR | os.O_CREAT, 0o600))  # SQLite lets the umask decide
         self.db = sqlite3.connect(file, timeout=30.0, isolation_level=None)
         for pragma in self.pragmas:
-            self.db.execute(f"PRAGMA {pragma}").fetchall()  # its error comes after its row
+            _set(self.db, pragma)
         for statement in _TABLES.strip().split("\n"):
             self.db.execute(statement)
         _fsync(file.parent)  # SQLite ignores it if its own fsync of the directory fails
