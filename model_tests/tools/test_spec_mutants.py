@@ -134,7 +134,8 @@ def test_a_vacuous_property_is_found(tmp_path: Path, capsys: pytest.CaptureFixtu
     (spec / "manifest.toml").write_text(FLIP_MODEL)
     words = ["check", "--spec", str(spec), "--mutants", "--reports", str(tmp_path)]
     assert main([*words, "--budget", "0.01s"]) == ExitCode.INCONCLUSIVE
-    assert "the budget ended first" in capsys.readouterr().out
+    out = capsys.readouterr().out
+    assert "the budget ended first" in out and "NO KILLER" not in out
     assert main(words) == ExitCode.SHORT
     out = capsys.readouterr().out
     assert "NO KILLER" in out

@@ -61,6 +61,7 @@ class Matrix:
     killers: dict[Key, str] = field(default_factory=dict)
     trials: list[MatrixTrial] = field(default_factory=list)
     not_run: int = 0
+    unfinished: set[Key] = field(default_factory=set)  # properties with mutants that were not run
     runs: int = 0
     guard: threading.Lock = field(default_factory=threading.Lock)
 
@@ -102,6 +103,7 @@ def run(args: argparse.Namespace, spec: Spec, models: list[TlcModel]) -> int:
             for campaign in campaigns
             if args.all or matrix.open_in(keys[campaign.model.name])
         )
+        matrix.unfinished = {key for it in campaigns if it.left for key in it.keys}
         report = _report(matrix, time.monotonic() - started)
         path.write_text(json.dumps(report, indent=1) + "\n", encoding="utf-8")
     if args.json:
@@ -339,8 +341,9 @@ def _print(matrix: Matrix, path: Path, took_s: float) -> None:
         names = [name for _, name in keys]
         print(table(("mutant", *names), rows) if rows else "  none")
         print()
+    killers = dict.fromkeys(matrix.unfinished, "none before the budget ended") | matrix.killers
     rows_all = [
-        (f"{module}.{name}", model, matrix.killers.get((module, name), "NO KILLER"))
+        (f"{module}.{name}", model, killers.get((module, name), "NO KILLER"))
         for (module, name), model in matrix.properties.items()
     ]
     print(table(("property", "model", "first killer"), rows_all))
