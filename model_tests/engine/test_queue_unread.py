@@ -12,7 +12,7 @@ from engine.queue_rig import JOB, MakeRig, backend, clock, make_rig, quiet, run_
 
 from lychgate import Disk, Registry
 from lychgate.backend import UNREAD, probe
-from lychgate.queue import scheduler
+from lychgate.queue import run_loop
 
 HOUR = 3600.0
 
@@ -47,7 +47,7 @@ def test_each_runs_once_when_it_is_due(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """W16, U11, U13: an unread task is counted and known, and no wall clock holds it up."""
-    monkeypatch.setattr(scheduler, "READ_MAX", 3)
+    monkeypatch.setattr(run_loop, "READ_MAX", 3)
     runs: list[int] = []
     seen: list[object] = []
 

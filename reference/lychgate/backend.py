@@ -130,6 +130,12 @@ class OptionalMethods(Protocol):
         Where tasks are claimed, none of them is this worker's before it claims it.
         """
 
+    def add_new_task(self, task: object, publish_at: float | None, task_id: str) -> str:
+        """Store a task as `add_tasks` does, unless one with this id is stored; the id (U13).
+
+        Where tasks are claimed, `add_task` cannot tell a repeated enqueue from a retry.
+        """
+
     def add_task_within(
         self, transaction: Any, task: object, publish_at: float | None, task_id: str | None
     ) -> str:
@@ -171,7 +177,8 @@ _OPTIONAL = (
 )
 
 CHANGES = frozenset(
-    {"add_task", "add_tasks", "remove_task", "add_dead_task", "remove_dead_tasks", "set_running"}
+    {"add_task", "add_tasks", "add_new_task", "remove_task"}
+    | {"add_dead_task", "remove_dead_tasks", "set_running"}
 )
 """Calls after which a backend may want a `tick` that it did not ask for before."""
 
@@ -193,6 +200,7 @@ class Abilities:
     codec: Codec | None = None  # by which the queue gives a first run what a later one would read
     add_task_within: bool = False
     add_tasks: bool = False
+    add_new_task: bool = False
     read_tasks: bool = False
     moves_dead_tasks: bool = False
 
@@ -239,6 +247,10 @@ def add_task(task: object, publish_at: float | None, task_id: str | None = None)
 
 def add_tasks(tasks: list[tuple[object, float | None]]) -> Call[list[str]]:
     return Call("add_tasks", (tasks,))
+
+
+def add_new_task(task: object, publish_at: float | None, task_id: str | None) -> Call[str]:
+    return Call("add_new_task", (task, publish_at, task_id))
 
 
 def remove_task(task_id: str) -> Call[None]:

@@ -46,6 +46,9 @@ class Sql:
     async def add_tasks(self, tasks: Iterable[tuple[object, float | None]]) -> list[str]:
         return await in_thread(self._inner.add_tasks, tasks)
 
+    async def add_new_task(self, task: object, publish_at: float | None, task_id: str) -> str:
+        return await in_thread(self._inner.add_new_task, task, publish_at, task_id)
+
     async def add_task_within(
         self,
         transaction: Any,

@@ -21,6 +21,7 @@ from datetime import datetime, timedelta
 from lychgate.backend import (
     ClaimLost,
     add_dead_task,
+    add_new_task,
     add_task,
     add_tasks,
     backlog,
@@ -74,12 +75,13 @@ async def enqueue(
 ) -> str:
     """Store, then schedule (U1). The caller was admitted. With an id of its own that waits or runs
     already, nothing is added (U13)."""
-    if own_id is not None and (core.knows(own_id) or core.owes(own_id)):
+    if own_id is not None and core.knows(own_id):
         core.admitted()
         return own_id
+    only_new = own_id is not None and core.abilities.add_new_task
     try:
         await say_role(core)
-        task_id = await add_task(to_json(job), publish_at, own_id)
+        task_id = await (add_new_task if only_new else add_task)(to_json(job), publish_at, own_id)
     except BaseException as error:
         core.admitted()
         if isinstance(error, ClaimLost) and own_id is not None:
@@ -87,7 +89,7 @@ async def enqueue(
         raise
     with core.lock:
         core.admitted()
-        keep(core, task_id, spec, job, publish_at)
+        keep(core, task_id, (spec, job, publish_at), is_owned=not only_new)
     core.count("enqueued")
     return task_id
 
@@ -102,9 +104,8 @@ async def enqueue_many(core: Core, entries: Sequence[Entry]) -> list[str]:
         raise
     with core.lock:
         core.admitted()
-        for task_id, (spec, job, publish_at) in zip(task_ids, entries, strict=True):
-            if core.is_producer or not core.abilities.claims:
-                keep(core, task_id, spec, job, publish_at)
+        for task_id, one in zip(task_ids, entries, strict=True):
+            keep(core, task_id, one, is_owned=False)
             core.count("enqueued")
     return task_ids
 
@@ -116,15 +117,17 @@ async def say_role(core: Core) -> None:
         core.is_role_known = True
 
 
-def keep(core: Core, task_id: str, spec: TaskSpec, job: Job, publish_at: float | None) -> None:
-    """Hold in memory what this process is to run. A producer leaves it to the workers, and a
-    claiming store keeps what is due later (Q4)."""
+def keep(core: Core, task_id: str, stored: Entry, is_owned: bool = True) -> None:
+    """Hold in memory what this process is to run. A producer leaves it to the workers. A claiming
+    store keeps what is due later, and what the call did not claim (Q4)."""
+    spec, job, publish_at = stored
     if core.is_producer:
         core.left_to_workers(publish_at)
-    elif core.knows(task_id):
-        pass  # enqueued twice at the same time (U13)
-    elif publish_at is None or not core.abilities.claims:
-        core.schedule(task_id, spec, job, publish_at)
+    elif not core.abilities.claims or (is_owned and publish_at is None):
+        if not core.knows(task_id):  # else it was enqueued twice at the same time (U13)
+            core.schedule(task_id, spec, job, publish_at)
+    elif publish_at is None:
+        core.claim_in(0.0)
 
 
 async def look(core: Core) -> None:
@@ -178,9 +181,7 @@ async def _count(core: Core, item: Item) -> bool:
     except Exception:
         store_failed(core, "task %s was not run: its run could not be counted", item.task_id)
         due = core.clock.now() + STORE_RETRY_S
-        with core.lock:
-            core.reschedule(item, given_back(item.job), item.publish_at, due)
-            core.unstored[item.task_id] = item
+        core.reschedule(item, given_back(item.job), due, is_stored=False)
     return False
 
 
@@ -196,7 +197,7 @@ async def _failed(core: Core, item: Item, error: BaseException) -> None:
         return
     text = "task %s (%s) failed, again in %.1f s"
     _log.warning(text, item.task_id, job.task, delay, exc_info=error)
-    due = core.clock.now() + delay
+    due = item.publish_at = core.clock.now() + delay
     try:
         await add_task(to_json(job), due, item.task_id)
     except ClaimLost:
@@ -205,15 +206,13 @@ async def _failed(core: Core, item: Item, error: BaseException) -> None:
         return
     except Exception:
         store_failed(core, "the retry of task %s could not be stored; memory has it", item.task_id)
-        with core.lock:
-            core.reschedule(item, job, due, due)
-            core.unstored[item.task_id] = item
+        core.reschedule(item, job, due, is_stored=False)
         return
     core.count("retried")
     if core.abilities.claims:
         core.forget(item)  # the store gave it back, and some worker will claim it when due
     else:
-        core.reschedule(item, job, due, due)
+        core.reschedule(item, job, due, is_stored=True)
 
 
 async def dead_letter(core: Core, task_id: str, context: object, error: BaseException) -> None:

@@ -92,6 +92,6 @@ async def add_again(core: Core, dead: DeadTask) -> str:
         task_id = await add_task(to_json(job), None)
     except (Unloadable, Refused) as error:
         raise NotRetriable(f"dead task {dead.task_id!r} cannot be run: {error}") from error
-    keep(core, task_id, spec, job, None)
+    keep(core, task_id, (spec, job, None))
     core.count("revived")
     return task_id

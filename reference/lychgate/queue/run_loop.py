@@ -6,26 +6,22 @@ run loop; a process that only enqueues has its ticks from here as well.
 
 from __future__ import annotations
 
-from lychgate.backend import (
-    UNREAD,
-    ClaimLost,
-    add_task,
-    adopt_tasks,
-    pending_tasks,
-    read_tasks,
-    set_running,
-    sync,
-    tick,
-)
+import math
+from itertools import islice
+
+from lychgate.backend import UNREAD, adopt_tasks, pending_tasks, read_tasks, set_running, sync, tick
 from lychgate.queue.errors import Unloadable, WorkerDied
 from lychgate.queue.job import Job, found, from_json, to_json
-from lychgate.queue.lifecycle import close_run, dead_letter, give_back, lost, remove, store_failed
+from lychgate.queue.lifecycle import close_run, dead_letter, give_back, remove, store_failed
 from lychgate.queue.log import log as _log
 from lychgate.queue.scheduler import STORE_RETRY_S, Core
 from lychgate.queue.task import TaskSpec
 
 CLAIM_RETRY_S = 1.0
 """Seconds until a claim that failed is made again, at least: each failure is logged."""
+
+READ_MAX = 1000
+"""Unread tasks that one turn of the run loop reads."""
 
 READ_AHEAD_S = 60.0
 """A task that is due later stays in the store until then, where the backend can do that (W16)."""
@@ -38,7 +34,9 @@ async def load(core: Core) -> None:
     core.is_role_known = True
     if core.abilities.set_running:
         await set_running(True)
-    if not core.abilities.claims:
+    if core.abilities.claims:
+        core.claim_in(0.0)
+    else:
         await take_in(core)
     core.loaded = True
 
@@ -59,20 +57,21 @@ async def take_in(core: Core) -> None:
     """Read, adopt or claim tasks (W7, Q5)."""
     adopts = core.loaded and core.abilities.adopt_tasks
     until = [core.clock.now() + READ_AHEAD_S] if core.abilities.read_tasks else []
+    core.claim_at = math.inf  # an enqueue during this call may ask for the next one
     pending = await (adopt_tasks(*until) if adopts else pending_tasks(*until))
     if found := len(pending):
         _log.info("took over %d tasks", found)
     pending.reverse()
     while pending:  # each is freed as soon as it is taken in
         task_id, value, publish_at = pending.pop()
-        if core.knows(task_id):
+        if not core.is_new(task_id):
             continue
         if value is UNREAD and publish_at is not None:
             core.read_later(task_id, publish_at, publish_at)
         else:
             await _revive(core, task_id, value, publish_at)
     if core.abilities.claims or core.abilities.adopt_tasks:
-        core.claim_at = core.time.now() + (0.0 if found else core.abilities.claim_interval)
+        core.claim_in(0.0 if found else core.abilities.claim_interval)
 
 
 async def _read(core: Core, task_ids: list[str]) -> None:
@@ -116,17 +115,13 @@ async def _leave(
 ) -> bool:
     """Leave a task to a release that knows it; False when it has waited long enough (U12)."""
     is_new = task_id not in core.unloadable.since
-    wait_s = core.unloadable.leave(task_id, value, publish_at)
-    if wait_s is None:
+    if (due := core.unloadable.leave(task_id, publish_at)) is None:
         return False
     if is_new:
         _log.warning("task %s is left to another release of this program: %s", task_id, error)
         core.count("left_to_others")
-    if core.abilities.claims:
-        try:
-            await add_task(value, core.clock.now() + wait_s, task_id)
-        except ClaimLost:
-            lost(core, task_id)
+    if not (core.abilities.claims and await close_run(core, task_id, value, due)):
+        core.unloadable.again.add(due, (task_id, value, publish_at))
     return True
 
 
@@ -145,9 +140,10 @@ async def turn(core: Core) -> None:
     if now >= core.owed_at:
         await _pay(core)
     for task in list(core.unloadable.again.due()):
-        if not core.abilities.claims:
-            await _revive(core, *task)
-    if task_ids := core.due_unread():
+        await _revive(core, *task)
+    with core.lock:
+        task_ids = list(islice(core.to_read.due(), READ_MAX))
+    if task_ids:
         await _read(core, task_ids)
     if now >= core.tick_at:
         await _tick(core)

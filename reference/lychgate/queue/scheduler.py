@@ -16,7 +16,6 @@ from __future__ import annotations
 import math
 import threading
 from collections import Counter, deque
-from itertools import islice
 
 from lychgate.backend import Abilities
 from lychgate.queue.clock import Clock, DueTime, Timetable, Wakeups
@@ -31,9 +30,6 @@ STORE_RETRY_S = 5.0
 
 LOOK_S = 1.0
 """Seconds between two looks of a producer at what waits in the store (U5)."""
-
-READ_MAX = 1000
-"""Unread tasks that one turn of the run loop reads."""
 
 _TICK_S_MIN = 0.01  # a backend that names a time already past must not make the loop spin
 
@@ -70,7 +66,7 @@ class Core:
         self.failing = False  # the last claim failed: nobody knows whether anything is due
         self.owed_at = math.inf
         self._wakeups = wakeups
-        self._running: dict[str, Item] = {}
+        self._running: dict[Item, None] = {}
         self._admitted = 0  # producers between `admit` and the end of their enqueue
         self._pressure = False
         self._stored = 0  # a producer's estimate of what is due in the store
@@ -83,7 +79,7 @@ class Core:
         self._suspects: deque[Item] = deque()
         self._delayed = Timetable[Item](self.clock)
         self.unread: dict[str, float] = {}  # tasks of which memory has only id and time (W16)
-        self._to_read = Timetable[str](self.clock)
+        self.to_read = Timetable[str](self.clock)
         self.unstored: dict[str, Item] = {}  # waiting tasks whose last change the store may lack
         self.unloadable = Unloadables(self.limits.unloadable_timeout, self.clock, self.time)
         self.owed: dict[str, None] = {}  # ids to remove again: the first removal failed
@@ -110,10 +106,9 @@ class Core:
         """How long a producer waits before it asks again. Raises QueueFull."""
         if self.changing_role:
             return math.inf
-        left = deadline - self.clock.elapsed()
         if self.stopping:
             raise QueueFull("the queue is full and stopping; enqueue again after the next start")
-        if left > 0:
+        if (left := deadline - self.clock.elapsed()) > 0:
             return min(left, LOOK_S) if self.is_producer else left
         raise QueueFull(
             f"{self.backlog()} tasks are due or running, and for {self.limits.enqueue_timeout:g} s "
@@ -172,11 +167,10 @@ class Core:
     def begin_look(self) -> bool:
         """Whether this producer is to ask the store now for its backlog; one at a time does."""
         with self.lock:
-            now = self.time.now()
-            if not (self.abilities.backlog and self.is_producer) or now < self._look_at:
-                return False
-            self._look_at = now + LOOK_S
-            return True
+            looks = self.abilities.backlog and self.is_producer and self.time.now() >= self._look_at
+            if looks:
+                self._look_at = self.time.now() + LOOK_S
+            return looks
 
     def looked(self, stored: int) -> None:
         """So many tasks are due in the store."""
@@ -194,20 +188,30 @@ class Core:
     # --- waiting tasks ------------------------------------------------------------------------
 
     def knows(self, task_id: str) -> bool:
-        """Whether a task is in memory already. A store with claims may hand it out again."""
-        is_left = task_id in self.unloadable.since or self.owes(task_id)
-        is_held = task_id in self.unread or task_id in self._items
-        return is_held or (is_left and not self.abilities.claims)
+        """Whether a task is in memory already, or a call on its id is owed."""
+        is_left = task_id in self.unloadable.since and not self.abilities.claims
+        return task_id in self.unread or task_id in self._items or is_left or self.owes(task_id)
+
+    def is_new(self, task_id: str) -> bool:
+        """Whether to take in a task that the store hands out."""
+        with self.lock:
+            if self.abilities.claims:  # the store is done with its last run, even if memory is not
+                self.paid(task_id)
+                if (item := self._items.get(task_id)) and item.phase is Phase.CONCLUDING:
+                    del self._items[task_id]
+            return not self.knows(task_id)
+
+    def claim_in(self, seconds: float) -> None:
+        """Claim or adopt tasks after so long at the latest."""
+        with self.lock:
+            self.claim_at = min(self.claim_at, self.time.now() + seconds)
+            self._wakeups.loop()
 
     def read_later(self, task_id: str, publish_at: float, due: float) -> None:
         """Note a task whose value stays in the store until it is due."""
         with self.lock:
             self.unread[task_id] = publish_at
-            self._to_read.add(due, task_id)
-
-    def due_unread(self) -> list[str]:
-        with self.lock:
-            return list(islice(self._to_read.due(), READ_MAX))
+            self.to_read.add(due, task_id)
 
     def schedule(self, task_id: str, spec: TaskSpec, job: Job, publish_at: float | None) -> None:
         """Take in a stored task. A claimed or unread one is due, whatever the wall clock says."""
@@ -217,13 +221,15 @@ class Core:
             is_due = self.abilities.claims or self.unread.pop(task_id, None) == publish_at
             self._wait(item, None if is_due else publish_at)
 
-    def reschedule(self, item: Item, job: Job, publish_at: float | None, due: float) -> None:
-        """Put a task back that ran or could not run; due by then."""
+    def reschedule(self, item: Item, job: Job, due: float, is_stored: bool) -> None:
+        """Put a task back that ran or could not run, unless a new claim has taken its place."""
         with self.lock:
-            self._running.pop(item.task_id, None)
-            item.job, item.publish_at, item.phase = job, publish_at, Phase.WAITING
-            self._wait(item, due)
-            self._after_run()
+            if self._items.get(item.task_id) is item:
+                item.job, item.phase = job, Phase.WAITING
+                self._wait(item, due)
+                if not is_stored:
+                    self.unstored[item.task_id] = item
+            self._after_run(item)
 
     def _wait(self, item: Item, due: float | None) -> None:
         """`due` is wall-clock time, as it is stored."""
@@ -253,7 +259,7 @@ class Core:
             self._promote()
             if not self.taking or len(self._running) >= self.limits.concurrency:
                 return None
-            if self._suspects and not any(item.job.crashes for item in self._running.values()):
+            if self._suspects and not any(item.job.crashes for item in self._running):
                 item = self._suspects.popleft()
             elif self._ready:
                 item = self._ready.popleft()
@@ -261,7 +267,7 @@ class Core:
                 return None
             assert item.phase is Phase.WAITING, "a task runs once at a time"
             item.phase, item.job = Phase.RUNNING, begun(item.job)
-            self._running[item.task_id] = item
+            self._running[item] = None
             self.unstored.pop(item.task_id, None)
             return item
 
@@ -282,12 +288,12 @@ class Core:
     def forget(self, item: Item) -> None:
         """The task is removed, dead, lost to another worker, or left for the next start."""
         with self.lock:
-            self._running.pop(item.task_id, None)
             if self._items.get(item.task_id) is item:
                 del self._items[item.task_id]
-            self._after_run()
+            self._after_run(item)
 
-    def _after_run(self) -> None:
+    def _after_run(self, item: Item) -> None:
+        self._running.pop(item, None)
         self._weigh()
         if self._ready or self._suspects:
             self._wakeups.work()
@@ -297,7 +303,7 @@ class Core:
     def running(self) -> list[Item]:
         """What is between `take` and its end."""
         with self.lock:
-            return list(self._running.values())
+            return list(self._running)
 
     # --- the run loop -------------------------------------------------------------------------
 
@@ -366,7 +372,7 @@ class Core:
         with self.lock:
             self._promote()
             is_busy = self._ready or self._suspects or self._running or self.hungry()
-            return not (is_busy or self.failing or self._to_read.seconds() <= 0)
+            return not (is_busy or self.failing or self.to_read.seconds() <= 0)
 
     def seconds_to_turn(self) -> float:
         """How long the run loop may wait; infinite when only a wake-up can bring work."""
@@ -375,7 +381,7 @@ class Core:
             claim_at = self.claim_at if self._has_room() else math.inf
             owed_at = self.owed_at if self.owed or self.to_dead_letter else math.inf
             first = min(owed_at, self.tick_at, claim_at) - self.time.now()
-            tables = (self._delayed, self._to_read, self.unloadable.again)
+            tables = (self._delayed, self.to_read, self.unloadable.again)
             return max(0.0, min(first, *(table.seconds() for table in tables)))
 
     def count(self, name: str) -> None:

@@ -26,15 +26,13 @@ class Unloadables:
         self._clock = clock
         self._time = time
         self.since: dict[str, float] = {}  # when each was due and could not be loaded
-        self.again = Timetable[PendingTask](clock)
+        self.again = Timetable[PendingTask](clock)  # those that this process still holds
 
-    def leave(self, task_id: str, value: object, publish_at: float | None) -> float | None:
-        """Seconds until it is tried again, None when it has waited long enough."""
+    def leave(self, task_id: str, publish_at: float | None) -> float | None:
+        """When it is to be tried again, None if it has waited long enough."""
         now, early_s = self._time.now(), max(0.0, (publish_at or 0.0) - self._clock.now())
         waited_s = now - self.since.setdefault(task_id, now + early_s)
         if waited_s >= self._timeout:
             del self.since[task_id]
             return None
-        wait_s = max(early_s, min(max(waited_s, _WAIT_S_MIN), _WAIT_S_MAX))
-        self.again.add(self._clock.now() + wait_s, (task_id, value, publish_at))
-        return wait_s
+        return self._clock.now() + max(early_s, min(max(waited_s, _WAIT_S_MIN), _WAIT_S_MAX))

@@ -143,6 +143,13 @@ class Sql:
             self._pool.transact("add_tasks", add)
         return [task_id for task_id, *_ in rows]
 
+    def add_new_task(self, task: object, publish_at: float | None, task_id: str) -> str:
+        """Store a task for any worker to claim; its id. If a task with this id is stored, nothing
+        changes, not even its attempts (U13)."""
+        statement, values = self._insertion(task, publish_at, task_id)
+        self._pool.transact("add_new_task", lambda db: db.change(statement, values))
+        return task_id
+
     def add_task_within(
         self,
         transaction: Any,
@@ -163,18 +170,23 @@ class Sql:
         self, transaction: Any, task: object, publish_at: float | None, task_id: str | None
     ) -> tuple[str, object]:
         """`add_task_within`, and what `execute` returned: under asyncio it is to be awaited."""
-        self._mine()
+        task_id = self._ids.next() if task_id is None else task_id
+        statement, values = self._insertion(task, publish_at, task_id)
         if self._pool.driver.commits_alone(getattr(transaction, "connection", transaction)):
             raise Refused("this connection has no transaction open: begin one, then enqueue")
-        due = checked_time(publish_at)
-        task_id = self._ids.next() if task_id is None else task_id
-        codec, data = encoded(self._codec, task)
-        statement, values = self._db.insertion(stored_id(task_id), data, codec, due)
-        values["clock"] = self._facts.now()
         if self._pool.driver.name != "sqlite":
             statement = pyformat(statement)
         runs = transaction if hasattr(transaction, "execute") else transaction.cursor()
         return task_id, runs.execute(statement, values)
+
+    def _insertion(
+        self, task: object, publish_at: float | None, task_id: str
+    ) -> tuple[str, dict[str, object]]:
+        self._mine()
+        due = checked_time(publish_at)
+        codec, data = encoded(self._codec, task)
+        statement, values = self._db.insertion(stored_id(task_id), data, codec, due)
+        return statement, values | {"clock": self._facts.now()}
 
     def remove_task(self, task_id: str) -> None:
         """Forget a task. An unknown id is no error; ClaimLost when another worker has it."""
