@@ -85,7 +85,8 @@ def run_litequeue(path: Path, work: Callable[[], object], count: int) -> Callabl
         while (message := queue.pop()) is not None:
             json.loads(message.data)
             work()
-            queue.done(message.message_id)
+            claim = {"claim_id": message.claim_id} if hasattr(message, "claim_id") else {}
+            queue.done(message.message_id, **claim)  # version 0.9 has no claims
 
     return run
 
