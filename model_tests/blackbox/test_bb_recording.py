@@ -109,6 +109,7 @@ os.open("d", os.O_CREAT | os.O_WRONLY); os.write(f, b"number again")
     )
 
 
+@pytest.mark.skipif(not hasattr(os, "copy_file_range"), reason="this Python lacks copy_file_range")
 def test_bytes_that_the_kernel_copies(tmp_path: Path) -> None:
     recorded(
         tmp_path,

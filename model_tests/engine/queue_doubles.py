@@ -7,6 +7,7 @@ and durable at the next sync, dead tasks that are durable at once, and owners (`
 from __future__ import annotations
 
 import asyncio
+import inspect
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Callable
@@ -269,7 +270,7 @@ class Rig:
 
     def __getattr__(self, name: str) -> Any:
         method = getattr(self.queue, name)
-        if self.runner is None or not asyncio.iscoroutinefunction(method):
+        if self.runner is None or not inspect.iscoroutinefunction(method):
             return method
         runner = self.runner
 

@@ -43,7 +43,7 @@ _LOCK_COMMANDS = (5, 6, 7, 36, 37, 38)  # F_GETLK … F_SETLKW, and the same for
 _FLOCKS = {1: "SH", 2: "EX", 5: "SH|NB", 6: "EX|NB", 8: "UN"}
 _MESSAGE_BYTES = 1 << 20
 _CWD = 0xFFFFFF9C
-_PIDFD_GETFD = 438  # on every machine
+_PIDFD_OPEN, _PIDFD_GETFD = 434, 438  # on every machine; some builds lack `os.pidfd_open`
 _FAMILIES = (socket.AF_UNIX, socket.AF_INET, socket.AF_INET6)
 _SOCKET_TYPE = 0xF  # the other bits are flags
 _SHOWN_BYTES = 200
@@ -283,15 +283,17 @@ def taken(tid: int, fd: int) -> socket.socket:
     """A descriptor of our own for the socket of another process. OSError when there is none."""
     with open(f"/proc/{tid}/status", encoding="ascii", errors="replace") as status:
         process = next(int(it.split()[1]) for it in status if it.startswith("Tgid:"))
-    handle = os.pidfd_open(process)
+    handle = _new_fd(_PIDFD_OPEN, process)
     try:
-        ours = _libc.syscall(_PIDFD_GETFD, handle, fd, 0)
-        if ours < 0:
-            number = ctypes.get_errno()
-            raise OSError(number, os.strerror(number))
-        return socket.socket(fileno=ours)
+        return socket.socket(fileno=_new_fd(_PIDFD_GETFD, handle, fd))
     finally:
         os.close(handle)
+
+
+def _new_fd(call: int, *args: int) -> int:
+    if (fd := int(_libc.syscall(call, *args, 0))) < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return fd
 
 
 def on_connection(tid: int, name: str, args: Sequence[int]) -> bool:
