@@ -46,9 +46,10 @@
 (* them; each is one call on this store), fibers (tokens belong to the     *)
 (* process, and its queue takes an id in hand once; a run that goes on     *)
 (* over Rejoin and a new claim of its task counts as the run of that       *)
-(* claim), the pause of claims after a failed heartbeat (the claim itself  *)
-(* looks at the row).  A batch, and a task with a chosen id, get no owner: *)
-(* that is EnqueueLater when its delay has passed.                         *)
+(* claim, unless another worker had the id in between), the pause of       *)
+(* claims after a failed heartbeat (the claim itself looks at the row).    *)
+(* A batch, and a task with a chosen id, get no owner: that is             *)
+(* EnqueueLater when its delay has passed.  No id is used twice here.      *)
 (***************************************************************************)
 EXTENDS Naturals, FiniteSets
 

@@ -90,15 +90,14 @@ def test_a_lost_claim_is_seen(make_rig: MakeRig, tasks: Registry, claiming: Reco
     @tasks.task(name="work", max_retries=1, retry_in={KeyError: None, ValueError: 1.0})
     def work(kind: str) -> None:
         claiming.inner.owned.clear()  # a sweep thought this worker dead
+        claiming.inner.batch = 0  # no claim brings it back
         if kind != "ok":
             raise {"retry": ValueError, "dead_letter": KeyError}[kind]
 
     for kind in ("ok", "retry", "dead_letter"):
+        claiming.inner.batch = 1
         rig = make_rig(over=claiming, concurrency=1)
         task_id = rig.enqueue(work, kind)
-        core = rig.queue._core
-        core.loaded = True  # no claim that would bring it back at once
-        core.claim_at = 1e9
         run_until_idle(rig)
         assert rig.stats()["queue_claims_lost"] == 1
         assert task_id in claiming.live() and claiming.inner.dead == []

@@ -5,15 +5,17 @@ from __future__ import annotations
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
-from lychgate import aio
+from lychgate import Limits, Queue, Registry, aio
 from lychgate.backend import AsyncBackend, Backend, probe
 from lychgate.disk.backend import Disk
 
@@ -274,3 +276,58 @@ def test_disk_is_a_backend(tmp_path: Path) -> None:
 def test_fork(tmp_path: Path) -> None:
     """W13: parent and child each run their own tasks, once."""
     subprocess.run([sys.executable, "-c", _FORK, str(tmp_path / "store")], check=True)
+
+
+def test_a_reused_id_is_adopted_before_the_old_task_is_forgotten(tmp_path: Path) -> None:
+    """U13, W15: the queue skipped the id as known, so the new task waited for a restart."""
+    tasks, ran = Registry(), list[str]()
+    is_adopted, is_taken_in = threading.Event(), threading.Event()
+    work = tasks.task(name="work")(lambda word: ran.append(word))
+    disk = Disk(tmp_path)
+    disk.claim_interval = 0.01
+    real_remove, real_adopt = disk.remove_task, disk.adopt_tasks
+
+    def remove_slowly(task_id: str) -> None:
+        real_remove(task_id)
+        if ran == ["old"]:
+            with Queue(Disk(tmp_path), registry=tasks) as web:
+                web.enqueue(work, "new", task_id="x")
+            is_taken_in.wait(30)
+
+    def adopt(until: float) -> object:
+        if is_adopted.is_set():
+            is_taken_in.set()
+        if found := real_adopt(until):
+            is_adopted.set()
+        return found
+
+    with Queue(disk, Limits(2), registry=tasks) as queue:
+        queue.enqueue(work, "old", task_id="x")
+        with mock.patch.multiple(disk, remove_task=remove_slowly, adopt_tasks=adopt):
+            queue.run(until_idle=True, signals=False)
+    assert ran == ["old", "new"]
+
+
+def test_an_id_is_enqueued_while_it_is_adopted(tmp_path: Path) -> None:
+    """U13, W15: an assertion failed, and the other tasks of the file waited for a restart."""
+    tasks, ran = Registry(), list[str]()
+    work = tasks.task(name="work")(lambda word: ran.append(word))
+
+    @tasks.task(name="first")
+    def first() -> None:
+        with Queue(Disk(tmp_path), registry=tasks) as web:
+            web.enqueue(work, "x", task_id="x", delay=30)
+            web.enqueue(work, "other")
+        deadline = time.monotonic() + 30
+        while not ran and time.monotonic() < deadline:
+            time.sleep(0.001)
+
+    def named(name: str) -> object:
+        if name == "work" and not queue._core.knows("x"):
+            queue.enqueue(work, "x", task_id="x", delay=30)
+        return Registry.named(tasks, name)
+
+    with Queue(Disk(tmp_path), registry=tasks) as queue, mock.patch.object(tasks, "named", named):
+        queue.enqueue(first)
+        queue.run(until_idle=True, signals=False)
+    assert ran == ["other"]

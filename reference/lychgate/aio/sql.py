@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Iterable
+from concurrent.futures import Future
 from typing import Any, Self
 
 from lychgate.aio.threads import in_thread
@@ -41,7 +42,18 @@ class Sql:
     async def add_task(
         self, task: object, publish_at: float | None = None, task_id: str | None = None
     ) -> str:
-        return await in_thread(self._inner.add_task, task, publish_at, task_id)
+        added = Future[str]()  # unlike that of `in_thread`, it outlasts a cancellation
+
+        def add() -> None:
+            added.set_result(self._inner.add_task(task, publish_at, task_id))
+
+        try:
+            await in_thread(add)
+        except asyncio.CancelledError:
+            if task_id is None:  # nobody learns the id, so this worker would keep it for ever
+                added.add_done_callback(lambda it: self._inner._abandon(it.result()))
+            raise
+        return added.result()
 
     async def add_tasks(self, tasks: Iterable[tuple[object, float | None]]) -> list[str]:
         return await in_thread(self._inner.add_tasks, tasks)

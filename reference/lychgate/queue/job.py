@@ -18,6 +18,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple, TypeGuard
 
+from lychgate.backend import PendingTask
 from lychgate.errors import Refused
 from lychgate.queue.errors import Unloadable
 from lychgate.queue.task import TaskSpec
@@ -56,6 +57,15 @@ class Item:
     job: Job
     publish_at: float | None
     phase: Phase = Phase.WAITING
+    successor: PendingTask | None = None  # the store handed out this id again while the run ended
+
+
+class Owed(NamedTuple):
+    """A call that has failed, and is to be repeated. Without `error` and `due` it is a removal."""
+
+    value: object = None
+    error: BaseException | None = None  # dead-letter the task
+    due: float | None = None  # give it back to a claiming store
 
 
 def begun(job: Job) -> Job:

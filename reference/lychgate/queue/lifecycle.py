@@ -33,6 +33,7 @@ from lychgate.queue.driver import Run
 from lychgate.queue.job import (
     Item,
     Job,
+    Owed,
     arguments,
     attempts_of,
     ended,
@@ -75,9 +76,10 @@ async def enqueue(
 ) -> str:
     """Store, then schedule (U1). The caller was admitted. With an id of its own that waits or runs
     already, nothing is added (U13)."""
-    if own_id is not None and core.knows(own_id):
-        core.admitted()
-        return own_id
+    with core.lock:
+        if own_id is not None and core.knows(own_id):
+            core.admitted()
+            return own_id
     only_new = own_id is not None and core.abilities.add_new_task
     try:
         await say_role(core)
@@ -172,9 +174,6 @@ async def _count(core: Core, item: Item) -> bool:
     try:
         await add_task(to_json(item.job), item.publish_at, item.task_id)
         return True
-    except ClaimLost:
-        lost(core, item.task_id)
-        core.forget(item)
     except Refused as error:  # it could be read, and cannot be written back (D39)
         await dead_letter(core, item.task_id, to_json(given_back(item.job)), error)
         core.forget(item)
@@ -198,21 +197,32 @@ async def _failed(core: Core, item: Item, error: BaseException) -> None:
     text = "task %s (%s) failed, again in %.1f s"
     _log.warning(text, item.task_id, job.task, delay, exc_info=error)
     due = item.publish_at = core.clock.now() + delay
-    try:
-        await add_task(to_json(job), due, item.task_id)
-    except ClaimLost:
-        lost(core, item.task_id)
-        core.forget(item)
-        return
-    except Exception:
-        store_failed(core, "the retry of task %s could not be stored; memory has it", item.task_id)
-        core.reschedule(item, job, due, is_stored=False)
-        return
-    core.count("retried")
+    is_stored = await put_back(core, item.task_id, to_json(job), due)
+    if is_stored:
+        core.count("retried")
     if core.abilities.claims:
-        core.forget(item)  # the store gave it back, and some worker will claim it when due
+        core.forget(item)  # it runs again only after a claim, or two workers could run it at once
     else:
-        core.reschedule(item, job, due, is_stored=True)
+        core.reschedule(item, job, due, is_stored)
+
+
+async def put_back(core: Core, task_id: str, value: object, due: float) -> bool:
+    """Store a task again, for a later run; whether that has worked. A claiming store takes it back
+    by this call, so there the call is repeated after a failure (Q4)."""
+    try:
+        await add_task(value, due, task_id)
+    except ClaimLost:
+        lost(core, task_id)
+        return False
+    except Exception as error:
+        store_failed(core, "task %s could not be stored for its next run", task_id)
+        if core.abilities.claims and isinstance(error, Refused):
+            await dead_letter(core, task_id, value, error)  # no repetition would help (D39)
+        elif core.abilities.claims:
+            core.owe(task_id, Owed(value, due=due))
+        return False
+    core.paid(task_id)
+    return True
 
 
 async def dead_letter(core: Core, task_id: str, context: object, error: BaseException) -> None:
@@ -225,13 +235,11 @@ async def dead_letter(core: Core, task_id: str, context: object, error: BaseExce
             text, attempts = shown(context), attempts_of(context)
             await add_dead_task(task_id, text, error, name_of(context), attempts)
     except ClaimLost:
-        lost(core, task_id)
-        core.paid(task_id)
-        return
+        return lost(core, task_id)
     except Exception:
         _log.exception("task %s could not be dead-lettered yet; trying again", task_id)
         core.count("left")
-        core.owe(task_id, (context, error))
+        core.owe(task_id, Owed(context, error))
         return
     core.count("dead_lettered")
     if core.abilities.moves_dead_tasks:
@@ -250,7 +258,7 @@ async def remove(core: Core, task_id: str) -> None:
         store_failed(core, "task %s is done and could not be removed yet", task_id)
         core.owe(task_id)
         return
-    if core.owes(task_id):
+    if task_id in core.owed:
         core.paid(task_id)
 
 
@@ -278,6 +286,7 @@ async def close_run(core: Core, task_id: str, value: object, publish_at: float |
 def lost(core: Core, task_id: str) -> None:
     _log.warning("task %s belongs to another worker by now", task_id)
     core.count("claims_lost")
+    core.paid(task_id)
 
 
 def store_failed(core: Core, text: str, *args: object) -> None:

@@ -11,8 +11,10 @@ from itertools import islice
 
 from lychgate.backend import UNREAD, adopt_tasks, pending_tasks, read_tasks, set_running, sync, tick
 from lychgate.queue.errors import Unloadable, WorkerDied
-from lychgate.queue.job import Job, found, from_json, to_json
-from lychgate.queue.lifecycle import close_run, dead_letter, give_back, remove, store_failed
+from lychgate.queue.job import Job, Owed, found, from_json, to_json
+from lychgate.queue.lifecycle import (
+    close_run, dead_letter, give_back, put_back, remove, store_failed,
+)  # fmt: skip
 from lychgate.queue.log import log as _log
 from lychgate.queue.scheduler import STORE_RETRY_S, Core
 from lychgate.queue.task import TaskSpec
@@ -63,13 +65,8 @@ async def take_in(core: Core) -> None:
         _log.info("took over %d tasks", found)
     pending.reverse()
     while pending:  # each is freed as soon as it is taken in
-        task_id, value, publish_at = pending.pop()
-        if not core.is_new(task_id):
-            continue
-        if value is UNREAD and publish_at is not None:
-            core.read_later(task_id, publish_at, publish_at)
-        else:
-            await _revive(core, task_id, value, publish_at)
+        if core.is_new(task := pending.pop()):
+            await _revive(core, *task)
     if core.abilities.claims or core.abilities.adopt_tasks:
         core.claim_in(0.0 if found else core.abilities.claim_interval)
 
@@ -91,20 +88,22 @@ async def _read(core: Core, task_ids: list[str]) -> None:
 
 async def _revive(core: Core, task_id: str, value: object, publish_at: float | None) -> None:
     """Schedule a stored task; dead-letter one that cannot be loaded or kills workers (U6, U7)."""
+    if value is UNREAD and publish_at is not None:
+        return core.read_later(task_id, publish_at, publish_at)
     try:
         spec, job = load_job(core, value)
     except Unloadable as error:
         if not (error.elsewhere and await _leave(core, task_id, value, publish_at, error)):
             _log.error("task %s cannot be loaded: %s", task_id, error)
             core.count("unloadable")
-            core.owe(task_id, (value, error))  # its id is taken meanwhile (U13)
+            core.owe(task_id, Owed(value, error))  # its id is taken meanwhile (U13)
             await dead_letter(core, task_id, value, error)
         return
     core.unloadable.since.pop(task_id, None)
     if job.crashes >= core.limits.crashes_max:
         died = WorkerDied(f"{job.crashes} workers in a row died while they ran this task")
         _log.error("task %s (%s): %s", task_id, job.task, died)
-        core.owe(task_id, (to_json(job), died))
+        core.owe(task_id, Owed(to_json(job), died))
         await dead_letter(core, task_id, to_json(job), died)
         return
     core.schedule(task_id, spec, job, publish_at)
@@ -120,8 +119,11 @@ async def _leave(
     if is_new:
         _log.warning("task %s is left to another release of this program: %s", task_id, error)
         core.count("left_to_others")
-    if not (core.abilities.claims and await close_run(core, task_id, value, due)):
-        core.unloadable.again.add(due, (task_id, value, publish_at))
+    if core.abilities.claims:
+        await put_back(core, task_id, value, due)
+    else:
+        with core.lock:
+            core.to_load.add(due, (task_id, value, publish_at))
     return True
 
 
@@ -139,10 +141,10 @@ async def turn(core: Core) -> None:
     now = core.time.now()
     if now >= core.owed_at:
         await _pay(core)
-    for task in list(core.unloadable.again.due()):
-        await _revive(core, *task)
     with core.lock:
-        task_ids = list(islice(core.to_read.due(), READ_MAX))
+        tasks, task_ids = list(core.to_load.due()), list(islice(core.to_read.due(), READ_MAX))
+    for task in tasks:
+        await _revive(core, *task)
     if task_ids:
         await _read(core, task_ids)
     if now >= core.tick_at:
@@ -158,14 +160,20 @@ async def turn(core: Core) -> None:
 
 
 async def _pay(core: Core) -> None:
-    for task_id in list(core.owed):
-        await remove(core, task_id)
-        if core.owes(task_id):
+    for task_id, call in list(core.owed.items()):
+        if not await _repeat(core, task_id, call):
             return  # the store still fails: later
-    for task_id, (context, error) in list(core.to_dead_letter.items()):
-        await dead_letter(core, task_id, context, error)
-        if core.owes(task_id):
-            return
+
+
+async def _repeat(core: Core, task_id: str, call: Owed) -> bool:
+    if call.error is not None:
+        await dead_letter(core, task_id, call.value, call.error)
+    elif call.due is not None:
+        await put_back(core, task_id, call.value, call.due)
+    else:
+        await remove(core, task_id)
+    with core.lock:
+        return task_id not in core.owed
 
 
 async def _tick(core: Core) -> None:
@@ -189,15 +197,12 @@ async def close_runs(core: Core) -> None:
     for task_id, item in list(core.unstored.items()):
         works = works and await close_run(core, task_id, to_json(item.job), item.publish_at)
         core.unstored.pop(task_id, None)
-    for task_id, (context, error) in list(core.to_dead_letter.items()):
-        if not (core.abilities.claims or isinstance(error, Unloadable)):
-            works = works and await close_run(core, task_id, context, None)
+    for task_id, call in list(core.owed.items()):
+        if call.error is None:
+            works = works and await _repeat(core, task_id, call)
+        elif not (core.abilities.claims or isinstance(call.error, Unloadable)):
+            works = works and await close_run(core, task_id, call.value, None)
         core.paid(task_id)  # the next worker runs it again (U3)
-    for task_id in list(core.owed):
-        if works:
-            await remove(core, task_id)
-        works = works and not core.owes(task_id)
-        core.paid(task_id)
 
 
 async def leave(core: Core) -> None:

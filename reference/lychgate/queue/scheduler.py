@@ -17,10 +17,10 @@ import math
 import threading
 from collections import Counter, deque
 
-from lychgate.backend import Abilities
+from lychgate.backend import Abilities, PendingTask
 from lychgate.queue.clock import Clock, DueTime, Timetable, Wakeups
 from lychgate.queue.errors import QueueClosed, QueueFull
-from lychgate.queue.job import Item, Job, Phase, begun
+from lychgate.queue.job import Item, Job, Owed, Phase, begun
 from lychgate.queue.policy import Limits, under_pressure
 from lychgate.queue.task import Registry, TaskSpec, current
 from lychgate.queue.unloadable import Unloadables
@@ -82,8 +82,8 @@ class Core:
         self.to_read = Timetable[str](self.clock)
         self.unstored: dict[str, Item] = {}  # waiting tasks whose last change the store may lack
         self.unloadable = Unloadables(self.limits.unloadable_timeout, self.clock, self.time)
-        self.owed: dict[str, None] = {}  # ids to remove again: the first removal failed
-        self.to_dead_letter: dict[str, tuple[object, BaseException]] = {}  # a move has failed
+        self.to_load = Timetable[PendingTask](self.clock)  # held, and not yet taken in
+        self.owed: dict[str, Owed] = {}  # by id; the call would hit a new task with that id
 
     # --- producers ----------------------------------------------------------------------------
 
@@ -126,7 +126,7 @@ class Core:
                 self._wakeups.loop()
 
     def backlog(self) -> int:
-        """Tasks that are due, run, or are owed a removal. Those that wait for a later time do not
+        """Tasks that are due, run, or are owed a call. Those that wait for a later time do not
         count: a mark that they held up would hold up every producer for years."""
         in_memory = len(self._ready) + len(self._suspects) + len(self._running)
         return in_memory + len(self.owed) + self._admitted + self._stored
@@ -188,18 +188,18 @@ class Core:
     # --- waiting tasks ------------------------------------------------------------------------
 
     def knows(self, task_id: str) -> bool:
-        """Whether a task is in memory already, or a call on its id is owed."""
+        """Whether a task is in memory, or a call on its id is owed. Call it under the lock."""
         is_left = task_id in self.unloadable.since and not self.abilities.claims
-        return task_id in self.unread or task_id in self._items or is_left or self.owes(task_id)
+        return task_id in self.unread or task_id in self._items or task_id in self.owed or is_left
 
-    def is_new(self, task_id: str) -> bool:
-        """Whether to take in a task that the store hands out."""
+    def is_new(self, task: PendingTask) -> bool:
+        """Whether to take in now what the store hands out. A claim shows that nothing is owed."""
         with self.lock:
-            if self.abilities.claims:  # the store is done with its last run, even if memory is not
-                self.paid(task_id)
-                if (item := self._items.get(task_id)) and item.phase is Phase.CONCLUDING:
-                    del self._items[task_id]
-            return not self.knows(task_id)
+            if self.abilities.claims:
+                self.paid(task[0])
+            if (item := self._items.get(task[0])) and item.phase is Phase.CONCLUDING:
+                item.successor = task
+            return not self.knows(task[0])
 
     def claim_in(self, seconds: float) -> None:
         """Claim or adopt tasks after so long at the latest."""
@@ -216,19 +216,19 @@ class Core:
     def schedule(self, task_id: str, spec: TaskSpec, job: Job, publish_at: float | None) -> None:
         """Take in a stored task. A claimed or unread one is due, whatever the wall clock says."""
         with self.lock:
-            assert task_id not in self._items, "a store gives an id once, and a start asks `knows`"
+            if task_id in self._items:
+                return  # it was enqueued and taken over at the same time (U13)
             item = self._items[task_id] = Item(task_id, spec, job, publish_at)
             is_due = self.abilities.claims or self.unread.pop(task_id, None) == publish_at
             self._wait(item, None if is_due else publish_at)
 
     def reschedule(self, item: Item, job: Job, due: float, is_stored: bool) -> None:
-        """Put a task back that ran or could not run, unless a new claim has taken its place."""
+        """Put a task back that ran or could not run; due by then."""
         with self.lock:
-            if self._items.get(item.task_id) is item:
-                item.job, item.phase = job, Phase.WAITING
-                self._wait(item, due)
-                if not is_stored:
-                    self.unstored[item.task_id] = item
+            item.job, item.phase, item.successor = job, Phase.WAITING, None
+            self._wait(item, due)
+            if not is_stored:
+                self.unstored[item.task_id] = item
             self._after_run(item)
 
     def _wait(self, item: Item, due: float | None) -> None:
@@ -290,6 +290,11 @@ class Core:
         with self.lock:
             if self._items.get(item.task_id) is item:
                 del self._items[item.task_id]
+                if item.successor and item.task_id not in self.owed:
+                    self.to_load.add(self.clock.now(), item.successor)
+                    self._wakeups.loop()
+            if self.abilities.claims and len(self._running) == 1 and not self._ready:
+                self.claim_at = 0.0  # the run may have left a task that is due, such as its retry
             self._after_run(item)
 
     def _after_run(self, item: Item) -> None:
@@ -315,31 +320,24 @@ class Core:
             self._wakeups.room()
             self._wakeups.loop()
 
-    def owe(self, task_id: str, dead: tuple[object, BaseException] | None = None) -> None:
-        """The task is done, or `dead`, and the store could not be told yet (U3)."""
+    def owe(self, task_id: str, call: Owed = Owed()) -> None:
+        """The store could not be told yet how a task has ended (U3)."""
         with self.lock:
             if self.is_producer and not self.changing_role:
                 return  # the task outstayed its grace, and belongs to the other workers by now
-            if self.owes(task_id) or not (self.owed or self.to_dead_letter):
+            if self.abilities.claims and (item := self._items.get(task_id)) and item.successor:
+                return  # a repeated call would end the new claim
+            if task_id in self.owed or not self.owed:
                 self.owed_at = self.time.now() + STORE_RETRY_S  # a new failure delays no older one
             self.paid(task_id)  # so that it is the last to be repeated
-            if dead is None:
-                self.owed[task_id] = None
-            else:
-                self.to_dead_letter[task_id] = dead
+            self.owed[task_id] = call
             self._weigh()
             self._wakeups.loop()
-
-    def owes(self, task_id: str) -> bool:
-        """Whether a call on this id is to be repeated. It would hit a new task with the same id."""
-        with self.lock:
-            return task_id in self.owed or task_id in self.to_dead_letter
 
     def paid(self, task_id: str) -> None:
         """Nothing more is owed for this id."""
         with self.lock:
             self.owed.pop(task_id, None)
-            self.to_dead_letter.pop(task_id, None)
             self._weigh()
 
     def ticked(self, changes: int, seconds: float | None) -> None:
@@ -372,16 +370,17 @@ class Core:
         with self.lock:
             self._promote()
             is_busy = self._ready or self._suspects or self._running or self.hungry()
-            return not (is_busy or self.failing or self.to_read.seconds() <= 0)
+            is_due = min(self.to_read.seconds(), self.to_load.seconds()) <= 0
+            return not (is_busy or self.failing or is_due)
 
     def seconds_to_turn(self) -> float:
         """How long the run loop may wait; infinite when only a wake-up can bring work."""
         with self.lock:
             self._promote()
             claim_at = self.claim_at if self._has_room() else math.inf
-            owed_at = self.owed_at if self.owed or self.to_dead_letter else math.inf
+            owed_at = self.owed_at if self.owed else math.inf
             first = min(owed_at, self.tick_at, claim_at) - self.time.now()
-            tables = (self._delayed, self.to_read, self.unloadable.again)
+            tables = (self._delayed, self.to_read, self.to_load)
             return max(0.0, min(first, *(table.seconds() for table in tables)))
 
     def count(self, name: str) -> None:

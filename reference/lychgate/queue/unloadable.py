@@ -12,8 +12,7 @@ The run loop alone uses this, so there is no lock. Its memory holds nothing that
 
 from __future__ import annotations
 
-from lychgate.backend import PendingTask
-from lychgate.queue.clock import Clock, DueTime, Timetable
+from lychgate.queue.clock import Clock, DueTime
 
 _WAIT_S_MIN, _WAIT_S_MAX = 1.0, 60.0
 
@@ -26,7 +25,6 @@ class Unloadables:
         self._clock = clock
         self._time = time
         self.since: dict[str, float] = {}  # when each was due and could not be loaded
-        self.again = Timetable[PendingTask](clock)  # those that this process still holds
 
     def leave(self, task_id: str, publish_at: float | None) -> float | None:
         """When it is to be tried again, None if it has waited long enough."""

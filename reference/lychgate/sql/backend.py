@@ -126,6 +126,9 @@ class Sql:
             raise worker.lost(key)
         return task_id
 
+    def _abandon(self, task_id: str) -> None:
+        self._worker.abandon(stored_id(task_id))
+
     def add_tasks(self, tasks: Iterable[tuple[object, float | None]]) -> list[str]:
         """Store tasks, each with its time, in one transaction; their ids. Any worker may claim
         them, this one too."""

@@ -122,6 +122,11 @@ class Statements:
                 {"id": key, "me": me},
             )
 
+    def unclaim(self, db: Connection, key: str) -> None:
+        """Undo a claim of this transaction."""
+        undo = "SET owner_id = NULL, claim_count = claim_count - 1"
+        db.change(f"UPDATE lychgate_tasks {undo} WHERE id = :id", {"id": key})
+
     # --- tasks --------------------------------------------------------------------------------
 
     def add(

@@ -13,7 +13,8 @@ Rules of this file
     so that reconciling in another thread never gives it back.
   * No claim goes on while a task is being ended: what a claim finds in hand is in hand. Taken for
     dead while it runs a task, a worker may claim that very task anew; then the run that goes on is
-    the run of the new claim, and the caller, who has the task, is not given it once more.
+    the run of the new claim, and the caller, who has the task, is not given it once more. If
+    another worker had the id in between, it may be a new task: no claim takes it before the end.
   * The database's clock decides what is due and who is dead. When a heartbeat
     is due is told by the monotonic clock; a caller whose clock jumps makes it come earlier (U11).
 """
@@ -73,6 +74,7 @@ class Worker:
         self.turn = threading.RLock()  # claims, heartbeats, reconciling
         self._guard = threading.Lock()  # of `_held`
         self._calm = threading.Condition()  # of the next two
+        self._stops = 0  # how often it has left
         self._ends = 0  # ends that are under way
         self._claiming = False
         self._held: dict[str, HeldClaim] = {}
@@ -155,6 +157,7 @@ class Worker:
     def stop(self) -> None:
         """Give everything back, and leave. If that fails, a sweep of another worker does it."""
         with self.turn:
+            self._stops += 1
             if name := self.name:
                 self.name = ""
                 with self._guard:
@@ -211,6 +214,11 @@ class Worker:
                 self._let_go(key, held)
         return found is not None
 
+    def abandon(self, key: str) -> None:
+        """Let go of a task that no caller will end. The next reconciling gives it back."""
+        self._drop(key)
+        self._unsure = True
+
     def _take(self, key: str) -> None:
         """The row has no owner, though it is to run at once: claim this one, if still to be had.
 
@@ -256,7 +264,10 @@ class Worker:
 
     def claim(self, codec: Codec) -> list[TaskRow]:
         """A batch of due tasks that are this worker's from now on (Q5)."""
+        stops = self._stops
         with self._alone(), self.turn:
+            if stops != self._stops:
+                return []  # its caller was cancelled, and the worker has left meanwhile
             self.keep_alive(self._facts.now())
             if not self._pool.transact("look", self._db.is_any_due, write=False):
                 return []  # an idle worker asks often, and locks nothing
@@ -265,7 +276,8 @@ class Worker:
             worn: list[TaskRow] = []
 
             def work(db: Connection) -> list[TaskRow]:
-                rows = self._db.claim(db, name, self._options.batch_size, suspects)
+                found = self._db.claim(db, name, self._options.batch_size, suspects)
+                rows = [row for row in found if self._may_keep(db, row)]
                 worn[:] = [row for row in rows if row.count > self._options.claims_max]
                 for row in worn:
                     self._db.dead_letter(db, worn_out(codec, row), Token(name, row.count))
@@ -279,6 +291,16 @@ class Worker:
             self._stats.count("claimed", len(rows))
             self._stats.count("killers_dead_lettered", len(worn))
             return [row for row in rows if not self._had(row, name)]
+
+    def _may_keep(self, db: Connection, row: TaskRow) -> bool:
+        """Whether to keep a claim, which is undone if its id is in use for another task."""
+        held = self._held.get(row.key)
+        if held is not None and (held.left or held.unsure):
+            held.token = Token("", 0)  # the row had no owner, and the same token may come again
+        elif held is not None and row.count != held.token.count + 1:
+            self._db.unclaim(db, row.key)
+            return False
+        return True
 
     def _had(self, row: TaskRow, name: str) -> bool:
         """Hold a claimed task; whether the caller has it in hand, and will end it."""
@@ -336,8 +358,7 @@ class Worker:
             )
             self._stats.count("unreadable_dead_lettered")
         except (ClaimLost, SqlError, SchemaError):
-            self._drop(row.key)
-            self._unsure = True  # if it is still ours it goes back, and is claimed again
+            self.abandon(row.key)  # if it is still ours it goes back, and is claimed again
             self._stats.count("unreadable_left")
 
     def lost(self, key: str) -> ClaimLost:

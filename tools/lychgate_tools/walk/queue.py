@@ -131,7 +131,8 @@ class QueueWorld:
         if action == "Count":
             worker.begin(p, attempt(worker.core, id_text(i)), id_text(i))
         elif action == "AddDeadAgain":
-            context, error = worker.core.to_dead_letter.pop(id_text(i))
+            context, error, _ = worker.core.owed.pop(id_text(i))
+            assert error is not None, "a dead-lettering is owed"
             program = lifecycle.dead_letter(worker.core, id_text(i), context, error)
             worker.begin(p, program, id_text(i))
             return

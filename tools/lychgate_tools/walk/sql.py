@@ -214,10 +214,13 @@ class SqlWorld:
             w = self._value(target, "owner")[taken[0]]
         else:  # all are worn out: who claimed them cannot be told, and any may
             w = min(self._may_claim(source), key=str)
-        breaks = "commit" if self._lost(source, target) else ""
-        self._call(lambda: self._workers[w]._worker.claim(JSON), breaks)
+        breaks, worker = "commit" if self._lost(source, target) else "", self._workers[w]._worker
+        for i in (*taken, *gone):  # Rejoin has ended each run that this claim does not continue
+            if (it := worker._held.get(str(i))) and it.token.count != self._value(source, "n")[i]:
+                worker._drop(str(i))
+        self._call(lambda: worker.claim(JSON), breaks)
         if gone and not taken and self._lost(source, target):
-            self._workers[w]._worker._unsure = False
+            worker._unsure = False
             for it in self._value(target, "unsure") - self._value(source, "unsure"):
                 self._workers[it]._worker._unsure = True
 
