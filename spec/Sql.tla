@@ -48,8 +48,8 @@
 (* over Rejoin and a new claim of its task counts as the run of that       *)
 (* claim, unless another worker had the id in between), the pause of       *)
 (* claims after a failed heartbeat (the claim itself looks at the row).    *)
-(* A batch, and a task with a chosen id, get no owner: that is             *)
-(* EnqueueLater when its delay has passed.  No id is used twice here.      *)
+(* A batch gets no owner: that is EnqueueLater when its delay has passed.  *)
+(* No id is used twice here.                                               *)
 (***************************************************************************)
 EXTENDS Naturals, FiniteSets
 

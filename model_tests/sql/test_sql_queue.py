@@ -188,7 +188,7 @@ def test_a_task_for_another_release_that_cannot_be_given_back(
     assert owners == [None]
 
 
-def test_a_retry_that_is_due_ends_no_run_until_idle(url: str) -> None:
+def test_until_idle_runs_a_due_retry(url: str) -> None:
     """U2: the last claim had found nothing, but it was older than the retry."""
     tasks, attempts, found_nothing = Registry(), list[int](), threading.Event()
 
@@ -234,7 +234,7 @@ def test_a_retry_that_fails_runs_only_after_a_claim(
     assert seen == [(1, True), (2, True)] and rows(url) == {}
 
 
-def test_a_retry_that_the_store_rejects_is_dead(url: str) -> None:
+def test_a_retry_that_the_store_rejects_is_dead_lettered(url: str) -> None:
     """D39: no repetition of the call would help."""
     tasks = Registry()
     work = tasks.task(name="work")(lambda: 1 / 0)
@@ -294,13 +294,13 @@ def test_an_old_token_does_not_fit_a_new_task(make: MakeSql, url: str) -> None:
     once(worker, "finish", lose_answer)
     with pytest.raises(SqlError):
         worker.remove_task("x")
-    make().add_new_task("new", None, "x")
+    make().add_new_task("new", 1.0, "x")
     once(worker, "claim", lose_answer)
     with pytest.raises(SqlError):
         worker.pending_tasks()
     with pytest.raises(ClaimLost):
         worker.remove_task("x")
-    assert worker.pending_tasks() == [("x", "new", None)]
+    assert worker.pending_tasks() == [("x", "new", 1.0)]
 
 
 def test_an_old_run_does_not_end_a_new_task(make: MakeSql, url: str) -> None:
@@ -311,15 +311,32 @@ def test_an_old_run_does_not_end_a_new_task(make: MakeSql, url: str) -> None:
     sweep(quick)
     assert quick.pending_tasks() == [("x", "old", None)]
     quick.remove_task("x")
-    quick.add_new_task("new", None, "x")
+    quick.add_new_task("new", 1.0, "x")
     sweep(slow)
     assert slow.pending_tasks() == [] and rows(url) == {"x": (None, 0)}
     with pytest.raises(ClaimLost):
         slow.remove_task("x")
-    assert slow.pending_tasks() == [("x", "new", None)]
+    assert slow.pending_tasks() == [("x", "new", 1.0)]
 
 
-def test_a_cancelled_add_leaves_its_task_to_a_claim(make: MakeSql) -> None:
+def test_a_worker_owns_a_new_task_with_a_chosen_id(make: MakeSql, url: str) -> None:
+    """Q4, U13: but no task that was stored before, and none while it holds an old one of the id."""
+    worker, other = make(), make()
+    assert worker.add_new_task("first", None, "x") and rows(url)["x"] == (worker._worker.name, 1)
+    assert not worker.add_new_task("second", None, "x") and not other.add_new_task("", None, "x")
+    assert not worker.add_new_task("later", 1.0, "y") and not worker.add_new_task("", None, "y")
+    once(worker, "finish", lose_answer)
+    with pytest.raises(SqlError):
+        worker.remove_task("x")
+    assert not worker.add_new_task("new", None, "x")
+    once(other, "add_new_task", lose_answer)
+    with pytest.raises(SqlError):
+        other.add_new_task("unsure", None, "z")
+    assert {task for _, task, _ in other.pending_tasks()} == {"later", "new", "unsure"}
+
+
+@pytest.mark.parametrize("step", ["add_task", "add_new_task"])
+def test_a_cancelled_add_leaves_its_task_to_a_claim(make: MakeSql, step: str) -> None:
     """Q4, U18: the thread inserted the task for this worker, which never learnt its id."""
     worker, has_begun, is_cancelled = make(), threading.Event(), threading.Event()
 
@@ -329,13 +346,14 @@ def test_a_cancelled_add_leaves_its_task_to_a_claim(make: MakeSql) -> None:
         return commit()
 
     async def cancel() -> None:
-        adding = asyncio.create_task(aio.Sql(worker).add_task("task"))
+        add = getattr(aio.Sql(worker), step)
+        adding = asyncio.create_task(add("task", None, "x" if step == "add_new_task" else None))
         await asyncio.to_thread(has_begun.wait, 30)
         adding.cancel()
         await asyncio.wait([adding])
         is_cancelled.set()
 
-    once(worker, "add_task", slowly)
+    once(worker, step, slowly)
     asyncio.run(cancel())
     deadline = time.monotonic() + 30
     while not worker.pending_tasks():

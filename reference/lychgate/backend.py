@@ -130,10 +130,11 @@ class OptionalMethods(Protocol):
         Where tasks are claimed, none of them is this worker's before it claims it.
         """
 
-    def add_new_task(self, task: object, publish_at: float | None, task_id: str) -> str:
-        """Store a task as `add_tasks` does, unless one with this id is stored; the id (U13).
+    def add_new_task(self, task: object, publish_at: float | None, task_id: str) -> bool:
+        """Store a task, unless one with this id is stored; whether this worker has claimed it.
 
-        Where tasks are claimed, `add_task` cannot tell a repeated enqueue from a retry.
+        For `due_unclaimed` only, whose `add_task` cannot tell a repeated enqueue from a retry. The
+        queue calls this one for an enqueue with a `task_id`, so a subclass overrides both (U13).
         """
 
     def add_task_within(
@@ -219,6 +220,7 @@ def probe(backend: object) -> Abilities:
     optional = {name: callable(getattr(backend, name, None)) for name in _OPTIONAL}
     optional["moves_dead_tasks"] = bool(getattr(backend, "moves_dead_tasks", False))
     optional["adopt_tasks"] &= scope == "owned_all"
+    optional["add_new_task"] &= scope == "due_unclaimed"
     readers = [getattr(backend, name, None) for name in ("pending_tasks", "adopt_tasks")]
     # a subclass may inherit `read_tasks`, and have a reader of its own that takes no time
     if optional["read_tasks"] and not all(signature(it).parameters for it in readers if it):
@@ -249,7 +251,7 @@ def add_tasks(tasks: list[tuple[object, float | None]]) -> Call[list[str]]:
     return Call("add_tasks", (tasks,))
 
 
-def add_new_task(task: object, publish_at: float | None, task_id: str | None) -> Call[str]:
+def add_new_task(task: object, publish_at: float | None, task_id: str) -> Call[bool]:
     return Call("add_new_task", (task, publish_at, task_id))
 
 

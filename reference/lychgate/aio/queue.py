@@ -265,7 +265,7 @@ class Queue:
         self._keep(core)
 
     async def _run(self, core: Core, until_idle: bool) -> None:
-        core.taking = not core.stopping
+        core.taking, core.until_idle = not core.stopping, until_idle
         try:
             while await self._take_turn(core, until_idle):
                 pass
@@ -279,7 +279,7 @@ class Queue:
             raise
 
     async def _take_turn(self, core: Core, until_idle: bool) -> bool:
-        """Ticks, claims, removals owed, new runs; then wait for the next one or a wake-up."""
+        """Ticks, claims, owed calls, new runs; then wait for the next one or a wake-up."""
         self._turn.clear()  # before the look: what changes from here on is seen by the wait
         await self._drive(run_loop.turn(core))
         while (item := core.take()) is not None:

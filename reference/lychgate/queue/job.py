@@ -61,11 +61,11 @@ class Item:
 
 
 class Owed(NamedTuple):
-    """A call that has failed, and is to be repeated. Without `error` and `due` it is a removal."""
+    """A call that the store has not confirmed yet. Without `error` and `due` it is a removal."""
 
     value: object = None
     error: BaseException | None = None  # dead-letter the task
-    due: float | None = None  # give it back to a claiming store
+    due: float | None = None  # store its retry
 
 
 def begun(job: Job) -> Job:

@@ -4,7 +4,7 @@ Rules of this file
   * A program awaits effects, a `Call` on the backend or the `Run` of a task (`driver.py`),
     and does nothing else that takes time.
   * The order of calls is the guarantee, at least once:
-      enqueue      add_task, then memory; a batch: add_tasks, then memory  (U1)
+      enqueue      add_task, add_new_task or add_tasks, then memory        (U1)
       run          add_task (counted), the run, remove_task                (U7)
       retry        add_task under the same id                              (U2)
       dead-letter  add_dead_task, then remove_task                         (U3)
@@ -80,10 +80,12 @@ async def enqueue(
         if own_id is not None and core.knows(own_id):
             core.admitted()
             return own_id
-    only_new = own_id is not None and core.abilities.add_new_task
     try:
         await say_role(core)
-        task_id = await (add_new_task if only_new else add_task)(to_json(job), publish_at, own_id)
+        if own_id is not None and core.abilities.add_new_task:
+            task_id, is_owned = own_id, await add_new_task(to_json(job), publish_at, own_id)
+        else:
+            task_id, is_owned = await add_task(to_json(job), publish_at, own_id), True
     except BaseException as error:
         core.admitted()
         if isinstance(error, ClaimLost) and own_id is not None:
@@ -91,7 +93,7 @@ async def enqueue(
         raise
     with core.lock:
         core.admitted()
-        keep(core, task_id, (spec, job, publish_at), is_owned=not only_new)
+        keep(core, task_id, (spec, job, publish_at), is_owned)
     core.count("enqueued")
     return task_id
 
@@ -126,10 +128,10 @@ def keep(core: Core, task_id: str, stored: Entry, is_owned: bool = True) -> None
     if core.is_producer:
         core.left_to_workers(publish_at)
     elif not core.abilities.claims or (is_owned and publish_at is None):
-        if not core.knows(task_id):  # else it was enqueued twice at the same time (U13)
+        if not core.knows(task_id) or core.accept((task_id, to_json(job), publish_at)):
             core.schedule(task_id, spec, job, publish_at)
     elif publish_at is None:
-        core.claim_in(0.0)
+        core.claim_now()
 
 
 async def look(core: Core) -> None:
@@ -174,6 +176,9 @@ async def _count(core: Core, item: Item) -> bool:
     try:
         await add_task(to_json(item.job), item.publish_at, item.task_id)
         return True
+    except ClaimLost:
+        lost(core, item.task_id)
+        core.forget(item)
     except Refused as error:  # it could be read, and cannot be written back (D39)
         await dead_letter(core, item.task_id, to_json(given_back(item.job)), error)
         core.forget(item)
@@ -197,7 +202,7 @@ async def _failed(core: Core, item: Item, error: BaseException) -> None:
     text = "task %s (%s) failed, again in %.1f s"
     _log.warning(text, item.task_id, job.task, delay, exc_info=error)
     due = item.publish_at = core.clock.now() + delay
-    is_stored = await put_back(core, item.task_id, to_json(job), due)
+    is_stored = await store_retry(core, item.task_id, to_json(job), due)
     if is_stored:
         core.count("retried")
     if core.abilities.claims:
@@ -206,7 +211,7 @@ async def _failed(core: Core, item: Item, error: BaseException) -> None:
         core.reschedule(item, job, due, is_stored)
 
 
-async def put_back(core: Core, task_id: str, value: object, due: float) -> bool:
+async def store_retry(core: Core, task_id: str, value: object, due: float) -> bool:
     """Store a task again, for a later run; whether that has worked. A claiming store takes it back
     by this call, so there the call is repeated after a failure (Q4)."""
     try:
@@ -215,9 +220,10 @@ async def put_back(core: Core, task_id: str, value: object, due: float) -> bool:
         lost(core, task_id)
         return False
     except Exception as error:
-        store_failed(core, "task %s could not be stored for its next run", task_id)
+        store_failed(core, "the retry of task %s could not be stored; the worker keeps it", task_id)
         if core.abilities.claims and isinstance(error, Refused):
-            await dead_letter(core, task_id, value, error)  # no repetition would help (D39)
+            _log.error("task %s is dead-lettered: no repetition would help", task_id)  # D39
+            await dead_letter(core, task_id, value, error)
         elif core.abilities.claims:
             core.owe(task_id, Owed(value, due=due))
         return False

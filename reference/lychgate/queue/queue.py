@@ -279,7 +279,7 @@ class Queue:
         ]
         try:
             with core.lock:
-                core.taking = not core.stopping
+                core.taking, core.until_idle = not core.stopping, until_idle
             for thread in threads:
                 thread.start()
             while self._take_turn(core, until_idle):
@@ -298,7 +298,7 @@ class Queue:
                 thread.join()
 
     def _take_turn(self, core: Core, until_idle: bool) -> bool:
-        """Ticks, claims, removals owed; then wait. False when there is no next turn."""
+        """Ticks, claims, owed calls; then wait. False when there is no next turn."""
         self._drive(run_loop.turn(core))
         with core.lock:  # nothing changes between the look and the wait
             if core.stopping or (until_idle and core.idle()):

@@ -13,7 +13,7 @@ from lychgate.backend import UNREAD, adopt_tasks, pending_tasks, read_tasks, set
 from lychgate.queue.errors import Unloadable, WorkerDied
 from lychgate.queue.job import Job, Owed, found, from_json, to_json
 from lychgate.queue.lifecycle import (
-    close_run, dead_letter, give_back, put_back, remove, store_failed,
+    close_run, dead_letter, give_back, remove, store_failed, store_retry,
 )  # fmt: skip
 from lychgate.queue.log import log as _log
 from lychgate.queue.scheduler import STORE_RETRY_S, Core
@@ -37,7 +37,7 @@ async def load(core: Core) -> None:
     if core.abilities.set_running:
         await set_running(True)
     if core.abilities.claims:
-        core.claim_in(0.0)
+        core.claim_now()
     else:
         await take_in(core)
     core.loaded = True
@@ -65,10 +65,12 @@ async def take_in(core: Core) -> None:
         _log.info("took over %d tasks", found)
     pending.reverse()
     while pending:  # each is freed as soon as it is taken in
-        if core.is_new(task := pending.pop()):
+        if core.accept(task := pending.pop()):
             await _revive(core, *task)
     if core.abilities.claims or core.abilities.adopt_tasks:
-        core.claim_in(0.0 if found else core.abilities.claim_interval)
+        next_at = 0.0 if found else core.time.now() + core.abilities.claim_interval
+        with core.lock:
+            core.claim_at = min(core.claim_at, next_at)
 
 
 async def _read(core: Core, task_ids: list[str]) -> None:
@@ -120,7 +122,7 @@ async def _leave(
         _log.warning("task %s is left to another release of this program: %s", task_id, error)
         core.count("left_to_others")
     if core.abilities.claims:
-        await put_back(core, task_id, value, due)
+        await store_retry(core, task_id, value, due)
     else:
         with core.lock:
             core.to_load.add(due, (task_id, value, publish_at))
@@ -137,7 +139,7 @@ def load_job(core: Core, value: object) -> tuple[TaskSpec, Job]:
 
 
 async def turn(core: Core) -> None:
-    """What the run loop does between two waits: removals owed, tick, claim (D1)."""
+    """What the run loop does between two waits: owed calls, tick, claim (D1)."""
     now = core.time.now()
     if now >= core.owed_at:
         await _pay(core)
@@ -169,7 +171,7 @@ async def _repeat(core: Core, task_id: str, call: Owed) -> bool:
     if call.error is not None:
         await dead_letter(core, task_id, call.value, call.error)
     elif call.due is not None:
-        await put_back(core, task_id, call.value, call.due)
+        await store_retry(core, task_id, call.value, call.due)
     else:
         await remove(core, task_id)
     with core.lock:

@@ -7,7 +7,7 @@ Rules of this file
   * `lock` guards everything here. Threads wait on conditions over it; asyncio finds it free always.
   * An id is known once: a task that waits or runs is never taken in a second time.
 
-    take -> RUNNING --conclude--> CONCLUDING -> forget, or WAITING again after a retry
+    take -> RUNNING --conclude--> CONCLUDING -> forget; a retry without claims: WAITING again
                     --release---> RELEASED: grace ran out; the stored count was given back
 """
 
@@ -57,7 +57,7 @@ class Core:
         self.is_role_known = False  # to the store
         self.changing_role = False  # no enqueue begins; `run` begins or ends
         self.taking = False  # a run loop is active and no stop was asked for
-        self.stopping = False
+        self.stopping = self.until_idle = False
         self.closed = False
         self.interrupted = False  # a task raised KeyboardInterrupt
         self.changes = 0  # calls since the start after which a tick may be wanted
@@ -83,7 +83,7 @@ class Core:
         self.unstored: dict[str, Item] = {}  # waiting tasks whose last change the store may lack
         self.unloadable = Unloadables(self.limits.unloadable_timeout, self.clock, self.time)
         self.to_load = Timetable[PendingTask](self.clock)  # held, and not yet taken in
-        self.owed: dict[str, Owed] = {}  # by id; the call would hit a new task with that id
+        self.owed: dict[str, Owed] = {}  # each id stays taken, or the call would hit a new task
 
     # --- producers ----------------------------------------------------------------------------
 
@@ -192,7 +192,7 @@ class Core:
         is_left = task_id in self.unloadable.since and not self.abilities.claims
         return task_id in self.unread or task_id in self._items or task_id in self.owed or is_left
 
-    def is_new(self, task: PendingTask) -> bool:
+    def accept(self, task: PendingTask) -> bool:
         """Whether to take in now what the store hands out. A claim shows that nothing is owed."""
         with self.lock:
             if self.abilities.claims:
@@ -201,10 +201,10 @@ class Core:
                 item.successor = task
             return not self.knows(task[0])
 
-    def claim_in(self, seconds: float) -> None:
-        """Claim or adopt tasks after so long at the latest."""
+    def claim_now(self) -> None:
+        """A task may be due in the store."""
         with self.lock:
-            self.claim_at = min(self.claim_at, self.time.now() + seconds)
+            self.claim_at = 0.0
             self._wakeups.loop()
 
     def read_later(self, task_id: str, publish_at: float, due: float) -> None:
@@ -293,7 +293,7 @@ class Core:
                 if item.successor and item.task_id not in self.owed:
                     self.to_load.add(self.clock.now(), item.successor)
                     self._wakeups.loop()
-            if self.abilities.claims and len(self._running) == 1 and not self._ready:
+            if self.abilities.claims and self.until_idle:
                 self.claim_at = 0.0  # the run may have left a task that is due, such as its retry
             self._after_run(item)
 
@@ -321,7 +321,7 @@ class Core:
             self._wakeups.loop()
 
     def owe(self, task_id: str, call: Owed = Owed()) -> None:
-        """The store could not be told yet how a task has ended (U3)."""
+        """The store could not be told yet how a run has ended (U3)."""
         with self.lock:
             if self.is_producer and not self.changing_role:
                 return  # the task outstayed its grace, and belongs to the other workers by now

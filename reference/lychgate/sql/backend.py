@@ -3,9 +3,9 @@
     lychgate sql apply sqlite:///tasks.db              once, with a role that may make tables
     Sql("sqlite:///tasks.db")                          many times, with one that may not
 
-A process that runs tasks owns an immediate task of its own at once. Every other task waits in the
-table until a worker claims it: `pending_tasks` is the claim (Q4, Q11, U10). The worker and the
-tasks that it holds are in `worker.py`.
+A process that runs tasks owns an immediate task of its own at once, except in a batch. Every other
+task waits in the table until a worker claims it: `pending_tasks` is the claim (Q4, Q11, U10). The
+worker and the tasks that it holds are in `worker.py`.
 """
 
 from __future__ import annotations
@@ -146,12 +146,13 @@ class Sql:
             self._pool.transact("add_tasks", add)
         return [task_id for task_id, *_ in rows]
 
-    def add_new_task(self, task: object, publish_at: float | None, task_id: str) -> str:
-        """Store a task for any worker to claim; its id. If a task with this id is stored, nothing
-        changes, not even its attempts (U13)."""
+    def add_new_task(self, task: object, publish_at: float | None, task_id: str) -> bool:
+        """Store a task as `add_task` does; whether this worker owns it now. If a task with this id
+        is stored, nothing changes, not even its attempts (U13)."""
         statement, values = self._insertion(task, publish_at, task_id)
-        self._pool.transact("add_new_task", lambda db: db.change(statement, values))
-        return task_id
+        return self._worker.add_new(
+            stored_id(task_id), lambda db: db.change(statement, values) == 1, publish_at is None
+        )
 
     def add_task_within(
         self,

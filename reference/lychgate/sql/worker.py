@@ -14,7 +14,8 @@ Rules of this file
   * No claim goes on while a task is being ended: what a claim finds in hand is in hand. Taken for
     dead while it runs a task, a worker may claim that very task anew; then the run that goes on is
     the run of the new claim, and the caller, who has the task, is not given it once more. If
-    another worker had the id in between, it may be a new task: no claim takes it before the end.
+    another worker had the id in between, the row may be a new task. This worker does not claim it
+    until the old run ends.
   * The database's clock decides what is due and who is dead. When a heartbeat
     is due is told by the monotonic clock; a caller whose clock jumps makes it come earlier (U11).
 """
@@ -72,9 +73,9 @@ class Worker:
         self.name = ""  # while it is no worker
         self.runs = False
         self.turn = threading.RLock()  # claims, heartbeats, reconciling
+        self._stops = 0  # how often this worker has stopped
         self._guard = threading.Lock()  # of `_held`
         self._calm = threading.Condition()  # of the next two
-        self._stops = 0  # how often it has left
         self._ends = 0  # ends that are under way
         self._claiming = False
         self._held: dict[str, HeldClaim] = {}
@@ -213,6 +214,25 @@ class Worker:
             finally:
                 self._let_go(key, held)
         return found is not None
+
+    def add_new(self, key: str, insert: Callable[[Connection], bool], is_due: bool) -> bool:
+        """Insert a task unless its id is stored; whether it is this worker's own now (U13)."""
+        if not (self.runs and is_due):
+            self._pool.transact("add_new_task", insert)
+            return False
+        with self.turn:  # so that no claim and no reconciling meets the row before it is held
+            name, is_free = self.registered(), key not in self._held
+            try:
+                count = self._pool.transact(
+                    "add_new_task",
+                    lambda db: self._db.take(db, name, key) if insert(db) and is_free else None,
+                )
+            except BaseException as error:
+                self._note(error)
+                raise
+            if count is not None:
+                self._hold(key, Token(name, count))
+            return count is not None
 
     def abandon(self, key: str) -> None:
         """Let go of a task that no caller will end. The next reconciling gives it back."""
