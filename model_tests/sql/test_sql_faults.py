@@ -301,9 +301,9 @@ def test_more_than_a_packet(mariadb: SqlServer) -> None:
     with Sql(url) as worker:
         worker.sync()
         connection: Any = worker._pool._idle[0]
-        connection._bytes_max = 1000
+        connection._bytes_max = 2000
         with pytest.raises(Refused, match="raise max_allowed_packet"):
-            worker.add_task("x" * 1000)
+            worker.add_task("x" * 2000)
         worker.add_task("x")
 
 

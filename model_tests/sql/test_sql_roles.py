@@ -85,6 +85,19 @@ def test_a_producer_whose_clock_is_wrong(
     assert {key for key, delay in found if 50.0 < delay < 120.0} == {later, again}
 
 
+def test_what_is_due_by_the_callers_clock_is_due_at_once(
+    make: MakeSql, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """U11: a retry without a delay waited for the database's clock, if that was a little behind.
+    SQLite's always is, because it drops fractions of a millisecond."""
+    worker = make()
+    monkeypatch.setattr(worker._facts, "_clock", lambda: time.time() + 0.9)
+    again = worker.add_task("first")
+    worker.add_task("again", worker._facts.now(), again)
+    new = worker.add_task("new", worker._facts.now())
+    assert {it[0] for it in worker.pending_tasks()} == {again, new}
+
+
 def test_a_worker_that_cannot_load_at_first(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Q13: the database fails while the first tasks are claimed: the worker tries again."""
     tasks, ran = Registry(), list[int]()

@@ -318,10 +318,13 @@ def task_row(row: Row) -> TaskRow:
 
 
 DUE = """COALESCE(CAST(:publish AS {real}) + CASE
-  WHEN ABS({now} - CAST(:clock AS {real})) > 1 THEN {now} - CAST(:clock AS {real}) ELSE 0 END,
+  WHEN ABS({now} - CAST(:clock AS {real})) > 1
+    OR CAST(:publish AS {real}) BETWEEN {now} AND CAST(:clock AS {real})
+  THEN {now} - CAST(:clock AS {real}) ELSE 0 END,
   {now})"""
 """When a task is due by the database's clock, which alone decides (U11). A caller computes the time
-by its own clock. What that is off by, if more than a second, is taken out."""
+by its own clock. What that is off by, if more than a second, is taken out. So is a smaller
+difference, if it would delay a task that is already due by the caller's clock."""
 
 _UNOWNED_DUE = "SELECT 1 FROM lychgate_tasks WHERE owner_id IS NULL{fresh} AND due_at <= {now}"
 
