@@ -12,7 +12,7 @@ from unittest import mock
 
 import pytest
 from sql.conftest import MakeSql
-from sql.database import ask, make_stale, rows, sweep
+from sql.database import ask, lose_next_answer, make_stale, rows, sweep
 
 from lychgate import (
     ClaimLost, Limits, Queue, Refused, Registry, Sql, SqlError, TaskCall, aio, current,
@@ -291,7 +291,7 @@ def test_an_old_token_does_not_fit_a_new_task(make: MakeSql, url: str) -> None:
     """Q6, U13: a removal and the claim of a new task with that id both lose their answers."""
     worker = make()
     worker.add_task("old", None, "x")
-    once(worker, "finish", lose_answer)
+    lose_next_answer(worker, after=True)
     with pytest.raises(SqlError):
         worker.remove_task("x")
     make().add_new_task("new", 1.0, "x")
@@ -325,11 +325,11 @@ def test_a_worker_owns_a_new_task_with_a_chosen_id(make: MakeSql, url: str) -> N
     assert worker.add_new_task("first", None, "x") and rows(url)["x"] == (worker._worker.name, 1)
     assert not worker.add_new_task("second", None, "x") and not other.add_new_task("", None, "x")
     assert not worker.add_new_task("later", 1.0, "y") and not worker.add_new_task("", None, "y")
-    once(worker, "finish", lose_answer)
+    lose_next_answer(worker, after=True)
     with pytest.raises(SqlError):
         worker.remove_task("x")
     assert not worker.add_new_task("new", None, "x")
-    once(other, "add_new_task", lose_answer)
+    lose_next_answer(other, after=True)
     with pytest.raises(SqlError):
         other.add_new_task("unsure", None, "z")
     assert {task for _, task, _ in other.pending_tasks()} == {"later", "new", "unsure"}

@@ -60,9 +60,15 @@ _libc.ptrace.argtypes = (ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c
 
 def ptrace(request: int, tid: int, address: int = 0, data: Any = 0) -> None:
     """OSError when it fails."""
-    if _libc.ptrace(request, tid, address, data) < 0:
+    _checked(_libc.ptrace(request, tid, address, data))
+
+
+def _checked(result: int) -> int:
+    """The result of a call into libc. OSError when the call has failed."""
+    if result < 0:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number))
+    return result
 
 
 class TraceServer:
@@ -283,17 +289,11 @@ def taken(tid: int, fd: int) -> socket.socket:
     """A descriptor of our own for the socket of another process. OSError when there is none."""
     with open(f"/proc/{tid}/status", encoding="ascii", errors="replace") as status:
         process = next(int(it.split()[1]) for it in status if it.startswith("Tgid:"))
-    handle = _new_fd(_PIDFD_OPEN, process)
+    handle = _checked(_libc.syscall(_PIDFD_OPEN, process, 0))
     try:
-        return socket.socket(fileno=_new_fd(_PIDFD_GETFD, handle, fd))
+        return socket.socket(fileno=_checked(_libc.syscall(_PIDFD_GETFD, handle, fd, 0)))
     finally:
         os.close(handle)
-
-
-def _new_fd(call: int, *args: int) -> int:
-    if (fd := int(_libc.syscall(call, *args, 0))) < 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-    return fd
 
 
 def on_connection(tid: int, name: str, args: Sequence[int]) -> bool:

@@ -267,7 +267,7 @@ class Queue:
     async def _run(self, core: Core, until_idle: bool) -> None:
         core.taking, core.until_idle = not core.stopping, until_idle
         try:
-            while await self._take_turn(core, until_idle):
+            while await self._take_turn(core):
                 pass
             core.taking = False
             if core.stopping:
@@ -278,7 +278,7 @@ class Queue:
             await self._leave(core)
             raise
 
-    async def _take_turn(self, core: Core, until_idle: bool) -> bool:
+    async def _take_turn(self, core: Core) -> bool:
         """Ticks, claims, owed calls, new runs; then wait for the next one or a wake-up."""
         self._turn.clear()  # before the look: what changes from here on is seen by the wait
         await self._drive(run_loop.turn(core))
@@ -286,7 +286,7 @@ class Queue:
             run = asyncio.create_task(self._attempt(core, item))
             self._runs[run] = item
             run.add_done_callback(self._runs.pop)
-        if core.stopping or (until_idle and core.idle()):
+        if core.stopping or (core.until_idle and core.idle()):
             return False
         if (seconds := core.seconds_to_turn()) > 0:
             await self._clock.pause(self._turn, seconds)

@@ -129,7 +129,7 @@ def keep(core: Core, task_id: str, stored: Entry, is_owned: bool = True) -> None
         core.left_to_workers(publish_at)
     elif not core.abilities.claims or (is_owned and publish_at is None):
         if not core.knows(task_id) or core.accept((task_id, to_json(job), publish_at)):
-            core.schedule(task_id, spec, job, publish_at)
+            core.schedule(task_id, spec, job, publish_at)  # else its id is in use (U13)
     elif publish_at is None:
         core.claim_now()
 

@@ -282,7 +282,7 @@ class Queue:
                 core.taking, core.until_idle = not core.stopping, until_idle
             for thread in threads:
                 thread.start()
-            while self._take_turn(core, until_idle):
+            while self._take_turn(core):
                 pass
             if core.stopping:
                 self._give_grace(core)
@@ -297,11 +297,11 @@ class Queue:
             for thread in threads:
                 thread.join()
 
-    def _take_turn(self, core: Core, until_idle: bool) -> bool:
+    def _take_turn(self, core: Core) -> bool:
         """Ticks, claims, owed calls; then wait. False when there is no next turn."""
         self._drive(run_loop.turn(core))
         with core.lock:  # nothing changes between the look and the wait
-            if core.stopping or (until_idle and core.idle()):
+            if core.stopping or (core.until_idle and core.idle()):
                 return False
             if (seconds := core.seconds_to_turn()) > 0:
                 self._clock.wait(self._turn, seconds)

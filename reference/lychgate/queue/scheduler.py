@@ -167,10 +167,11 @@ class Core:
     def begin_look(self) -> bool:
         """Whether this producer is to ask the store now for its backlog; one at a time does."""
         with self.lock:
-            looks = self.abilities.backlog and self.is_producer and self.time.now() >= self._look_at
-            if looks:
-                self._look_at = self.time.now() + LOOK_S
-            return looks
+            now = self.time.now()
+            if not (self.abilities.backlog and self.is_producer) or now < self._look_at:
+                return False
+            self._look_at = now + LOOK_S
+            return True
 
     def looked(self, stored: int) -> None:
         """So many tasks are due in the store."""
