@@ -303,7 +303,7 @@ def test_a_lock_file_that_is_gone_is_noticed(store: Store, how: str) -> None:
 @pytest.mark.usefixtures("impatient")
 def test_a_lock_file_that_is_replaced_for_ever(store: Store) -> None:
     """D24, D14: even then a call ends."""
-    store.fs.is_named = lambda fd, path: False  # type: ignore[method-assign]
+    store.fs.is_named = lambda fd, path: False  # type: ignore[method-assign]  # an injected fault
     with pytest.raises(DeadTasksLockTimeout):
         store.add_dead("a")
     store.check_clean()

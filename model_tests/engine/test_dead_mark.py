@@ -117,9 +117,9 @@ def test_a_short_mark_is_no_clean_mark(store: Store) -> None:
                 data = data[:size]
             return overwrite(fd, offset, data)
 
-        store.fs.overwrite = short  # type: ignore[method-assign]
+        store.fs.overwrite = short  # type: ignore[method-assign]  # an injected fault
         store.add_dead("b")
-        store.fs.overwrite = overwrite  # type: ignore[method-assign]
+        store.fs.overwrite = overwrite  # type: ignore[method-assign]  # ends the fault
         store.add_dead("b")
         assert healed(store)
 

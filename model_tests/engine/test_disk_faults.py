@@ -235,7 +235,7 @@ def _never_late(store: Store) -> None:
             fault.late = False
         return fault
 
-    store.fs._due = chosen  # type: ignore[method-assign]
+    store.fs._due = chosen  # type: ignore[method-assign]  # an injected fault
 
 
 @pytest.mark.parametrize("code", ERRNOS[:2])

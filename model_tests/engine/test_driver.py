@@ -283,7 +283,7 @@ def test_a_task_that_is_thrown_away_leaves_no_lock(tmp_path: Path, waiting: str)
     """F2: a loop that is closed over an unfinished call must not keep the store locked."""
     store = Store(tmp_path / "storage").open()
     slow = Slow()
-    store.fs.fsync = lambda fd: slow.fsync_dir(str(tmp_path))  # type: ignore[method-assign]
+    store.fs.fsync = lambda fd: slow.fsync_dir(str(tmp_path))  # type: ignore[method-assign]  # slow
     rival = FaultyFs()
     loop = asyncio.new_event_loop()
     call = drive(store.programs.add_dead_task("a", None, None, "Job", 1), store.fs)

@@ -70,7 +70,8 @@ def test_a_batch_is_enqueued_together(
     over = Recorder(Disk(tmp_path)) if is_on_disk else backend
     rig = make_rig(over)
     with pytest.raises(TypeError):
-        rig.enqueue_many([TaskCall(work, 1), TaskCall(work, 2, 3)])  # type: ignore[call-overload]
+        wrong = TaskCall(work, 2, 3)  # type: ignore[call-overload]  # that is the test
+        rig.enqueue_many([TaskCall(work, 1), wrong])
     assert rig.enqueue_many([]) == [] and "add_task" not in over.calls
     ids = rig.enqueue_many([TaskCall(work, 1), TaskCall(work, number=2)])
     assert len(set(ids)) == 2

@@ -298,7 +298,7 @@ def test_a_lock_won_on_an_unlinked_file_is_let_go(tmp_path: Path) -> None:
             file.write_bytes(add("b"))
         return real(fd)
 
-    store.fs.try_lock = late  # type: ignore[method-assign]
+    store.fs.try_lock = late  # type: ignore[method-assign]  # an injected fault
     store.open()
     assert store.pending() == [] and store.wal_files() == [file]
     assert is_free(file)
@@ -322,7 +322,7 @@ def test_a_new_file_that_another_process_took(store: Store, how: str) -> None:
                 os.unlink(path)
         return fd
 
-    store.fs.open = open_and_lose  # type: ignore[method-assign]
+    store.fs.open = open_and_lose  # type: ignore[method-assign]  # an injected fault
     task_id = store.add(1)
     assert store.trace[0] == "CreateWal" and store.trace.count("CreateWal") == 2
     assert store.fs.try_lock is not None and real_lock is not None

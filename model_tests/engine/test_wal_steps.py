@@ -128,11 +128,11 @@ def test_a_failed_append_is_taken_back(store: Store) -> None:
             return append(fd, data[:-10])
         raise OSError(errno.ENOSPC, "full")
 
-    store.fs.append = fails_half_way  # type: ignore[method-assign]
+    store.fs.append = fails_half_way  # type: ignore[method-assign]  # an injected fault
     with pytest.raises(StorageError) as raised:
         store.add(2)
     assert raised.value.definite and store.trace == ["AppendWal", "AppendWal", "TruncateWal"]
-    store.fs.append = append  # type: ignore[method-assign]
+    store.fs.append = append  # type: ignore[method-assign]  # ends the fault
     assert store.wal_files()[0].read_bytes() == before
     two = store.add(3)
     assert store.pending() == [one, two]

@@ -286,9 +286,9 @@ def test_no_leftovers() -> None:
             for number, line in enumerate(_text(path).splitlines(), start=1):
                 if MARKS.search(line):
                     yield _at(path, number, "unfinished")
-        for path in _packages():
+        for path in _sources(*ROOTS, "model_tests"):
             for number, line in enumerate(_text(path).splitlines(), start=1):
-                if re.search(r"# type: ignore(?!\[[\w-]+\]  # \w)", line):
+                if re.search(r"# type:\signore(?!\[[\w-]+\]  # \w)", line):
                     yield _at(path, number, "an ignore needs a code and a reason beside it")
 
     _clean(problems())
