@@ -147,9 +147,16 @@ _OF_QUEUES = frozenset(
     ("exclusive", "claim_order", "receipts", "dense_numbers", "limits", "disk_bound")
 )
 _OF_BOTH = frozenset(
-    ("profile", "survives_restart", "survives_process_kill", "survives_host_crash", "uses_path",
-     "rebuilds", "reclaims_space")
-)  # fmt: skip
+    (
+        "profile",
+        "survives_restart",
+        "survives_process_kill",
+        "survives_host_crash",
+        "uses_path",
+        "rebuilds",
+        "reclaims_space",
+    )
+)
 
 
 def claim_names(profile: str | None = None) -> tuple[str, ...]:

@@ -136,8 +136,7 @@ class NotClaimed(CaseEnd):
 
 
 class NoConnection(NotClaimed):
-    """Its store is neither below its path nor behind a connection: no call can be told to be on it.
-    """
+    """The store is neither below its path nor behind a connection, so its calls are unknown."""
 
 
 class NotMeasured(CaseEnd):

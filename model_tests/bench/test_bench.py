@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 
 import lychgate
+from lychgate import Disk
+from lychgate.disk.names import wal_name
 from lychgate_tools.bench import goals, peers, sql_peers
 from lychgate_tools.bench.command import BENCHES
 from lychgate_tools.bench.measure import compare, in_child
@@ -16,9 +18,6 @@ from lychgate_tools.bench.store import PREFIX, Plan, task_id, write_dead, write_
 from lychgate_tools.cli import main
 from lychgate_tools.sql_server import PostgresServer
 from lychgate_tools.ui import UserError
-
-from lychgate import Disk
-from lychgate.disk.names import wal_name
 
 SMALL = ["--size", "100", "--count", "1"]
 

@@ -54,10 +54,12 @@ def explorers(tmp_path: Path) -> Iterator[Explorers]:
 @pytest.mark.parametrize(
     "spec",
     [
-        "disk", DURABLE, pytest.param(f"{SQLITE}:Rollback", marks=pytest.mark.slow),
+        "disk",
+        DURABLE,
+        pytest.param(f"{SQLITE}:Rollback", marks=pytest.mark.slow),
         pytest.param(f"{SQLITE}:Wal", marks=pytest.mark.slow),
     ],
-)  # fmt: skip
+)
 def test_no_false_alarm(spec: str, explorers: Explorers) -> None:
     """D17, U3: the engine, a plain store, and SQLite with a rollback journal and with a WAL."""
     explorer = explorers(load_target(spec))

@@ -87,10 +87,12 @@ def test_every_kind_of_file_is_kept() -> None:
     entry: Callable[..., dict[str, str]] = dict
     found = {
         "entries": [
-            entry(path="s"), entry(path="s/a", bytes="AP8="), entry(path="s/l", target="a")
+            entry(path="s"),
+            entry(path="s/a", bytes="AP8="),
+            entry(path="s/l", target="a"),
         ],
         "links": [],
-    }  # fmt: skip
+    }
     assert crash_state_from(found) == crash_state_of(
         {"s": DIRECTORY, "s/a": b"\0\xff", "s/l": Symlink("a")}
     )

@@ -137,8 +137,16 @@ OK: object = {"ok": None}
 
 
 def raised(definite: bool | None) -> object:
-    return {"error": {"type": "E", "bases": [], "text": "", "definite": definite, "errno": 5,
-                      "trace": ""}}  # fmt: skip
+    return {
+        "error": {
+            "type": "E",
+            "bases": [],
+            "text": "",
+            "definite": definite,
+            "errno": 5,
+            "trace": "",
+        }
+    }
 
 
 @pytest.mark.parametrize(("definite", "counts"), [(True, {0}), (False, {0, 1}), (None, {0, 1})])

@@ -126,8 +126,11 @@ def test_synchronous_descriptors_sync_each_write(tmp_path: Path) -> None:
     program = 'f = os.open("a", os.O_CREAT | os.O_WRONLY | os.O_DSYNC); os.write(f, b"1")'
     found = recorded(tmp_path, program)
     assert [type(it).__name__ for it in found.disk.log] == [
-        "EntryAdd", "UnitWrite", "SizeSet", "Sync",
-    ]  # fmt: skip
+        "EntryAdd",
+        "UnitWrite",
+        "SizeSet",
+        "Sync",
+    ]
 
 
 def test_failed_calls_do_nothing(tmp_path: Path) -> None:
@@ -148,16 +151,25 @@ for call in (lambda: os.rename("no", "b"), lambda: os.unlink("no"), lambda: os.f
 @pytest.mark.parametrize(
     "program, call",
     [
-        ('import mmap\nf = os.open("a", os.O_CREAT | os.O_RDWR); os.ftruncate(f, 4096)\n'
-         "m = mmap.mmap(f, 4096); m[0:1] = b'x'", "mmap"),
-        ('s = os.open("/etc/passwd", os.O_RDONLY); t = os.open("a", os.O_CREAT | os.O_WRONLY)\n'
-         "os.sendfile(t, s, 0, 10)", "sendfile"),
+        (
+            'import mmap\nf = os.open("a", os.O_CREAT | os.O_RDWR); os.ftruncate(f, 4096)\n'
+            "m = mmap.mmap(f, 4096); m[0:1] = b'x'",
+            "mmap",
+        ),
+        (
+            's = os.open("/etc/passwd", os.O_RDONLY); t = os.open("a", os.O_CREAT | os.O_WRONLY)\n'
+            "os.sendfile(t, s, 0, 10)",
+            "sendfile",
+        ),
         ('os.mkfifo("q")', "mknod"),
-        ('r, w = os.pipe(); os.write(w, b"abc"); t = os.open("a", os.O_CREAT | os.O_WRONLY)\n'
-         "os.splice(r, t, 3)", "splice"),
+        (
+            'r, w = os.pipe(); os.write(w, b"abc"); t = os.open("a", os.O_CREAT | os.O_WRONLY)\n'
+            "os.splice(r, t, 3)",
+            "splice",
+        ),
         ('os.symlink("/etc/hostname", "a")', "symlink"),
     ],
-)  # fmt: skip
+)
 def test_what_cannot_be_followed_is_named(tmp_path: Path, program: str, call: str) -> None:
     with pytest.raises(NotUnderstood, match=call):
         recorded(tmp_path, program)

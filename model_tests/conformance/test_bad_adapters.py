@@ -88,9 +88,7 @@ def said_by_smoke(tmp_path: Path, capsys: pytest.CaptureFixture[str], *words: st
 
 
 @pytest.mark.parametrize("fault", FAULTS)
-def test_a_fault_has_a_name(
-    fault: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_fault_has_a_name(fault: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """F3: hostile adapters give a clear error."""
     limits = ["--disk-limit", "16"] if fault == "fills" else []
     assert said_by_smoke(tmp_path, capsys, *limits, "--", *command(fault)) == FAULTS[fault]
@@ -100,9 +98,7 @@ HANGS = {"hangs": "hangs", "silent": "no-greeting"}
 
 
 @pytest.mark.parametrize("fault", HANGS)
-def test_who_hangs_is_ended(
-    fault: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_who_hangs_is_ended(fault: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     limit = "--start-limit" if fault == "silent" else "--call-limit"
     assert said_by_smoke(tmp_path, capsys, limit, SHORT_S, "--", *command(fault)) == HANGS[fault]
 

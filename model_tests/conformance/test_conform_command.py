@@ -183,9 +183,12 @@ def test_a_backend_that_dies_has_failed(bad: str, capsys: pytest.CaptureFixture[
     ],
 )
 def test_a_method_that_is_lacking_is_not_claimed(
-    name: str, tried: tuple[str, ...], lacking: tuple[str, str], bad: str,
+    name: str,
+    tried: tuple[str, ...],
+    lacking: tuple[str, str],
+    bad: str,
     capsys: pytest.CaptureFixture[str],
-) -> None:  # fmt: skip
+) -> None:
     """D2: its cases are listed as such; the others go without it, also where calls are mixed."""
     case_id, method = lacking
     chosen = [word for it in (*tried, case_id) for word in ("--case", it)]

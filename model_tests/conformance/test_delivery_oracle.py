@@ -75,13 +75,17 @@ GOOD: dict[str, list[QueueCall]] = {
     "an enqueue that did not": [maybe(Enqueue(b"p4")), did(LOOK, ()), put(4)],
     "an ack that happened": [*TAKEN, maybe(ACK), did(LOOK, (item(2),))],
     "an ack that did not": [
-        *TAKEN, maybe(ACK), did(LOOK, (item(1, "leased", 1, NOW + 50), item(2))),
+        *TAKEN,
+        maybe(ACK),
+        did(LOOK, (item(1, "leased", 1, NOW + 50), item(2))),
     ],
     "a claim that nobody heard of": [
-        put(1), maybe(TAKE), did(LOOK, (item(1, "leased", 1, NOW + 50),)),
+        put(1),
+        maybe(TAKE),
+        did(LOOK, (item(1, "leased", 1, NOW + 50),)),
     ],
     "nothing to claim": [put(1), did(TAKE, claimed(1)), did(TAKE, None)],
-}  # fmt: skip
+}
 
 BAD: dict[str, list[QueueCall]] = {
     "a lost item": [put(1), did(LOOK, ())],
@@ -96,16 +100,20 @@ BAD: dict[str, list[QueueCall]] = {
     "an old receipt": [*TAKEN, LATE, did(ACK, "OK", NOW + 60)],
     "an ack that came undone": [*TAKEN, did(ACK, "OK"), did(LOOK, (item(1), item(2)))],
     "a second reason": [
-        *TAKEN, did(ASIDE, "OK"), did(LOOK, (item(1, "quarantined", 1, 0, "yes"), item(2))),
+        *TAKEN,
+        did(ASIDE, "OK"),
+        did(LOOK, (item(1, "quarantined", 1, 0, "yes"), item(2))),
     ],
     "attempts that are lost": [*TAKEN, did(LOOK, (item(1, "leased", 0, NOW + 50), item(2)))],
     "another end of a lease": [*TAKEN, did(LOOK, (item(1, "leased", 1, NOW + 51), item(2)))],
     "a lease that expired early": [*TAKEN, did(LOOK, (item(1, "available", 1), item(2)))],
     "an item that comes back": [
-        maybe(Enqueue(b"p4")), did(LOOK, ()), did(LOOK, (item(4),)),
+        maybe(Enqueue(b"p4")),
+        did(LOOK, ()),
+        did(LOOK, (item(4),)),
     ],
     "another payload": [put(1), did(LOOK, (item(2),))],
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize("name", GOOD)

@@ -11,7 +11,7 @@ import pytest
 from lychgate_conformance import Options, Verdict, load_target
 from lychgate_conformance.harness.case import Case
 from lychgate_conformance.harness.context import CaseClock, Context
-from lychgate_conformance.harness.store import StoreCall, CallError, open_request
+from lychgate_conformance.harness.store import CallError, StoreCall, open_request
 from lychgate_conformance.mutants.stores.control import Control
 from lychgate_conformance.protocol.host import HostPool, ProcessHost
 from lychgate_conformance.protocol.wire import Opaque, RawValue, Strange, decode, encode

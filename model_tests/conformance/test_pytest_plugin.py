@@ -135,9 +135,15 @@ def test_an_adapter_its_claims_and_its_known_failures(project: Path) -> None:
     (project / "known.json").write_text(json.dumps(said))
     command = python_adapter("lychgate_conformance.mutants:first-wins").words
     done = run_pytest(
-        project, f"--lychgate-backend=-- {shlex.join(command)}", "-k", "L0-ADD or THR-001", "-n2",
-        "--lychgate-claim=caller_ids=no", "--lychgate-expect=known.json", "-rs",
-    )  # fmt: skip
+        project,
+        f"--lychgate-backend=-- {shlex.join(command)}",
+        "-k",
+        "L0-ADD or THR-001",
+        "-n2",
+        "--lychgate-claim=caller_ids=no",
+        "--lychgate-expect=known.json",
+        "-rs",
+    )
     assert "not claimed: caller_ids" in done.stdout, done.stdout
     assert "L0-ADD-001 was expected to fail (issue 13): pass" in done.stdout
     assert "L0-ADD-005 was expected to fail (issue 12): not claimed" in done.stdout

@@ -15,8 +15,8 @@ from typing import Any
 from xml.etree import ElementTree
 
 import pytest
-from conformance.languages import STORE, python_adapter
 
+from conformance.languages import STORE, python_adapter
 from lychgate_conformance import Options, Report, Verdict, load_target, run
 from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.protocol.schema import load
@@ -260,9 +260,7 @@ def test_replay_of_an_adapter_uses_its_command(
 
 
 @pytest.mark.slow
-def test_expected_failures(
-    saved: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_expected_failures(saved: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A known failure needs a reason, makes the run conformant, and must not go stale."""
     known = tmp_path / "known.json"
     assert main(["expect", str(saved)]) == 1

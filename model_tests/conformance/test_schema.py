@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
+from lychgate_conformance.adapters.python_adapter import METHODS
 from lychgate_conformance.claims import STORE, claim_names
 from lychgate_conformance.protocol.schema import KEYWORDS, NOTES, SCHEMAS, Schema, load
 from lychgate_conformance.protocol.session import CODES
-from lychgate_conformance.adapters.python_adapter import METHODS
 
 NAMES = sorted(path.stem for path in SCHEMAS.glob("*.json"))
 PROTOCOL = load("protocol-1")

@@ -19,7 +19,7 @@ from lychgate.delivery.format import (
     parse_retry,
     retry_body,
 )
-from lychgate.delivery.limits import Fill, Capacity, admits, ends_at, fits, holds, pack, put
+from lychgate.delivery.limits import Capacity, Fill, admits, ends_at, fits, holds, pack, put
 from lychgate.delivery.results import cut_reason
 from lychgate.delivery.segments import parse_segment_name, segment_name
 

@@ -11,7 +11,6 @@ from typing import Any, TypeVar
 
 from delivery.delivery_damage import COMPACTED, WIDE, made
 from delivery.delivery_simulator import LIMITS, PATH
-
 from lychgate.core.driver import run
 from lychgate.core.op import Program
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryLocked, DeliveryPoisoned, Result

@@ -6,7 +6,6 @@ from pathlib import Path
 
 from delivery import delivery_behaviour, delivery_damage
 from delivery.delivery_simulator import DeliveryExplorer, faults
-
 from lychgate_tools.simulator.mutant import EngineMutant, read_mutants
 
 ALL = tuple(read_mutants(Path(__file__).with_suffix(".txt")))

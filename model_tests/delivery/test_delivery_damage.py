@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
+
 from delivery.delivery_damage import CHECKS, made, opened
 from delivery.delivery_simulator import LIMITS, FoundItems
-
 from lychgate.delivery.errors import DeliveryLimits
 from lychgate.delivery.limits import Capacity
 

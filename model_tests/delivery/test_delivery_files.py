@@ -51,8 +51,11 @@ def test_life_on_real_files(tmp_path: Path) -> None:
         assert sent == [b"0", b"1", b"2", b"3", b"4"]
     names = sorted(path.name for path in (tmp_path / "q").iterdir())
     assert names == [
-        "queue.format", "queue.lock", "queue.manifest", "segment-00000000000000000001.log",
-    ]  # fmt: skip
+        "queue.format",
+        "queue.lock",
+        "queue.manifest",
+        "segment-00000000000000000001.log",
+    ]
     with DeliveryQueue(tmp_path / "q") as queue:
         assert [item.sequence for item in queue.items()] == [2, 4]
         assert queue.enqueue(b"5").sequence == 6
@@ -249,7 +252,9 @@ def test_format_page() -> None:
         assert sum(map(int, re.findall(r"\((\d+)\)", body))) == size - OVERHEAD_BYTES
     page = FORMATS[FORMATS.index("**The manifest** has 48 bytes") : FORMATS.index("**Records**")]
     rows = [(int(a), int(b)) for a, b in re.findall(r"(?m)^\| (\d+) \| (\d+) \|", page)]
-    assert rows[0] == (0, 4) and all(a + n == b for (a, n), (b, _) in zip(rows, rows[1:]))
+    assert rows[0] == (0, 4) and all(
+        a + n == b for (a, n), (b, _) in zip(rows, rows[1:], strict=False)
+    )
     data = encode_manifest(Manifest(2, 3, 4, 5))
     assert sum(rows[-1]) == len(data)
     assert data[:5] + data[44:] == b"LGDM\x01MDGL"

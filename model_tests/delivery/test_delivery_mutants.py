@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from delivery.delivery_mutants import ALL, detect
 
+from delivery.delivery_mutants import ALL, detect
 from lychgate.errors import LychgateError
 from lychgate_tools.simulator.mutant import EngineMutant, injected
 

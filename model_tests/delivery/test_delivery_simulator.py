@@ -6,7 +6,8 @@ The bound of L12 is asserted in every crash state, by the simulator.
 from __future__ import annotations
 
 import pytest
-from delivery.delivery_simulator import GuaranteeBroken, DeliveryExplorer, faults
+
+from delivery.delivery_simulator import DeliveryExplorer, GuaranteeBroken, faults
 
 LIFE = "open enqueue:a claim retry claim quarantine:no enqueue:b claim ack close open"
 COMPACTION = (

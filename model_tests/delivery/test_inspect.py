@@ -6,8 +6,8 @@ import json
 from pathlib import Path
 
 import pytest
-from delivery.delivery_damage import COMPACTED, MANY, SEGMENT, WIDE, made
 
+from delivery.delivery_damage import COMPACTED, MANY, SEGMENT, WIDE, made
 from lychgate import Disk
 from lychgate_tools.cli import main
 from lychgate_tools.operate.inspect import explain
@@ -41,8 +41,13 @@ def test_every_kind_of_record(tmp_path: Path) -> None:
     (path,) = [p for p in write(tmp_path, made(SCRIPT, WIDE)) if p.name in SEGMENT]
     kind, rows = explain(path, path.name)
     assert kind == "segment"
-    assert [row.what for row in rows] == ["item", "item", *["claim", "retry"] * 2, "claim",
-                                          "quarantine"]
+    assert [row.what for row in rows] == [
+        "item",
+        "item",
+        *["claim", "retry"] * 2,
+        "claim",
+        "quarantine",
+    ]
     assert sum(row.size for row in rows) == path.stat().st_size
 
 

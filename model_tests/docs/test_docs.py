@@ -128,9 +128,14 @@ def _pattern(line: str) -> re.Pattern[str]:
 
 def _run(command: list[str], directory: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        command, cwd=directory, text=True, timeout=120,
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-    )  # fmt: skip
+        command,
+        cwd=directory,
+        text=True,
+        timeout=120,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+    )
 
 
 def test_shown_output_is_matched_loosely_in_numbers_only() -> None:
@@ -351,6 +356,8 @@ def test_messages_help_and_comments_use_standard_terms() -> None:
             for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
                 if isinstance(node, ast.Constant) and " " in str(node.value):
                     text = re.sub(r"`[^`\n]*`", "", str(node.value))
-                    found += [f"{path.relative_to(ROOT)}:{node.lineno}: {one[0]}"
-                              for one in PRIVATE_IN_CODE.finditer(text)]  # fmt: skip
+                    found += [
+                        f"{path.relative_to(ROOT)}:{node.lineno}: {one[0]}"
+                        for one in PRIVATE_IN_CODE.finditer(text)
+                    ]
     assert not found, "\n".join(found)

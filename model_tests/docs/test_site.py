@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from conformance.browser import Browser
 
+from conformance.browser import Browser
 from lychgate_tools.cli import main
 from lychgate_tools.project.site.build import LEFT_OUT, slug
 from lychgate_tools.project.site.links import broken

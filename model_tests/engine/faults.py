@@ -160,8 +160,13 @@ class Store:
     """The disk backend as programs on a `FaultyFs`, with a driver: sync or asyncio."""
 
     def __init__(
-        self, path: Path, *, frequency: float = 0.0, loop: asyncio.Runner | None = None,
-        codec: Codec = JSON, prefix: str = "deferred-",
+        self,
+        path: Path,
+        *,
+        frequency: float = 0.0,
+        loop: asyncio.Runner | None = None,
+        codec: Codec = JSON,
+        prefix: str = "deferred-",
     ) -> None:
         self.path = path
         self.fs = FaultyFs()

@@ -16,8 +16,8 @@ from typing import Any, cast
 
 from lychgate.aio.queue import Queue as AioQueue
 from lychgate.backend import ClaimLost
-from lychgate.queue.queue import Queue
 from lychgate.queue.policy import DRAW_MAX, Limits
+from lychgate.queue.queue import Queue
 from lychgate.queue.task import Registry
 from lychgate.records import DeadTask
 

@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
-from engine.queue_doubles import FakeClock, MemoryStore, Recorder, Rig
 
+from engine.queue_doubles import FakeClock, MemoryStore, Recorder, Rig
 from lychgate.queue.task import Registry
 
 MakeRig = Callable[..., Rig]

@@ -12,8 +12,8 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from engine.faults import Fault, Store, is_free, no_leak
 
+from engine.faults import Fault, Store, is_free, no_leak
 from lychgate import ClosedError, DeadTasksLockTimeout, Disk, StorageError, aio
 from lychgate.core import lock
 from lychgate.core.driver import run
@@ -49,7 +49,9 @@ def test_a_time_out_changes_nothing(store: Store) -> None:
     store.add_dead("a")
     before = {path.name: path.read_bytes() for path in store.path.iterdir()}
     calls: list[Callable[[], object]] = [
-        lambda: store.add_dead("b"), store.dead, lambda: store.remove_dead("a"),
+        lambda: store.add_dead("b"),
+        store.dead,
+        lambda: store.remove_dead("a"),
         lambda: store.do(store.programs.find_dead_task("a")),
     ]
     with held_by_another(store.lock_file()):
@@ -70,7 +72,10 @@ class Rival:
     and each takes `late()` seconds longer than it should."""
 
     def __init__(
-        self, store: Store, patch: pytest.MonkeyPatch, is_free_at: Callable[[float], bool],
+        self,
+        store: Store,
+        patch: pytest.MonkeyPatch,
+        is_free_at: Callable[[float], bool],
         late: Callable[[], float],
     ) -> None:
         self.seconds, try_lock = 0.0, store.fs.try_lock
@@ -193,7 +198,9 @@ def test_tasks_of_one_loop_share_one_object(tmp_path: Path) -> None:
             await asyncio.gather(
                 *(store.add_dead_task(str(n), None, None, "Job", 1) for n in range(10)),
                 *(store.add_task(n) for n in range(10)),
-                store.list_dead_tasks(), store.remove_dead_tasks(["x"]), store.pending_tasks(),
+                store.list_dead_tasks(),
+                store.remove_dead_tasks(["x"]),
+                store.pending_tasks(),
             )
             dead = await store.list_dead_tasks()
             assert sorted(found.task_id for found in dead) == sorted(map(str, range(10)))
@@ -208,6 +215,7 @@ def test_cancelled_tasks_leave_the_store_to_the_others(tmp_path: Path) -> None:
 
     async def main() -> None:
         async with await aio.Disk.open(tmp_path) as store:
+
             async def add_dead(name: str) -> str:
                 await store.add_dead_task(name, None, None, "Job", 1)
                 return name
@@ -268,10 +276,15 @@ def test_closing_twice_and_from_two_threads(tmp_path: Path) -> None:
         _in_threads(lambda worker: store.close(), 3)
         store.close()
         calls: list[Callable[[], object]] = [
-            lambda: store.add_task(1), lambda: store.remove_task("a"), store.pending_tasks,
-            lambda: store.add_dead_task("a", None, None, "Job", 1), store.list_dead_tasks,
-            lambda: store.find_dead_task("a"), lambda: store.remove_dead_tasks(["a"]),
-            store.sync, lambda: store.tick(0.0),
+            lambda: store.add_task(1),
+            lambda: store.remove_task("a"),
+            store.pending_tasks,
+            lambda: store.add_dead_task("a", None, None, "Job", 1),
+            store.list_dead_tasks,
+            lambda: store.find_dead_task("a"),
+            lambda: store.remove_dead_tasks(["a"]),
+            store.sync,
+            lambda: store.tick(0.0),
         ]
         for call in calls:
             with pytest.raises(ClosedError):
@@ -293,7 +306,12 @@ def test_a_lock_file_that_is_gone_is_noticed(store: Store, how: str) -> None:
         (store.path / "new").rename(store.lock_file())
     store.add_dead("b")
     assert store.trace[:6] == [
-        "LockTry", "CheckLock", "CloseLock", "OpenLock", "LockTry", "CheckLock",
+        "LockTry",
+        "CheckLock",
+        "CloseLock",
+        "OpenLock",
+        "LockTry",
+        "CheckLock",
     ]
     assert ("RenameStaging" in store.trace) == (how == "deleted")
     assert store.dead() == ["a", "b"] and store.stats()["lock_files_replaced"] == 1
@@ -339,8 +357,13 @@ def test_a_directory_that_went_and_came_back(store: Store) -> None:
 
 @pytest.mark.parametrize(
     ("step", "late"),
-    [("try_lock", False), ("is_named", False), ("is_named", True), ("unlock", False),
-     ("unlock", True)],
+    [
+        ("try_lock", False),
+        ("is_named", False),
+        ("is_named", True),
+        ("unlock", False),
+        ("unlock", True),
+    ],
 )
 @pytest.mark.parametrize("error", [KeyboardInterrupt(), OSError(errno.EIO, "io")], ids=repr)
 def test_a_lock_is_free_after_a_failure_at_its_own_steps(

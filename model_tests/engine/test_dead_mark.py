@@ -6,8 +6,8 @@ import errno
 from pathlib import Path
 
 import pytest
-from engine.faults import Fault, Store, run_through
 
+from engine.faults import Fault, Store, run_through
 from lychgate import StorageError
 
 
@@ -40,9 +40,7 @@ def test_what_a_dead_holder_left_is_healed_before_the_next_change(
 
 @pytest.mark.parametrize("step", ["FsyncData", "FsyncStaging", "FsyncDir"])
 @pytest.mark.parametrize("then", ["add", "remove", "remove nothing", "open"])
-def test_a_failed_fsync_is_healed_by_whoever_comes_next(
-    store: Store, step: str, then: str
-) -> None:
+def test_a_failed_fsync_is_healed_by_whoever_comes_next(store: Store, step: str, then: str) -> None:
     """F2, W9, D19, D32: a remove of nothing included; a repeated fsync alone proves nothing."""
     store.add_dead("a")
     store.add_dead("b")
@@ -56,9 +54,14 @@ def test_a_failed_fsync_is_healed_by_whoever_comes_next(
     store.check_clean()
     assert not store.staging_file().exists()
     visible = store.dead()
-    assert visible == {
-        "FsyncData": ["a", "b", "c"], "FsyncStaging": ["a", "b"], "FsyncDir": ["b"],
-    }[step]
+    assert (
+        visible
+        == {
+            "FsyncData": ["a", "b", "c"],
+            "FsyncStaging": ["a", "b"],
+            "FsyncDir": ["b"],
+        }[step]
+    )
     match then:
         case "add":
             store.add_dead("d")
@@ -112,6 +115,7 @@ def test_a_short_mark_is_no_clean_mark(store: Store) -> None:
     store.add_dead("a")
     overwrite = store.fs.overwrite
     for size in (0, 1, 6, 41):
+
         def short(fd: int, offset: int, data: bytes, size: int = size) -> int:
             if data.startswith(b"clean"):
                 data = data[:size]

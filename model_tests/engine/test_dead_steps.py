@@ -10,10 +10,10 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from engine.faults import Fault, Store
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from engine.faults import Fault, Store
 from lychgate import Disk
 from lychgate.core.driver import Execution
 from lychgate.core.lock import clean_mark
@@ -23,8 +23,16 @@ from lychgate.disk.lines import seal
 
 TAKE = ["LockTry", "CheckLock"]
 OPEN = ["OpenData", "StatData", "ReadTail"]
-COPY = ["CreateStaging", "OpenData", "StatData", "ReadTail", "MatchOwner", "ReadLive",
-        "WriteStaging", "CloseData"]
+COPY = [
+    "CreateStaging",
+    "OpenData",
+    "StatData",
+    "ReadTail",
+    "MatchOwner",
+    "ReadLive",
+    "WriteStaging",
+    "CloseData",
+]
 PUBLISH = ["FsyncStaging", "CloseStaging", "RenameStaging", "FsyncDir"]
 APPEND = ["AppendRecord", "FsyncData", "CloseData", "ClearMark", "Unlock"]
 
@@ -41,8 +49,16 @@ def test_the_steps_of_initialisation(tmp_path: Path) -> None:
     head = store.trace[: store.trace.index("OpenLock")]
     assert head == ["MakeDir"] * 3 + ["FsyncParent"] * parents
     assert store.trace[len(head) :] == [
-        "OpenLock", *TAKE, "ReadMark", "SetMark", "CreateStaging", "OpenData", *PUBLISH,
-        "ClearMark", "Unlock", "ListWals",
+        "OpenLock",
+        *TAKE,
+        "ReadMark",
+        "SetMark",
+        "CreateStaging",
+        "OpenData",
+        *PUBLISH,
+        "ClearMark",
+        "Unlock",
+        "ListWals",
     ]
     again = Store(tmp_path / "a" / "b").open()
     assert again.trace[1 + parents :] == ["OpenLock", *TAKE, "ReadMark", "Unlock", "ListWals"]
@@ -99,7 +115,13 @@ def test_the_steps_of_a_read(store: Store) -> None:
     for _ in range(2):
         store.do(store.programs.find_dead_task("a"))
         assert store.trace == [
-            *TAKE, "OpenData", "StatData", "ReadTail", "Unlock", "ReadLive", "CloseData",
+            *TAKE,
+            "OpenData",
+            "StatData",
+            "ReadTail",
+            "Unlock",
+            "ReadLive",
+            "CloseData",
         ]
     store.data_file().unlink()
     assert store.dead() == []
@@ -146,7 +168,9 @@ def test_a_page_of_nothing_takes_no_step(store: Store) -> None:
 def test_no_step_opens_the_data_file_without_the_lock(store: Store) -> None:
     """D13: whatever is called, the file is opened between LockTry and Unlock."""
     calls: list[Callable[[], object]] = [
-        lambda: store.add_dead("a"), store.dead, lambda: store.remove_dead("a"),
+        lambda: store.add_dead("a"),
+        store.dead,
+        lambda: store.remove_dead("a"),
         lambda: store.remove_dead("a"),
     ]
     for call in calls:
@@ -168,8 +192,14 @@ def test_a_torn_tail_is_cut_before_the_append(store: Store, torn: bytes) -> None
     store.add_dead("b")
     reads = len(torn) // dead_tasks.TAIL_WINDOW_BYTES + 1
     assert store.trace == [
-        *TAKE, "ReadMark", "SetMark", "OpenData", "StatData", *["ReadTail"] * reads,
-        "TruncateTail", *APPEND,
+        *TAKE,
+        "ReadMark",
+        "SetMark",
+        "OpenData",
+        "StatData",
+        *["ReadTail"] * reads,
+        "TruncateTail",
+        *APPEND,
     ]
     after = store.data_file().read_bytes()
     assert after.startswith(before) and after[len(before) :].count(b"\n") == 1
@@ -312,9 +342,7 @@ def test_an_orphan_staging_file_is_not_read_and_never_reused(store: Store) -> No
     assert store.dead() == [] and store.stats()["orphan_stagings_removed"] == 1
 
 
-def test_a_big_store_is_copied_in_pieces(
-    store: Store, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_big_store_is_copied_in_pieces(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     """D12: line by line, in bounded memory, whatever the chunks."""
     monkeypatch.setattr(dead_tasks, "CHUNK_BYTES", 64)
     for n in range(20):
@@ -366,7 +394,9 @@ def test_modes_and_owner_survive_a_copy(store: Store) -> None:
     after = store.data_file().stat()
     assert before.st_ino != after.st_ino
     assert (before.st_mode, before.st_uid, before.st_gid) == (
-        after.st_mode, after.st_uid, after.st_gid,
+        after.st_mode,
+        after.st_uid,
+        after.st_gid,
     )
 
 
@@ -437,8 +467,16 @@ def test_a_deleted_data_file_is_made_anew(store: Store) -> None:
     assert store.dead() == [] and store.remove_dead("a") == 0
     store.add_dead("b")
     assert store.trace == [
-        *TAKE, "ReadMark", "SetMark", "OpenData", "CreateStaging", "OpenData", *PUBLISH,
-        "OpenData", "StatData", *APPEND,
+        *TAKE,
+        "ReadMark",
+        "SetMark",
+        "OpenData",
+        "CreateStaging",
+        "OpenData",
+        *PUBLISH,
+        "OpenData",
+        "StatData",
+        *APPEND,
     ]
     assert store.dead() == ["b"] and store.programs.stats()["dead_files_missing"] == 1
 

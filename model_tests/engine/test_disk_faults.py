@@ -18,8 +18,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from engine.faults import ERRNOS, Fault, Store, no_leak
 
+from engine.faults import ERRNOS, Fault, Store, no_leak
 from lychgate import LychgateError, StorageError
 from lychgate.disk import wal
 
@@ -56,8 +56,10 @@ class Expected:
     def did(self, call: str, definite: bool | None) -> None:
         """Note a call that succeeded (None) or failed."""
         for name, ids, change in (
-            ("add", self.tasks, "+t-new"), ("remove", self.tasks, "-t0"),
-            ("add_dead", self.dead, "+d-new"), ("remove_dead", self.dead, "-d0"),
+            ("add", self.tasks, "+t-new"),
+            ("remove", self.tasks, "-t0"),
+            ("add_dead", self.dead, "+d-new"),
+            ("remove_dead", self.dead, "-d0"),
         ):
             if name != call.removesuffix(", large"):
                 continue
@@ -240,9 +242,7 @@ def _never_late(store: Store) -> None:
 
 @pytest.mark.parametrize("code", ERRNOS[:2])
 @pytest.mark.parametrize("count", [1, 10_000])
-def test_opening_fails(
-    tmp_path: Path, loop: asyncio.Runner | None, count: int, code: int
-) -> None:
+def test_opening_fails(tmp_path: Path, loop: asyncio.Runner | None, count: int, code: int) -> None:
     """F2: at each step of taking over a file and healing a store; nothing is lost."""
     step, finished = 0, False
     while not finished:

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from engine.faults import Store, no_leak
 
+from engine.faults import Store, no_leak
 from lychgate import ClosedError, ConfigError, Disk, LychgateError, Refused, StorageError, aio
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
@@ -76,8 +76,30 @@ def test_a_context_too_deep_for_its_reader_is_given_as_bytes(store: Store) -> No
 
 def test_ids_of_every_kind_in_both_stores(store: Store) -> None:
     """D25: and the stores agree about which is which."""
-    ids = [":", "\n", "\0", "%3A", "a:b", "\ud800", "\udfff", "é", "e\u0301", "\u2028", "😀", '"',
-           "\\", '\\"', "a" * 300, " ", "rem", "\x7f", "{}", "'", "\r\n", "add:x:0:1"]
+    ids = [
+        ":",
+        "\n",
+        "\0",
+        "%3A",
+        "a:b",
+        "\ud800",
+        "\udfff",
+        "é",
+        "e\u0301",
+        "\u2028",
+        "😀",
+        '"',
+        "\\",
+        '\\"',
+        "a" * 300,
+        " ",
+        "rem",
+        "\x7f",
+        "{}",
+        "'",
+        "\r\n",
+        "add:x:0:1",
+    ]
     for name in ids:
         store.add(name, name)
         store.add_dead(name, name)

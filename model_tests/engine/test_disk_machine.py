@@ -12,7 +12,6 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from engine.faults import ERRNOS, Fault, Store
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import (
@@ -24,6 +23,7 @@ from hypothesis.stateful import (
     rule,
 )
 
+from engine.faults import ERRNOS, Fault, Store
 from lychgate import LychgateError, StorageError
 from lychgate.disk import wal
 
@@ -131,8 +131,12 @@ class DiskMachine(RuleBasedStateMachine):
             if not error.definite:
                 self.dead_tasks.unclear(key)
 
-    @rule(worker=workers, code=st.sampled_from(ERRNOS), first=st.integers(0, 20),
-          count=st.sampled_from([1, 1, 2, 1000]))
+    @rule(
+        worker=workers,
+        code=st.sampled_from(ERRNOS),
+        first=st.integers(0, 20),
+        count=st.sampled_from([1, 1, 2, 1000]),
+    )
     def break_something(self, worker: int, code: int, first: int, count: int) -> None:
         self.stores[worker].fs.arm(Fault(first, OSError(code, os.strerror(code)), count=count))
 

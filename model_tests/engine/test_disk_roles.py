@@ -8,8 +8,8 @@ import time
 from pathlib import Path
 
 import pytest
-from engine.faults import ERRNOS, Fault, Store
 
+from engine.faults import ERRNOS, Fault, Store
 from lychgate import Disk, StorageError
 from lychgate.disk.tasks import FILES_MAX, HAND_OVER_S
 

@@ -19,8 +19,8 @@ from types import FrameType
 from typing import Any
 
 import pytest
-from engine.faults import FaultyFs, Fault, Store, is_free
 
+from engine.faults import Fault, FaultyFs, Store, is_free
 from lychgate import StorageError
 from lychgate.aio.driver import drive
 from lychgate.core.driver import run
@@ -312,7 +312,10 @@ def test_an_error_travels_between_processes() -> None:
     copy = pickle.loads(pickle.dumps(error))
     assert type(copy) is StorageError and str(copy) == str(error)
     assert (copy.action, copy.errno, copy.filename, copy.definite) == (
-        "FsyncData", errno.EIO, "/x", False,
+        "FsyncData",
+        errno.EIO,
+        "/x",
+        False,
     )
 
 

@@ -16,7 +16,7 @@ from lychgate.records import JSON, DeadTask, id_text
 
 ids = st.one_of(
     st.text(alphabet='ab"\\:\n\0é\ud800', min_size=1, max_size=4),
-    st.sampled_from(["a", 'a"', 'a\\', 'a\\"', '"', "\\", '\\"']),
+    st.sampled_from(["a", 'a"', "a\\", 'a\\"', '"', "\\", '\\"']),
 )
 
 

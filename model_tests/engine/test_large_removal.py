@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from engine.faults import Fault, Store, is_free
 
+from engine.faults import Fault, Store, is_free
 from lychgate import ClosedError, DeadTasksLockTimeout, Disk, StorageError, aio
 from lychgate.core import lock
 from lychgate.core.driver import run

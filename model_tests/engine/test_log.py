@@ -60,6 +60,9 @@ def test_ids_names_and_errors_are_escaped(tmp_path: Path, text: io.StringIO) -> 
 def test_there_is_one_logger() -> None:
     """Any other would not escape what it says."""
     engine = Path(lychgate.__file__).parent
-    found = {it.name for it in engine.rglob("*.py") if re.search("getLogger|warnings.warn|print\\(",
-             it.read_text(encoding="utf-8"))}  # fmt: skip
+    found = {
+        it.name
+        for it in engine.rglob("*.py")
+        if re.search("getLogger|warnings.warn|print\\(", it.read_text(encoding="utf-8"))
+    }
     assert found == {"log.py"}

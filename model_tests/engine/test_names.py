@@ -20,8 +20,28 @@ from lychgate.disk.names import (
 )
 
 parts = st.sampled_from(
-    ["a", "-", "0", "a-", "0-", "20260101", "-1-", "0123456789abcdef", "dead_tasks", "*", "é", " ",
-     "?", "[a]", "dead_tasks-0", ".lock", ".tmp", "\n", "%", "\udc80"]
+    [
+        "a",
+        "-",
+        "0",
+        "a-",
+        "0-",
+        "20260101",
+        "-1-",
+        "0123456789abcdef",
+        "dead_tasks",
+        "*",
+        "é",
+        " ",
+        "?",
+        "[a]",
+        "dead_tasks-0",
+        ".lock",
+        ".tmp",
+        "\n",
+        "%",
+        "\udc80",
+    ]
 )
 prefixes = st.lists(parts, max_size=6).map("".join)
 pids = st.integers(1, 2**31)

@@ -18,8 +18,8 @@ from pathlib import Path
 from types import FrameType
 
 import pytest
-from engine.faults import is_free, no_leak
 
+from engine.faults import is_free, no_leak
 from lychgate import DeliveryQueue, Disk, StorageError
 from lychgate.core import os_fs
 from lychgate.core.fs import OpenMode
@@ -86,7 +86,12 @@ def test_what_is_no_file_is_an_error_and_blocks_nobody(
     with pytest.raises(OSError) as raised:
         fs.open(str(path), mode)
     assert raised.value.errno in {
-        errno.EISDIR, errno.EINVAL, errno.ELOOP, errno.EEXIST, errno.ENXIO, errno.EACCES
+        errno.EISDIR,
+        errno.EINVAL,
+        errno.ELOOP,
+        errno.EEXIST,
+        errno.ENXIO,
+        errno.EACCES,
     }
     assert not (tmp_path / "none").exists()
 
@@ -213,6 +218,7 @@ def test_an_open_that_fails_late_leaks_nothing(
 ) -> None:
     """F2: also when the failure is an interrupt."""
     for error in (OSError(errno.EIO, "io"), KeyboardInterrupt()):
+
         def fail(fd: int, error: BaseException = error) -> os.stat_result:
             raise error
 
@@ -371,7 +377,8 @@ def test_no_descriptor_slips_through_a_fork_of_another_thread(fs: OsFs, tmp_path
             pid = os.fork()
             if pid == 0:
                 left = [
-                    name for name in os.listdir("/proc/self/fd")
+                    name
+                    for name in os.listdir("/proc/self/fd")
                     if name.isdigit() and _target(name) == f"{tmp_path}/lock"
                 ]
                 os._exit(3 if left else 7)

@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from engine.faults import is_free, no_leak, run_through
 
+from engine.faults import is_free, no_leak, run_through
 from lychgate import Disk
 from lychgate.core.fs import OpenMode
 from lychgate.core.op import Program
@@ -104,9 +104,7 @@ def test_a_killed_compaction_loses_nothing(tmp_path: Path, last: str) -> None:
     with Disk(tmp_path) as store:
         for name in "abc":
             add_dead(store, name)
-        with killed_at(
-            tmp_path, lambda programs: programs.remove_dead_tasks(["a"]), last
-        ):
+        with killed_at(tmp_path, lambda programs: programs.remove_dead_tasks(["a"]), last):
             pass
         assert dead(store) == (["b", "c"] if last == "RenameStaging" else ["a", "b", "c"])
         assert store.remove_dead_tasks(["a"]) == (0 if last == "RenameStaging" else 1)
@@ -273,6 +271,7 @@ def test_processes_share_one_dead_task_store(tmp_path: Path) -> None:
                     if n % 2:
                         assert store.remove_dead_tasks([f"{number}-{n}", "unknown"]) == 1
                     assert f"{number}-0" in dead(store)
+
         return body
 
     assert succeeded(*[child(worker(number)) for number in range(3)])
@@ -283,6 +282,7 @@ def test_processes_share_one_dead_task_store(tmp_path: Path) -> None:
 def test_processes_that_start_together_share_the_files(tmp_path: Path) -> None:
     """W2, W11: each file goes to one of them, and each task is in one place."""
     for n in range(5):
+
         def leave(n: int = n) -> None:
             store = Disk(tmp_path, fsync_frequency=1000)
             for k in range(4):

@@ -9,9 +9,9 @@ import sys
 from pathlib import Path
 
 import pytest
+
 from engine.queue_doubles import FakeClock, Recorder
 from engine.queue_rig import MakeRig, backend, clock, make_rig, quiet, run_until_idle, tasks
-
 from lychgate import Disk, Queue, TaskCall, aio
 from lychgate.queue.task import Registry
 
@@ -83,9 +83,7 @@ def test_a_batch_is_enqueued_together(
     rig.close()
 
 
-def test_options_are_no_arguments(
-    make_rig: MakeRig, tasks: Registry, clock: FakeClock
-) -> None:
+def test_options_are_no_arguments(make_rig: MakeRig, tasks: Registry, clock: FakeClock) -> None:
     """U14: each name goes where it belongs, or nothing is enqueued."""
     got: list[object] = []
 

@@ -16,7 +16,6 @@ from engine.queue_rig import (
     run_until_idle,
     tasks,
 )
-
 from lychgate.queue.task import Registry
 
 

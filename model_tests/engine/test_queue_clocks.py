@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
+
 from engine.queue_doubles import FakeClock, Recorder
 from engine.queue_rig import MakeRig, backend, clock, make_rig, quiet, tasks
-
 from lychgate.queue.clock import DueTime, Timetable
 from lychgate.queue.task import Registry
 

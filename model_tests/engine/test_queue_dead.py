@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+
 from engine.queue_doubles import Broken, Recorder
 from engine.queue_rig import JOB, MakeRig, backend, clock, make_rig, quiet, run_until_idle, tasks
-
 from lychgate.queue.errors import NotRetriable
 from lychgate.queue.task import Registry, current
 

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 from typing import Any
 
 import pytest
+
 from engine.queue_doubles import FakeClock, Recorder
 from engine.queue_rig import MakeRig, backend, clock, make_rig, quiet, run_until_idle, tasks
-
 from lychgate.errors import ConfigError, Refused
 from lychgate.queue.errors import QueueFull
 from lychgate.queue.task import Registry
-
 
 # --- enqueue (U1) --------------------------------------------------------------------------------
 
@@ -43,7 +42,7 @@ def test_enqueue_stores_and_runs(make_rig: MakeRig, backend: Recorder, tasks: Re
         ({"delay": 5}, 1005.0),
         ({"delay": timedelta(minutes=1)}, 1060.0),
         ({"delay_until": 1007.5}, 1007.5),
-        ({"delay_until": datetime.fromtimestamp(1009, timezone.utc)}, 1009.0),
+        ({"delay_until": datetime.fromtimestamp(1009, UTC)}, 1009.0),
         ({"delay": 0}, None),
         ({"delay_until": 3.0}, None),
     ],

@@ -11,9 +11,9 @@ from typing import Any
 from unittest import mock
 
 import pytest
+
 from engine.queue_doubles import Broken, FakeClock, MemoryStore, Recorder
 from engine.queue_rig import JOB, MakeRig, backend, clock, make_rig, quiet, run_until_idle, tasks
-
 from lychgate import Disk, Limits, Queue, Sql, aio
 from lychgate.errors import Refused
 from lychgate.queue.errors import NotRetriable

@@ -9,15 +9,15 @@ from typing import Any, cast
 from unittest import mock
 
 import pytest
+
 from engine.queue_doubles import AsyncBackendOf, MemoryStore, Recorder
 from engine.queue_rig import quiet, tasks
-
 from lychgate.aio.queue import Queue as AioQueue
 from lychgate.nil import Nil
 from lychgate.queue.clock import SystemClock
 from lychgate.queue.errors import QueueFull
-from lychgate.queue.queue import Queue
 from lychgate.queue.policy import Limits
+from lychgate.queue.queue import Queue
 from lychgate.queue.task import Registry
 
 PATIENCE_S = 60.0  # how long a test waits for what must come; reached only when it fails

@@ -15,20 +15,20 @@ import threading
 from collections import Counter
 from typing import Any
 
-from engine.queue_doubles import Broken, FakeClock, MemoryStore
-from engine.queue_rig import quiet
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
+from engine.queue_doubles import Broken, FakeClock, MemoryStore
+from engine.queue_rig import quiet
 from lychgate.backend import Call, ClaimLost, probe
 from lychgate.core.driver import Execution
 from lychgate.queue import lifecycle, requeue, run_loop
 from lychgate.queue.clock import Wakeups
 from lychgate.queue.driver import Effect, Program, Run
 from lychgate.queue.errors import NotRetriable
-from lychgate.queue.policy import Limits
 from lychgate.queue.job import Item
+from lychgate.queue.policy import Limits
 from lychgate.queue.scheduler import Core
 from lychgate.queue.task import Registry
 

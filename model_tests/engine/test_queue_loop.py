@@ -7,9 +7,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 import pytest
+
 from engine.queue_doubles import Broken, FakeClock, MemoryStore, Recorder
 from engine.queue_rig import MakeRig, backend, clock, make_rig, quiet, run_until_idle, tasks
-
 from lychgate.errors import ConfigError
 from lychgate.nil import Nil
 from lychgate.queue.errors import QueueBusy, QueueClosed

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
+
 from engine.queue_doubles import FakeClock
 from engine.queue_rig import JOB, MakeRig, backend, clock, make_rig, quiet, run_until_idle, tasks
-
 from lychgate.queue.errors import QueueFull
 from lychgate.queue.queue import Queue
 from lychgate.queue.task import Registry
@@ -176,9 +176,7 @@ def test_a_worker_tells_what_it_does(
     assert ran.startswith(f"task {task_id} (nothing) ran in ")
 
 
-def test_the_role_changes_between_enqueues(
-    make_rig: MakeRig, tasks: Registry, stores: Any
-) -> None:
+def test_the_role_changes_between_enqueues(make_rig: MakeRig, tasks: Registry, stores: Any) -> None:
     """The store is told of a run before its first task is read, and of its end."""
     tasks.task(name="nothing")(nothing := lambda: None)
     store = stores()

@@ -28,9 +28,11 @@ TEXT = st.text(max_size=8)
 NUMBERS = st.integers() | st.floats(allow_nan=False, allow_infinity=False)
 VALUES = st.recursive(
     st.none() | st.booleans() | NUMBERS | TEXT,
-    lambda inner: st.lists(inner, max_size=3)
-    | st.tuples(inner, inner)
-    | st.dictionaries(TEXT, inner, max_size=3),
+    lambda inner: (
+        st.lists(inner, max_size=3)
+        | st.tuples(inner, inner)
+        | st.dictionaries(TEXT, inner, max_size=3)
+    ),
     max_leaves=8,
 )
 JOBS = st.builds(
@@ -44,9 +46,7 @@ JOBS = st.builds(
     running=st.booleans(),
     retry_of=st.none() | TEXT,
 )
-ANYTHING = VALUES | st.dictionaries(
-    st.sampled_from(Job._fields), VALUES
-)
+ANYTHING = VALUES | st.dictionaries(st.sampled_from(Job._fields), VALUES)
 
 
 # --- jobs -----------------------------------------------------------------------------------------

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+
 from engine.queue_doubles import FakeClock, Recorder
 from engine.queue_rig import JOB, MakeRig, backend, clock, make_rig, quiet, run_until_idle, tasks
-
 from lychgate import Disk, Registry
 from lychgate.backend import UNREAD, probe
 from lychgate.queue import run_loop

@@ -42,7 +42,10 @@ texts = st.text(st.characters(exclude_categories=()), max_size=12).filter(
 )  # lone surrogates included
 ids = texts.filter(bool)
 values = st.recursive(
-    st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False)
+    st.none()
+    | st.booleans()
+    | st.integers()
+    | st.floats(allow_nan=False, allow_infinity=False)
     | texts,
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(texts, inner, max_size=3),
     max_leaves=8,
@@ -75,8 +78,13 @@ CODECS: list[Codec] = [JSON, Reversing()]
 
 def dead(context: object = None, **changes: object) -> DeadTask:
     fields: dict[str, object] = {
-        "task_id": "id", "task_class": "Job", "attempts": 3, "error_class": "ValueError",
-        "error_message": "no", "failed_at": 12.5, "enqueued_at": None,
+        "task_id": "id",
+        "task_class": "Job",
+        "attempts": 3,
+        "error_class": "ValueError",
+        "error_message": "no",
+        "failed_at": 12.5,
+        "enqueued_at": None,
     }
     return DeadTask(context=context, **{**fields, **changes})  # type: ignore[arg-type]  # of a dict
 
@@ -203,8 +211,18 @@ def nested(depth: int) -> object:
     return value
 
 
-UNENCODABLE = [math.nan, [math.inf], {1, 2}, object(), nested(100_000), Liar(a=1),
-               10**5000, "\ud83d\ude00", {"\ud83d\ude00": 1}, {("a", "b"): 1}]
+UNENCODABLE = [
+    math.nan,
+    [math.inf],
+    {1, 2},
+    object(),
+    nested(100_000),
+    Liar(a=1),
+    10**5000,
+    "\ud83d\ude00",
+    {"\ud83d\ude00": 1},
+    {("a", "b"): 1},
+]
 
 
 @pytest.mark.parametrize("value", UNENCODABLE, ids=lambda value: type(value).__name__)
@@ -275,8 +293,14 @@ def test_a_codec_name_must_fit_into_the_files(name: object) -> None:
 @pytest.mark.parametrize("codec", CODECS)
 @given(ids, values, texts, texts, texts, st.integers(0, 10**30), times)
 def test_a_dead_task_comes_back(
-    codec: Codec, task_id: str, context: object, name: str, error: str, message: str,
-    attempts: int, enqueued_at: float | None,
+    codec: Codec,
+    task_id: str,
+    context: object,
+    name: str,
+    error: str,
+    message: str,
+    attempts: int,
+    enqueued_at: float | None,
 ) -> None:
     """D25, D30: every field, whatever text it holds, and its id is found in the bytes."""
     written = dead(context, task_id=task_id, attempts=attempts, enqueued_at=enqueued_at)
@@ -337,9 +361,20 @@ def test_a_description_stands_for_an_exception() -> None:
 
 @pytest.mark.parametrize(
     "body",
-    [b"", b"{}", b"[]", b"3", b'"codec"', b'{"task_id":"a', b'{"task_id":"a\\"}', b"\xff\xfe",
-     b'{"task_id":"a"}', b'{"task_id":"a","codec":"x","data":3,"enqueued_at":null}', b"[" * 100_000,
-     b'{"task_id":"a","attempts":1e999,"enqueued_at":null,"context":1}'],
+    [
+        b"",
+        b"{}",
+        b"[]",
+        b"3",
+        b'"codec"',
+        b'{"task_id":"a',
+        b'{"task_id":"a\\"}',
+        b"\xff\xfe",
+        b'{"task_id":"a"}',
+        b'{"task_id":"a","codec":"x","data":3,"enqueued_at":null}',
+        b"[" * 100_000,
+        b'{"task_id":"a","attempts":1e999,"enqueued_at":null,"context":1}',
+    ],
     ids=lambda body: repr(body[:12]),
 )
 def test_a_foreign_body_is_none(body: bytes) -> None:

@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from engine.faults import Fault, Store
 from hypothesis import given
 from hypothesis import strategies as st
 
+from engine.faults import Fault, Store
 from lychgate import ConfigError, Disk, Queue, aio, configure
 from lychgate.disk.format import dead_line, failed_at, parse_dead
 from lychgate.disk.lines import seal

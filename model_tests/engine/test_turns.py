@@ -14,8 +14,8 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from engine.faults import FaultyFs
 
+from engine.faults import FaultyFs
 from lychgate import DeadTasksLockTimeout, Disk, StorageError, aio
 from lychgate.aio.driver import drive
 from lychgate.core.driver import Execution, run
@@ -24,7 +24,6 @@ from lychgate.core.steps import AppendRecord, FsyncData, Sleep
 from lychgate.disk import turns as turns_module
 from lychgate.disk.lines import seal
 from lychgate.disk.turns import Turns
-
 
 Caller = tuple[threading.Thread, list[object]]
 """A thread, and what its call has returned or raised."""

@@ -18,10 +18,17 @@ from lychgate.records import JSON
 
 TIMES = st.datetimes() | st.datetimes(timezones=st.just(UTC)) | st.dates() | st.times()
 LEAVES = (
-    st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False)
-    | st.text(st.characters(exclude_categories=["Cs"])) | st.binary() | st.uuids() | TIMES
-    | st.timedeltas() | st.decimals(allow_nan=False)
-)  # fmt: skip
+    st.none()
+    | st.booleans()
+    | st.integers()
+    | st.floats(allow_nan=False, allow_infinity=False)
+    | st.text(st.characters(exclude_categories=["Cs"]))
+    | st.binary()
+    | st.uuids()
+    | TIMES
+    | st.timedeltas()
+    | st.decimals(allow_nan=False)
+)
 KEYS = st.sampled_from(["$", "$date", "$$date", "$bytes", "a"]) | st.text(max_size=3)
 VALUES = st.recursive(LEAVES, lambda it: st.lists(it) | st.dictionaries(KEYS, it, max_size=2))
 
@@ -55,7 +62,7 @@ def test_what_would_change_is_rejected(tmp_path: Path, value: object) -> None:
         assert disk.pending_tasks() == []
 
 
-class Size(str, enum.Enum):
+class Size(enum.StrEnum):
     SMALL = "s"
 
 

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+
 from engine.faults import Fault, FaultyFs, Store, no_leak
 from engine.wal_runs import APPEND, CREATE, SETTLE
-
 from lychgate import Refused, StorageError
 
 
@@ -73,7 +73,8 @@ def test_any_call_past_due_does_the_fsync(tmp_path: Path, call: str) -> None:
     store, clock = batching(tmp_path)
     task_id = store.add(1)
     calls: dict[str, Callable[[], object]] = {
-        "remove unknown": lambda: store.remove("unknown"), "pending": store.pending,
+        "remove unknown": lambda: store.remove("unknown"),
+        "pending": store.pending,
     }
     calls[call]()
     assert "FsyncWal" not in store.trace

@@ -9,11 +9,11 @@ from unittest import mock
 from zlib import crc32
 
 import pytest
-from engine.faults import Fault, Store, is_free
-from engine.wal_runs import CREATE
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from engine.faults import Fault, Store, is_free
+from engine.wal_runs import CREATE
 from lychgate import Disk, StorageError
 from lychgate.core.fs import OpenMode
 from lychgate.core.os_fs import OsFs
@@ -59,7 +59,15 @@ def test_the_steps_of_a_start(tmp_path: Path) -> None:
     write(tmp_path, 3, add("d"), rem("d"))
     store = start(tmp_path)
     assert start_trace(store) == [
-        "ListWals", *CLAIM, *CREATE, *MERGE, *CLAIM, *MERGE, *CLAIM, "UnlinkWal", "CloseWal",
+        "ListWals",
+        *CLAIM,
+        *CREATE,
+        *MERGE,
+        *CLAIM,
+        *MERGE,
+        *CLAIM,
+        "UnlinkWal",
+        "CloseWal",
         "FsyncWalDir",
     ]
     assert store.pending() == ["b", "c"]
@@ -130,8 +138,17 @@ def test_a_big_file_is_copied_in_batches(tmp_path: Path, monkeypatch: pytest.Mon
 
 @pytest.mark.parametrize(
     "junk",
-    [b"junk\n", b"\0" * 5000 + b"\n", add("x")[:-1] + b"x\n", b"\n", seal(b"new:kind"),
-     seal(b"add:a"), seal(b"add:a:soon:1"), seal(b"add:\xff:0:1"), seal(b"")],
+    [
+        b"junk\n",
+        b"\0" * 5000 + b"\n",
+        add("x")[:-1] + b"x\n",
+        b"\n",
+        seal(b"new:kind"),
+        seal(b"add:a"),
+        seal(b"add:a:soon:1"),
+        seal(b"add:\xff:0:1"),
+        seal(b""),
+    ],
     ids=lambda junk: repr(junk[:16]),
 )
 @pytest.mark.parametrize("place", [0, 1, 2])
@@ -159,8 +176,20 @@ def test_a_torn_tail_is_skipped_and_never_appended_to(tmp_path: Path, torn: byte
 
 
 STAMPED = [b"01767225600000000007-00000000000000aa", b"01767225600000000008-00000000000000bb"]
-IDS = [b"a", b"b", b"%41", b"%", b"", b"caf\xc3\xa9", b"\xff", b"x y", b"a\r", b"a\n", b"a\n0:0:",
-       *STAMPED]  # fmt: skip
+IDS = [
+    b"a",
+    b"b",
+    b"%41",
+    b"%",
+    b"",
+    b"caf\xc3\xa9",
+    b"\xff",
+    b"x y",
+    b"a\r",
+    b"a\n",
+    b"a\n0:0:",
+    *STAMPED,
+]
 TIMES = [b"0", b"1767225700.125", b"1e+20", b"1.2.3", b"", b"-1", b"nan", b"9" * 400]
 _adds = st.tuples(st.just(b"add"), st.sampled_from(IDS), st.sampled_from(TIMES), st.just(b"{}"))
 _usual_adds = st.sampled_from([b"a", b"b", *STAMPED]).map(lambda task_id: b"add:%b:0:{}" % task_id)
@@ -243,8 +272,12 @@ def test_one_unreadable_file_never_stops_the_others(tmp_path: Path, step: str) -
     write(tmp_path, 1, add("a"))
     write(tmp_path, 2, add("b"))
     store = Store(tmp_path)
-    name = {"ClaimOpen": "open", "ClaimTry": "try_lock", "ClaimCheck": "is_named",
-            "ReadWal": "read"}[step]
+    name = {
+        "ClaimOpen": "open",
+        "ClaimTry": "try_lock",
+        "ClaimCheck": "is_named",
+        "ReadWal": "read",
+    }[step]
     Store(tmp_path / "elsewhere").open().kill()
     (tmp_path / "deferred-dead_tasks.lock").write_bytes(
         (tmp_path / "elsewhere" / "deferred-dead_tasks.lock").read_bytes()
@@ -370,9 +403,7 @@ def test_the_new_name_says_day_and_process(store: Store) -> None:
 
 @pytest.mark.parametrize("how", ["deleted", "renamed", "replaced", "directory", "cut", "cut short"])
 @pytest.mark.parametrize("frequency", [0.0, 0.5])
-def test_somebody_else_touches_the_file_in_use(
-    tmp_path: Path, how: str, frequency: float
-) -> None:
+def test_somebody_else_touches_the_file_in_use(tmp_path: Path, how: str, frequency: float) -> None:
     """D37: the next fsync finds it, and writes the live tasks to a new file before it returns. What
     only the file had, and somebody cut off, is counted, and a call says so."""
     store = Store(tmp_path / "store", frequency=frequency).open()

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+
 from engine.faults import Fault, Store, no_leak
 from engine.wal_runs import APPEND, CREATE, ROTATE, SETTLE
-
 from lychgate import StorageError
 from lychgate.disk import wal
 from lychgate.disk.lines import seal
@@ -258,7 +258,8 @@ def test_a_replaced_file_that_cannot_be_unlinked_stops_promises(store: Store, th
     tasks.append(store.add("x" * 30))
     assert len(store.wal_files()) == 2
     calls: dict[str, Callable[[], object]] = {
-        "add": lambda: store.add(1), "remove": lambda: store.remove(tasks[0]),
+        "add": lambda: store.add(1),
+        "remove": lambda: store.remove(tasks[0]),
         "sync": lambda: store.do(store.programs.sync()),
         "tick": lambda: store.do(store.programs.tick(0.0)),
         "unknown": lambda: store.remove("unknown"),

@@ -36,9 +36,17 @@ def zeros(number: int) -> bytes:
 
 
 LOG: list[Entry] = [
-    block(0, "a"), Flush(), block(1, "a"), Mark(0), block(2, "b"), Mark(1), block(3, "c"),
-    Flush(), Mark(2), block(4, "d"),
-]  # fmt: skip
+    block(0, "a"),
+    Flush(),
+    block(1, "a"),
+    Mark(0),
+    block(2, "b"),
+    Mark(1),
+    block(3, "c"),
+    Flush(),
+    Mark(2),
+    block(4, "d"),
+]
 
 
 def test_windows_part_at_flushes_and_begin_at_the_first_mark() -> None:

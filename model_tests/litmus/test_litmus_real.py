@@ -22,9 +22,14 @@ from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.ui import ExitCode
 
 PROGRAMS = [
-    "append-in-block", "replace-no-fsync", "dlq-new-block-unlink-wal", "tail-repair",
-    "fdatasync-after-rename", "move-fsyncdir-target", "sync-everything",
-]  # fmt: skip
+    "append-in-block",
+    "replace-no-fsync",
+    "dlq-new-block-unlink-wal",
+    "tail-repair",
+    "fdatasync-after-rename",
+    "move-fsyncdir-target",
+    "sync-everything",
+]
 BUDGET_S = 6.0
 GONE_S = 20.0
 

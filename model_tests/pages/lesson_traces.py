@@ -16,9 +16,10 @@ LYCHGATE_EXAMPLES above its default."""
 
 MORE = int(os.environ.get("LYCHGATE_EXAMPLES", "100")) > 100
 NAMES = [
-    it.name for it in LESSONS
+    it.name
+    for it in LESSONS
     if MORE or it.name in ALWAYS_BY_TLC or not isinstance(it.source, lessons.FromModel)
-]  # fmt: skip
+]
 
 
 @functools.cache

@@ -18,8 +18,7 @@ from pathlib import Path
 
 PAGE = (Path(__file__).parents[2] / "docs" / "recipes.md").read_text(encoding="utf-8")
 FILES = {
-    name: text
-    for text, name in re.findall(r"(?s)```(?:python|ini)\n(# ([\w./-]+).*?)```", PAGE)
+    name: text for text, name in re.findall(r"(?s)```(?:python|ini)\n(# ([\w./-]+).*?)```", PAGE)
 }
 COMMANDS = re.findall(r"(?m)^\$ ((?:gunicorn|uvicorn|python) .*)$", PAGE)
 STORE = '"sql", url="sqlite:///shop.db"'

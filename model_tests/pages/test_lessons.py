@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pages.lesson_traces import NAMES, first_broken, made
 
 from lychgate_conformance.harness.case import all_cases
 from lychgate_tools.check import manifest as manifests
@@ -17,6 +16,7 @@ from lychgate_tools.page.document import BROKEN, checked
 from lychgate_tools.page.lessons import LESSONS
 from lychgate_tools.page.text import lines, plain
 from lychgate_tools.simulator.mutant import MUTANTS
+from pages.lesson_traces import NAMES, first_broken, made
 
 ROOT = Path(__file__).parents[2]
 HOLDS = [it.name for it in LESSONS if it.holds]

@@ -18,11 +18,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from pages.shop import STORE, Shop, command_of, order, order_in_time, serve
 
 from lychgate import Disk, Sql
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
+from pages.shop import STORE, Shop, command_of, order, order_in_time, serve
 
 ORDERS = int(os.environ.get("LYCHGATE_ORDERS", "60"))
 EVENTS = max(12, ORDERS // 15)
@@ -42,14 +42,16 @@ class Fleet:
             (path / name).mkdir()
         old, new = self.releases = Shop(path / "old"), Shop(path / "new")
         common = (
-            (STORE, store), ('print("to", address, flush=True)', SENT),
+            (STORE, store),
+            ('print("to", address, flush=True)', SENT),
             ("import Queue, configure, task", "import Queue, configure, task\nimport os, time"),
-        )  # fmt: skip
+        )
         old.write(*common)
         new.write(
-            *common, ("def open_queue", f"{INVOICE}def open_queue"),
+            *common,
+            ("def open_queue", f"{INVOICE}def open_queue"),
             ("import open_queue, send\n\nqueue", "import open_queue, invoice as send\n\nqueue"),
-        )  # fmt: skip
+        )
         self.now = old
         self.killed: set[int] = set()
         self.port = serve(old, "web:app")

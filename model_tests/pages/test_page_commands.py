@@ -100,9 +100,7 @@ def test_every_kind_has_a_look() -> None:
         assert f".piece.{kind}" in style, kind
 
 
-def test_a_trace_that_refers_to_nothing(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_trace_that_refers_to_nothing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "t.json"
     assert main(["explain", QUICK, "--output", str(path)]) == ExitCode.OK
     document = json.loads(path.read_bytes())

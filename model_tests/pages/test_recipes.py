@@ -17,10 +17,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from pages.shop import FILES, PATIENCE_S, STORE, Shop, command_of, order_in_time, serve
 
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
+from pages.shop import FILES, PATIENCE_S, STORE, Shop, command_of, order_in_time, serve
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from conformance.browser import Browser
 
+from conformance.browser import Browser
 from lychgate_tools.page.lessons import BY_NAME
 from lychgate_tools.page.small.programs import SMALL
 from lychgate_tools.page.small.render import as_text
@@ -70,8 +70,10 @@ def test_guess_first_then_cut_the_power(browser: Browser, tmp_path: Path) -> Non
     browser.open(tmp_path / "lesson.html")
     after = "document.querySelector('.after').hidden"
     assert browser.js(after) is True
-    assert browser.js("getComputedStyle(document.querySelector('.missing code')).textDecorationLine"
-                      ) == "line-through"  # fmt: skip
+    assert (
+        browser.js("getComputedStyle(document.querySelector('.missing code')).textDecorationLine")
+        == "line-through"
+    )
     browser.js("[0, 1, 4].forEach((n) => document.querySelectorAll('.small input')[n].click())")
     browser.js("document.querySelector('.small button').click()")
     assert browser.js(after) is False

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from conformance.browser import Browser
-from pages.lesson_traces import first_broken, made
 
+from conformance.browser import Browser
 from lychgate_tools.page.document import Builder, Document, Lanes, PageStep, piece
 from lychgate_tools.page.file_contents import names_of
 from lychgate_tools.page.html import as_html
+from pages.lesson_traces import first_broken, made
 
 STEP = "document.querySelector('.row[aria-current]').querySelector('.n').textContent"
 WIDE = "document.documentElement.scrollWidth - document.documentElement.clientWidth"
@@ -50,8 +50,9 @@ def long(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for n in range(LONG):
         record = [piece("record", f"r{n}")]
         verdict = "broken" if n == 7_777 else "holds"
-        step = PageStep("AppendRecord", "write", f"w{n % 3}", "write(2)", f"record {n}",
-                    verdicts=[verdict])  # fmt: skip
+        step = PageStep(
+            "AppendRecord", "write", f"w{n % 3}", "write(2)", f"record {n}", verdicts=[verdict]
+        )
         made.add(step, {"i1": Lanes((), record, (record, None))})
     return page(made.document(), tmp_path_factory, "long")
 
@@ -165,8 +166,11 @@ def test_the_data_can_be_taken_away(lesson: Path, browser: Browser) -> None:
     browser.open(lesson, "?data")
     data = browser.js("document.getElementById('trace').textContent")
     assert json.loads(data) == made("rename-without-directory-fsync").document
-    browser.js("addEventListener('click', (it) => it.preventDefault(), true); download_.click()"
-               .replace("download_", "document.getElementById('download')"))  # fmt: skip
+    browser.js(
+        "addEventListener('click', (it) => it.preventDefault(), true); download_.click()".replace(
+            "download_", "document.getElementById('download')"
+        )
+    )
     assert browser.js("document.getElementById('download').href").startswith("blob:")
     assert browser.errors == []
 

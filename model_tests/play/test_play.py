@@ -169,9 +169,7 @@ def test_it_fits_a_narrow_terminal(
         (["--moves", "c 99"], "choose 1 to"),
     ],
 )
-def test_mistakes_are_told(
-    words: list[str], text: str, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_mistakes_are_told(words: list[str], text: str, capsys: pytest.CaptureFixture[str]) -> None:
     """One line that names the remedy, exit code 4."""
     assert main(["play", *words]) == 4
     assert text in capsys.readouterr().err

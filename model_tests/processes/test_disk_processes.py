@@ -23,6 +23,7 @@ from hypothesis.stateful import (
     rule,
     run_state_machine_as_test,
 )
+
 from processes.stepped import TIMED_OUT, Answer, NoSync, SteppedWorker
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")

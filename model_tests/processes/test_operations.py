@@ -111,8 +111,11 @@ def work(kind: str, path: Path) -> tuple[int, int]:
     """Open or list the store in a process of its own: records found, peak memory in bytes."""
     done = subprocess.run(
         [sys.executable, "-c", WORK, kind, str(path)],
-        capture_output=True, text=True, check=True, timeout=500,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        check=True,
+        timeout=500,
+    )
     found, peak = json.loads(done.stdout)
     return found, peak
 
@@ -125,10 +128,12 @@ def test_fifty_processes_and_half_of_them_killed(
     producers = [
         subprocess.Popen(
             [sys.executable, "-c", PRODUCER, str(tmp_path), str(number)],
-            stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
         )
         for number in range(PROCESSES)
-    ]  # fmt: skip
+    ]
     chance = random.Random(17)
     with longest_lock(tmp_path / LOCK_FILE) as longest:
         for number in chance.sample(range(PROCESSES), PROCESSES):
@@ -137,8 +142,9 @@ def test_fifty_processes_and_half_of_them_killed(
         said = [producer.communicate(timeout=60) for producer in producers]
     assert [errors for _, errors in said if "Error" in errors] == []
     lines = [line for out, _ in said for line in out.splitlines() if line.count(" ") == 1]
-    acknowledged = {kind: {line[5:] for line in lines if line.startswith(kind)}
-                    for kind in ("task", "dead")}  # fmt: skip
+    acknowledged = {
+        kind: {line[5:] for line in lines if line.startswith(kind)} for kind in ("task", "dead")
+    }
     with disk_worker.Disk(tmp_path) as store:
         tasks = {found[0] for found in store.pending_tasks()}
         dead = {found.task_id for found in store.list_dead_tasks()}
@@ -195,9 +201,14 @@ def test_a_hundred_thousand_dead_tasks(
         left = [found.task_id for found in store.list_dead_tasks()]
     lost = len({task_id(n) for n in range(1, DEAD, 2)} | {"new"}) - len(left)
     measured(
-        record_property, store_bytes=size, add_bytes=added, remove_bytes=removed,
-        listing_peak_bytes=small, longest_lock_s=round(longest(), 3), lost=lost,
-    )  # fmt: skip
+        record_property,
+        store_bytes=size,
+        add_bytes=added,
+        remove_bytes=removed,
+        listing_peak_bytes=small,
+        longest_lock_s=round(longest(), 3),
+        lost=lost,
+    )
     assert lost == 0
     assert added < 4096 and removed < 2 * size and small < 2 * size
 
@@ -219,7 +230,10 @@ def test_a_million_waiting_tasks(
         added = written_bytes() - before
         assert store.depth().waiting == WAITING + 2
     measured(
-        record_property, store_bytes=size, add_bytes=added, peak_bytes=peak,
+        record_property,
+        store_bytes=size,
+        add_bytes=added,
+        peak_bytes=peak,
         lost=WAITING + 1 - found,
-    )  # fmt: skip
+    )
     assert found == WAITING + 1 and added < 4096

@@ -58,9 +58,14 @@ def _left(program: Program, crash_states: CrashStates, *, after_return: bool) ->
 @needs_strace
 @pytest.mark.parametrize(
     ("version", "may_be_empty", "may_be_old_after_return"),
-    [(IN_PLACE, True, True), (RENAMED, True, True), (FSYNCED, False, True),
-     (DURABLE, False, False), (FINAL, False, False)],
-)  # fmt: skip
+    [
+        (IN_PLACE, True, True),
+        (RENAMED, True, True),
+        (FSYNCED, False, True),
+        (DURABLE, False, False),
+        (FINAL, False, False),
+    ],
+)
 def test_power_cuts(
     version: int, may_be_empty: bool, may_be_old_after_return: bool, crash_states: CrashStates
 ) -> None:
@@ -128,9 +133,7 @@ def test_the_lock(version: int, excludes: bool, path: Path) -> None:
 
 
 @pytest.mark.parametrize(("version", "left"), [(OWN_LOCK, 1), (FINAL, 0)])
-def test_a_full_disk(
-    version: int, left: int, path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_full_disk(version: int, left: int, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Failure 7: what a failed save leaves behind."""
 
     def fsync(fd: int) -> None:

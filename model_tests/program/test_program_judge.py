@@ -9,9 +9,9 @@ from collections.abc import Callable
 
 import pytest
 
-from lychgate_conformance.crash.state import crash_state_of
 from lychgate_conformance.crash.micro_ops import ROOT, Recorder, Scope
 from lychgate_conformance.crash.rewrite import Parts
+from lychgate_conformance.crash.state import crash_state_of
 from lychgate_conformance.program.cure import cure_of
 from lychgate_conformance.program.judge import FileSystems, Judged, changed_files, judge
 

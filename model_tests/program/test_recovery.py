@@ -31,7 +31,9 @@ directory = os.open(".", os.O_RDONLY)
 ADD = PUT + 'put("journal", "{journal}")\nprint("added", flush=True)'
 """Says in a journal what is to be done. The next process that reads the counter does it."""
 
-READ = PUT + """
+READ = (
+    PUT
+    + """
 if os.path.exists("journal"):
     put("counter", str({recovered}))
     os.unlink("journal")
@@ -40,6 +42,7 @@ value = int(open("counter").read())
 if value not in ([15] if os.environ["LYCHGATE_REPORTED"] else [10, 15]):
     sys.exit(f"the counter is {{value}}")
 """
+)
 
 ADDS = READ.format(recovered='int(open("counter").read()) + int(open("journal").read())')
 """Done twice, this adds twice: the fault."""
@@ -61,9 +64,7 @@ def _crash(place: Path, program: str, checker: str, *options: str) -> list[str]:
     return ["crash", *options, "--check", check, "--", sys.executable, "-S", "../program.py"]
 
 
-def test_a_recovery_that_must_not_run_twice(
-    place: Path, capfd: pytest.CaptureFixture[str]
-) -> None:
+def test_a_recovery_that_must_not_run_twice(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
     Path("counter").write_text("10")
     assert main(_crash(place, ADD.format(journal=5), ADDS)) == 1
     out = capfd.readouterr().out
@@ -112,9 +113,7 @@ def test_the_rollback_of_sqlite(place: Path, capfd: pytest.CaptureFixture[str]) 
     assert "not measured" not in found["partial"]
 
 
-def test_a_recovery_that_cannot_be_recorded(
-    place: Path, capfd: pytest.CaptureFixture[str]
-) -> None:
+def test_a_recovery_that_cannot_be_recorded(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
     checker = """
 import mmap
 with open("f", "r+b") as file:

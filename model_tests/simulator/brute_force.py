@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import chain, combinations
 
-from lychgate_conformance.crash.state import Content, CrashState, groups_of, crash_state_of
 from lychgate_conformance.crash.micro_ops import (
     ROOT,
     EntryAdd,
@@ -17,6 +16,7 @@ from lychgate_conformance.crash.micro_ops import (
     Sync,
     UnitWrite,
 )
+from lychgate_conformance.crash.state import Content, CrashState, crash_state_of, groups_of
 
 Persistable = UnitWrite | SizeSet | EntryAdd | EntryDrop | Rename
 
@@ -24,9 +24,7 @@ Persistable = UnitWrite | SizeSet | EntryAdd | EntryDrop | Rename
 def brute(disk: Recorder, model: str) -> set[CrashState]:
     """All crash states of all legal subsets. No truncations: ALICE's slices are not in the log."""
     ops: list[Persistable] = [
-        op
-        for op in disk.log
-        if isinstance(op, (UnitWrite, SizeSet, EntryAdd, EntryDrop, Rename))
+        op for op in disk.log if isinstance(op, (UnitWrite, SizeSet, EntryAdd, EntryDrop, Rename))
     ]
     forced = forced_by(disk, model)
     free = [op for op in ops if op.index not in forced]

@@ -7,16 +7,8 @@ from pathlib import Path
 import hypothesis.strategies as st
 import pytest
 from hypothesis import given, settings
-from simulator.brute_force import brute
+
 from lychgate_conformance.crash.enumerate import crash_states_after
-from lychgate_conformance.crash.state import (
-    DIRECTORY,
-    Content,
-    Symlink,
-    cached_state,
-    crash_state_of,
-)
-from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_conformance.crash.micro_ops import (
     ROOT,
     Growth,
@@ -27,6 +19,15 @@ from lychgate_conformance.crash.micro_ops import (
     Sync,
 )
 from lychgate_conformance.crash.models import PORTABLE, find_model
+from lychgate_conformance.crash.state import (
+    DIRECTORY,
+    Content,
+    Symlink,
+    cached_state,
+    crash_state_of,
+)
+from lychgate_conformance.crash.state_sets import SetLimits
+from simulator.brute_force import brute
 
 STEPWISE = find_model("posix-min")
 
@@ -190,8 +191,16 @@ def test_an_earlier_write_of_the_same_unit_comes_along_or_not_at_all() -> None:
     disk.write(inode, 0, b"ab")
     disk.write(inode, 2, b"cd")
     assert contents(disk) == {
-        b"", b"ab", b"abc", b"abcd", b"\0\0", b"\0\0\0", b"\0\0\0\0", b"ab\0", b"ab\0\0",
-    }  # fmt: skip
+        b"",
+        b"ab",
+        b"abc",
+        b"abcd",
+        b"\0\0",
+        b"\0\0\0",
+        b"\0\0\0\0",
+        b"ab\0",
+        b"ab\0\0",
+    }
 
 
 def test_an_overwrite_may_be_torn_between_old_and_new() -> None:

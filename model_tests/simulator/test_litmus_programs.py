@@ -25,12 +25,11 @@ from lychgate_tools.litmus.program import (
     step_of,
 )
 from lychgate_tools.litmus.programs import LITMUS
-
-EXT4, XFS, BTRFS = "ext4-ordered", "xfs", "btrfs"
 from lychgate_tools.simulator.explorer import EngineExplorer
 from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import parse_workload
 
+EXT4, XFS, BTRFS = "ext4-ordered", "xfs", "btrfs"
 CASES = [
     pytest.param(litmus, model, id=f"{litmus.name}, {model}")
     for litmus in LITMUS

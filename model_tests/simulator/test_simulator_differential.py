@@ -46,7 +46,7 @@ CALLS = st.one_of(
     st.tuples(st.just("unlink"), WHO, PATHS),
     st.tuples(st.just("make_dir"), WHO, PATHS),
     st.tuples(st.just("list_dir"), WHO, PATHS),
-)  # fmt: skip
+)
 
 WITH_FD = frozenset(
     ("close", "read", "append", "overwrite", "truncate", "fsync", "status", "is_named")

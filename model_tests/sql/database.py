@@ -10,7 +10,6 @@ from lychgate import Sql
 from lychgate.sql.driver import Connection, Failure
 from lychgate.sql.options import driver_of
 
-
 ENDS: dict[str, Callable[[Sql, str], object]] = {
     "finish": lambda worker, task_id: worker.remove_task(task_id),
     "retry": lambda worker, task_id: worker.add_task("again", 9.0, task_id),

@@ -16,10 +16,9 @@ import signal
 import sys
 from typing import Any
 
-from sql.database import ask, do, make_stale_all
-
 from lychgate import Sql
 from lychgate.sql import backend
+from sql.database import ask, do, make_stale_all
 
 COUNTED = ("begin", "rows", "change", "commit")
 

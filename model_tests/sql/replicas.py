@@ -23,8 +23,10 @@ class Primary(PostgresServer):
     """A server that another one can follow."""
 
     _SETTINGS: ClassVar = {
-        **PostgresServer._SETTINGS, "wal_level": "replica", "max_wal_senders": "4",
-    }  # fmt: skip
+        **PostgresServer._SETTINGS,
+        "wal_level": "replica",
+        "max_wal_senders": "4",
+    }
 
     def wait_for(self, standby: Standby) -> None:
         """From now on a commit is acknowledged when the standby has it as well."""
@@ -45,8 +47,16 @@ class Standby(Primary):
 
     def _make(self) -> list[str]:
         data = str(self.directory / "data")
-        return [self._program("pg_basebackup"), "-d", self._primary.plain_url, "-D", data, "-R",
-                "--checkpoint=fast", "--no-sync"]  # fmt: skip
+        return [
+            self._program("pg_basebackup"),
+            "-d",
+            self._primary.plain_url,
+            "-D",
+            data,
+            "-R",
+            "--checkpoint=fast",
+            "--no-sync",
+        ]
 
     def _answers(self) -> bool:
         try:

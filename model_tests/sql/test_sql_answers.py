@@ -8,10 +8,10 @@ from __future__ import annotations
 import time
 
 import pytest
-from sql.conftest import MakeSql
-from sql.database import ENDS, do, lose_next_answer, make_stale, rows, sweep
 
 from lychgate import ClaimLost, SqlError
+from sql.conftest import MakeSql
+from sql.database import ENDS, do, lose_next_answer, make_stale, rows, sweep
 
 
 @pytest.mark.parametrize("after", [False, True])

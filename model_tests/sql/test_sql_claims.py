@@ -8,13 +8,14 @@ from collections import Counter
 from typing import Any
 
 import pytest
-from sql.conftest import MakeSql
-from sql.database import ENDS, ask, do, make_stale, rows, sweep
 
 from lychgate import ClaimLost, Sql, SqlError
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate_tools.sql_server import SqlServer
+from sql.conftest import MakeSql
+from sql.database import ENDS, ask, do, make_stale, rows, sweep
+
 
 def claim_from(make: MakeSql, url: str, **options: Any) -> tuple[Sql, Sql, str]:
     """A worker that was taken for dead, the one that has its task now, and the task."""
@@ -149,9 +150,12 @@ def test_a_stale_worker_claims_nothing(make: MakeSql, url: str) -> None:
     worker, other = make(), make()
     other.add_task("due", 1.0)
     make_stale(url, worker)
-    assert worker._worker._pool.transact(
-        "claim", lambda db: worker._db.claim(db, worker._worker.name, 9, 1)
-    ) == []
+    assert (
+        worker._worker._pool.transact(
+            "claim", lambda db: worker._db.claim(db, worker._worker.name, 9, 1)
+        )
+        == []
+    )
     assert len(other.pending_tasks()) == 1
 
 

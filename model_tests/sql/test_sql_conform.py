@@ -10,9 +10,14 @@ from lychgate_tools.cli import main
 from lychgate_tools.sql_server import SERVERS, SqlServer
 
 STATEMENTS = (
-    "L0-ADD-005", "L0-DEAD-022", "L0-SEQ-003", "L0-TEXT-004", "L1-RACE-003", "L1-RACE-009",
+    "L0-ADD-005",
+    "L0-DEAD-022",
+    "L0-SEQ-003",
+    "L0-TEXT-004",
+    "L1-RACE-003",
+    "L1-RACE-009",
     "L1-THR-005",
-)  # fmt: skip
+)
 """What engines may differ in."""
 CASES = {
     "sqlite": (*STATEMENTS, "L0-PEND-003", "L1-THR-004", "L1-FORK-001", "L1-KILL-009"),
@@ -43,7 +48,9 @@ def test_cases(
 
 @pytest.mark.parametrize("engine", SERVERS)
 def test_what_a_server_promises_and_nobody_can_try(
-    engine: str, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch,
+    engine: str,
+    request: pytest.FixtureRequest,
+    monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     """Q1: its files are out of reach, so levels 2 and 3 are NOT MEASURED, which is never a pass."""

@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from sql.database import ask, do
 
 from lychgate import ConfigError, LychgateError, SchemaError, Sql, SqlError, configure
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate_tools.cli import main
 from lychgate_tools.sql_server import SqlServer
+from sql.database import ask, do
 
 
 @pytest.mark.parametrize(
@@ -37,9 +37,7 @@ def test_urls_that_cannot_be_meant(url: str, why: str, capsys: pytest.CaptureFix
     assert "secret" not in "".join(capsys.readouterr())
 
 
-_MIDDLES = [
-    "x", *"/?#@:&=%[]\\'\" \n\t\0,;+€℀\udcff", "@h/", "?a=", "&b=", "://", "/x@y:1/", ":7@"
-]  # fmt: skip
+_MIDDLES = ["x", *"/?#@:&=%[]\\'\" \n\t\0,;+€℀\udcff", "@h/", "?a=", "&b=", "://", "/x@y:1/", ":7@"]
 _PLACES = [
     "{scheme}://me:{word}@127.0.0.1:1/shop",
     "{scheme}://me:{word}@127.0.0.1:1/shop?ssl_ca=/nowhere",
@@ -67,8 +65,11 @@ def test_no_message_shows_a_password(
         url = place.format(scheme=scheme, word=f"seKret{middle}wOrd")
         said = []
         calls: list[tuple[str, dict[str, Any]]] = [
-            ("sql", {"url": url}), (url, {}), ("disk", {"path": url}), ("sql", {"url": url, "x": 1})
-        ]  # fmt: skip
+            ("sql", {"url": url}),
+            (url, {}),
+            ("disk", {"path": url}),
+            ("sql", {"url": url, "x": 1}),
+        ]
         for backend, options in calls:
             with pytest.raises(LychgateError) as failed:
                 configure(backend, **options)
@@ -77,10 +78,17 @@ def test_no_message_shows_a_password(
                 said += [str(error), repr(error)]
                 error = error.__cause__ or error.__context__
         for command in (
-            ["sql", "status", url], ["sql", "apply", url], ["sql", url], ["dead", "list", url],
-            ["dead", url], [url], ["soak", url], ["sql", "status", "--engine", url],
-            ["sql", "status", "sqlite:///x", url], ["sql", f"--colour={url}", "status"],
-        )[:: 1 if middle in "x/" else 5]:  # fmt: skip
+            ["sql", "status", url],
+            ["sql", "apply", url],
+            ["sql", url],
+            ["dead", "list", url],
+            ["dead", url],
+            [url],
+            ["soak", url],
+            ["sql", "status", "--engine", url],
+            ["sql", "status", "sqlite:///x", url],
+            ["sql", f"--colour={url}", "status"],
+        )[:: 1 if middle in "x/" else 5]:
             assert main(command) in (3, 4)
             said += capsys.readouterr()
         found = [text for text in said if "seKret" in text or "wOrd" in text]
@@ -124,9 +132,11 @@ def test_a_postgres_that_refuses(postgres: SqlServer) -> None:
 def test_a_postgres_with_other_defaults(postgres: SqlServer) -> None:
     """Q5: a session sets what it rests on: the plan of the claim, isolation, digits of times."""
     odd = {
-        "enable_indexscan": "off", "jit": "on", "extra_float_digits": "-5",
+        "enable_indexscan": "off",
+        "jit": "on",
+        "extra_float_digits": "-5",
         "default_transaction_isolation": "serializable",
-    }  # fmt: skip
+    }
     url = postgres.new_schema()
     apply(driver_of(url, str))
     url += "".join(f"%20-c%20{name}%3D{value}" for name, value in odd.items())
@@ -141,9 +151,11 @@ def test_a_postgres_with_other_defaults(postgres: SqlServer) -> None:
 def test_a_mariadb_with_other_defaults(mariadb: SqlServer) -> None:
     """Q5: a session sets what it rests on; the migration passes a server that guards updates."""
     odd: dict[str, Any] = {
-        "completion_type": "'RELEASE'", "sql_safe_updates": "1", "sql_select_limit": "3",
+        "completion_type": "'RELEASE'",
+        "sql_safe_updates": "1",
+        "sql_select_limit": "3",
         "sql_mode": "'ANSI,NO_BACKSLASH_ESCAPES'",
-    }  # fmt: skip
+    }
     url = mariadb.new_schema()
     for name, value in odd.items():
         do(url, f"SET GLOBAL {name} = {value}")

@@ -8,10 +8,10 @@ import time
 from typing import Any
 
 import pytest
-from sql.conftest import MakeSql
-from sql.database import ask
 
 from lychgate import ClosedError, ConfigError, Refused, Sql, Undecodable, aio, configure
+from sql.conftest import MakeSql
+from sql.database import ask
 
 IDS = ["plain", "a:b%", "nul\0nul", "line\nline", "lone\ud800", "ünï", "\\", '"', "𝄞", "x" * 255]
 

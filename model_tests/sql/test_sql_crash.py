@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.crash_states import Bounds
+from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.harness.target import load_target

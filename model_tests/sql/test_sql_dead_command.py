@@ -5,11 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from sql.conftest import MakeSql
-from tools.dead_stores import job
 
 from lychgate import Undecodable
 from lychgate_tools.cli import main
+from sql.conftest import MakeSql
+from tools.dead_stores import job
 
 
 def test_every_action(

@@ -9,14 +9,14 @@ from collections.abc import Callable
 
 import psycopg
 import pytest
-from sql.database import do
-from sql.replicas import Primary, Standby, pgbouncer
 
 from lychgate import ConfigError, Limits, LychgateError, Queue, Registry, Sql
 from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate_tools.sql_server import SqlServer
+from sql.database import do
+from sql.replicas import Primary, Standby, pgbouncer
 
 
 def _until(condition: Callable[[], bool], seconds: float = 60.0) -> None:

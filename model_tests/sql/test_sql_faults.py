@@ -8,14 +8,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from sql.conftest import MakeSql
-from sql.database import ask, do
 
 from lychgate import ConfigError, LychgateError, Refused, SchemaError, Sql, SqlError
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import VERSION, apply, statements, status
 from lychgate_tools.cli import main
 from lychgate_tools.sql_server import SqlServer
+from sql.conftest import MakeSql
+from sql.database import ask, do
 
 
 def test_no_tables(bare_url: str) -> None:
@@ -321,9 +321,11 @@ def test_things_in_place_of_a_database(tmp_path: Path) -> None:
     """F3: a directory, a text file, a missing directory, a file in place of one."""
     (tmp_path / "text").write_text("no database\n" * 100)
     for name, kind in (
-        ("", SqlError), ("text", SqlError),
-        ("gone/x.db", SchemaError), ("text/x.db", SchemaError),
-    ):  # fmt: skip
+        ("", SqlError),
+        ("text", SqlError),
+        ("gone/x.db", SchemaError),
+        ("text/x.db", SchemaError),
+    ):
         with pytest.raises(kind) as failed:
             Sql(f"sqlite:///{tmp_path}/{name}")
         assert ("lychgate sql apply" in str(failed.value)) is (kind is SchemaError)

@@ -8,10 +8,10 @@ from collections.abc import Callable
 from functools import partial
 
 import pytest
-from sql.conftest import MakeSql
-from sql.database import ask
 
 from lychgate import Sql, SqlError
+from sql.conftest import MakeSql
+from sql.database import ask
 
 LATER = 3e9
 

@@ -10,8 +10,6 @@ from collections.abc import Callable
 from functools import cache
 
 import pytest
-from walk import graph_machine
-from walk.graph_machine import run
 
 from lychgate.sql.statements import Statements
 from lychgate.sql.statements_mysql import SplitStatements
@@ -19,10 +17,12 @@ from lychgate_tools.check.manifest import config_of
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.sql_server import SERVERS, SqlServer
 from lychgate_tools.walk import graph as graphs
+from lychgate_tools.walk.compare import Mismatch
 from lychgate_tools.walk.graph import Graph
 from lychgate_tools.walk.sql import SqlBinding
 from lychgate_tools.walk.sql_graph import atomic
-from lychgate_tools.walk.compare import Mismatch
+from walk import graph_machine
+from walk.graph_machine import run
 
 MODEL = "SqlRetry"
 PATHS = {"sqlite": 25, "postgres": 4, "mariadb": 4}

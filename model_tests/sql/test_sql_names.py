@@ -14,13 +14,13 @@ import sys
 from pathlib import Path
 
 import pytest
-from sql.database import ask
 
 from lychgate import SchemaError, Sql, SqlError
 from lychgate.core.os_fs import OsFs
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import VERSION, apply, status
 from lychgate.sql.sqlite_files import APPLICATION_ID
+from sql.database import ask
 
 
 @pytest.fixture

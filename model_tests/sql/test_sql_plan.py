@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import re
 
-from sql.conftest import MakeSql
-from sql.database import ask
-
 from lychgate import Sql
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate_tools.sql_server import SqlServer
+from sql.conftest import MakeSql
+from sql.database import ask
 
 BACKLOG = 20_000
 

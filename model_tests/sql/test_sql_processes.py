@@ -9,11 +9,11 @@ import sys
 from pathlib import Path
 
 import pytest
-from sql.database import ask
 
 from lychgate import Sql
 from lychgate_tools.cli import main
 from lychgate_tools.project.soak.command import Fleet, SoakPlan, outcome, soak
+from sql.database import ask
 
 HERE = Path(__file__).parent
 
@@ -23,9 +23,13 @@ def start(program: str, *arguments: str) -> subprocess.Popen[str]:
     environment = {**os.environ, "PYTHONPATH": str(HERE.parent)}
     command = [sys.executable, str(HERE / program), *arguments]
     return subprocess.Popen(
-        command, env=environment, text=True, stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-    )  # fmt: skip
+        command,
+        env=environment,
+        text=True,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+    )
 
 
 @pytest.mark.slow

@@ -11,13 +11,22 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from sql.conftest import MakeSql
-from sql.database import ask, lose_next_answer, make_stale, rows, sweep
 
 from lychgate import (
-    ClaimLost, Limits, Queue, Refused, Registry, Sql, SqlError, TaskCall, aio, current,
-)  # fmt: skip
+    ClaimLost,
+    Limits,
+    Queue,
+    Refused,
+    Registry,
+    Sql,
+    SqlError,
+    TaskCall,
+    aio,
+    current,
+)
 from lychgate.queue import scheduler
+from sql.conftest import MakeSql
+from sql.database import ask, lose_next_answer, make_stale, rows, sweep
 
 NEVER_S = 3600.0  # no claim comes by the clock
 

@@ -7,10 +7,10 @@ import time
 from typing import Any
 
 import pytest
-from sql.conftest import MakeSql
-from sql.database import do
 
 from lychgate import ConfigError, Sql, configure
+from sql.conftest import MakeSql
+from sql.database import do
 
 PERIOD = 1000.0
 

@@ -7,10 +7,10 @@ import threading
 import time
 
 import pytest
-from sql.conftest import MakeSql
-from sql.database import ask, make_stale, rows
 
 from lychgate import Queue, Registry, Sql, SqlError, aio
+from sql.conftest import MakeSql
+from sql.database import ask, make_stale, rows
 
 
 def _workers(url: str) -> int:

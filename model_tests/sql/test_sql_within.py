@@ -12,10 +12,10 @@ from contextlib import closing
 from typing import Any
 
 import pytest
-from sql.database import ask, do
 
 from lychgate import ConfigError, Nil, Queue, Refused, Registry, Sql, aio
 from lychgate.sql.options import driver_of
+from sql.database import ask, do
 
 TASKS = Registry()
 
@@ -42,7 +42,9 @@ def connect(url: str) -> Any:
 def orders_and_mails(url: str) -> tuple[list[Any], list[Any]]:
     orders = [row[0] for row in ask(url, "SELECT number FROM orders ORDER BY number")]
     stored = ask(url, "SELECT serialized_task FROM lychgate_tasks")
-    mails = [number for number in range(99) if any(b"[%d]" % number in bytes(it) for it, in stored)]
+    mails = [
+        number for number in range(99) if any(b"[%d]" % number in bytes(it) for (it,) in stored)
+    ]
     return orders, mails
 
 

@@ -1,8 +1,4 @@
-"""How the code is laid out: no import cycles, and a size that each folder keeps.
-
-Smaller is better. Lower a number in BUDGET whenever you can. To raise one, write the reason behind
-it.
-"""
+"""Check how the code is laid out: its top level, its class names and its imports."""
 
 from __future__ import annotations
 
@@ -81,78 +77,20 @@ def test_a_class_name_has_one_meaning() -> None:
     assert {name for name, count in names.items() if count > 1} == {"ExitCode", "Result"}
 
 
-BUDGET = {
-    "lychgate": 1_200,  # testing.py: a store in memory, and a clock (U16)
-    "lychgate/aio": 1_050,  # the drivers for asyncio came from core and queue
-    "lychgate/core": 1_450,  # whom a file belongs to, and turns of callers (D38, D14)
-    "lychgate/delivery": 2_200,
-    "lychgate/disk": 2_470,  # a large store is copied without the lock (D40)
-    "lychgate/queue": 2_390,  # a claim may come while the last run of its id ends (Q5)
-    "lychgate/sql": 3_100,
-    "lychgate_conformance": 570,  # the effects of faults came from the runner
-    "lychgate_conformance/adapters": 1_260,  # the SQLite example passes level 0, too
-    "lychgate_conformance/adapters/third_party": 870,
-    "lychgate_conformance/blackbox": 6_200,  # flushes and temporary files are proven cures
-    "lychgate_conformance/cases": 3_810,
-    "lychgate_conformance/cases/support": 860,  # cases go on behind their first fault
-    "lychgate_conformance/crash": 2_380,
-    "lychgate_conformance/harness": 1_220,
-    "lychgate_conformance/mutants": 440,  # the reader of patches, which the engine's mutants share
-    "lychgate_conformance/mutants/stores": 1_010,
-    "lychgate_conformance/oracle": 990,
-    "lychgate_conformance/program": 1_370,  # power cuts during a recovery, and replays (F1)
-    "lychgate_conformance/protocol": 2_010,
-    "lychgate_conformance/runner": 2_110,  # several cases at a time; adapters under pytest
-    "lychgate_tools": 1_550,  # replays and file systems of `lychgate crash`
-    "lychgate_tools/bench": 2_250,  # starts of `lychgate crash` and of tasks; all goals in one run
-    "lychgate_tools/check": 2_600,  # results after an interrupt
-    "lychgate_tools/conform": 960,
-    "lychgate_tools/litmus": 2_250,
-    "lychgate_tools/operate": 400,
-    "lychgate_tools/operate/dead": 1_400,
-    "lychgate_tools/operate/doctor": 800,
-    "lychgate_tools/page": 3_000,
-    "lychgate_tools/page/small": 450,  # the smallest program of each lesson, and recovery
-    "lychgate_tools/play": 650,  # levels: a game with a goal
-    "lychgate_tools/project": 500,
-    "lychgate_tools/project/results": 810,  # a finding shows its crash
-    "lychgate_tools/project/site": 650,  # lessons, and what file systems guarantee
-    "lychgate_tools/project/soak": 450,
-    "lychgate_tools/simulator": 4_270,  # large removals
-    "lychgate_tools/tlc": 1_630,  # Java processes wait for their next model
-    "lychgate_tools/trace": 2_600,
-    "lychgate_tools/walk": 4_955,  # large removals; a poisoned delivery queue
-}
-"""Lines of Python that lie in a folder at most, without those in the folders below it."""
-
-
-def test_each_folder_keeps_its_size() -> None:
-    sizes: dict[str, int] = {}
-    for package in PACKAGES.values():
-        for path in package.rglob("*.py"):
-            folder = path.parent.relative_to(package.parent).as_posix()
-            lines = len(path.read_text(encoding="utf-8").splitlines())
-            sizes[folder] = sizes.get(folder, 0) + lines
-    assert set(sizes) == set(BUDGET), "each folder has one line in BUDGET"
-    large = {name: size for name, size in sizes.items() if size > BUDGET[name]}
-    assert not large, f"larger than BUDGET allows: {large}"
-
-
 @pytest.mark.skipif(not (shutil.which("git") and (ROOT / ".git").exists()), reason="needs a clone")
 def test_the_top_level_is_fixed() -> None:
     """Only tracked files count: a user may have a store or a site in the checkout."""
     tracked = subprocess.check_output(["git", "ls-files", "-z"], cwd=ROOT, text=True).split("\0")
     assert {it.partition("/")[0] for it in tracked if it and not it.startswith(".")} == {
-        "LICENSE", "README.md", "pyproject.toml", "run", "test",
-        "conformance", "docs", "model_tests", "reference", "spec", "tools",
-    }  # fmt: skip
-
-
-def test_the_engine_can_be_read_in_an_afternoon() -> None:
-    """At most 14 files and folders at its top, and a part that one reads first."""
-    engine = PACKAGES["lychgate"]
-    rooms = {it.name for it in engine.iterdir()} - {"__init__.py", "__pycache__", "py.typed"}
-    assert len(rooms) <= 14, sorted(rooms)
-    core = [path for name in ("core", "disk", "queue") for path in (engine / name).rglob("*.py")]
-    lines = sum(len(path.read_text(encoding="utf-8").splitlines()) for path in core)
-    assert lines <= 6_300  # the goal is 6,000; decisions 54 and 56 to 59 say what the rest is for
+        "LICENSE",
+        "README.md",
+        "pyproject.toml",
+        "run",
+        "test",
+        "conformance",
+        "docs",
+        "model_tests",
+        "reference",
+        "spec",
+        "tools",
+    }

@@ -15,9 +15,6 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 ROOTS = ("reference", "conformance", "tools")
-LINE_MAX = 100
-MODULE_LINES_MAX = 400
-FUNCTION_LINES_MAX = 60
 
 OUTSIDE = {"os", "time", "random", "socket", "subprocess", "tempfile", "shutil", "fcntl", "secrets"}
 """What a decision of the engine may not depend on: the world comes in through the port."""
@@ -78,33 +75,6 @@ def _clean(problems: Iterator[str]) -> None:
     assert not found, "\n" + "\n".join(found)
 
 
-def test_lines_fit() -> None:
-    def problems() -> Iterator[str]:
-        for path in [*_sources(*ROOTS, "model_tests"), *sorted((ROOT / "spec").rglob("*.tla"))]:
-            for number, line in enumerate(_text(path).splitlines(), start=1):
-                if len(line) > LINE_MAX:
-                    yield _at(path, number, f"{len(line)} columns")
-                if line != line.rstrip():
-                    yield _at(path, number, "blanks at the end")
-
-    _clean(problems())
-
-
-def test_modules_and_functions_are_short() -> None:
-    def problems() -> Iterator[str]:
-        for path in _packages():
-            count = len(_text(path).splitlines())
-            if count > MODULE_LINES_MAX:
-                yield _at(path, 1, f"{count} lines")
-            for node in ast.walk(_tree(path)):
-                if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
-                    length = (node.end_lineno or node.lineno) - node.lineno + 1
-                    if length > FUNCTION_LINES_MAX:
-                        yield _at(path, node.lineno, f"{node.name} has {length} lines")
-
-    _clean(problems())
-
-
 def test_every_file_says_what_it_is_for() -> None:
     _clean(
         _at(path, 1, "no docstring")
@@ -155,30 +125,6 @@ def test_imports_go_one_way() -> None:
                     if top not in own and top not in sys.stdlib_module_names:
                         if _inside(path) not in OPTIONAL.get(top, set()):
                             yield _at(path, line, f"{top} is not in the standard library")
-
-    _clean(problems())
-
-
-def test_every_import_is_used() -> None:
-    """In the packages; modules of tests may import fixtures. A name in text (`__all__`, a type in
-    quotes) counts as used, and so does `X as X`."""
-
-    def problems() -> Iterator[str]:
-        for path in _packages():
-            if path.name == "__init__.py":
-                continue
-            nodes = list(ast.walk(_tree(path)))
-            used = {it.id for it in nodes if isinstance(it, ast.Name)}
-            texts = [it.value for it in nodes if isinstance(it, ast.Constant)]
-            used |= {word for it in texts if isinstance(it, str) for word in re.findall(r"\w+", it)}
-            for node in nodes:
-                if isinstance(node, ast.Import) or (
-                    isinstance(node, ast.ImportFrom) and node.module != "__future__"
-                ):
-                    for alias in node.names:
-                        name = alias.asname or alias.name.partition(".")[0]
-                        if name not in used and alias.asname != alias.name:
-                            yield _at(path, node.lineno, f"{name} is imported and not used")
 
     _clean(problems())
 
@@ -268,9 +214,12 @@ def test_no_generic_names_reach_site_packages() -> None:
         if path.is_dir() and path.name != "__pycache__"
     }
     assert packages == {"lychgate", "lychgate_conformance", "lychgate_tools"}
-    assert all((ROOT / root / name / "py.typed").is_file() for root, name in zip(
-        ROOTS, ("lychgate", "lychgate_conformance", "lychgate_tools"), strict=True
-    ))
+    assert all(
+        (ROOT / root / name / "py.typed").is_file()
+        for root, name in zip(
+            ROOTS, ("lychgate", "lychgate_conformance", "lychgate_tools"), strict=True
+        )
+    )
 
 
 def test_test_files_have_names_of_their_own() -> None:

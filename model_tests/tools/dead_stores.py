@@ -45,9 +45,15 @@ def opened(target: str) -> Iterator[DeadLetters]:
 def job(name: str = "shop.send", *args: object) -> dict[str, object]:
     """What a queue stores of a task."""
     return {
-        "task": name, "args": list(args), "kwargs": {}, "enqueued_at": 1.5, "attempts": 3,
-        "crashes": 0, "running": False, "retry_of": None,
-    }  # fmt: skip
+        "task": name,
+        "args": list(args),
+        "kwargs": {},
+        "enqueued_at": 1.5,
+        "attempts": 3,
+        "crashes": 0,
+        "running": False,
+        "retry_of": None,
+    }
 
 
 def add_dead(target: str, *task_ids: str, error: object = "no", name: str = "shop.send") -> None:

@@ -11,11 +11,11 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from tools import tiny
 
 from lychgate_tools.tlc import archive, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.toolchain import Toolchain
+from tools import tiny
 
 ANSWERS = 'echo "Model checking completed. No error has been found."'
 CALLED = 'echo "$*" >> "$0.calls"'
@@ -156,9 +156,17 @@ def test_a_series_answers_like_separate_processes() -> None:
         series = [shared.run(task).verdict for task in tasks]
         alone = [separate.run(task).verdict for task in tasks]
     assert [verdict.said for verdict in series] == [
-        "ok", "violates Mutex", "error parse", "violates Ends", "violates Ends", "violates Mutex",
-        "violates Mutex", "error parse", "error timeout", "violates Mutex",
-    ]  # fmt: skip
+        "ok",
+        "violates Mutex",
+        "error parse",
+        "violates Ends",
+        "violates Ends",
+        "violates Mutex",
+        "violates Mutex",
+        "error parse",
+        "error timeout",
+        "violates Mutex",
+    ]
     assert series == alone
 
 

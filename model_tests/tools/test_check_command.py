@@ -13,12 +13,12 @@ import time
 from pathlib import Path
 
 import pytest
-from tools import tiny
 
 from lychgate_tools.cli import main
 from lychgate_tools.tlc import java, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcRun, TlcTask
 from lychgate_tools.ui import ExitCode
+from tools import tiny
 
 
 def _lychgate(capsys: pytest.CaptureFixture[str], *words: str) -> tuple[int, str, str]:
@@ -214,9 +214,15 @@ def test_plain_tlc_runs_what_the_tour_begins_with(tmp_path: Path) -> None:
 
     def said(command: str) -> str:
         done = subprocess.run(
-            f"{commands[0]} && {command}", cwd=tmp_path, shell=True, env=env, check=False,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-        )  # fmt: skip
+            f"{commands[0]} && {command}",
+            cwd=tmp_path,
+            shell=True,
+            env=env,
+            check=False,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
         return done.stdout
 
     assert "Model checking completed. No error has been found." in said(commands[1])

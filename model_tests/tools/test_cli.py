@@ -12,8 +12,8 @@ import time
 from pathlib import Path
 
 import pytest
-from conformance.languages import processes_below
 
+from conformance.languages import processes_below
 from lychgate_tools import main_job
 from lychgate_tools.cli import COMMANDS, build_parser, main
 from lychgate_tools.ui import ExitCode

@@ -12,13 +12,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from tools import dead_stores
-from tools.dead_stores import backend, add_dead, dead_ids, make, opened
 
 from lychgate import Disk, Undecodable
 from lychgate.core import lock as core_lock
 from lychgate_tools.cli import main
 from lychgate_tools.ui import ExitCode
+from tools import dead_stores
+from tools.dead_stores import add_dead, backend, dead_ids, make, opened
 
 Run = Callable[..., tuple[int, list[dict[str, object]]]]
 
@@ -164,10 +164,20 @@ def test_export_and_import_lose_nothing(
 
 @pytest.mark.parametrize(
     "change",
-    ["", "{", "[]", {"task_id": ""}, {"attempts": "1"}, {"attempts": -1}, {"failed_at": math.inf},
-     {"failed_at": None}, {"error_class": 3}, {"codec": "x", "data": "?", "context": ...},
-     {"error_message": "x" * 9000}],
-)  # fmt: skip
+    [
+        "",
+        "{",
+        "[]",
+        {"task_id": ""},
+        {"attempts": "1"},
+        {"attempts": -1},
+        {"failed_at": math.inf},
+        {"failed_at": None},
+        {"error_class": 3},
+        {"codec": "x", "data": "?", "context": ...},
+        {"error_message": "x" * 9000},
+    ],
+)
 def test_import_of_a_wrong_line(target: str, run: Run, tmp_path: Path, change: object) -> None:
     """F3: it is named and left out, the others are stored, and the exit code is 1."""
     add_dead(target, "a")
@@ -237,9 +247,12 @@ def test_a_lock_that_stays_taken(
     ],
 )
 def test_wrong_command_lines(
-    words: list[str], says: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
+    words: list[str],
+    says: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
-) -> None:  # fmt: skip
+) -> None:
     """D5: one line that says what to do; nothing is made."""
     monkeypatch.chdir(tmp_path)
     make("disk", tmp_path)
@@ -280,6 +293,10 @@ def test_the_hint_follows_the_page_in_one_pipe(target: str) -> None:
     plain = {name: value for name, value in os.environ.items() if name != "PYTHONUNBUFFERED"}
     done = subprocess.run(
         [sys.executable, "-m", "lychgate_tools.cli", "dead", "list", target, "--limit", "2"],
-        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=plain, check=True,
-    )  # fmt: skip
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        env=plain,
+        check=True,
+    )
     assert "--cursor" in done.stdout.splitlines()[-1]

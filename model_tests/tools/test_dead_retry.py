@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import given, strategies as st
-from tools.dead_stores import add_dead, backend, dead_ids, job, make, opened
+from hypothesis import given
+from hypothesis import strategies as st
 
 from lychgate import Codec, DeadTask, Disk, Queue, Registry, Sql, Undecodable, configure
 from lychgate.disk.format import dead_line, parse_dead
@@ -39,6 +39,7 @@ from lychgate_tools.operate.dead.records import (
 from lychgate_tools.operate.dead.retry import Retry, groups
 from lychgate_tools.ui import ExitCode
 from tools import dead_stores
+from tools.dead_stores import add_dead, backend, dead_ids, job, make, opened
 
 
 @pytest.fixture(params=dead_stores.KINDS)
@@ -261,9 +262,11 @@ def test_an_interrupt_of_the_command(target: str) -> None:
     command = [sys.executable, "-m", "lychgate_tools.cli", "dead", "retry", target, "--all"]
     with subprocess.Popen(
         [*command, "--rate", "20", "--json"],
-        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
         env={**os.environ, "PYTHONUNBUFFERED": "1"},
-    ) as child:  # fmt: skip
+    ) as child:
         assert child.stdout is not None and child.stderr is not None
         child.stdout.readline()
         child.send_signal(signal.SIGINT)
@@ -334,19 +337,27 @@ def test_what_somebody_else_removed_is_counted(target: str) -> None:
 
 texts = st.text(max_size=6)
 values = st.recursive(
-    st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False)
-    | texts, lambda inner: st.lists(inner, max_size=3) | st.dictionaries(texts, inner, max_size=3),
+    st.none()
+    | st.booleans()
+    | st.integers()
+    | st.floats(allow_nan=False, allow_infinity=False)
+    | texts,
+    lambda inner: st.lists(inner, max_size=3) | st.dictionaries(texts, inner, max_size=3),
     max_leaves=6,
-)  # fmt: skip
+)
 contexts = st.builds(
     Undecodable, st.sampled_from(["", "pickle", "json"]), st.binary(max_size=9)
 ) | values.map(lambda value: Json(JSON.dumps(value)))
 
 
 @given(
-    st.text(min_size=1, max_size=6), texts, st.integers(0, 2**70), contexts,
-    st.floats(-1e12, 1e12), st.none() | st.floats(0, 1e12),
-)  # fmt: skip
+    st.text(min_size=1, max_size=6),
+    texts,
+    st.integers(0, 2**70),
+    contexts,
+    st.floats(-1e12, 1e12),
+    st.none() | st.floats(0, 1e12),
+)
 def test_a_line_of_an_export_is_the_record(
     task_id: str, text: str, attempts: int, context: object, failed_at: float, since: float | None
 ) -> None:

@@ -7,11 +7,11 @@ import time
 from pathlib import Path
 
 import pytest
-from tools import dead_stores
-from tools.dead_stores import backend, job, make
 
 from lychgate import Disk
 from lychgate_tools.cli import main
+from tools import dead_stores
+from tools.dead_stores import backend, job, make
 
 
 @pytest.mark.parametrize("kind", dead_stores.KINDS)

@@ -10,7 +10,7 @@ import pytest
 from lychgate_tools.check import manifest as manifests
 from lychgate_tools.check.manifest import TlcModel, parse, rewritten, with_efforts
 from lychgate_tools.check.models import ModelResult, compare, dead_actions, measurements
-from lychgate_tools.tlc.output import TraceState, TlcVerdict
+from lychgate_tools.tlc.output import TlcVerdict, TraceState
 from lychgate_tools.ui import ExitCode, UserError
 
 TEXT = '''# What TLC must say.
@@ -84,8 +84,11 @@ def test_agreement_is_silence() -> None:
         (LOCK, TlcVerdict("violates", violated="Mutex"), "expected ok, got violates Mutex"),
         (BROKEN, OK, "expected violates Mutex, got ok"),
         (BROKEN, TlcVerdict("violates", violated="TypeOK"), "got violates TypeOK"),
-        (BROKEN, TlcVerdict("error", kind="parse", detail="at line 3"),
-         "got error parse (at line 3)"),
+        (
+            BROKEN,
+            TlcVerdict("error", kind="parse", detail="at line 3"),
+            "got error parse (at line 3)",
+        ),
     ],
 )
 def test_every_drift_is_named(model: TlcModel, verdict: TlcVerdict, says: str) -> None:

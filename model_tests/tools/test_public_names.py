@@ -100,9 +100,7 @@ def test_renaming_a_file_changes_no_stored_data(tmp_path: Path) -> None:
     engine = Path(lychgate.__file__).parent
     moved = tmp_path / "moved"
     modules = [it for it in engine.rglob("*.py") if it.name != "__init__.py"]
-    dotted = {
-        ".".join(it.relative_to(engine.parent).with_suffix("").parts): it for it in modules
-    }
+    dotted = {".".join(it.relative_to(engine.parent).with_suffix("").parts): it for it in modules}
     from_package = re.compile(r"(?m)^( *)from (lychgate(?:\.\w+)*) import (\w+(?:, \w+)*)$")
 
     def renamed(text: str) -> str:
@@ -132,8 +130,10 @@ def test_renaming_a_file_changes_no_stored_data(tmp_path: Path) -> None:
         assert main(["sql", "apply", f"sqlite:///{place}/tasks.db"]) == 0
         done = subprocess.run(
             [sys.executable, "-c", STORE, str(place), str(source)],
-            env=os.environ | {"PYTHONPATH": str(source)}, capture_output=True, text=True,
-        )  # fmt: skip
+            env=os.environ | {"PYTHONPATH": str(source)},
+            capture_output=True,
+            text=True,
+        )
         assert done.returncode == 0, done.stderr
         files = b"".join(it.read_bytes() for it in sorted((place / "disk").glob("*dead_tasks-0")))
         text = re.sub(r"(?m)^\w{8}:|\d{6,}[-.\w]*", "N", files.decode())

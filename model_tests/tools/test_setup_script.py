@@ -12,6 +12,7 @@ from importlib.metadata import distributions
 from pathlib import Path
 
 import pytest
+
 from delivery import delivery_damage
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -8,7 +8,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from tools import tiny
 
 from lychgate_tools.check import mutants, switches
 from lychgate_tools.check.mutants import Mutation, replaced
@@ -19,6 +18,7 @@ from lychgate_tools.tlc import cfg, sany, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.sany import Parsed, TextSpan
 from lychgate_tools.ui import ExitCode, UserError
+from tools import tiny
 
 MODULES = {"Tiny": tiny.MODULE}
 SPEC = locate().root
@@ -391,9 +391,7 @@ def test_mutate_reads_the_configuration_of_a_newer_tlc(
     assert "guard Ask: n < 3 -> TRUE" in capsys.readouterr().out.partition("did not end")[2]
 
 
-def test_mutate_needs_a_spec_that_holds(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_mutate_needs_a_spec_that_holds(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "Counter.tla").write_text(COUNTER)
     (tmp_path / "Bad.cfg").write_text("INIT Init\nNEXT Next\nINVARIANT Answered Never\n")
     words = ["mutate", str(tmp_path / "Counter.tla"), str(tmp_path / "Bad.cfg")]

@@ -67,9 +67,13 @@ def test_state_with_wrapped_values() -> None:
 _ATOMS = st.booleans() | st.integers(-9, 9) | st.text(max_size=4) | st.just(ModelValue("m"))
 _VALUES = st.recursive(
     _ATOMS,
-    lambda inner: st.lists(inner, max_size=3).map(tuple)
-    | st.frozensets(st.integers(0, 5) | st.just(ModelValue("m")), max_size=3)
-    | st.dictionaries(st.sampled_from(["a", "bc"]), inner, min_size=1).map(lambda d: Fn(d.items())),
+    lambda inner: (
+        st.lists(inner, max_size=3).map(tuple)
+        | st.frozensets(st.integers(0, 5) | st.just(ModelValue("m")), max_size=3)
+        | st.dictionaries(st.sampled_from(["a", "bc"]), inner, min_size=1).map(
+            lambda d: Fn(d.items())
+        )
+    ),
     max_leaves=8,
 )
 

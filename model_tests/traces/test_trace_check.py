@@ -7,7 +7,6 @@ from dataclasses import replace
 from unittest import mock
 
 import pytest
-from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 
 from lychgate.core.io import append_all
 from lychgate.core.steps import AppendRecord, ReadTail, StatData
@@ -22,6 +21,7 @@ from lychgate_tools.trace.dead_tasks_observer import DeadTasksRecorder
 from lychgate_tools.trace.explain import explain
 from lychgate_tools.trace.format import Trace
 from lychgate_tools.trace.simulated import DeadTasksRun
+from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 
 
 @pytest.fixture(scope="module")
@@ -92,8 +92,11 @@ def test_a_dropped_fsync_is_named_with_the_false_guard(checker: TraceChecker) ->
     short = renumbered(trace, "short", events)
     (batch,) = checker.check([short])
     found = explain(checker, batch, short)
-    after = next(e for e in events[place:] if e.fiber == trace.events[place].fiber
-                 and e.worker == trace.events[place].worker)  # fmt: skip
+    after = next(
+        e
+        for e in events[place:]
+        if e.fiber == trace.events[place].fiber and e.worker == trace.events[place].worker
+    )
     assert found.event is after and found.action == "CloseData"
     assert found.guard == 'pc[w][f] = "CloseData"'
     assert found.place.startswith("DeadTasks:")

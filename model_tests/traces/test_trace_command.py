@@ -133,9 +133,13 @@ def test_no_spec_for_traces_is_code_3(
 
 @pytest.mark.parametrize(
     "arguments",
-    [["trace"], ["trace", "check"], ["trace", "record", "moon"], ["trace", "record", "fibers",
-     "--count", "0"]],
-)  # fmt: skip
+    [
+        ["trace"],
+        ["trace", "check"],
+        ["trace", "record", "moon"],
+        ["trace", "record", "fibers", "--count", "0"],
+    ],
+)
 def test_a_wrong_command_line_is_code_4(
     arguments: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -7,7 +7,6 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 
 from lychgate.delivery import operations
 from lychgate_tools.check.spec_dir import locate
@@ -20,6 +19,7 @@ from lychgate_tools.trace.delivery_spec import joined
 from lychgate_tools.trace.explain import explain
 from lychgate_tools.trace.format import Event, Trace
 from lychgate_tools.trace.simulated import DeliveryRun
+from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 
 PIECES = ("Call", "Return", "ReadMeta", "ReadSegment")
 """Steps that the check joins, makes up or does not ask for."""
@@ -78,9 +78,10 @@ def test_a_dropped_fsync_is_named_with_the_false_guard(checker: TraceChecker) ->
     trace = simulated_trace(DeliveryRun(2, calls=9, kills=1))
     events = list(trace.events)
     place = next(
-        n for n, e in enumerate(events)
+        n
+        for n, e in enumerate(events)
         if e.action == "FsyncSegment" and events[n - 1].action == "AppendEvent"
-    )  # fmt: skip
+    )
     del events[place]
     short = renumbered(trace, "short", events)
     (batch,) = checker.check([short])
@@ -116,16 +117,31 @@ def test_pieces_become_one_step() -> None:
     of it; what is copied or read on the way is no step."""
     data = {"data": ["i1p<", "i1p>"]}
     found = joined(
-        Trace("t", "Delivery", "", {}, {}, (
-            event(2, "ReadMeta"), event(3, "ReadMeta"), event(4, "FsyncQueueDir"),
-            event(5, "ReadSegment"), event(6, "CopyItems"),
-            event(7, "AppendEvent", args=data, error="short"), event(8, "AppendEvent"),
-            event(9, "AppendEvent", args=data, error="short"),
-            event(10, "AppendEvent", error="EIO"),
-        ))
-    ).events  # fmt: skip
+        Trace(
+            "t",
+            "Delivery",
+            "",
+            {},
+            {},
+            (
+                event(2, "ReadMeta"),
+                event(3, "ReadMeta"),
+                event(4, "FsyncQueueDir"),
+                event(5, "ReadSegment"),
+                event(6, "CopyItems"),
+                event(7, "AppendEvent", args=data, error="short"),
+                event(8, "AppendEvent"),
+                event(9, "AppendEvent", args=data, error="short"),
+                event(10, "AppendEvent", error="EIO"),
+            ),
+        )
+    ).events
     assert [(one.line, one.action, one.error) for one in found] == [
-        (2, "ReadMeta", ""), (4, "ReadSegment", ""), (4, "FsyncQueueDir", ""),
-        (6, "CopyItems", ""), (8, "AppendEvent", ""), (10, "AppendEvent", "short"),
-    ]  # fmt: skip
+        (2, "ReadMeta", ""),
+        (4, "ReadSegment", ""),
+        (4, "FsyncQueueDir", ""),
+        (6, "CopyItems", ""),
+        (8, "AppendEvent", ""),
+        (10, "AppendEvent", "short"),
+    ]
     assert found[4].args == found[5].args == data

@@ -8,7 +8,6 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 
 from lychgate.core.steps import OwnCheck, OwnTry
 from lychgate.disk import wal
@@ -23,6 +22,7 @@ from lychgate_tools.trace.format import Event, Trace
 from lychgate_tools.trace.simulated import WalRun
 from lychgate_tools.trace.wal_coarse_steps import idle_fsyncs, joined
 from lychgate_tools.trace.wal_observer import WalRecorder
+from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 
 PIECES = ("Call", "Return", "ReadWal")
 """Steps that the check joins or does not ask for."""
@@ -134,7 +134,11 @@ def test_pieces_become_one_step() -> None:
     )
     found = joined(Trace("t", "Wal", "", {}, empty, events)).events
     assert [(one.line, one.action) for one in found] == [
-        (2, "ReadWal"), (5, "ReadWal"), (7, "ClaimOpen"), (9, "CopyWal"), (10, "CopyWal"),
-    ]  # fmt: skip
+        (2, "ReadWal"),
+        (5, "ReadWal"),
+        (7, "ClaimOpen"),
+        (9, "CopyWal"),
+        (10, "CopyWal"),
+    ]
     assert found[0].result == ["+a<", "+a>"] and found[1].result == ["+a<", "+a>", "+b<"]
     assert found[2].seen == empty and found[3].args == {"data": ["+a<", "+a>", "+b<"]}

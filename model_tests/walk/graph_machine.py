@@ -26,8 +26,8 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from lychgate_tools.walk.graph import Graph
 from lychgate_tools.walk.compare import EngineBinding, Mismatch
+from lychgate_tools.walk.graph import Graph
 
 STEPS = 60
 PICKS = 100  # edges of one name that a rule can tell apart

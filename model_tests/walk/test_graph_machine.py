@@ -15,10 +15,11 @@ from lychgate.disk.wal_file import WalFile
 from lychgate_tools.check.manifest import config_of
 from lychgate_tools.check.spec_dir import in_words, locate
 from lychgate_tools.tlc import cfg
-from lychgate_tools.walk import bindings, graph as graphs
+from lychgate_tools.walk import bindings
+from lychgate_tools.walk import graph as graphs
+from lychgate_tools.walk.compare import EngineBinding, Mismatch
 from lychgate_tools.walk.graph import Graph
 from walk import sample
-from lychgate_tools.walk.compare import EngineBinding, Mismatch
 from walk.graph_machine import Paths, run
 
 WALKS = 6

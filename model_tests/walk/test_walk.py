@@ -20,10 +20,11 @@ from lychgate.disk import dead_tasks
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.values import Fn
-from lychgate_tools.walk import dead_tasks as walk_dead_tasks, graph as graphs
+from lychgate_tools.walk import dead_tasks as walk_dead_tasks
+from lychgate_tools.walk import graph as graphs
+from lychgate_tools.walk.compare import EngineBinding, Mismatch
 from lychgate_tools.walk.dead_tasks_cells import CELL, Cells, ids_in, line_of
 from lychgate_tools.walk.graph import Graph
-from lychgate_tools.walk.compare import EngineBinding, Mismatch
 from lychgate_tools.walk.tour import walk
 
 DOT = r"""strict digraph DiskGraph {

@@ -18,10 +18,12 @@ from lychgate.delivery.format import Manifest, encode_manifest
 from lychgate.delivery.lock import InstanceLock
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.segments import MANIFEST, Log, replace_meta
-from lychgate.delivery.state import LiveItem, ItemIndex
+from lychgate.delivery.state import ItemIndex, LiveItem
 from lychgate_tools.check.manifest import config_of
 from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.walk import bindings, delivery_cells as cells, graph as graphs
+from lychgate_tools.walk import bindings
+from lychgate_tools.walk import delivery_cells as cells
+from lychgate_tools.walk import graph as graphs
 from lychgate_tools.walk.graph import Graph
 from lychgate_tools.walk.tour import walk
 

@@ -10,7 +10,8 @@ import pytest
 from lychgate.disk import turns
 from lychgate.disk.turns import Turn
 from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.walk import bindings, graph as graphs
+from lychgate_tools.walk import bindings
+from lychgate_tools.walk import graph as graphs
 from lychgate_tools.walk.group_commit import GroupCommitBinding
 from lychgate_tools.walk.tour import TourResult, walk
 

@@ -17,7 +17,8 @@ from lychgate.queue import lifecycle, requeue, run_loop
 from lychgate.queue.job import Item, Job, attempts_of, name_of, to_json
 from lychgate.queue.scheduler import Core
 from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.walk import bindings, graph as graphs, ids, queue
+from lychgate_tools.walk import bindings, ids, queue
+from lychgate_tools.walk import graph as graphs
 from lychgate_tools.walk.graph import Graph
 from lychgate_tools.walk.tour import walk
 

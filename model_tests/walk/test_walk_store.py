@@ -19,7 +19,8 @@ from lychgate.queue.job import attempts_of, name_of
 from lychgate.queue.scheduler import Core
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.walk import bindings, graph as graphs, store
+from lychgate_tools.walk import bindings, store
+from lychgate_tools.walk import graph as graphs
 from lychgate_tools.walk.graph import Graph
 from lychgate_tools.walk.tour import walk
 
@@ -103,7 +104,5 @@ def test_every_quick_model_of_the_store_is_walked() -> None:
     """What is not walked says why; no model of the disk engine and its queue is among these."""
     models = bindings.possible(manifest.load(locate().manifest).models)
     walked = {model.module for model in models if not bindings.excluded(model)}
-    assert walked >= {
-        "MCLock", "MCDeadTasks", "Wal", "WalRefines", "WalIds", "Queue", "Store"
-    }  # fmt: skip
+    assert walked >= {"MCLock", "MCDeadTasks", "Wal", "WalRefines", "WalIds", "Queue", "Store"}
     assert all(bindings.excluded(model) for model in models if model.module not in walked)

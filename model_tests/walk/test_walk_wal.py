@@ -18,7 +18,8 @@ from lychgate.disk import wal as disk_wal
 from lychgate.disk.wal import Wal
 from lychgate.disk.wal_file import Own, Replay, WalFile, close_wal
 from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.walk import graph as graphs, wal
+from lychgate_tools.walk import graph as graphs
+from lychgate_tools.walk import wal
 from lychgate_tools.walk.dead_tasks_cells import Cells
 from lychgate_tools.walk.graph import Graph
 from lychgate_tools.walk.tour import walk

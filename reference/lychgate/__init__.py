@@ -55,9 +55,8 @@ from lychgate.queue.errors import (
     WorkerDied,
 )
 from lychgate.queue.options import TaskCall
-from lychgate.queue.policy import RetryPolicy
+from lychgate.queue.policy import Limits, RetryPolicy
 from lychgate.queue.queue import Queue
-from lychgate.queue.policy import Limits
 from lychgate.queue.task import Current, Registry, Task, current, task
 from lychgate.records import Codec, DeadTask, JsonCodec, Undecodable
 from lychgate.sql.backend import Sql

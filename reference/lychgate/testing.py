@@ -104,9 +104,15 @@ class Memory:
     def _shown(self, dead: DeadTask, data: tuple[str, bytes]) -> DeadTask:
         context = decode_value(self.codec, *data)
         return DeadTask(
-            dead.task_id, dead.task_class, dead.attempts, context,
-            dead.error_class, dead.error_message, dead.failed_at, dead.enqueued_at,
-        )  # fmt: skip
+            dead.task_id,
+            dead.task_class,
+            dead.attempts,
+            context,
+            dead.error_class,
+            dead.error_message,
+            dead.failed_at,
+            dead.enqueued_at,
+        )
 
     def find_dead_task(self, task_id: str) -> DeadTask | None:
         found = [entry for entry in self._dead if entry[0].task_id == check_id(task_id)]

@@ -61,38 +61,53 @@ RECOVERIES = 6
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--files", metavar="DIR", default=".",
+        "--files",
+        metavar="DIR",
+        default=".",
         help="check the files in this directory (default: the current one)",
-    )  # fmt: skip
+    )
     parser.add_argument("--check", metavar="COMMAND", help="command that checks each crash state")
     parser.add_argument(
-        "--model", choices=_MODELS, default=PORTABLE.name,
+        "--model",
+        choices=_MODELS,
+        default=PORTABLE.name,
         help="show only what a power cut may do on this file system "
         "(default: everything that POSIX allows)",
-    )  # fmt: skip
+    )
     parser.add_argument(
-        "--stays", action="store_true",
+        "--stays",
+        action="store_true",
         help="the checker reads one JSON line for each state (path, reported), and answers "
         "'ok' or what is wrong",
-    )  # fmt: skip
+    )
     parser.add_argument(
-        "--states", metavar="N", type=int, default=STATES_MAX,
+        "--states",
+        metavar="N",
+        type=int,
+        default=STATES_MAX,
         help=f"show the checker at most so many crash states (default: {STATES_MAX:,})",
-    )  # fmt: skip
+    )
     parser.add_argument(
-        "--recoveries", metavar="N", type=int, default=RECOVERIES,
+        "--recoveries",
+        metavar="N",
+        type=int,
+        default=RECOVERIES,
         help="cut the power again during so many recoveries of the checker "
         f"(default: {RECOVERIES}; 0: never)",
-    )  # fmt: skip
+    )
     parser.add_argument("--page", metavar="FILE", help="write the first finding as an HTML page")
     parser.add_argument(
-        "--keep", metavar="DIR", help="keep the run and the crash state of each finding (DIR/1, "
+        "--keep",
+        metavar="DIR",
+        help="keep the run and the crash state of each finding (DIR/1, "
         "DIR/2, …) in this new directory, and not in a temporary one",
-    )  # fmt: skip
+    )
     parser.add_argument(
-        "--replay", metavar="DIR/N", type=Path,
+        "--replay",
+        metavar="DIR/N",
+        type=Path,
         help="show a finding again, or its crash state to another checker, without the program",
-    )  # fmt: skip
+    )
     parser.set_defaults(adapter=None)
 
 
@@ -196,9 +211,11 @@ def _print(done: ProgramRun, found: CrashReport) -> None:
     for path in found.in_place:
         print(f"{plain(path)}   is changed in place: only a checker can judge it (--check)")
     count = len(found.files)
-    verdict = f"{count} of {found.checked} changed files may be damaged" if count else (
-        f"no damage found in {found.checked} changed files"
-    )  # fmt: skip
+    verdict = (
+        f"{count} of {found.checked} changed files may be damaged"
+        if count
+        else (f"no damage found in {found.checked} changed files")
+    )
     print(f"{verdict}; {found.states:,} crash states")
     if done.exit_code:
         print(f"the program's exit code was {done.exit_code}: it reported no success")
@@ -300,9 +317,12 @@ def _checked(
     elif args.page:
         print("no finding, so no page was written", file=sys.stderr)
     found = {
-        "crash_states": count, "during_recovery": again, "bad": bad, "findings": findings,
+        "crash_states": count,
+        "during_recovery": again,
+        "bad": bad,
+        "findings": findings,
         "partial": str(partial),
-    }  # fmt: skip
+    }
     (print_json if args.json else _print_checked)(found)
     return ExitCode.SHORT if bad else ExitCode.OK
 
@@ -312,9 +332,11 @@ def _print_checked(found: dict[str, Any]) -> None:
         _print_kind(it)
     count, bad, again = found["crash_states"], found["bad"], found["during_recovery"]
     more = f" of {len(found['findings'])} kinds" if len(found["findings"]) > 1 else ""
-    verdict = f"{bad:,} of {count:,} crash states are bad{more}" if bad else (
-        f"all {count:,} crash states are good"
-    )  # fmt: skip
+    verdict = (
+        f"{bad:,} of {count:,} crash states are bad{more}"
+        if bad
+        else (f"all {count:,} crash states are good")
+    )
     second = f"; {again:,} of them come from a second power cut, during a recovery"
     print(verdict + (second if again else ""))
     if found["partial"]:
@@ -348,8 +370,10 @@ def _print_kind(kind: dict[str, Any]) -> None:
     first, *second = kind["power_cuts"]
     print(f"  a power cut {said}, behind call {first['call']}: {plain(first['text'])}")
     for cut in second:
-        print(f"  another one during the recovery, behind its call {cut['call']}: "
-              f"{plain(cut['text'])}")  # fmt: skip
+        print(
+            f"  another one during the recovery, behind its call {cut['call']}: "
+            f"{plain(cut['text'])}"
+        )
     print(f"  {_where(kind['file_systems'])}")
     for path, size in kind["files"].items():
         print(f"    {plain(path)}  {size} bytes")

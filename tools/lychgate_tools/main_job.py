@@ -90,8 +90,13 @@ def run(args: argparse.Namespace) -> int:
             outcomes = [_told(outcome, args.json) for outcome in ended]
     code = worst([outcome.code for outcome in outcomes])
     if args.json:
-        print_json({"schema": "lychgate-all-1", "exit_code": code,
-                    "parts": [_as_json(outcome, reports) for outcome in outcomes]})  # fmt: skip
+        print_json(
+            {
+                "schema": "lychgate-all-1",
+                "exit_code": code,
+                "parts": [_as_json(outcome, reports) for outcome in outcomes],
+            }
+        )
         return code
     print(f"\nreports: {reports}" if code else f"\nAll is well. Reports: {reports}")
     return code

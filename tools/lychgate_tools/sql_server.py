@@ -121,9 +121,14 @@ class SqlServer(ABC):
         assert self._process is None, "it runs already"
         with open(self.directory / "log", "ab") as log:
             self._process = subprocess.Popen(
-                self._serve(), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                user=self._user, cwd="/", start_new_session=True,
-            )  # fmt: skip
+                self._serve(),
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                user=self._user,
+                cwd="/",
+                start_new_session=True,
+            )
         deadline = time.monotonic() + _START_S
         while not self._answers():
             if self._process.poll() is not None or time.monotonic() > deadline:
@@ -208,8 +213,7 @@ class PostgresServer(SqlServer):
 
     def url(self, schema: str = "public", user: str = "lychgate") -> str:
         return (
-            f"postgresql://{user}@/postgres?host={self.directory}"
-            f"&options=-csearch_path%3D{schema}"
+            f"postgresql://{user}@/postgres?host={self.directory}&options=-csearch_path%3D{schema}"
         )
 
     @property
@@ -241,15 +245,20 @@ class MariadbServer(SqlServer):
 
     def _make(self) -> list[str]:
         return [
-            "mariadb-install-db", *self._places(), "--skip-test-db", "--skip-name-resolve",
+            "mariadb-install-db",
+            *self._places(),
+            "--skip-test-db",
+            "--skip-name-resolve",
             "--auth-root-authentication-method=normal",
-        ]  # fmt: skip
+        ]
 
     def _serve(self) -> list[str]:
         return [
-            str(self.programs()), *self._places(), f"--socket={self.directory / 'socket'}",
+            str(self.programs()),
+            *self._places(),
+            f"--socket={self.directory / 'socket'}",
             *self._SETTINGS,
-        ]  # fmt: skip
+        ]
 
     def _places(self) -> list[str]:
         """A server that starts removes the temporary files of others: so it has its own place."""

@@ -177,7 +177,7 @@ class Adapter:
         """
         watch = threading.Thread(target=end_with_input, daemon=True)
         watch.start()
-        parents, self.runner = self.runner, None
+        _parents_runner, self.runner = self.runner, None
         try:
             os.close(self.output)
             os.write(told, b" ")

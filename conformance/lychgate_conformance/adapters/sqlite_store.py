@@ -75,9 +75,14 @@ class Rollback:
 
     pragmas: ClassVar[tuple[str, ...]] = ("journal_mode = DELETE", "synchronous = EXTRA")
     claims: ClassVar[Mapping[str, object]] = {
-        "pending_scope": "all", "fsync_policy": "always", "survives_host_crash": True,
-        "uses_path": True, "multi_thread": False, "fork_safe": False, "any_text": False,
-    }  # fmt: skip
+        "pending_scope": "all",
+        "fsync_policy": "always",
+        "survives_host_crash": True,
+        "uses_path": True,
+        "multi_thread": False,
+        "fork_safe": False,
+        "any_text": False,
+    }
 
     def __init__(self, path: str, prefix: str, fsync_frequency: float = 0.0) -> None:
         file = Path(f"{file_prefix(path, prefix)}db")

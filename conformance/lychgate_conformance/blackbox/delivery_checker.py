@@ -17,7 +17,7 @@ from lychgate_conformance.blackbox.checker import Checker, Left
 from lychgate_conformance.blackbox.delivery_script import QueueScript, QueueView, seen
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.harness.delivery_queue import LeasedItem, items_of, result_of
-from lychgate_conformance.harness.store import StoreCall, CallError
+from lychgate_conformance.harness.store import CallError, StoreCall
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.oracle.after_crash import View
 from lychgate_conformance.protocol.wire import Json, short

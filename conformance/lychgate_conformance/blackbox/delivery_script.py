@@ -34,8 +34,17 @@ from lychgate_conformance.protocol.wire import Json, short
 from lychgate_conformance.verdict import Failed
 
 KINDS = (
-    "open", "close", "exit", "claim", "items", "put", "ack", "retry", "delay", "quarantine",
-)  # fmt: skip
+    "open",
+    "close",
+    "exit",
+    "claim",
+    "items",
+    "put",
+    "ack",
+    "retry",
+    "delay",
+    "quarantine",
+)
 STANDING: Span = (BEGIN_MS, BEGIN_MS)
 ANY_TIME: Span = (0, 1 << 60)
 NOBODY = 4711

@@ -53,8 +53,18 @@ class Word:
 
 
 _KINDS = (
-    "open", "close", "exit", "task", "done", "dead", "drop", "sync", "tick", "list", "pending",
-)  # fmt: skip
+    "open",
+    "close",
+    "exit",
+    "task",
+    "done",
+    "dead",
+    "drop",
+    "sync",
+    "tick",
+    "list",
+    "pending",
+)
 
 
 def parse_words(text: str) -> tuple[Word, ...]:

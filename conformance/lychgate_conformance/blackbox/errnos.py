@@ -119,11 +119,29 @@ FAILING_ON_CONNECTIONS = (*_ON_CONNECTION, "connect")
 
 STAYING = frozenset(
     (
-        "pwrite64", "pwritev", "pwritev2", "ftruncate", "truncate", "fallocate", "fsync",
-        "fdatasync", "rename", "renameat", "renameat2", "link", "linkat", "symlink", "symlinkat",
-        "mkdir", "mkdirat", "unlink", "unlinkat", "rmdir", "flock",
+        "pwrite64",
+        "pwritev",
+        "pwritev2",
+        "ftruncate",
+        "truncate",
+        "fallocate",
+        "fsync",
+        "fdatasync",
+        "rename",
+        "renameat",
+        "renameat2",
+        "link",
+        "linkat",
+        "symlink",
+        "symlinkat",
+        "mkdir",
+        "mkdirat",
+        "unlink",
+        "unlinkat",
+        "rmdir",
+        "flock",
     )
-)  # fmt: skip
+)
 """Calls that are tried with an error that stays, too."""
 
 

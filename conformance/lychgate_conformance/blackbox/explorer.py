@@ -126,9 +126,13 @@ class Explorer:
     """Explores scripts on one target."""
 
     def __init__(
-        self, target: Target, base: Path, bounds: Bounds, wait: Callable[[], float] | None = None,
+        self,
+        target: Target,
+        base: Path,
+        bounds: Bounds,
+        wait: Callable[[], float] | None = None,
         pool: HostPool | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.pool = pool
         self.target = target
         self.base = base

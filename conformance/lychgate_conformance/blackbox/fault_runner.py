@@ -184,9 +184,15 @@ class FaultRunner:
             session.struck_at(place, fault)
             recorded = self._recorded(events, session)
             found = Faulted(
-                fault, script, list(session.answered), self._left(session), recorded, place,
-                session.over, str(session.end or ""),
-            )  # fmt: skip
+                fault,
+                script,
+                list(session.answered),
+                self._left(session),
+                recorded,
+                place,
+                session.over,
+                str(session.end or ""),
+            )
             self._close(session)
         shutil.rmtree(session.world, ignore_errors=True)
         return found

@@ -21,7 +21,7 @@ from lychgate_conformance.blackbox.pause import TracedWorkers, waits
 from lychgate_conformance.blackbox.recording import snapshot
 from lychgate_conformance.blackbox.schedule import Played, Schedule
 from lychgate_conformance.blackbox.script import Answered, Script, answer_of
-from lychgate_conformance.harness.store import StoreCall, CallError
+from lychgate_conformance.harness.store import CallError, StoreCall
 from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.task_history import operation_of, result_of
 from lychgate_conformance.oracle.tasks import Did, Fate, Rules

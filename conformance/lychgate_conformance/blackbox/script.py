@@ -23,8 +23,8 @@ from lychgate_conformance.blackbox.dialect import Word, call_of, parse_words
 from lychgate_conformance.claims import Claims
 from lychgate_conformance.harness.store import (
     PREFIX,
-    StoreCall,
     CallError,
+    StoreCall,
     ok_of,
     open_request,
     value_of,
@@ -198,9 +198,11 @@ class TaskScriptHistory(ScriptHistory):
             dids = list(self._dids(acked))
             known = {did.begun // 2 for did in dids if self._durable(did, acked)}
             self._known[key] = after_host_crash(
-                dids, self.rules, lambda did: not host_crash or did.begun // 2 in known,
+                dids,
+                self.rules,
+                lambda did: not host_crash or did.begun // 2 in known,
                 self.late if acked >= self.late_from else self.initial,
-            )  # fmt: skip
+            )
         return self._known[key]
 
     def left(self) -> frozenset[StoreState]:

@@ -50,10 +50,20 @@ def options(
     """
     wanted = ",".join(f"?{name}" for name in calls)
     found = [
-        "strace", "-f", "-q", "-xx", "-y",
-        "--absolute-timestamps=format:unix,precision:ns", "--syscall-times=ns",
-        "-s", str(STRING_BYTES_MAX), "-o", str(output), "-e", f"trace={wanted}",
-    ]  # fmt: skip
+        "strace",
+        "-f",
+        "-q",
+        "-xx",
+        "-y",
+        "--absolute-timestamps=format:unix,precision:ns",
+        "--syscall-times=ns",
+        "-s",
+        str(STRING_BYTES_MAX),
+        "-o",
+        str(output),
+        "-e",
+        f"trace={wanted}",
+    ]
     if quick:
         found.append("--seccomp-bpf")
     if raw:

@@ -120,8 +120,12 @@ def receipts_differ(queue: OpenQueue) -> None:
     expect(None not in seen and len(set(seen)) == 5, f"the receipts are {seen}")
 
 
-@case("L0-QCLAIM-005", "an item that was given back comes before later ones",
-      "L1", "claim_order=number")  # fmt: skip
+@case(
+    "L0-QCLAIM-005",
+    "an item that was given back comes before later ones",
+    "L1",
+    "claim_order=number",
+)
 def back_in_order(queue: OpenQueue) -> None:
     seqs = put_some(queue, 3)
     first, second = queue.take(), queue.take()
@@ -167,8 +171,11 @@ def looking(queue: OpenQueue) -> None:
     queue.take()
     before = queue.items()
     expect_equal("items, looked at again", queue.items() == before, True)
-    expect_equal("items that can still be claimed", [bool(queue.claim()) for _ in range(3)],
-                 [True, True, False])  # fmt: skip
+    expect_equal(
+        "items that can still be claimed",
+        [bool(queue.claim()) for _ in range(3)],
+        [True, True, False],
+    )
 
 
 @case("L0-QCLAIM-010", "nothing is claimed of what is leased, delayed or set aside", "L1, L8")
@@ -246,8 +253,12 @@ def quarantine_is_no_ack(queue: OpenQueue) -> None:
     expect_equal("its state", only(queue).state, "quarantined")
 
 
-@case("L0-QEND-007", "a late consumer with an old receipt changes nothing and is told",
-      "L5", "receipts")  # fmt: skip
+@case(
+    "L0-QEND-007",
+    "a late consumer with an old receipt changes nothing and is told",
+    "L5",
+    "receipts",
+)
 def late_consumer(queue: OpenQueue) -> None:
     late = put_and_take(queue, lease_ms=queue.short_ms)
     queue.pass_time(queue.short_ms)

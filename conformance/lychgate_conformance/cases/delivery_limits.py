@@ -71,8 +71,12 @@ def long_reason(context: Context) -> None:
     expect_equal("bytes kept of 9000", len(only(queue).reason or ""), REASON_BYTES_MAX)
 
 
-@case("L0-QROOM-004", "what is acked does not stay in its files for ever",
-      "L7", "reclaims_space, uses_path")  # fmt: skip
+@case(
+    "L0-QROOM-004",
+    "what is acked does not stay in its files for ever",
+    "L7",
+    "reclaims_space, uses_path",
+)
 def acked_is_reclaimed(context: Context) -> None:
     limits = SMALL if context.claims.limits else {}
     queue = context.open_queue(**limits)
@@ -87,8 +91,12 @@ def acked_is_reclaimed(context: Context) -> None:
     expect(size < 40_000, f"one item is left, and {size} bytes of its files")
 
 
-@case("L0-QROOM-005", "the history of retries does not stay in its files for ever",
-      "L7", "reclaims_space, uses_path")  # fmt: skip
+@case(
+    "L0-QROOM-005",
+    "the history of retries does not stay in its files for ever",
+    "L7",
+    "reclaims_space, uses_path",
+)
 def retries_are_reclaimed(context: Context) -> None:
     limits = SMALL if context.claims.limits else {}
     queue = context.open_queue(**limits)
@@ -110,8 +118,12 @@ def fill(queue: OpenQueue, size: int) -> list[int]:
     return seqs
 
 
-@case("L0-QROOM-006", "every item that was accepted can reach its end, in a full queue too",
-      "L9", "limits")  # fmt: skip
+@case(
+    "L0-QROOM-006",
+    "every item that was accepted can reach its end, in a full queue too",
+    "L9",
+    "limits",
+)
 def ends_have_room(context: Context) -> None:
     for size in (1, 60, 200):
         queue = context.open_queue(context.root / str(size), **SMALL)

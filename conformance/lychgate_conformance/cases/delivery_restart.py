@@ -35,8 +35,9 @@ def of_every_kind(queue: OpenQueue) -> None:
     queue.retry(claims[3].seq, claims[3].receipt)
 
 
-@restart_case("L1-QOPEN-001", "items of every kind outlive closing and another process",
-              "L4, L5, L7")  # fmt: skip
+@restart_case(
+    "L1-QOPEN-001", "items of every kind outlive closing and another process", "L4, L5, L7"
+)
 def outlives_closing(context: Context) -> None:
     first = context.worker()
     queue = first.open_queue()
@@ -98,8 +99,9 @@ def finished_later(context: Context, worker: ProcessWorker) -> None:
     expect_equal("what is left", [it.state for it in again.items()], ["available", "quarantined"])
 
 
-@restart_case("L1-QOPEN-005", "a lease that ran out meanwhile leaves the first consumer its claim",
-              "L5, L11")  # fmt: skip
+@restart_case(
+    "L1-QOPEN-005", "a lease that ran out meanwhile leaves the first consumer its claim", "L5, L11"
+)
 def ran_out_meanwhile(context: Context, worker: ProcessWorker) -> None:
     queue = worker.open_queue()
     claimed = put_and_take(queue, lease_ms=queue.short_ms)
@@ -137,8 +139,9 @@ def old_receipt(context: Context, worker: ProcessWorker) -> None:
     expect_equal("an ack by the new one", again.ack(new.seq, new.receipt), "OK")
 
 
-@restart_case("L1-QOPEN-008", "random calls on a queue in one process after the other",
-              "L4, L5, L7, L8")  # fmt: skip
+@restart_case(
+    "L1-QOPEN-008", "random calls on a queue in one process after the other", "L4, L5, L7, L8"
+)
 def many_processes(context: Context) -> None:
     consumer = Consumer(context)
     for _ in range(5):
@@ -189,8 +192,12 @@ def second_opening(context: Context, queue: OpenQueue) -> None:
     expect_equal("what is claimed", queue.take().payload, b"x")
 
 
-@restart_case("L1-QLOCK-003", "the lock goes with a close, an exit and a kill",
-              "L3", "exclusive, survives_process_kill")  # fmt: skip
+@restart_case(
+    "L1-QLOCK-003",
+    "the lock goes with a close, an exit and a kill",
+    "L3",
+    "exclusive, survives_process_kill",
+)
 def lock_goes(context: Context) -> None:
     for n, end in enumerate(("close", "exit", "kill")):
         worker = context.worker()
@@ -262,8 +269,9 @@ def killed_while_enqueuing(context: Context) -> None:
         expect(shown in good, f"{len(shown)} items after {acked} were acknowledged, or others")
 
 
-@kill_case("L1-QKILL-004", "random calls on a queue that is killed again and again",
-           "L2, L4, L5, L7, L8")  # fmt: skip
+@kill_case(
+    "L1-QKILL-004", "random calls on a queue that is killed again and again", "L2, L4, L5, L7, L8"
+)
 def killed_again_and_again(context: Context) -> None:
     consumer = Consumer(context)
     for _ in range(6):
@@ -279,8 +287,9 @@ def killed_again_and_again(context: Context) -> None:
     consumer.judge()
 
 
-@kill_case("L1-QKILL-005", "killed while opening a queue, again and again: nothing is lost",
-           "L4, L10")  # fmt: skip
+@kill_case(
+    "L1-QKILL-005", "killed while opening a queue, again and again: nothing is lost", "L4, L10"
+)
 def killed_while_opening(context: Context, worker: ProcessWorker) -> None:
     queue = worker.open_queue()
     of_every_kind(queue)

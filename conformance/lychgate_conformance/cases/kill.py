@@ -16,7 +16,7 @@ from lychgate_conformance.cases.tasks import YEAR_9999
 from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids, expect_order
 from lychgate_conformance.harness.case import BATCH_S, CaseGroup
 from lychgate_conformance.harness.context import Context, ProcessWorker
-from lychgate_conformance.harness.store import StoreCall, Store
+from lychgate_conformance.harness.store import Store, StoreCall
 from lychgate_conformance.oracle.task_history import History
 from lychgate_conformance.protocol.wire import ErrorText
 

@@ -23,7 +23,7 @@ from lychgate_conformance.cases.tasks import YEAR_9999
 from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context, ProcessWorker
-from lychgate_conformance.harness.store import StoreCall, CallError, Store, value_of
+from lychgate_conformance.harness.store import CallError, Store, StoreCall, value_of
 from lychgate_conformance.oracle.task_history import History
 from lychgate_conformance.protocol.wire import Json
 

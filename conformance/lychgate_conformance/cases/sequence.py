@@ -6,7 +6,7 @@ import random
 
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.harness.store import StoreCall, Store
+from lychgate_conformance.harness.store import Store, StoreCall
 from lychgate_conformance.oracle.task_history import History
 from lychgate_conformance.protocol.wire import ErrorText
 from lychgate_conformance.verdict import NotClaimed

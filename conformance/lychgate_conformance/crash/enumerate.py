@@ -107,7 +107,7 @@ class Enumerator:
         for number, directory in state.dirs.items():
             bindings[number], subsets = free_bindings(directory, number, self.model)
             choices *= subsets
-        for number, file in state.files.items():
+        for file in state.files.values():
             count = count_free(file, disk.unit, self.model) if file.pending else 1
             if count > limit:
                 return None

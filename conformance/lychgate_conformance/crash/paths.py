@@ -8,9 +8,9 @@ from collections.abc import Iterator
 
 from lychgate_conformance.crash.micro_ops import (
     ROOT,
-    OpKind,
     MicroOp,
     Node,
+    OpKind,
     Recorder,
     Scope,
     Sync,

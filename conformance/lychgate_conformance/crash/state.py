@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from lychgate_conformance.crash.micro_ops import BLOCK_BYTES, ROOT, OpKind, Node, Recorder
+from lychgate_conformance.crash.micro_ops import BLOCK_BYTES, ROOT, Node, OpKind, Recorder
 
 
 @dataclass(frozen=True, slots=True)

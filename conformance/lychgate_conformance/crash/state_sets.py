@@ -16,7 +16,7 @@ from itertools import product
 from math import prod
 from typing import NamedTuple
 
-from lychgate_conformance.crash.micro_ops import ROOT, OpKind, Node
+from lychgate_conformance.crash.micro_ops import ROOT, Node, OpKind
 from lychgate_conformance.crash.state import Content, CrashState, content_of, groups_of
 
 

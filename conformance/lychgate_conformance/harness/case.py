@@ -153,9 +153,15 @@ class CaseGroup:
         return register
 
     def add(
-        self, case_id: str, title: str, requires: str, play: Function, *args: object,
-        needs: str = "", **options: object,
-    ) -> None:  # fmt: skip
+        self,
+        case_id: str,
+        title: str,
+        requires: str,
+        play: Function,
+        *args: object,
+        needs: str = "",
+        **options: object,
+    ) -> None:
         """Registers a case of one call: of `play`, with the context and these arguments."""
         self(case_id, title, requires, needs)(lambda context: play(context, *args, **options))
 

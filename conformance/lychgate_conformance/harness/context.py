@@ -17,7 +17,7 @@ from pathlib import Path
 from lychgate_conformance.claims import Claims
 from lychgate_conformance.harness.clock_behind import behind
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS, OpenQueue
-from lychgate_conformance.harness.store import OPTIONS, StoreCall, Store, ok_of, open_request
+from lychgate_conformance.harness.store import OPTIONS, Store, StoreCall, ok_of, open_request
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.protocol.host import Host, HostPool, KillableHost, ProcessHost
 from lychgate_conformance.protocol.wire import Json

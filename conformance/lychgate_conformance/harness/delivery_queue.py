@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from types import NoneType
 
-from lychgate_conformance.harness.store import Asked, StoreCall, OpenBackend, field_of, value_of
+from lychgate_conformance.harness.store import Asked, OpenBackend, StoreCall, field_of, value_of
 from lychgate_conformance.protocol.wire import Json, decode, short
 from lychgate_conformance.verdict import Failed
 

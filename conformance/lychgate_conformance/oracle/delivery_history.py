@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from lychgate_conformance.harness.delivery_queue import result_of
-from lychgate_conformance.harness.store import StoreCall, CallError
+from lychgate_conformance.harness.store import CallError, StoreCall
 from lychgate_conformance.oracle import delivery as oracle
 from lychgate_conformance.oracle.delivery import Operation, QueueCall, Span
 from lychgate_conformance.oracle.tasks import Fate

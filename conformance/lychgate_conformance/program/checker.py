@@ -117,10 +117,13 @@ class CommandChecker:
         start.files.write_to(place)
         try:
             return run_recovery(
-                self._words, place, start.files,
-                directory=Path.cwd() if self._stays else place, env=_environment(start),
+                self._words,
+                place,
+                start.files,
+                directory=Path.cwd() if self._stays else place,
+                env=_environment(start),
                 request=_request(start, place) if self._stays else "",
-            )  # fmt: skip
+            )
         finally:
             shutil.rmtree(place, ignore_errors=True)
 

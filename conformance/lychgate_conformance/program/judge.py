@@ -23,8 +23,8 @@ from lychgate_conformance.crash.micro_ops import (
     Ack,
     EntryAdd,
     EntryDrop,
-    OpKind,
     MicroOp,
+    OpKind,
     Recorder,
     Rename,
     touched,
@@ -265,7 +265,8 @@ def changed_files(disk: Recorder) -> dict[str, set[int]]:
         inodes = {inode for op in ops for inode in touched(op)}
         before = [it for inode in inodes for it in places.files(inode)]
         places.carry(ops)
-        for path, inode in [*before, *(it for inode in inodes for it in places.files(inode))]:
+        after = [it for inode in inodes for it in places.files(inode)]
+        for path, inode in [*before, *after]:
             found[path].add(inode)
     ends = [*inodes_of(mounted(disk)).items(), *inodes_of(disk).items()]
     stays = {path for path, inode in ends if disk.nodes[inode].kind is not OpKind.DIR}

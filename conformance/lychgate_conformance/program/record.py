@@ -73,16 +73,28 @@ def run_command(
         trace = trace or Path(away, "trace")
         stdout, exit_code = _traced(words, heard, trace)
         return read_run(
-            trace, start, words=words, files=str(files), directory=os.getcwd(),
-            stdout=stdout, exit_code=exit_code, is_there=True,
-        )  # fmt: skip
+            trace,
+            start,
+            words=words,
+            files=str(files),
+            directory=os.getcwd(),
+            stdout=stdout,
+            exit_code=exit_code,
+            is_there=True,
+        )
 
 
 def read_run(
-    trace: Path, start: CrashState, *,
-    words: Sequence[str], files: str, directory: str,
-    stdout: str, exit_code: int, is_there: bool = False,
-) -> ProgramRun:  # fmt: skip
+    trace: Path,
+    start: CrashState,
+    *,
+    words: Sequence[str],
+    files: str,
+    directory: str,
+    stdout: str,
+    exit_code: int,
+    is_there: bool = False,
+) -> ProgramRun:
     """The run that a trace tells of. With `is_there`, its files are compared with the real ones."""
     events = read_trace(trace)
     recording = record(events, Path(files), start, [stdout], directory, is_there=is_there)
@@ -95,9 +107,14 @@ def read_run(
 
 
 def run_recovery(
-    words: Sequence[str], files: Path, start: CrashState, *,
-    directory: Path, env: Mapping[str, str], request: str = "",
-) -> Recording:  # fmt: skip
+    words: Sequence[str],
+    files: Path,
+    start: CrashState,
+    *,
+    directory: Path,
+    env: Mapping[str, str],
+    request: str = "",
+) -> Recording:
     """Record what a command does to the files of a crash state. What it says is no report.
 
     It is started in `directory`, and reads `request` from standard input.

@@ -73,9 +73,10 @@ def _possible(
     recording: Recording, points: list[int], model: Model, partial: Partial
 ) -> Iterator[tuple[CrashState, int]]:
     if model is PORTABLE:
-        yield from ((it.crash_state, it.point) for it in host_crashes(
-            recording, points, model, Bounds(), partial
-        ))  # fmt: skip
+        yield from (
+            (it.crash_state, it.point)
+            for it in host_crashes(recording, points, model, Bounds(), partial)
+        )
         return
     for point in reversed(points):
         found = Enumerator(model, _LIMITS).at(recording.disk, point)

@@ -35,9 +35,13 @@ _BOUNDS: dict[str, tuple[tuple[type, ...], str]] = {
 _OF_OBJECTS = ("required", "properties", "additionalProperties")
 KEYWORDS = {"$ref", "oneOf", "type", "const", "enum", "items", "pattern", *_OF_OBJECTS, *_BOUNDS}
 _KINDS = {
-    type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string",
+    type(None): "null",
+    bool: "boolean",
+    int: "integer",
+    float: "number",
+    str: "string",
     list: "array",
-}  # fmt: skip
+}
 """1.0 is no integer here: stricter than the standard."""
 
 

@@ -148,7 +148,15 @@ class CaseRunner:
         known = options.expected.get(case.id)
         expected = known.reason if known is not None and known.covers(signature) else None
         return Result(
-            case, verdict, message, "", "", 0.0, ("lychgate", "conform", *words), expected,
-            signature=signature, unmeasured_ok=options.unmeasured_ok,
+            case,
+            verdict,
+            message,
+            "",
+            "",
+            0.0,
+            ("lychgate", "conform", *words),
+            expected,
+            signature=signature,
+            unmeasured_ok=options.unmeasured_ok,
             unused=tuple(sorted(self.target.methods & _CAPABILITIES)),
-        )  # fmt: skip
+        )

@@ -100,10 +100,18 @@ def result_json(result: Result) -> dict[str, Any]:
 def result_from(said: Any) -> Result:
     """A result of `result_json`, as far as the answer depends on it."""
     return Result(
-        case_of(said["id"]), Verdict(said["verdict"]), said["message"], "", "", 0.0, (),
-        said["expected"], signature=said["signature"], partial=said["partial"],
+        case_of(said["id"]),
+        Verdict(said["verdict"]),
+        said["message"],
+        "",
+        "",
+        0.0,
+        (),
+        said["expected"],
+        signature=said["signature"],
+        partial=said["partial"],
         unused=tuple(said.get("unused", ())),
-    )  # fmt: skip
+    )
 
 
 def _version() -> str:

@@ -149,9 +149,14 @@ def run(target: Target, options: Options, progress: Progress | None = None) -> R
 
 
 def _run_all(
-    cases: Sequence[Case], workers: Parallel, runner: CaseRunner, patience: StopRule,
-    forecast: Forecast, results: list[Result], progress: Progress | None,
-) -> None:  # fmt: skip
+    cases: Sequence[Case],
+    workers: Parallel,
+    runner: CaseRunner,
+    patience: StopRule,
+    forecast: Forecast,
+    results: list[Result],
+    progress: Progress | None,
+) -> None:
     """Fill in the results. After `patience` has ended, the rest is noted as not tried."""
     waiting = deque(cases)
     while waiting or workers.running:

@@ -24,7 +24,8 @@ from lychgate.core.fs import Fs
 from lychgate.core.op import Op, Program
 from lychgate.core.steps import Sleep
 from lychgate.errors import LychgateError
-from lychgate.queue.driver import Effect, Program as QueueProgram, run_here
+from lychgate.queue.driver import Effect, run_here
+from lychgate.queue.driver import Program as QueueProgram
 from lychgate.queue.job import Item, arguments
 from lychgate.queue.task import Current, running
 

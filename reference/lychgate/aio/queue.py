@@ -29,7 +29,7 @@ from lychgate.queue.driver import Effect, Program, Run
 from lychgate.queue.errors import QueueBusy, QueueClosed
 from lychgate.queue.job import Item, Phase
 from lychgate.queue.log import log as _log
-from lychgate.queue.options import Enqueuer, AddOptions, TaskCall, enqueue_within, split_options
+from lychgate.queue.options import AddOptions, Enqueuer, TaskCall, enqueue_within, split_options
 from lychgate.queue.policy import Limits
 from lychgate.queue.scheduler import Core
 from lychgate.queue.task import Registry, Task, current, registry

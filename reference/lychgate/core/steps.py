@@ -16,7 +16,6 @@ from lychgate.core.fs import Fs, OpenMode, Status
 from lychgate.core.mutex import Bell
 from lychgate.core.op import Op, step
 
-
 # --- generic shapes ---------------------------------------------------------------------------
 
 

@@ -38,7 +38,7 @@ from lychgate.delivery.segments import (
     close_segment,
     replace_meta,
 )
-from lychgate.delivery.state import LiveItem, ItemIndex
+from lychgate.delivery.state import ItemIndex, LiveItem
 from lychgate.delivery.steps import (
     CopyItems,
     CreateSegment,
@@ -166,6 +166,4 @@ async def _copy(log: Log, items: list[LiveItem], staged: Staged) -> None:
 
 def body_of(item: LiveItem, payload: bytes) -> ItemBody:
     """All that is known of an item, as its record says it."""
-    return ItemBody(
-        item.state, item.attempts, item.until_ms, item.length_ms, item.reason, payload
-    )
+    return ItemBody(item.state, item.attempts, item.until_ms, item.length_ms, item.reason, payload)

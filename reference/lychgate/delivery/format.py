@@ -179,9 +179,7 @@ def later(data: bytes, after: int, generation: int, segment: int) -> int | None:
 
 def item_body(item: ItemBody) -> bytes:
     """An item with all that is known of it: enqueued, or copied into a snapshot."""
-    head = _ITEM.pack(
-        item.state, 0, len(item.reason), item.attempts, item.until_ms, item.length_ms
-    )
+    head = _ITEM.pack(item.state, 0, len(item.reason), item.attempts, item.until_ms, item.length_ms)
     return head + item.reason + item.payload
 
 

@@ -44,8 +44,8 @@ from lychgate.delivery.format import (
 )
 from lychgate.delivery.limits import (
     EMPTY,
-    Fill,
     Capacity,
+    Fill,
     admits,
     ends_at,
     fits,
@@ -195,9 +195,7 @@ class DeliveryPrograms:
         caller = object()
         try:
             if not self._flag.take(caller):
-                raise DeliveryBusy(
-                    "another call of this queue is under way; make them take turns"
-                )
+                raise DeliveryBusy("another call of this queue is under way; make them take turns")
             if not unopened:
                 self._check_open()
             return await body()

@@ -91,15 +91,11 @@ class DeliveryQueue:
         CLAIM_LOST; without it, the first caller finishes the item."""
         return self._run(self._programs.ack(sequence, receipt))
 
-    def retry(
-        self, sequence: int, delay_ms: int = DELAY_MS, receipt: int | None = None
-    ) -> Result:
+    def retry(self, sequence: int, delay_ms: int = DELAY_MS, receipt: int | None = None) -> Result:
         """Give the item back, to be claimed again after `delay_ms` milliseconds."""
         return self._run(self._programs.retry(sequence, delay_ms, receipt))
 
-    def quarantine(
-        self, sequence: int, reason: str | bytes, receipt: int | None = None
-    ) -> Result:
+    def quarantine(self, sequence: int, reason: str | bytes, receipt: int | None = None) -> Result:
         """Set the item aside for good, its payload and this reason kept. A reason over
         min(4096, payload_bytes_max) bytes is cut. A second time: ALREADY_DONE, and the first
         reason stays."""

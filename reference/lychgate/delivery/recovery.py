@@ -145,9 +145,7 @@ def replay(found: Found, segment: Segment, data: bytes, last: bool) -> Truncatio
     return None
 
 
-def _judge_bad(
-    log: Log, segment: Segment, data: bytes, bad: Bad, last: bool, path: str
-) -> None:
+def _judge_bad(log: Log, segment: Segment, data: bytes, bad: Bad, last: bool, path: str) -> None:
     """Raises DeliveryCorrupt unless a crash in the last append explains the bytes."""
     if bad.foreign:
         raise DeliveryCorrupt(path, bad.offset, bad.what)
@@ -185,4 +183,3 @@ def _within(log: Log, limits: Capacity) -> bool:
     """Whether the generation stays within limits that may be other ones than last time (L12)."""
     sizes = [segment.size for segment in log.segments]
     return len(sizes) <= limits.segments_max and max(sizes, default=0) <= limits.segment_bytes
-

@@ -93,9 +93,7 @@ def view(item: LiveItem, now_ms: int) -> ItemView:
     else:
         state = "leased" if item.state is State.CLAIMED else "delayed"
     reason = item.reason.decode("utf-8", "replace")
-    return ItemView(
-        item.sequence, state, item.attempts, item.until_ms, reason, item.payload_bytes
-    )
+    return ItemView(item.sequence, state, item.attempts, item.until_ms, reason, item.payload_bytes)
 
 
 def span(name: str, value: int, least: int) -> int:
@@ -110,5 +108,3 @@ def number(sequence: int) -> int:
     if isinstance(sequence, bool) or not isinstance(sequence, int):
         raise Refused("sequence must be the number that enqueue gave")
     return sequence
-
-

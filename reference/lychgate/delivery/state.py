@@ -26,7 +26,6 @@ from lychgate.delivery.format import (
 )
 from lychgate.delivery.limits import Capacity, holds, item_size, worst_size
 
-
 _STALE_MAX = 1000
 
 
@@ -96,9 +95,7 @@ class ItemIndex:
         if record.kind is Kind.RETRY:
             return self._retry(item, record.body)
         if record.kind is Kind.QUARANTINE:
-            self.items[item.sequence] = replace(
-                item, state=State.QUARANTINED, reason=record.body
-            )
+            self.items[item.sequence] = replace(item, state=State.QUARANTINED, reason=record.body)
             return ""
         assert record.kind is Kind.ACK
         if record.body:

@@ -36,10 +36,10 @@ from lychgate.records import (
     check_codec,
     check_id,
     describe_error,
-    enqueued_at as when_enqueued,
     id_text,
     whole,
 )
+from lychgate.records import enqueued_at as when_enqueued
 from lychgate.retention import Sweeps, check_period
 
 R = TypeVar("R")

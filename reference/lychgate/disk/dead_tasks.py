@@ -50,8 +50,13 @@ from lychgate.core.steps import (
 )
 from lychgate.disk.copiers import Dropping, DroppingIds
 from lychgate.disk.lines import (
-    HEADER_BYTES, LineScanner, end_of_last_line, starts_backward, unseal, windows_backward,
-)  # fmt: skip
+    HEADER_BYTES,
+    LineScanner,
+    end_of_last_line,
+    starts_backward,
+    unseal,
+    windows_backward,
+)
 from lychgate.disk.names import dead_data_name, dead_lock_name, staging_name
 from lychgate.errors import StorageError
 

@@ -121,9 +121,7 @@ def parse_wal(body: bytes) -> WalAdd | WalRemove | None:
         return None
 
 
-_USUAL_LINE = re.compile(
-    rb"(.{9})(add:([^:]++):(?:0:|[0-9]{1,20}+\.[0-9]{1,20}+:).*+|rem:(.++))\n"
-)
+_USUAL_LINE = re.compile(rb"(.{9})(add:([^:]++):(?:0:|[0-9]{1,20}+\.[0-9]{1,20}+:).*+|rem:(.++))\n")
 
 
 def parse_usual(block: bytes) -> tuple[list[str], list[bytes | None], list[int]] | None:
@@ -135,7 +133,11 @@ def parse_usual(block: bytes) -> tuple[list[str], list[bytes | None], list[int]]
     between, headers, bodies, added, removed = (parts[start::5] for start in range(5))
     if any(between) or not all_match(headers, [*map(crc32, bodies)]):
         return None
-    fields = [one or other for one, other in zip(added, removed)] if any(removed) else added
+    fields = (
+        [one or other for one, other in zip(added, removed, strict=False)]
+        if any(removed)
+        else added
+    )
     text = b"\n".join(fields)
     try:
         task_ids = [] if b"%" in text else text.decode("utf-8", "surrogatepass").split("\n")

@@ -22,9 +22,19 @@ from lychgate.core import lock
 from lychgate.core.io import read_all
 from lychgate.core.op import StepError, with_undo
 from lychgate.core.steps import (
-    CheckData, CloseData, CloseStaging, CopyTry, CopyUnlock, EmptyStaging, FsyncStaging, MatchOwner,
-    ReadLastLine, Sleep, StatData, UnlinkStaging,
-)  # fmt: skip
+    CheckData,
+    CloseData,
+    CloseStaging,
+    CopyTry,
+    CopyUnlock,
+    EmptyStaging,
+    FsyncStaging,
+    MatchOwner,
+    ReadLastLine,
+    Sleep,
+    StatData,
+    UnlinkStaging,
+)
 from lychgate.disk.copiers import Dropping
 from lychgate.disk.dead_tasks import CHUNK_BYTES, Attempt, DeadStore, InTurn, Snapshot
 from lychgate.disk.lines import windows_backward

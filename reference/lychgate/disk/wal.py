@@ -71,7 +71,12 @@ class Wal:
     """The WAL of one backend object. All methods are programs."""
 
     def __init__(
-        self, directory: str, prefix: str, fsync_frequency: float, facts: Facts, ids: TaskIds,
+        self,
+        directory: str,
+        prefix: str,
+        fsync_frequency: float,
+        facts: Facts,
+        ids: TaskIds,
         stats: Stats,
     ) -> None:
         self._directory = directory
@@ -220,7 +225,7 @@ class Wal:
             await write_wal(file, AppendWal, b"".join(lines), self._stats)
         except StepError as error:  # a crash may show the complete lines that were cut off
             raise own.error(error, definite=len(lines) == 1) from error.cause
-        for (task_id, added), line in zip(changes, lines):
+        for (task_id, added), line in zip(changes, lines, strict=False):
             file.appended(task_id, len(line), added)
         now = self._facts.now()
         if own.due is None:

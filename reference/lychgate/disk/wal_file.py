@@ -153,13 +153,13 @@ class Replay:
             return False
         ids, removed, lengths = lines
         self.newest = newest_id((self.newest, newest_id(ids)))
-        slots = list(zip(accumulate(lengths, initial=offset), lengths))
+        slots = list(zip(accumulate(lengths, initial=offset), lengths, strict=False))
         if not any(removed):
             before = len(self.live)
-            self.live.update(zip(ids, slots))
+            self.live.update(zip(ids, slots, strict=False))
             if len(self.live) == before + len(ids):
                 return True  # else an id came again, and its place in the order is another one
-        for task_id, gone, slot in zip(ids, removed, slots):
+        for task_id, gone, slot in zip(ids, removed, slots, strict=False):
             self.live.pop(task_id, None)
             if gone is None:
                 self.live[task_id] = slot
@@ -300,6 +300,12 @@ async def copy_live(
         target.dirty = True
     if is_moved:
         lengths = [length for _, length in records.values()]
-        records = dict(zip(records, zip(accumulate(lengths, initial=start), lengths)))
+        records = dict(
+            zip(
+                records,
+                zip(accumulate(lengths, initial=start), lengths, strict=False),
+                strict=False,
+            )
+        )
     target.forget(target.live.keys() & records.keys())
     target.live.update(records)

@@ -1,9 +1,9 @@
 """How a task is enqueued: its options, apart from its own arguments (U13, U14).
 
-    queue.enqueue(remind, "ada")                            # mypy checks the arguments
-    queue.options(delay=60).enqueue(remind, "ada", delay=3)  # the second `delay` is the task's own
-    queue.enqueue(remind, "ada", delay=60)                  # short, and unchecked by mypy
-    queue.enqueue_many([TaskCall(remind, "ada"), TaskCall(remind, "bob")])  # checked, too
+queue.enqueue(remind, "ada")                            # mypy checks the arguments
+queue.options(delay=60).enqueue(remind, "ada", delay=3)  # the second `delay` is the task's own
+queue.enqueue(remind, "ada", delay=60)                  # short, and unchecked by mypy
+queue.enqueue_many([TaskCall(remind, "ada"), TaskCall(remind, "bob")])  # checked, too
 """
 
 from __future__ import annotations
@@ -57,9 +57,7 @@ async def enqueue_within(
     return await Call("add_task_within", args)
 
 
-def split_options(
-    spec: TaskSpec, given: Mapping[str, Any]
-) -> tuple[AddOptions, dict[str, object]]:
+def split_options(spec: TaskSpec, given: Mapping[str, Any]) -> tuple[AddOptions, dict[str, object]]:
     """Options among the arguments of a task, and the rest. Raises TypeError where the task has
     a parameter of that name: nobody could tell which of the two is meant."""
     found = {name: given[name] for name in _NAMES if name in given}

@@ -13,8 +13,13 @@ from lychgate.backend import UNREAD, adopt_tasks, pending_tasks, read_tasks, set
 from lychgate.queue.errors import Unloadable, WorkerDied
 from lychgate.queue.job import Job, Owed, found, from_json, to_json
 from lychgate.queue.lifecycle import (
-    close_run, dead_letter, give_back, remove, store_failed, store_retry,
-)  # fmt: skip
+    close_run,
+    dead_letter,
+    give_back,
+    remove,
+    store_failed,
+    store_retry,
+)
 from lychgate.queue.log import log as _log
 from lychgate.queue.scheduler import STORE_RETRY_S, Core
 from lychgate.queue.task import TaskSpec

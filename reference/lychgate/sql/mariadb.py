@@ -234,12 +234,30 @@ _WORDS = ("unix_socket", "read_default_group", *_FILES)
 _SCHEMA = frozenset({1146, 1054})
 _AGAIN = frozenset({1213, 1020})
 _READ_ONLY = (1290, 1792, 1836)
-_LOST = frozenset({
-    0, 1044, 1045, 1049, 1152, 1158, 1159, 1160, 1161, 1184, 1698,  # no session, or a broken one
-    *_READ_ONLY,  # it was the primary before a failover
-    1053, 1077, 1079, 1080, 1927, 3169, 4031,  # the server or an administrator ended it
-    1047,  # a node of a Galera cluster that has left it
-})  # fmt: skip
+_LOST = frozenset(
+    {
+        0,
+        1044,
+        1045,
+        1049,
+        1152,
+        1158,
+        1159,
+        1160,
+        1161,
+        1184,
+        1698,  # no session, or a broken one
+        *_READ_ONLY,  # it was the primary before a failover
+        1053,
+        1077,
+        1079,
+        1080,
+        1927,
+        3169,
+        4031,  # the server or an administrator ended it
+        1047,  # a node of a Galera cluster that has left it
+    }
+)
 """Errors that only a new connection can cure (Q13). Source: the error references of MariaDB and
 MySQL."""
 _GRANT = "grant this role SELECT, INSERT, UPDATE and DELETE on the tables named lychgate_…"

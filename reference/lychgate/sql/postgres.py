@@ -129,8 +129,10 @@ class Postgres:
         parts = url_parts(url)
         self.shown, self.pasted = without_secrets(parts), with_user(parts)
         defaults = {
-            "connect_timeout": connect_timeout, "target_session_attrs": "read-write", **_PROBES
-        }  # fmt: skip
+            "connect_timeout": connect_timeout,
+            "target_session_attrs": "read-write",
+            **_PROBES,
+        }
         self._is_own = False  # whether sessions were found to be ours
         given = _parameters(url)
         self._options = {name: value for name, value in defaults.items() if name not in given}
@@ -235,9 +237,11 @@ _SHARED = (
 )
 
 _PROBES: dict[str, Any] = {
-    "keepalives_idle": 30, "keepalives_interval": 10, "keepalives_count": 3,
+    "keepalives_idle": 30,
+    "keepalives_interval": 10,
+    "keepalives_count": 3,
     "tcp_user_timeout": 60_000,
-}  # fmt: skip
+}
 """Seconds until a silent connection is probed, between probes, their number; and milliseconds for
 which what was sent may stay without a sign."""
 
@@ -256,12 +260,21 @@ English, the message has the general remedy."""
 
 _SCHEMA = frozenset({"42P01", "3F000", "42703"})
 _AGAIN = frozenset({"40001", "40P01"})
-_LOST = frozenset({
-    "25006",  # read-only: it was the primary before a failover
-    "25P02", "25P03", "25P04",  # the transaction has failed, or the session was ended for its age
-    "26000", "0A000",  # somebody dropped its prepared statements, or changed the tables
-    "57P01", "57P02", "57P03", "57P04", "57P05",  # the server or an administrator ended it
-})  # fmt: skip
+_LOST = frozenset(
+    {
+        "25006",  # read-only: it was the primary before a failover
+        "25P02",
+        "25P03",
+        "25P04",  # the transaction has failed, or the session was ended for its age
+        "26000",
+        "0A000",  # somebody dropped its prepared statements, or changed the tables
+        "57P01",
+        "57P02",
+        "57P03",
+        "57P04",
+        "57P05",  # the server or an administrator ended it
+    }
+)
 """Errors that only a new connection can cure, besides those of a connection that is broken (Q13).
 Source: PostgreSQL's documentation, Appendix A."""
 _REMEDIES = {

@@ -144,8 +144,13 @@ class Statements:
         `clock` is the time by the clock by which `publish_at` was computed (`DUE`).
         """
         values = {
-            "me": me, "id": key, "data": data, "codec": codec, "publish": publish_at, "clock": clock
-        }  # fmt: skip
+            "me": me,
+            "id": key,
+            "data": data,
+            "codec": codec,
+            "publish": publish_at,
+            "clock": clock,
+        }
         found = db.rows(self._add, values)
         return (found[0][0], int(found[0][1])) if found else None
 
@@ -153,9 +158,7 @@ class Statements:
         self, key: str, data: bytes, codec: str, publish_at: float | None
     ) -> tuple[str, dict[str, object]]:
         """A statement that inserts a task without an owner, unless its id is there, and values."""
-        values: dict[str, object] = {
-            "id": key, "data": data, "codec": codec, "publish": publish_at
-        }  # fmt: skip
+        values: dict[str, object] = {"id": key, "data": data, "codec": codec, "publish": publish_at}
         return self._words.spelled(INSERTION), values
 
     def take(self, db: Connection, me: str, key: str) -> int | None:
@@ -197,9 +200,12 @@ class Statements:
         clock: float | None = None,
     ) -> bool:
         values = {
-            "data": data, "codec": codec, "publish": publish_at, "clock": clock,
+            "data": data,
+            "codec": codec,
+            "publish": publish_at,
+            "clock": clock,
             **_fence(key, token),
-        }  # fmt: skip
+        }
         return db.change(self._retry, values) == 1
 
     def take_unowned(self, db: Connection, key: str) -> list[Row] | None:
@@ -250,11 +256,17 @@ class Statements:
         """The record alone."""
         self._alone(db)
         values: dict[str, object] = {
-            "id": row.key, "class": row.task_class, "data": row.data, "codec": row.codec,
-            "owner": owner, "publish": publish, "attempts": row.attempts,
-            "failure": row.failure_class, "message": row.failure_message,
+            "id": row.key,
+            "class": row.task_class,
+            "data": row.data,
+            "codec": row.codec,
+            "owner": owner,
+            "publish": publish,
+            "attempts": row.attempts,
+            "failure": row.failure_class,
+            "message": row.failure_message,
             "enqueued": row.enqueued_at,
-        }  # fmt: skip
+        }
         db.change(self._dead_letter, values)
 
     def _alone(self, db: Connection) -> None:
@@ -363,11 +375,14 @@ WHERE id = :id AND owner_id IS NULL
   AND EXISTS (SELECT 1 FROM lychgate_workers WHERE id = :me{share})
 RETURNING claim_count"""
 
-_RETRY = """
+_RETRY = (
+    """
 UPDATE lychgate_tasks SET owner_id = NULL, claim_count = 0, serialized_task = :data,
   codec = :codec, publish_at = CAST(:publish AS {real}),
   due_at = {due}
-WHERE """.replace("{due}", DUE) + _FENCE
+WHERE """.replace("{due}", DUE)
+    + _FENCE
+)
 
 _DEAD_LETTER = """
 INSERT INTO lychgate_dead_tasks

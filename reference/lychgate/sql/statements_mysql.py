@@ -37,9 +37,14 @@ class SplitStatements(Statements):
         owner = me if publish_at is None and self._is_listed(db, me) else None
         count = 0 if owner is None else 1
         values = {
-            "id": key, "owner": owner, "data": data, "codec": codec, "publish": publish_at,
-            "count": count, "clock": clock,
-        }  # fmt: skip
+            "id": key,
+            "owner": owner,
+            "data": data,
+            "codec": codec,
+            "publish": publish_at,
+            "count": count,
+            "clock": clock,
+        }
         if db.change(self._words.spelled(_INSERT), values) == 1:
             return owner, count
         is_anothers = db.rows(_OWNED, {"id": key})  # locked since the insert found it

@@ -61,14 +61,32 @@ _COPIES = 4  # of the biggest store that exist at one time
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(BENCHES))
-    parser.add_argument("--path", metavar="DIR", help="measure on this disk (a temporary directory "
-                        "is made in DIR and removed; default: the system's one)")  # fmt: skip
-    parser.add_argument("--size", type=_at_least_100, default=SIZE, metavar="N",
-                        help="records of the big stores (default %(default)s)")  # fmt: skip
-    parser.add_argument("--count", type=_at_least_1, default=COUNT, metavar="N",
-                        help="calls of each small operation (default %(default)s)")  # fmt: skip
-    parser.add_argument("--before", type=Path, metavar="DIR",
-                        help="goals: a checkout of version 0.1.0 to compare with")  # fmt: skip
+    parser.add_argument(
+        "--path",
+        metavar="DIR",
+        help="measure on this disk (a temporary directory "
+        "is made in DIR and removed; default: the system's one)",
+    )
+    parser.add_argument(
+        "--size",
+        type=_at_least_100,
+        default=SIZE,
+        metavar="N",
+        help="records of the big stores (default %(default)s)",
+    )
+    parser.add_argument(
+        "--count",
+        type=_at_least_1,
+        default=COUNT,
+        metavar="N",
+        help="calls of each small operation (default %(default)s)",
+    )
+    parser.add_argument(
+        "--before",
+        type=Path,
+        metavar="DIR",
+        help="goals: a checkout of version 0.1.0 to compare with",
+    )
 
 
 def _at_least_100(text: str) -> int:

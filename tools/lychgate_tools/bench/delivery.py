@@ -123,12 +123,16 @@ def _recovery(plan: Plan, base: Path) -> list[Figure]:
     return [
         found.row(f"recovery, {records}, {amount}", "reading the files"),
         Figure(
-            f"peak memory of it, {records}", peak, f"the same {waiting:,} items alone",
-            least, peak / least, "bytes",
+            f"peak memory of it, {records}",
+            peak,
+            f"the same {waiting:,} items alone",
+            least,
+            peak / least,
+            "bytes",
             note=f"{(peak - least) / 1e6:.1f} MB more; a segment, which is read as a whole, "
             f"has {Capacity().segment_bytes / 1e6:.1f} MB at most",
         ),
-    ]  # fmt: skip
+    ]
 
 
 def open_queue(path: Path) -> DeliveryQueue:

@@ -24,8 +24,17 @@ from lychgate.disk.names import dead_data_name, wal_name
 from lychgate_tools.bench.measure import Figure, at_once, compare, timed, together
 from lychgate_tools.bench.peers import PEERS, run_huey, run_litequeue
 from lychgate_tools.bench.store import (
-    PREFIX, TASK, Plan, compaction, dead_add, dead_adder, scratch, task_id, write_dead, write_wal,
-)  # fmt: skip
+    PREFIX,
+    TASK,
+    Plan,
+    compaction,
+    dead_add,
+    dead_adder,
+    scratch,
+    task_id,
+    write_dead,
+    write_wal,
+)
 
 CALLERS = (1, 8, 64)
 PROCESSES = 8
@@ -119,9 +128,11 @@ def _next_to_peers(plan: Plan, base: Path, callers: int, goal: float | None) -> 
             times = compare(own, lambda: min(side(name) for name in PEERS), _rounds(plan))
             rates = (f"{name} {1 / statistics.median(it):,.0f}" for name, it in seconds.items())
             yield times.row(
-                f"add_task, durable, {kind}: {callers}", "the fastest of the peers", goal=goal,
+                f"add_task, durable, {kind}: {callers}",
+                "the fastest of the peers",
+                goal=goal,
                 note=f"calls a second: {', '.join(rates)}",
-            )  # fmt: skip
+            )
 
 
 async def _in_loop(place: Path, callers: int, calls: int) -> float:
@@ -153,8 +164,9 @@ def _threads(plan: Plan, place: Path) -> Iterator[Figure]:
         times = compare(many, lambda: together(add, 1, plan.count)[0], _rounds(plan))
     yield times.row("add_dead_task of 64 threads", "of one thread", goal=1.0)
     worst, median = max(waits), statistics.median(waits)
-    yield Figure("the longest wait of the 64", worst, "their median wait", median,
-                 worst / median, goal=10.0)  # fmt: skip
+    yield Figure(
+        "the longest wait of the 64", worst, "their median wait", median, worst / median, goal=10.0
+    )
 
 
 # --- large stores -------------------------------------------------------------------------------
@@ -181,8 +193,14 @@ def _retry(base: Path, size: int) -> float:
     place.mkdir()
     tasks = Registry()
     tasks.task(name="work")(_work)
-    context = {"task": "work", "args": [], "kwargs": {}, "enqueued_at": 1.0, "attempts": 1,
-               "crashes": 0}  # fmt: skip
+    context = {
+        "task": "work",
+        "args": [],
+        "kwargs": {},
+        "enqueued_at": 1.0,
+        "attempts": 1,
+        "crashes": 0,
+    }
     with open(place / dead_data_name(PREFIX), "wb") as file:
         for number in range(size):
             dead = DeadTask(task_id(number), "work", 1, context, "ValueError", "no", 2.0, 1.0)
@@ -238,9 +256,11 @@ def _next_to_before(plan: Plan, base: Path, before: Path) -> Iterator[Figure]:
     write_wal(orphan, plan.size)
     times = compare(lambda: _open(now, orphan), lambda: _open(before / "reference", orphan), rounds)
     yield times.row(
-        f"opening over {plan.size:,} waiting tasks", "version 0.1.0", goal=0.2,
+        f"opening over {plan.size:,} waiting tasks",
+        "version 0.1.0",
+        goal=0.2,
         note="processor time",
-    )  # fmt: skip
+    )
 
 
 def _processes(version: Path, place: Path, adds: int, delay_s: float) -> tuple[float, float]:

@@ -82,9 +82,14 @@ def _first(rounds: int) -> Figure:
     taken = compare(timed(find), lambda: _FIRST_S, rounds)
     note = f"{(_cpu_s() - before) / rounds:.1f} s of processor time"
     return Figure(
-        "the first finding", taken.first, "the goal", _FIRST_S, taken.ratio, goal=1,
+        "the first finding",
+        taken.first,
+        "the goal",
+        _FIRST_S,
+        taken.ratio,
+        goal=1,
         note=note,
-    )  # fmt: skip
+    )
 
 
 def _checked(
@@ -112,9 +117,13 @@ def _checked(
         f"processor time; the goal is {goal:,}"
     )
     return Figure(
-        f"a crash state, a checker {name}", found.first, "a bare start of sh",
-        found.second, found.ratio, note=note,
-    )  # fmt: skip
+        f"a crash state, a checker {name}",
+        found.first,
+        "a bare start of sh",
+        found.second,
+        found.ratio,
+        note=note,
+    )
 
 
 def _recorded(files: Path, rounds: int) -> Figure:
@@ -126,9 +135,13 @@ def _recorded(files: Path, rounds: int) -> Figure:
         rounds,
     )
     return Figure(
-        "50 commits of SQLite recorded", found.first, "plain strace", found.second,
-        found.ratio, goal=2,
-    )  # fmt: skip
+        "50 commits of SQLite recorded",
+        found.first,
+        "plain strace",
+        found.second,
+        found.ratio,
+        goal=2,
+    )
 
 
 def _afresh(action: Callable[[], object]) -> Callable[[], float]:

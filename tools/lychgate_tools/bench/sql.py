@@ -119,12 +119,15 @@ def _processes(engine: str, plan: Plan, places: Iterator[str]) -> list[Figure]:
         seconds[processes] = _drained(filled(next(places), count), processes, count)
     return [
         Figure(
-            f"{engine}: {count:,} tasks by {processes} processes", seconds[processes],
-            "by one", seconds[1], seconds[processes] / seconds[1],
+            f"{engine}: {count:,} tasks by {processes} processes",
+            seconds[processes],
+            "by one",
+            seconds[1],
+            seconds[processes] / seconds[1],
             note=f"batches were disjoint: each of {count:,} tasks was claimed once",
         )
         for processes in numbers
-    ]  # fmt: skip
+    ]
 
 
 def _drained(url: str, processes: int, count: int) -> float:

@@ -89,8 +89,10 @@ def peers(plan: Plan) -> list[Figure]:
     with scratch(plan, "starts") as base, ExitStack() as stack:
         url = f"sqlite:///{base}/own.db"
         apply(driver_of(url, str))
-        pairs = [("disk", str(base / "own"), "huey", str(base / "huey.db")),
-                 ("SQLite", url, "huey", str(base / "huey2.db"))]  # fmt: skip
+        pairs = [
+            ("disk", str(base / "own"), "huey", str(base / "huey.db")),
+            ("SQLite", url, "huey", str(base / "huey2.db")),
+        ]
         if PostgresServer.missing() is None:
             server = stack.enter_context(PostgresServer())
             apply(driver_of(own := server.new_schema(), str))
@@ -103,10 +105,16 @@ def peers(plan: Plan) -> list[Figure]:
                 continue
             ours = _starts("lychgate", place)
             first, second = statistics.median(ours), statistics.median(theirs)
-            results.append(Figure(
-                f"start of a task, {what}", first, f"{peer} {version_of(peer)}",
-                second, first / second, note=f"longest {max(ours):.2f} s, {max(theirs):.2f} s",
-            ))  # fmt: skip
+            results.append(
+                Figure(
+                    f"start of a task, {what}",
+                    first,
+                    f"{peer} {version_of(peer)}",
+                    second,
+                    first / second,
+                    note=f"longest {max(ours):.2f} s, {max(theirs):.2f} s",
+                )
+            )
     if not results:
         raise PeerMissing("huey and procrastinate are missing")
     return results

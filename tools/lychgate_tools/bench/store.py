@@ -146,16 +146,20 @@ def dead_add(plan: Plan) -> list[Figure]:
     reach = over / 0.3  # the reference time from which on the same overhead is within the goal
     return [
         with_bare.row(
-            "add_dead_task", "open, flock, write, fsync, close of the same bytes", goal=1.3,
+            "add_dead_task",
+            "open, flock, write, fsync, close of the same bytes",
+            goal=1.3,
             note=f"{over * 1e6:.0f} µs above it; within 1.3 where the bare calls take "
             f"{reach * 1e3:.2f} ms or more",
         ),
         with_encoding.row("encoding the record, and these five calls", "the five calls"),
         with_small.row(
-            f"add_dead_task, {big_size:,} records", "add_dead_task, small store", goal=1.05,
+            f"add_dead_task, {big_size:,} records",
+            "add_dead_task, small store",
+            goal=1.05,
             note="cost independent of the store's size",
         ),
-    ]  # fmt: skip
+    ]
 
 
 def wal_add(plan: Plan) -> list[Figure]:
@@ -189,14 +193,17 @@ def _wal_add(plan: Plan, base: Path, batched: Disk, each: Disk, bare_fd: int) ->
     beside_sync = compare(add_durable, timed(write_and_sync), plan.rounds, plan.each)
     return [
         beside_write.row(
-            "add_task, batched fsync", "write to an open file",
+            "add_task, batched fsync",
+            "write to an open file",
             note="a process crash loses nothing, a host crash at most fsync_frequency",
         ),
         beside_durable.row(
-            "add_task, batched fsync", "open, flock, write, fsync, close", goal=1.15,
+            "add_task, batched fsync",
+            "open, flock, write, fsync, close",
+            goal=1.15,
         ),
         beside_sync.row("add_task, fsync_frequency=0", "write, fsync"),
-    ]  # fmt: skip
+    ]
 
 
 # --- big stores -------------------------------------------------------------------------------
@@ -246,12 +253,20 @@ def compaction(plan: Plan) -> list[Figure]:
     return [
         with_copy.row(
             f"remove_dead_tasks, {plan.size:,} records",
-            f"cp, fsync of the same {size_bytes / 1e6:.0f} MB", goal=3.0,
+            f"cp, fsync of the same {size_bytes / 1e6:.0f} MB",
+            goal=3.0,
         ),
-        Figure(f"peak memory, {plan.size:,} records", peak,
-               f"peak memory, {small_size:,} records", small_peak, peak / small_peak,
-               unit="bytes", goal=1.1, note="the whole process, interpreter included"),
-    ]  # fmt: skip
+        Figure(
+            f"peak memory, {plan.size:,} records",
+            peak,
+            f"peak memory, {small_size:,} records",
+            small_peak,
+            peak / small_peak,
+            unit="bytes",
+            goal=1.1,
+            note="the whole process, interpreter included",
+        ),
+    ]
 
 
 def lock_timeout(plan: Plan) -> list[Figure]:
@@ -267,14 +282,24 @@ def lock_timeout(plan: Plan) -> list[Figure]:
     rate = size_bytes / seconds
     records = int(plan.size * LOCK_WAIT_S / seconds)
     return [
-        Figure("slowest add_dead_task during a removal", slowest,
-               f"the removal, {plan.size:,} records", seconds, slowest / seconds),
-        Figure("bytes of a store from which a second removal times out",
-               rate * LOCK_WAIT_S, "bytes compacted in this run", size_bytes,
-               LOCK_WAIT_S / seconds, unit="bytes",
-               note=f"extrapolated: {records:,} records like these, from {rate / 1e6:.0f} MB/s; "
-               f"a call waits {LOCK_WAIT_S:g} s"),
-    ]  # fmt: skip
+        Figure(
+            "slowest add_dead_task during a removal",
+            slowest,
+            f"the removal, {plan.size:,} records",
+            seconds,
+            slowest / seconds,
+        ),
+        Figure(
+            "bytes of a store from which a second removal times out",
+            rate * LOCK_WAIT_S,
+            "bytes compacted in this run",
+            size_bytes,
+            LOCK_WAIT_S / seconds,
+            unit="bytes",
+            note=f"extrapolated: {records:,} records like these, from {rate / 1e6:.0f} MB/s; "
+            f"a call waits {LOCK_WAIT_S:g} s",
+        ),
+    ]
 
 
 def _adds_during(job: str, store: Path, *arguments: str) -> tuple[float, float]:
@@ -301,8 +326,9 @@ def first_page(plan: Plan) -> list[Figure]:
             times = compare(
                 timed(lambda: big.list_dead_tasks(limit=PAGE)),
                 timed(lambda: small.list_dead_tasks(limit=PAGE)),
-                plan.rounds, min(5, plan.each),
-            )  # fmt: skip
+                plan.rounds,
+                min(5, plan.each),
+            )
         peak = in_child("page", str(base / "big")).peak_bytes
         small_peak = in_child("page", str(base / "small")).peak_bytes
     return [
@@ -310,10 +336,17 @@ def first_page(plan: Plan) -> list[Figure]:
             f"list_dead_tasks(limit={PAGE}), {plan.size:,} records",
             f"the same, {small_size:,} records",
         ),
-        Figure(f"peak memory, {plan.size:,} records", peak,
-               f"peak memory, {small_size:,} records", small_peak, peak / small_peak,
-               unit="bytes", goal=1.1, note="the whole process, interpreter included"),
-    ]  # fmt: skip
+        Figure(
+            f"peak memory, {plan.size:,} records",
+            peak,
+            f"peak memory, {small_size:,} records",
+            small_peak,
+            peak / small_peak,
+            unit="bytes",
+            goal=1.1,
+            note="the whole process, interpreter included",
+        ),
+    ]
 
 
 def reads(plan: Plan) -> list[Figure]:
@@ -331,13 +364,18 @@ def reads(plan: Plan) -> list[Figure]:
             find = timed(lambda: disk.find_dead_task(task_id(plan.size // 2)))
             times = compare(find, timed(lambda: read_files(data)), 2 * _BIG_ROUNDS + 1)
     return [
-        Figure("slowest add_dead_task during a list", slowest,
-               f"the list, {listed:,} records", seconds, slowest / seconds),
+        Figure(
+            "slowest add_dead_task during a list",
+            slowest,
+            f"the list, {listed:,} records",
+            seconds,
+            slowest / seconds,
+        ),
         times.row(
             f"find_dead_task, {plan.size:,} records",
             f"reading its {size_bytes / 1e6:.0f} MB (in the page cache)",
         ),
-    ]  # fmt: skip
+    ]
 
 
 def read_files(*paths: Path, into: int | None = None) -> None:
@@ -375,4 +413,4 @@ def recovery(plan: Plan) -> list[Figure]:
             f"reading its {size_bytes / 1e6:.0f} MB (in the page cache)",
             note=f"{per_byte:.1f} ns per byte, the durable copy into the own file included",
         ),
-    ]  # fmt: skip
+    ]

@@ -90,9 +90,14 @@ def _kill(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitSta
     note = f"{1 / found.first:,.0f} kills a second"
     goal = 1.5 if target.command is None else None
     return Figure(
-        f"{name}: a kill and a look", found.first, "start, the words, SIGKILL",
-        found.second, found.ratio, goal=goal, note=note,
-    )  # fmt: skip
+        f"{name}: a kill and a look",
+        found.first,
+        "start, the words, SIGKILL",
+        found.second,
+        found.ratio,
+        goal=goal,
+        note=note,
+    )
 
 
 def _bare(pool: HostPool, directory: Path) -> None:
@@ -126,9 +131,12 @@ def _record(name: str, target: Target, explorer: Explorer, rounds: int, director
     for trace in directory.glob("world-*"):
         trace.unlink()
     return Figure(
-        f"{name}: a script recorded", found.first, "the same without strace",
-        found.second, found.ratio,
-    )  # fmt: skip
+        f"{name}: a script recorded",
+        found.first,
+        "the same without strace",
+        found.second,
+        found.ratio,
+    )
 
 
 class _Ended:
@@ -169,9 +177,13 @@ def _look(name: str, target: Target, explorer: Explorer, rounds: int, stack: Exi
     core = rounds * _IMAGES / max(busy, 0.01)
     note = f"{1 / found.first:,.0f} images a second, {core:,.0f} a second of processor time"
     return Figure(
-        f"{name}: an image looked at", found.first, "an empty store",
-        found.second, found.ratio, note=note,
-    )  # fmt: skip
+        f"{name}: an image looked at",
+        found.first,
+        "an empty store",
+        found.second,
+        found.ratio,
+        note=note,
+    )
 
 
 def _cpu_s(pid: int) -> float:
@@ -199,6 +211,10 @@ def _stop(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitSta
     found = compare(first, second, rounds)
     note = f"{1 / found.first:,.0f} schedules a second"
     return Figure(
-        f"{name}: a schedule", found.first, "the words in order",
-        found.second, found.ratio, note=note,
-    )  # fmt: skip
+        f"{name}: a schedule",
+        found.first,
+        "the words in order",
+        found.second,
+        found.ratio,
+        note=note,
+    )

@@ -13,11 +13,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, NoReturn
 
-from lychgate_tools.check import manifest as manifests, trace_text
+from lychgate_tools.check import manifest as manifests
+from lychgate_tools.check import trace_text
 from lychgate_tools.check.manifest import TlcModel
 from lychgate_tools.check.models import (
-    TlcLimits,
     ModelResult,
+    TlcLimits,
     dead_actions,
     default_jobs,
     measurements,
@@ -134,15 +135,20 @@ def run(args: argparse.Namespace) -> int:
 
 def _check_options(args: argparse.Namespace) -> None:
     if args.page and not args.trace:
-        raise UserError("--page writes the trace of one model: name it with --trace",
-                        ExitCode.USAGE)  # fmt: skip
+        raise UserError(
+            "--page writes the trace of one model: name it with --trace", ExitCode.USAGE
+        )
     if (args.budget or args.all) and not args.mutants:
-        raise UserError("--budget and --all need --mutants; --timeout limits each model",
-                        ExitCode.USAGE)  # fmt: skip
+        raise UserError(
+            "--budget and --all need --mutants; --timeout limits each model", ExitCode.USAGE
+        )
 
 
 def _interrupted(
-    args: argparse.Namespace, spec: Spec, results: list[ModelResult], chosen: list[TlcModel],
+    args: argparse.Namespace,
+    spec: Spec,
+    results: list[ModelResult],
+    chosen: list[TlcModel],
     left_out: list[str],
 ) -> NoReturn:
     """Show or record the results so far: they may have taken hours."""
@@ -157,7 +163,9 @@ def _interrupted(
 
 
 def _show(
-    args: argparse.Namespace, results: list[ModelResult], dead: list[tuple[str, str]],
+    args: argparse.Namespace,
+    results: list[ModelResult],
+    dead: list[tuple[str, str]],
     report: dict[str, Any],
 ) -> None:
     if args.reports:

@@ -147,9 +147,7 @@ def in_parallel(
         pool.shutdown(wait=True, cancel_futures=True)
 
 
-def _named(
-    verdict: TlcVerdict, source: Source, root: str, properties: Sequence[str]
-) -> TlcVerdict:
+def _named(verdict: TlcVerdict, source: Source, root: str, properties: Sequence[str]) -> TlcVerdict:
     """The verdict with the violated property's name in place of its place in the source."""
     if verdict.outcome != "violates" or verdict.violated.isidentifier():
         return verdict

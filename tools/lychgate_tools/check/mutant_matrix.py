@@ -32,7 +32,7 @@ from lychgate_tools.check.spec_dir import Spec, reports_dir
 from lychgate_tools.check.spec_text import Source
 from lychgate_tools.tlc import cfg, sany, toolchain
 from lychgate_tools.tlc.output import TlcVerdict
-from lychgate_tools.tlc.runner import TlcRun, Runner, TlcTask
+from lychgate_tools.tlc.runner import Runner, TlcRun, TlcTask
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, seconds, table
 
 KILLED, SURVIVED, BROKEN, UNDECIDED = "killed", "survived", "broken", "undecided"

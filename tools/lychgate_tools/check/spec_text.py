@@ -27,6 +27,7 @@ class Module:
 
 def without_comments(source: str) -> str:
     r"""The source with comments blanked, so that places stay what they were."""
+
     def blank(match: re.Match[str]) -> str:
         return re.sub(r"[^\n]", " ", match[0])
 

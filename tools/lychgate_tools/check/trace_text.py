@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from lychgate_tools.tlc.output import TraceState, TlcVerdict
+from lychgate_tools.tlc.output import TlcVerdict, TraceState
 from lychgate_tools.tlc.values import Fn, render, to_json
 
 

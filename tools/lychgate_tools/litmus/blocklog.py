@@ -166,9 +166,7 @@ def _some(places: Sequence[int], chance: random.Random) -> list[int]:
     return [place for place in places if chance.random() < bias]
 
 
-def overlay(
-    kept: Iterable[Piece], under: Blocks, beneath: Callable[[int], bytes]
-) -> Blocks:
+def overlay(kept: Iterable[Piece], under: Blocks, beneath: Callable[[int], bytes]) -> Blocks:
     """`under` with the pieces written over it; `beneath` gives a block that is not in it."""
     found = dict(under)
     put(kept, found, beneath)

@@ -27,9 +27,7 @@ from lychgate_tools.ui import ExitCode
 Send = Callable[[VariantResult], None]
 
 
-def _run_program(
-    machine: LoopDisk, litmus: Litmus, seed: int, deadline: float, send: Send
-) -> None:
+def _run_program(machine: LoopDisk, litmus: Litmus, seed: int, deadline: float, send: Send) -> None:
     """Record and explore every variant; time that is left goes to those that had too little."""
     machine.device.ask(BlockServer.use, "made")
     with machine.mounted() as root:

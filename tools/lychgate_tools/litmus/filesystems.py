@@ -32,9 +32,16 @@ class FileSystem:
 
 
 _EXT4 = (
-    "mkfs.ext4", "-q", "-F", "-b", "4096", "-J", "size=4",
-    "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=0",
-)  # fmt: skip
+    "mkfs.ext4",
+    "-q",
+    "-F",
+    "-b",
+    "4096",
+    "-J",
+    "size=4",
+    "-E",
+    "nodiscard,lazy_itable_init=0,lazy_journal_init=0",
+)
 
 FILE_SYSTEMS: dict[str, FileSystem] = {
     one.name: one

@@ -1,8 +1,8 @@
 """docs/litmus.md: what real file systems left after a crash, and the data that it is made of.
 
-    litmus.json     every program and every state that was seen. Tests compare them with the models,
-                    and the crash handbook and the site take their tables from them.
-    litmus.md       what a person reads: the programs that the handbook refers to
+litmus.json     every program and every state that was seen. Tests compare them with the models,
+                and the crash handbook and the site take their tables from them.
+litmus.md       what a person reads: the programs that the handbook refers to
 """
 
 from __future__ import annotations
@@ -93,8 +93,9 @@ def render(found: Mapping[str, Any], shown: Iterable[str]) -> str:
     """The page of these data."""
     lines = [_INTRODUCTION, found["measured"], "", _row(_COLUMNS), _row(["---"] * len(_COLUMNS))]
     for system in found["file_systems"]:
-        lines.append(_row([f"{system[it]:,}" if it != "file system" else system[it]
-                           for it in _COLUMNS]))  # fmt: skip
+        lines.append(
+            _row([f"{system[it]:,}" if it != "file system" else system[it] for it in _COLUMNS])
+        )
     lines += ["", f"Tried {found['bound']}.", "", "## Programs", ""]
     for name in shown:
         if name in found["programs"]:

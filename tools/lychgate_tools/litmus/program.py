@@ -36,12 +36,26 @@ from lychgate_conformance.crash.state_sets import CrashStates
 
 _RUN = re.compile(r"(\d+)([a-z.])")
 _WORDS = {
-    "append": 2, "write": 3, "truncate": 2, "create": 1, "mkdir": 1, "rmdir": 1, "link": 2,
-    "unlink": 1, "rename": 2, "fsync": 1, "fdatasync": 1, "fsyncdir": 1, "sync": 0,
-}  # fmt: skip
+    "append": 2,
+    "write": 3,
+    "truncate": 2,
+    "create": 1,
+    "mkdir": 1,
+    "rmdir": 1,
+    "link": 2,
+    "unlink": 1,
+    "rename": 2,
+    "fsync": 1,
+    "fdatasync": 1,
+    "fsyncdir": 1,
+    "sync": 0,
+}
 _SCOPES = {
-    "fsync": Scope.FILE, "fdatasync": Scope.DATA, "fsyncdir": Scope.DIR, "sync": Scope.ALL,
-}  # fmt: skip
+    "fsync": Scope.FILE,
+    "fdatasync": Scope.DATA,
+    "fsyncdir": Scope.DIR,
+    "sync": Scope.ALL,
+}
 
 
 @dataclass(frozen=True, slots=True)

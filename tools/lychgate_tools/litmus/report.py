@@ -35,23 +35,36 @@ class SystemRun:
 
 
 HEADERS = (
-    "file system", "model", "programs", "images", "mounts", "mounts/s", "seen", "modelled",
-    "never seen", "outside", "untried", "time",
-)  # fmt: skip
+    "file system",
+    "model",
+    "programs",
+    "images",
+    "mounts",
+    "mounts/s",
+    "seen",
+    "modelled",
+    "never seen",
+    "outside",
+    "untried",
+    "time",
+)
 
 
 def rows(runs: Sequence[SystemRun]) -> list[tuple[object, ...]]:
     """The figures of each file system."""
     return [
         (
-            run.system.name, run.system.model, len(run.verdicts),
-            run.total("images"), run.total("mounts"),
+            run.system.name,
+            run.system.model,
+            len(run.verdicts),
+            run.total("images"),
+            run.total("mounts"),
             round(run.total("mounts") / run.seconds) if run.seconds else 0,
             *(run.total(it) for it in ("seen", "modelled", "unseen", "outside", "untried")),
             seconds(run.seconds),
         )
         for run in runs
-    ]  # fmt: skip
+    ]
 
 
 def bound(bounds: WriteBounds) -> str:

@@ -25,9 +25,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--prefix", default=PREFIX, help="prefix of a disk store (default: %(default)s)"
     )
     parser.add_argument(
-        "--late", type=float, metavar="SECONDS",
+        "--late",
+        type=float,
+        metavar="SECONDS",
         help="exit with 1 if a due task has waited longer",
-    )  # fmt: skip
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -59,9 +59,7 @@ class Row:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("file", metavar="FILE", help="the file")
-    parser.add_argument(
-        "--as", dest="name", metavar="NAME", help="original name of a renamed file"
-    )
+    parser.add_argument("--as", dest="name", metavar="NAME", help="original name of a renamed file")
 
 
 def run(args: argparse.Namespace) -> int:

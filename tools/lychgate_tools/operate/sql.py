@@ -32,8 +32,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("url", nargs="?", help="the database (default: LYCHGATE_SQL_URL)")
     parser.add_argument("--engine", choices=ENGINES, help="with print: database engine")
     parser.add_argument(
-        "--since", type=int, default=0, metavar="VERSION",
-        help="with print: only changes after this version"
+        "--since",
+        type=int,
+        default=0,
+        metavar="VERSION",
+        help="with print: only changes after this version",
     )
 
 

@@ -75,9 +75,7 @@ def engine_steps() -> dict[str, tuple[str, ...]]:
 def _kinds() -> dict[str, tuple[str, str]]:
     found = {name: _PORT[calls[0]] for name, calls in engine_steps().items()}
     created = ("CreateStaging", "CreateWal", "CreateSegment")
-    found |= {
-        name: ("name", "open(2) with O_CREAT | O_EXCL") for name in created if name in found
-    }
+    found |= {name: ("name", "open(2) with O_CREAT | O_EXCL") for name in created if name in found}
     return found | _OTHERS
 
 

@@ -18,8 +18,11 @@ exit codes:
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("trace", metavar="TRACE", help="a file of the format lychgate-steps, or a "
-                        "*.jsonl of `lychgate trace record`")  # fmt: skip
+    parser.add_argument(
+        "trace",
+        metavar="TRACE",
+        help="a file of the format lychgate-steps, or a *.jsonl of `lychgate trace record`",
+    )
     output.add_options(parser)
 
 

@@ -182,8 +182,7 @@ class DiskObserver:
 def _has(family: Family, state: CrashState) -> bool:
     """Whether a crash state is one of a family."""
     return family.paths == state.paths and all(
-        state.contents[n] in family.slots[place].contents
-        for n, place in enumerate(family.places)
+        state.contents[n] in family.slots[place].contents for n, place in enumerate(family.places)
     )
 
 
@@ -200,7 +199,9 @@ def _paths(disk: Recorder) -> Iterator[tuple[int, str]]:
 
 def _directories(family: Family) -> Iterator[tuple[int, list[tuple[str, int]]]]:
     """Each directory of a family and its entries."""
-    inode_of = {path: family.inodes[it] for path, it in zip(family.paths, family.places)}
+    inode_of = {
+        path: family.inodes[it] for path, it in zip(family.paths, family.places, strict=False)
+    }
     entries: dict[str, list[tuple[str, int]]] = {"": []}
     for path, inode in inode_of.items():
         parent, _, name = path.rpartition("/")
@@ -248,8 +249,9 @@ def words(pieces: Pieces) -> str:
     if pieces is None:
         return "not there"
     said = [
-        "a torn line" if it["kind"] == "torn" and it["text"].endswith((" byte", " bytes"))
+        "a torn line"
+        if it["kind"] == "torn" and it["text"].endswith((" byte", " bytes"))
         else _SIGNS.get(it["kind"], "{}").format(it["text"])
         for it in pieces
-    ]  # fmt: skip
+    ]
     return ", ".join(said) or "empty"

@@ -141,11 +141,16 @@ class Builder:
         changes, moves = self._compared(step, lanes)
         found: dict[str, Any] = {"action": step.action, "kind": step.kind}
         optional: dict[str, Any] = {
-            "worker": step.worker, "call": step.call, "says": step.says, "variant": step.variant,
+            "worker": step.worker,
+            "call": step.call,
+            "says": step.says,
+            "variant": step.variant,
             "next": [{"worker": who, "action": what} for who, what in step.next],
-            "changes": changes, "moves": moves, "verdicts": list(step.verdicts),
+            "changes": changes,
+            "moves": moves,
+            "verdicts": list(step.verdicts),
             "links": dict(step.links),
-        }  # fmt: skip
+        }
         found |= {name: value for name, value in optional.items() if value}
         if step.crash is not None:
             found["crash"] = step.crash.as_json()
@@ -206,9 +211,11 @@ def visible(pieces: Pieces) -> Pieces:
 
 def piece(kind: str, text: str, raw: str = "") -> Piece:
     """A piece; `raw` only where it says more than the text."""
-    return {"kind": kind, "text": text, "raw": raw} if raw and raw != text else {
-        "kind": kind, "text": text
-    }  # fmt: skip
+    return (
+        {"kind": kind, "text": text, "raw": raw}
+        if raw and raw != text
+        else {"kind": kind, "text": text}
+    )
 
 
 # --- reading ----------------------------------------------------------------------------------
@@ -233,8 +240,9 @@ def read(path: Path) -> Document:
 def checked(found: Any, name: str) -> Document:
     """A document by its schema; `UserError` for another format or version, or for a defect."""
     if not isinstance(found, dict) or found.get("format") != FORMAT:
-        raise UserError(f"{name} is no trace for a page: its format is not {FORMAT}",
-                        ExitCode.USAGE)  # fmt: skip
+        raise UserError(
+            f"{name} is no trace for a page: its format is not {FORMAT}", ExitCode.USAGE
+        )
     if found.get("version") != VERSION:
         raise UserError(
             f"{name} has version {found.get('version')!r} of {FORMAT}, this program reads "
@@ -259,8 +267,9 @@ def _cross_checked(found: Document, name: str) -> None:
         used |= set(step.get("links", {}).values()) - sources
         if used:
             what = min(used)
-            raise UserError(f"{name}: step {number} speaks of {what!r}, which is not listed",
-                            ExitCode.USAGE)  # fmt: skip
+            raise UserError(
+                f"{name}: step {number} speaks of {what!r}, which is not listed", ExitCode.USAGE
+            )
 
 
 def apply(state: dict[str, dict[str, Any]], step: Mapping[str, Any]) -> None:

@@ -110,8 +110,9 @@ def _working(name: str) -> Iterator[None]:
 
 def _list(as_json: bool) -> int:
     if as_json:
-        print_json([{"name": it.name, "title": it.title, "question": it.question}
-                    for it in LESSONS])  # fmt: skip
+        print_json(
+            [{"name": it.name, "title": it.title, "question": it.question} for it in LESSONS]
+        )
     else:
         print(table(("scenario", "what it shows"), [(it.name, it.title) for it in LESSONS]))
     return ExitCode.OK
@@ -123,8 +124,9 @@ def _run(made: Made, where: Path, as_json: bool) -> int:
     kept = where / (real_files.LIVE if state is None else real_files.AFTER)
     files = {
         str(it.relative_to(kept)): it.read_bytes().decode("utf-8", "backslashreplace")
-        for it in sorted(kept.rglob("*")) if it.is_file()
-    }  # fmt: skip
+        for it in sorted(kept.rglob("*"))
+        if it.is_file()
+    }
     verdict = made.document["meta"]["verdict"]
     if as_json:
         print_json({"verdict": verdict, "steps": said, "directory": str(kept), "files": files})
@@ -200,8 +202,10 @@ def _from_tlc(source: lessons.FromModel) -> tuple[Builder, RealFiles]:
     with Runner(toolchain.find()) as runner:
         verdict = runner.run(task, lambda _: None).verdict
     if not verdict.trace or verdict.outcome != "violates":
-        raise UserError(f"TLC says {verdict.said} of {source.name} and gives no trace: "
-                        f"{verdict.detail}", ExitCode.SHORT)  # fmt: skip
+        raise UserError(
+            f"TLC says {verdict.said} of {source.name} and gives no trace: {verdict.detail}",
+            ExitCode.SHORT,
+        )
     made = from_tlc.builder(spec, model, verdict, task.config)
     return made, partial(real_files.states_again, verdict.trace)
 

@@ -44,11 +44,14 @@ def document(failure: CrashFailure, backend: str, case_id: str) -> Document:
     """The whole document of one failure; `backend` and `case_id` say where it was found."""
     what = "host crash" if failure.host_crash else "process kill"
     made = Builder(
-        title=f"{case_id} fails", verdict=f"{backend}: after a {what}, {problem(failure)}.",
-        holds=False, source="conformance", name=case_id,
+        title=f"{case_id} fails",
+        verdict=f"{backend}: after a {what}, {problem(failure)}.",
+        holds=False,
+        source="conformance",
+        name=case_id,
         model="portable" if failure.host_crash else "",
         command=f"lychgate conform {backend} --case {case_id}",
-    )  # fmt: skip
+    )
     made.invariant(what, f"what a new process finds after a {what}", "FsHostCrashes")
     worker = made.worker("b", "the backend")
     observer = DiskObserver(made, Enumerator(PORTABLE, _LIMITS), of_file)

@@ -35,9 +35,13 @@ def builder(
     """All steps of the program, and a crash state at its end that breaks the guarantee.
     `about` says what the guarantee is."""
     made = Builder(
-        verdict="", holds=None, source="litmus", name=litmus.name, model=model,
+        verdict="",
+        holds=None,
+        source="litmus",
+        name=litmus.name,
+        model=model,
         command=f"lychgate litmus {litmus.name}",
-    )  # fmt: skip
+    )
     made.worker("p", "the program")
     made.invariant("guarantee", about, "FsHostCrashes")
     enumerator = Enumerator(find_model(model))
@@ -62,8 +66,9 @@ def builder(
     made.meta["holds"] = not broken
     made.meta["verdict"] = (
         f"Under {model} a crash after step {broken[0]} may break the guarantee: {about}."
-        if broken else f"Under {model} no crash breaks the guarantee: {about}."
-    )  # fmt: skip
+        if broken
+        else f"Under {model} no crash breaks the guarantee: {about}."
+    )
     broke = (it for it in states.states() if guarantee(it, True)) if broken else iter(())
     return made, next(broke, None)
 

@@ -32,11 +32,16 @@ def document(recording: Recording, file: DamagedFile, words: Sequence[str]) -> D
     damages = " or ".join(dict.fromkeys(it for one in file.problems for it in one.damages))
     made = Builder(
         title=f"A power cut while {words[0]} writes {path}",
-        verdict=f"{path} may be {damages}.", holds=False, source="program", name=path,
-        model="portable", command=f"lychgate crash -- {shlex.join(words)}",
-    )  # fmt: skip
+        verdict=f"{path} may be {damages}.",
+        holds=False,
+        source="program",
+        name=path,
+        model="portable",
+        command=f"lychgate crash -- {shlex.join(words)}",
+    )
     about = f"{path} is the old or the new version"
     made.invariant("file", about, "FsHostCrashes")
+
     def judge_at(at: int, state: CrashState) -> tuple[bool, str]:
         good = versions.allows(state.get(path), at, versions.reported(at))
         return good, "" if good else f"{path} is {versions.damage(state.get(path))}"
@@ -54,10 +59,14 @@ def checked(
     """The calls until a power cut, with what a checker said of the crash states."""
     problem = next(filter(None, said.values()))
     made = Builder(
-        title=f"A power cut while {run[0]} writes", verdict=f"The checker says: {problem}",
-        holds=False, source="program", name=run[0], model="portable",
+        title=f"A power cut while {run[0]} writes",
+        verdict=f"The checker says: {problem}",
+        holds=False,
+        source="program",
+        name=run[0],
+        model="portable",
         command=f"lychgate crash -- {shlex.join(run)}",
-    )  # fmt: skip
+    )
     made.invariant("checker", "the checker accepts the files")
 
     reports = cache(partial(reports_by, recording))

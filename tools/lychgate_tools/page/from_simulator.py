@@ -53,9 +53,12 @@ class RunPage(Playback):
 
     def __init__(self, plan: RunPlan, target: SimulatedEngine) -> None:
         self.made = made = Builder(
-            title=plan.target, source="lab", name=plan.target, model=plan.model,
+            title=plan.target,
+            source="lab",
+            name=plan.target,
+            model=plan.model,
             command=command(plan),
-        )  # fmt: skip
+        )
         for name, about, invariant in STRIP:
             made.invariant(name, about, invariant)
         self.left: CrashState | None = None
@@ -230,8 +233,9 @@ def finding_in_words(text: str) -> str:
 def opening_ends(made: Builder) -> int:
     """The step with which the last of the workers that open a store first has opened it."""
     opened = [
-        number for number, step in enumerate(made.steps)
+        number
+        for number, step in enumerate(made.steps)
         if step["action"] == "Return" and step.get("says", "").startswith("open")
-    ]  # fmt: skip
+    ]
     firsts = {made.steps[number].get("worker"): number for number in reversed(opened)}
     return min(firsts.values(), default=0)

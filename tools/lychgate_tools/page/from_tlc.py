@@ -13,7 +13,8 @@ from typing import Any
 from lychgate_tools.check.manifest import TlcModel
 from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.check.trace_text import differences
-from lychgate_tools.page import file_contents as shown, tlc_crashes
+from lychgate_tools.page import file_contents as shown
+from lychgate_tools.page import tlc_crashes
 from lychgate_tools.page.calls import call_of, is_step, kind_of
 from lychgate_tools.page.document import (
     BROKEN,
@@ -29,7 +30,7 @@ from lychgate_tools.page.document import (
 )
 from lychgate_tools.page.tlc_crashes import entries, ordered
 from lychgate_tools.tlc import cfg
-from lychgate_tools.tlc.output import TraceState, TlcVerdict
+from lychgate_tools.tlc.output import TlcVerdict, TraceState
 from lychgate_tools.tlc.values import Fn, mapping, render
 
 _CHANGES_MAX = 8
@@ -174,8 +175,12 @@ def _says(
         found.append(f"calls {new['op']}({new.get('rec', '')})".replace("()", ""))
     known, was = after.get("known"), before.get("known")
     if isinstance(known, Fn) and isinstance(was, Fn):
-        words = {"present": "is acknowledged", "absent": "is promised to be absent",
-                 "adding": "may be there", "removing": "may be gone"}  # fmt: skip
+        words = {
+            "present": "is acknowledged",
+            "absent": "is promised to be absent",
+            "adding": "may be there",
+            "removing": "may be gone",
+        }
         for record in sorted(known):
             if known[record] != was[record]:
                 found.append(f"{record} {words.get(known[record], known[record])}")
@@ -224,9 +229,11 @@ def _lanes(made: Builder, values: Mapping[str, Any]) -> dict[str, Lanes]:
         memory = [it for it in held if it["kind"] != "lock"]
         memory += _buffered(values, number)
         found[name] = Lanes(
-            tuple(memory), cache + locks, tuple(distinct[:SHOWN_MAX]),
+            tuple(memory),
+            cache + locks,
+            tuple(distinct[:SHOWN_MAX]),
             max(0, len(distinct) - SHOWN_MAX),
-        )  # fmt: skip
+        )
     return found
 
 
@@ -266,8 +273,11 @@ def _buffered(values: Mapping[str, Any], number: int) -> list[Piece]:
     fs, job, pc = values["fs"], values.get("job"), values.get("pc")
     found: list[Piece] = []
     if isinstance(pc, str) and isinstance(job, Fn):
-        if fs["fd"].get("s" if pc == "JWrite" else "d") == number and pc in ("JWrite", "JCut",
-                                                                           "JFill"):  # fmt: skip
+        if fs["fd"].get("s" if pc == "JWrite" else "d") == number and pc in (
+            "JWrite",
+            "JCut",
+            "JFill",
+        ):
             found += _as_buffer(job["fill"])
     elif isinstance(pc, Fn) and isinstance(job, Fn):
         for who in sorted(pc):

@@ -115,9 +115,11 @@ SOURCES: dict[str, FromMutant | FromEngine | FromModel | FromLitmus] = {
     ),
     "rename-without-directory-fsync": FromMutant("no-dir-fsync"),
     "fdatasync-after-rename": FromLitmus(
-        "fdatasync-after-rename", "ext4-ordered", _renamed,
+        "fdatasync-after-rename",
+        "ext4-ordered",
+        _renamed,
         "after fdatasync f is the new file with its last change",
-    ),  # fmt: skip
+    ),
     "handoff-wrong-order": FromMutant("remove-first"),
     "handoff-crash": FromEngine("new;0;task:t,giveup:t", "add:t returns"),
     "fibers-sharing-a-lock": FromModel("LockNoFlag"),

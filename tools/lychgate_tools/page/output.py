@@ -23,9 +23,10 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--text", action="store_true", help="print the text, also with --output")
     parser.add_argument(
-        "--full", action="store_true", help="in the text: calls, places in spec and engine, and "
-        "every outcome as well"
-    )  # fmt: skip
+        "--full",
+        action="store_true",
+        help="in the text: calls, places in spec and engine, and every outcome as well",
+    )
     parser.add_argument(
         "--open", action="store_true", help="show the page of --output in a browser"
     )

@@ -20,13 +20,33 @@ from lychgate_tools.page.small.render import as_text as small_text
 
 _LANES = {"memory": "memory", "cache": "cache ", "disk": "disk  "}
 _PIECES = {
-    "torn": "{}~", "nul": "0*{}", "bad": "!{}", "removal": "-{}", "handle": "<{}>",
-    "lock": "#{}", "buffer": "+{}", "record": "{}", "bytes": "{}", "mark": "({})",
-}  # fmt: skip
+    "torn": "{}~",
+    "nul": "0*{}",
+    "bad": "!{}",
+    "removal": "-{}",
+    "handle": "<{}>",
+    "lock": "#{}",
+    "buffer": "+{}",
+    "record": "{}",
+    "bytes": "{}",
+    "mark": "({})",
+}
 LEGEND = "a record, a~ torn, !a bad, -a removal, 0*n NULs, +a to be written, <w> open, #w locked"
 _OUTCOMES_MAX = 12
-_ASCII = str.maketrans({"→": "->", "✓": "ok", "✗": "X", "●": "*", "×": "x", "…": "...", "–": "-",
-                        "−": "-", "’": "'", "·": "|"})  # fmt: skip
+_ASCII = str.maketrans(
+    {
+        "→": "->",
+        "✓": "ok",
+        "✗": "X",
+        "●": "*",
+        "×": "x",
+        "…": "...",
+        "–": "-",
+        "−": "-",
+        "’": "'",
+        "·": "|",
+    }
+)
 
 
 def lines(document: Document, width: int = 80, full: bool = False) -> Iterator[str]:
@@ -117,9 +137,11 @@ def _changes(
     for change in step.get("changes", ()):
         name, lane = change["object"], change["lane"]
         named = [
-            it["text"] for lanes in state.values() for it in lanes.get("cache") or ()
+            it["text"]
+            for lanes in state.values()
+            for it in lanes.get("cache") or ()
             if it["kind"] == "name" and it.get("raw", it["text"]) == name
-        ]  # fmt: skip
+        ]
         label = f"{', '.join(named)} = {labels[name]}" if named else labels[name]
         value = change["now"]
         if lane == "disk" and not value["may"]:
@@ -137,10 +159,11 @@ def pieces_text(pieces: Any, labels: Mapping[str, str]) -> str:
     if pieces is None:
         return "nothing"
     said = [
-        f"{it['text']}→{labels.get(it.get('raw', it['text']), '?')}" if it["kind"] == "name"
+        f"{it['text']}→{labels.get(it.get('raw', it['text']), '?')}"
+        if it["kind"] == "name"
         else _PIECES[it["kind"]].format(_short(it))
         for it in pieces
-    ]  # fmt: skip
+    ]
     return " ".join(said) or "empty"
 
 
@@ -167,14 +190,18 @@ def _crash(crash: Any, width: int, full: bool) -> Iterator[str]:
         many = f" ×{it['images']}" if it["images"] > 1 else ""
         taken = " (taken here)" if it["taken"] else ""
         verdict = f": {it['verdict']}" if it["verdict"] else ""
-        yield from _wrapped(f"{sign} {it['label']}{many}{taken}{verdict}", width, "        ",
-                            "      ")  # fmt: skip
+        yield from _wrapped(
+            f"{sign} {it['label']}{many}{taken}{verdict}", width, "        ", "      "
+        )
     if len(outcomes) > limit:
         yield f"      and {len(outcomes) - limit} more"
 
 
 def _wrapped(text: str, width: int, after: str = "", first: str = "") -> list[str]:
     return textwrap.wrap(
-        text, max(20, width), initial_indent=first, subsequent_indent=after or first,
+        text,
+        max(20, width),
+        initial_indent=first,
+        subsequent_indent=after or first,
         break_on_hyphens=False,
-    ) or [""]  # fmt: skip
+    ) or [""]

@@ -30,9 +30,7 @@ def ordered(values: Any) -> list[Any]:
     return sorted(values, key=render)
 
 
-def crash(
-    fs: Any, values: Mapping[str, Any], taken: Any, recovers: bool
-) -> Crash | None:
+def crash(fs: Any, values: Mapping[str, Any], taken: Any, recovers: bool) -> Crash | None:
     """What a host crash may leave of `fs`; `taken` is what it left in this trace. `recovers`: a
     reader believes a complete journal (Journal.tla)."""
     inodes = mapping(fs["ino"])

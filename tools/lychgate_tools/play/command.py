@@ -22,14 +22,17 @@ from lychgate_tools.ui import ExitCode, UserError, print_json
 
 _DEFAULT = "two;0;add:a/remove:p"
 
-EXAMPLE = """lychgate play
+EXAMPLE = (
+    """lychgate play
   lychgate play --level 3
   lychgate play --mutant no-fsync-data
   lychgate play 'two;0;add:a|list/remove:p' --model ext4-ordered
   lychgate play --moves 'n n c 1' --json
 
 moves in a store of your own choice:
-""" + HELP
+"""
+    + HELP
+)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -36,17 +36,32 @@ class Level:
 
 
 LEVELS = (
-    Level("no-fsync-data", "This store adds record a. Lose it after the store has said that it "
-          "is there.", "The store says so before it calls fsync."),
-    Level("no-dir-fsync", "This store removes record p. Bring it back after the store has said "
-          "that it is gone.", "The store renames a file without an fsync of the directory."),
-    Level("in-place", "This store removes record p. Lose record q.",
-          "The store empties its only file before it writes it again."),
-    Level("remove-first", "A task moves to the dead-letter file. Lose it on its way.",
-          "The store removes the task from the log before the other file has it."),
-    Level(ENGINE, "This is the real store. It removes record p. Lose record q, if you can.",
-          "Nobody has won this level. Tests try every power cut that the model allows."),
-)  # fmt: skip
+    Level(
+        "no-fsync-data",
+        "This store adds record a. Lose it after the store has said that it is there.",
+        "The store says so before it calls fsync.",
+    ),
+    Level(
+        "no-dir-fsync",
+        "This store removes record p. Bring it back after the store has said that it is gone.",
+        "The store renames a file without an fsync of the directory.",
+    ),
+    Level(
+        "in-place",
+        "This store removes record p. Lose record q.",
+        "The store empties its only file before it writes it again.",
+    ),
+    Level(
+        "remove-first",
+        "A task moves to the dead-letter file. Lose it on its way.",
+        "The store removes the task from the log before the other file has it.",
+    ),
+    Level(
+        ENGINE,
+        "This is the real store. It removes record p. Lose record q, if you can.",
+        "Nobody has won this level. Tests try every power cut that the model allows.",
+    ),
+)
 
 Say = Callable[..., None]
 _LOOKS = ("open", "read", "lock")
@@ -140,6 +155,12 @@ def _told(game: Game, level: Level, damage: tuple[int, Left] | None, say: Say) -
         for _ in range(damage[0]):
             again.play(0)
         last = _words(again.run.trace[-1][1]) if again.run.trace else "the start"
-        say(*wrapped(f"cut the power after {last}. A new process then sees "
-                     f"{seen_text(damage[1].outcome)}", "  ", "    "))  # fmt: skip
+        say(
+            *wrapped(
+                f"cut the power after {last}. A new process then sees "
+                f"{seen_text(damage[1].outcome)}",
+                "  ",
+                "    ",
+            )
+        )
     say(*wrapped(level.why))

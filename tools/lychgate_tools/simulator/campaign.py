@@ -85,8 +85,15 @@ PARTS: tuple[CampaignPart, ...] = (
     _Part("wal", (*WAL_STEPS, "reopen"), _ALONE),
     _Part("wal-batched", (*WAL_STEPS, *_CLOCK), _ALONE, frequency=0.5),
     _Part("rotation", WAL_STEPS, _ALONE, _FEW_STARTS, rotate_bytes=_SMALL_WAL, length_max=5),
-    _Part("rotation-batched", (*WAL_STEPS, "wait"), _ALONE, _FEW_STARTS, 0.5,
-          rotate_bytes=_SMALL_WAL, length_max=4),
+    _Part(
+        "rotation-batched",
+        (*WAL_STEPS, "wait"),
+        _ALONE,
+        _FEW_STARTS,
+        0.5,
+        rotate_bytes=_SMALL_WAL,
+        length_max=4,
+    ),
     _Part("handoff", HAND_STEPS, _ALONE),
     _Part("queue", QUEUE_STEPS, _ALONE, (*_TWO, "damaged"), length_max=5),
     _Part("queue-batched", (*QUEUE_STEPS, "wait"), _ALONE, _TWO, 0.5, length_max=5),
@@ -102,11 +109,19 @@ PARTS: tuple[CampaignPart, ...] = (
     _Part("fibers", DEAD_STEPS, _TWO_THREADS, _FEW_STARTS),
     _Part("fibers-wal", WAL_STEPS, _TWO_THREADS, _FEW_STARTS),
     _Part("workers", DEAD_STEPS, _TWO_PROCESSES, _FEW_STARTS),
-    _Part("time-outs", DEAD_STEPS, ((2,), (1, 1), (2, 1)), _FEW_STARTS, bounds=_ONE,
-          lock_attempts=1),
+    _Part(
+        "time-outs", DEAD_STEPS, ((2,), (1, 1), (2, 1)), _FEW_STARTS, bounds=_ONE, lock_attempts=1
+    ),
     _Part("large", DEAD_STEPS, ((1,), (2,), (1, 1)), _FEW_STARTS, bounds=_BESIDE, is_large=True),
-    _Part("large-faults", DEAD_STEPS, ((1,), (2,)), _FEW_STARTS, bounds=_ONE, faults=_HARD,
-          is_large=True),
+    _Part(
+        "large-faults",
+        DEAD_STEPS,
+        ((1,), (2,)),
+        _FEW_STARTS,
+        bounds=_ONE,
+        faults=_HARD,
+        is_large=True,
+    ),
     _Part("lock-file", (*DEAD_STEPS, "lose-lock", "reopen"), ((1,), (1, 1)), ("two", "old")),
     _Part("wal-file", (*WAL_STEPS, "lose-wal"), _ALONE, _FEW_STARTS),
     _Part("workers-wal", WAL_STEPS, _TWO_PROCESSES, _FEW_STARTS, bounds=_ONE),
@@ -116,19 +131,32 @@ PARTS: tuple[CampaignPart, ...] = (
     _Part("workers-and-fibers-wal", WAL_STEPS, _LARGER, ("two",), bounds=_ONE, length_max=4),
     _Part("kills", ALL_STEPS, _ALONE, bounds=_KILLED, length_max=2),
     _Part("kills-beside-workers", DEAD_STEPS, _TWO_PROCESSES, _FEW_STARTS, bounds=_BESIDE),
-    _Part("rotation-kills", WAL_STEPS, _ALONE, _FEW_STARTS, bounds=_KILLED,
-          rotate_bytes=_SMALL_WAL),
-    _Part("rotation-workers", WAL_STEPS, _TWO_PROCESSES, _FEW_STARTS, bounds=_ONE,
-          rotate_bytes=_SMALL_WAL),
+    _Part(
+        "rotation-kills", WAL_STEPS, _ALONE, _FEW_STARTS, bounds=_KILLED, rotate_bytes=_SMALL_WAL
+    ),
+    _Part(
+        "rotation-workers",
+        WAL_STEPS,
+        _TWO_PROCESSES,
+        _FEW_STARTS,
+        bounds=_ONE,
+        rotate_bytes=_SMALL_WAL,
+    ),
     _Part("faults", ALL_STEPS, _ALONE, faults=None),
     _Part("faults-batched", (*WAL_STEPS, "wait"), _ALONE, frequency=0.5, faults=None),
-    _Part("faults-small-units", _FAULTS_SMALL, _ALONE, ("aligned", "edge"), faults=(errno.EIO,),
-          knob="+512"),
+    _Part(
+        "faults-small-units",
+        _FAULTS_SMALL,
+        _ALONE,
+        ("aligned", "edge"),
+        faults=(errno.EIO,),
+        knob="+512",
+    ),
     _Part("faults-rotation", WAL_STEPS, _ALONE, _FEW_STARTS, faults=None, rotate_bytes=_SMALL_WAL),
     _Part("faults-workers", ALL_STEPS, _TWO_PROCESSES, _FEW_STARTS, bounds=_ONE, faults=_HARD),
     _Part("faults-fibers", ALL_STEPS, _TWO_THREADS, _FEW_STARTS, bounds=_ONE, faults=_HARD),
     _Part("faults-kills", ALL_STEPS, _ALONE, bounds=_KILLED, faults=_HARD, length_max=2),
-)  # fmt: skip
+)
 """Everything that a nightly run goes through."""
 
 

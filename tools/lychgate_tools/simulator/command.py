@@ -62,8 +62,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help=f"one of {', '.join(MODELS)}; knobs behind it: {', '.join(f'+{k}' for k in KNOBS)}",
     )
     parser.add_argument(
-        "--budget", type=float, default=60.0, metavar="SECONDS",
-        help="seconds for everything (default: 60)"
+        "--budget",
+        type=float,
+        default=60.0,
+        metavar="SECONDS",
+        help="seconds for everything (default: 60)",
     )
     parser.add_argument("--seed", type=int, default=1, help="seed of the order of workloads")
     parser.add_argument(

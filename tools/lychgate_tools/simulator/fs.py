@@ -21,7 +21,7 @@ from lychgate.core.fs import OpenMode, Status
 from lychgate.core.mutex import Bell
 from lychgate_conformance.crash.enumerate import read_free
 from lychgate_conformance.crash.file_states import assemble
-from lychgate_conformance.crash.micro_ops import OpKind, Node, Scope
+from lychgate_conformance.crash.micro_ops import Node, OpKind, Scope
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.paths import dirty_units, failure
 from lychgate_tools.simulator.faults import NEVER, SYNC_CALLS, Lasting, Loss, SimulatedFault

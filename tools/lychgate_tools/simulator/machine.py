@@ -19,8 +19,8 @@ from lychgate_conformance.crash.file_states import names_of
 from lychgate_conformance.crash.micro_ops import (
     BLOCK_BYTES,
     EntryOp,
-    OpKind,
     Node,
+    OpKind,
     Recorder,
     entry_of,
 )

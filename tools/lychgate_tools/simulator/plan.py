@@ -11,7 +11,8 @@ digest, with the end of all processes (`kill`), or by the violation itself (neit
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, fields as dataclass_fields, replace
+from dataclasses import dataclass, replace
+from dataclasses import fields as dataclass_fields
 from itertools import groupby
 
 from lychgate_tools.simulator.faults import Lasting, Loss, SimulatedFault
@@ -111,8 +112,9 @@ def parse_plan(text: str) -> RunPlan:
 def _packed(choices: tuple[int, ...]) -> list[object]:
     """Runs of zeros as text, "12x" for twelve of them."""
     found: list[object] = []
-    for choice, run in groupby(choices):
-        found += run if choice else [f"{len(list(run))}x"]
+    for choice, group in groupby(choices):
+        run = list(group)
+        found += run if choice else [f"{len(run)}x"]
     return found
 
 

@@ -22,7 +22,8 @@ import threading
 from asyncio import CancelledError
 from typing import Any
 
-from lychgate.backend import Abilities, Call as Effect
+from lychgate.backend import Abilities
+from lychgate.backend import Call as Effect
 from lychgate.core.driver import Execution
 from lychgate.errors import LychgateError
 from lychgate.queue import lifecycle, requeue, run_loop

@@ -32,8 +32,8 @@ from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.oracle import MAYBE, NO, StoreOracle
 from lychgate_tools.simulator.plan import RunPlan
 from lychgate_tools.simulator.process import SimulatedProcess, SimulatedThread, started
-from lychgate_tools.simulator.stepped import perform
 from lychgate_tools.simulator.starts import LOCK, PATH, find_start, happen
+from lychgate_tools.simulator.stepped import perform
 from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import (
     EVENTS,

@@ -136,7 +136,9 @@ def _hiding(start: Start) -> Start:
     mine = dict(start.state.files())
     hidden = {DATA: lost.files()[DATA]}
     wals = [path for path in mine if part_is_wal(path)]
-    hidden |= {wals[0]: data for path, data in lost.files().items() if part_is_wal(path)}
+    for path, data in lost.files().items():
+        if part_is_wal(path):
+            hidden[wals[0]] = data
     return replace(start, state=crash_state_of(mine, hidden))
 
 

@@ -32,8 +32,11 @@ class SimulatedEngine:
     """The engine as it is, or the mutant of this name. Raises UserError if there is none."""
 
     def __init__(
-        self, name: str = ENGINE, lock_attempts: int = ATTEMPTS,
-        rotate_bytes: int = ROTATE_NEVER, is_large: bool = False,
+        self,
+        name: str = ENGINE,
+        lock_attempts: int = ATTEMPTS,
+        rotate_bytes: int = ROTATE_NEVER,
+        is_large: bool = False,
     ) -> None:
         self.name = name
         self.lock_attempts = lock_attempts

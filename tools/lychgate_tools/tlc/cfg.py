@@ -100,7 +100,7 @@ def parse(text: str) -> Config:
     text = re.sub(r"\\\*[^\n]*", "", text)
     heads = [word for word in _WORD.finditer(text) if word[0] in _SECTIONS]
     sections = []
-    for head, end in zip(heads, [*(it.start() for it in heads[1:]), len(text)]):
+    for head, end in zip(heads, [*(it.start() for it in heads[1:]), len(text)], strict=False):
         lines = [line.rstrip() for line in text[head.end() : end].splitlines() if line.strip()]
         sections.append((_SECTIONS[head[0]], "\n".join(lines)))
     return Config(tuple(sections))

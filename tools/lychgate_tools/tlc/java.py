@@ -8,9 +8,13 @@ from pathlib import Path
 
 
 def run(
-    java: Sequence[str], jar: Path, private: Path, command: Sequence[str],
-    env: Mapping[str, str], timeout_s: float,
-) -> subprocess.CompletedProcess[bytes]:  # fmt: skip
+    java: Sequence[str],
+    jar: Path,
+    private: Path,
+    command: Sequence[str],
+    env: Mapping[str, str],
+    timeout_s: float,
+) -> subprocess.CompletedProcess[bytes]:
     """Run a class of the jar in a directory of its own, which is also its home and takes its
     temporary files. `java`: the program and its options. TimeoutExpired after `timeout_s` seconds.
     """

@@ -148,8 +148,7 @@ def parse(tools: Toolchain, modules: Mapping[str, str], root: str) -> Parsed:
 
 
 def _java(tools: Toolchain, private: Path, *command: str) -> bytes:
-    java = [str(tools.java), "-Xss8m", "-XX:TieredStopAtLevel=1",
-            *archive.flags(tools.archive)]  # fmt: skip
+    java = [str(tools.java), "-Xss8m", "-XX:TieredStopAtLevel=1", *archive.flags(tools.archive)]
     try:
         return run(java, tools.jar, private, command, environment(), _TIMEOUT_S).stdout
     except subprocess.TimeoutExpired as error:
@@ -216,5 +215,3 @@ def _children(element: ElementTree.Element, names: Mapping[str, str]) -> Iterato
             yield _node(child, names)
         else:
             yield from _children(child, names)
-
-

@@ -18,7 +18,7 @@ import functools
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, Union
+from typing import Any
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ class Fn(Mapping[Any, Any]):
         return render(self)
 
 
-Value = Union[bool, int, str, ModelValue, frozenset[Any], tuple[Any, ...], Fn]
+Value = bool | int | str | ModelValue | frozenset[Any] | tuple[Any, ...] | Fn
 
 
 class ValueSyntaxError(ValueError):

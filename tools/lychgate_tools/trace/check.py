@@ -14,7 +14,7 @@ from functools import cached_property
 
 from lychgate_tools.check.spec_dir import Spec, in_words
 from lychgate_tools.tlc import sany
-from lychgate_tools.tlc.runner import TlcRun, Runner, TlcTask
+from lychgate_tools.tlc.runner import Runner, TlcRun, TlcTask
 from lychgate_tools.tlc.sany import Parsed
 from lychgate_tools.trace import module
 from lychgate_tools.trace.dead_tasks_spec import DEAD

@@ -39,33 +39,47 @@ ALL_FAULTS = ("fail", "kill", "crash", "meddle", "fail", "remount")
 SOURCES: dict[str, tuple[Record, str]] = {
     "simulator": (
         lambda out, seed, calls: DeadTasksRun(seed, calls).record(out),
-        "dead tasks, 2 workers of 2 fibers on the simulated file system"),
+        "dead tasks, 2 workers of 2 fibers on the simulated file system",
+    ),
     "simulator-faults": (
         lambda out, seed, calls: DeadTasksRun(seed, calls, faults=ALL_FAULTS).record(out),
-        "the same with failed calls, kills and crashes"),
+        "the same with failed calls, kills and crashes",
+    ),
     "simulator-wal": (
         lambda out, seed, calls: WalRun(seed, calls, eager=bool(seed % 2)).record(out),
-        "tasks, 3 workers on the simulated file system, killed now and then"),
+        "tasks, 3 workers on the simulated file system, killed now and then",
+    ),
     "simulator-wal-faults": (
         lambda out, seed, calls: WalRun(seed, calls, eager=bool(seed % 2), fails=4).record(out),
-        "the same with failed calls and short writes"),
+        "the same with failed calls and short writes",
+    ),
     "simulator-delivery": (
         lambda out, seed, calls: DeliveryRun(seed, calls).record(out),
-        "a delivery queue on the simulated file system, killed now and then"),
+        "a delivery queue on the simulated file system, killed now and then",
+    ),
     "simulator-delivery-faults": (
         lambda out, seed, calls: DeliveryRun(seed, calls, fails=4).record(out),
-        "the same with failed calls and short writes"),
-    "fibers": (partial(fibers.record, kind=DeadTasksRecorder),
-                  "dead tasks, one process of 4 asyncio tasks on real files"),
+        "the same with failed calls and short writes",
+    ),
+    "fibers": (
+        partial(fibers.record, kind=DeadTasksRecorder),
+        "dead tasks, one process of 4 asyncio tasks on real files",
+    ),
     "fibers-wal": (partial(fibers.record, kind=WalRecorder), "tasks, the same"),
-    "fibers-delivery": (partial(fibers.record, kind=DeliveryRecorder, fibers=1),
-                        "a delivery queue, one asyncio task on real files"),
-    "processes": (partial(processes.record, kind=DeadTasksRecorder),
-                  "dead tasks, 3 processes on real files, killed now and then"),
+    "fibers-delivery": (
+        partial(fibers.record, kind=DeliveryRecorder, fibers=1),
+        "a delivery queue, one asyncio task on real files",
+    ),
+    "processes": (
+        partial(processes.record, kind=DeadTasksRecorder),
+        "dead tasks, 3 processes on real files, killed now and then",
+    ),
     "processes-wal": (partial(processes.record, kind=WalRecorder), "tasks, the same"),
-    "processes-delivery": (partial(processes.record, kind=DeliveryRecorder, workers=1),
-                           "a delivery queue of one process on real files, killed now and then"),
-}  # fmt: skip
+    "processes-delivery": (
+        partial(processes.record, kind=DeliveryRecorder, workers=1),
+        "a delivery queue of one process on real files, killed now and then",
+    ),
+}
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -140,7 +154,12 @@ def _check(args: argparse.Namespace) -> int:
     with Runner(toolchain.find()) as runner, Progress("check", steps, "steps") as progress:
         checker = TraceChecker(spec, runner, args.memory, float(args.timeout), args.invariants)
         batches = checker.check(traces, lambda states: progress.update(min(states, steps)))
-        wrong = [(it, one) for it in batches for one, ok in zip(it.traces, it.accepted) if not ok]
+        wrong = [
+            (it, one)
+            for it in batches
+            for one, ok in zip(it.traces, it.accepted, strict=False)
+            if not ok
+        ]
         rejections = [explain(checker, *it) for it in wrong[: args.explain]]
         covered = coverage(checker, batches)
     rejected, rows = len(wrong), [_batch_json(batch) for batch in batches]

@@ -76,10 +76,31 @@ class DeadTasksRecorder(TraceRecorder):
 
 DEAD_ACTIONS = frozenset(
     (
-        "OpenLock", "LockTry", "CheckLock", "ReadMark", "SetMark", "ClearMark", "Unlock",
-        "CloseLock", "Sleep", "OpenData", "StatData", "ReadTail", "TruncateTail", "AppendRecord",
-        "FsyncData", "CloseData", "ReadLive", "CreateStaging", "UnlinkStaging", "MatchOwner",
-        "WriteStaging", "FsyncStaging", "CloseStaging", "RenameStaging", "FsyncDir",
+        "OpenLock",
+        "LockTry",
+        "CheckLock",
+        "ReadMark",
+        "SetMark",
+        "ClearMark",
+        "Unlock",
+        "CloseLock",
+        "Sleep",
+        "OpenData",
+        "StatData",
+        "ReadTail",
+        "TruncateTail",
+        "AppendRecord",
+        "FsyncData",
+        "CloseData",
+        "ReadLive",
+        "CreateStaging",
+        "UnlinkStaging",
+        "MatchOwner",
+        "WriteStaging",
+        "FsyncStaging",
+        "CloseStaging",
+        "RenameStaging",
+        "FsyncDir",
     )
-)  # fmt: skip
+)
 """The engine's steps that DeadTasks.tla and Lock.tla model."""

@@ -14,8 +14,14 @@ from lychgate_tools.tlc.values import Fn, render
 from lychgate_tools.trace.format import Event, Seen, Trace
 from lychgate_tools.trace.spec_binding import TraceBinding, most, shared, strings, times
 
-_FAULTS = {"Kill": "kills", "KillInWrite": "kills", "HostCrash": "crashes",
-                "Remount": "remounts", "Fork": "forks", "DeleteLock": "meddles"}  # fmt: skip
+_FAULTS = {
+    "Kill": "kills",
+    "KillInWrite": "kills",
+    "HostCrash": "crashes",
+    "Remount": "remounts",
+    "Fork": "forks",
+    "DeleteLock": "meddles",
+}
 
 
 def _fault(event: Event) -> str:
@@ -130,7 +136,7 @@ DEAD = TraceBinding(
         "AcknowledgedSurvives",
         "AbsentStaysAbsent",
         "NoGhostWrite",
-    ),  # fmt: skip
+    ),
     action_of=_action,
     constants=_constants,
 )

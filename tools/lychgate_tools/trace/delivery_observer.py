@@ -123,9 +123,23 @@ class DeliveryRecorder(TraceRecorder):
 
 DELIVERY_ACTIONS = frozenset(
     (
-        "ReadMark", "SetMark", "ListQueue", "ReadMeta", "ReadSegment",
-        "UnlinkSegment", "CreateSegment", "CopyItems", "UnlinkMeta", "CreateMeta", "WriteMeta",
-        "FsyncMeta", "RenameMeta", "FsyncQueueDir", "AppendEvent", "FsyncSegment", "ClearMark",
+        "ReadMark",
+        "SetMark",
+        "ListQueue",
+        "ReadMeta",
+        "ReadSegment",
+        "UnlinkSegment",
+        "CreateSegment",
+        "CopyItems",
+        "UnlinkMeta",
+        "CreateMeta",
+        "WriteMeta",
+        "FsyncMeta",
+        "RenameMeta",
+        "FsyncQueueDir",
+        "AppendEvent",
+        "FsyncSegment",
+        "ClearMark",
     )
-)  # fmt: skip
+)
 """The engine's steps that Delivery.tla models."""

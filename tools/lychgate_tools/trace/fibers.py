@@ -29,9 +29,7 @@ from lychgate_tools.trace.recorder import SLEEP_S, TraceRecorder, outcome_of
 _WORKER = "w1"
 
 
-def record(
-    out: TextIO, seed: int, calls: int, kind: type[TraceRecorder], fibers: int = 4
-) -> int:
+def record(out: TextIO, seed: int, calls: int, kind: type[TraceRecorder], fibers: int = 4) -> int:
     """Let the fibers make `calls` calls each and write the trace; how many steps it has."""
     source = f"asyncio on real files, seed {seed}, {fibers} fibers of {calls} calls"
     fs, chance = OsFs(), Random(seed)

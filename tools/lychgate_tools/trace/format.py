@@ -107,8 +107,12 @@ class TraceWriter:
 
     def event(self, event: Event) -> None:
         data: dict[str, Any] = {"action": event.action}
-        pairs = (("worker", event.worker), ("fiber", event.fiber), ("args", dict(event.args)),
-                 ("error", event.error))  # fmt: skip
+        pairs = (
+            ("worker", event.worker),
+            ("fiber", event.fiber),
+            ("args", dict(event.args)),
+            ("error", event.error),
+        )
         data.update({key: value for key, value in pairs if value})
         if event.result is not None:
             data["result"] = event.result

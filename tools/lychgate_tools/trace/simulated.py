@@ -24,8 +24,8 @@ from lychgate_conformance.crash.models import PORTABLE
 from lychgate_tools.simulator.faults import Loss, SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
-from lychgate_tools.simulator.stepped import SteppedCall, kill
 from lychgate_tools.simulator.starts import BOOT, PATH, files_on, happen, machine_with
+from lychgate_tools.simulator.stepped import SteppedCall, kill
 from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.trace.dead_tasks_observer import DeadTasksRecorder
 from lychgate_tools.trace.delivery_observer import DeliveryRecorder
@@ -179,9 +179,16 @@ class DeadTasksRun(SeededRun):
 
 
 _WAL_FAILS = (
-    steps.AppendWal, steps.ClaimOpen, steps.CopyWal, steps.CreateWal, steps.FsyncWal,
-    steps.FsyncWalDir, steps.ReadWal, steps.TruncateWal, steps.UnlinkWal,
-)  # fmt: skip
+    steps.AppendWal,
+    steps.ClaimOpen,
+    steps.CopyWal,
+    steps.CreateWal,
+    steps.FsyncWal,
+    steps.FsyncWalDir,
+    steps.ReadWal,
+    steps.TruncateWal,
+    steps.UnlinkWal,
+)
 
 
 @dataclass
@@ -254,10 +261,16 @@ class WalRun(SeededRun):
 
 
 _DELIVERY_FAILS = (
-    delivery.AppendEvent, delivery.CopyItems, delivery.CreateSegment, delivery.FsyncMeta,
-    delivery.FsyncQueueDir, delivery.FsyncSegment, delivery.RenameMeta, delivery.UnlinkSegment,
+    delivery.AppendEvent,
+    delivery.CopyItems,
+    delivery.CreateSegment,
+    delivery.FsyncMeta,
+    delivery.FsyncQueueDir,
+    delivery.FsyncSegment,
+    delivery.RenameMeta,
+    delivery.UnlinkSegment,
     delivery.WriteMeta,
-)  # fmt: skip
+)
 
 
 class DeliveryRun(SeededRun):

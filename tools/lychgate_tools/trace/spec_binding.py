@@ -45,9 +45,14 @@ def shared(crashes: bool = False) -> dict[str, str]:
     """What FileSystem.tla is told of a trace; `crashes`: whether what a crash may do matters."""
     word = "= TRUE" if crashes else "= FALSE"
     return {
-        "AtomicRename": "= TRUE", "HonestFsync": "= TRUE", "TornWrites": word, "NulTails": word,
-        "StaleTails": "= FALSE", "FailModes": '= {"drop", "keep"}', "Nul": "<- NulCell",
-    }  # fmt: skip
+        "AtomicRename": "= TRUE",
+        "HonestFsync": "= TRUE",
+        "TornWrites": word,
+        "NulTails": word,
+        "StaleTails": "= FALSE",
+        "FailModes": '= {"drop", "keep"}',
+        "Nul": "<- NulCell",
+    }
 
 
 def times(traces: Sequence[Trace], *actions: str) -> int:

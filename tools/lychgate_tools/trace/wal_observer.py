@@ -83,9 +83,21 @@ class WalRecorder(TraceRecorder):
 
 WAL_ACTIONS = frozenset(
     (
-        "ListWals", "ClaimOpen", "ClaimTry", "ClaimCheck", "ReadWal", "CreateWal", "OwnTry",
-        "OwnCheck", "AppendWal", "TruncateWal", "CopyWal", "FsyncWal", "FsyncWalDir", "UnlinkWal",
+        "ListWals",
+        "ClaimOpen",
+        "ClaimTry",
+        "ClaimCheck",
+        "ReadWal",
+        "CreateWal",
+        "OwnTry",
+        "OwnCheck",
+        "AppendWal",
+        "TruncateWal",
+        "CopyWal",
+        "FsyncWal",
+        "FsyncWalDir",
+        "UnlinkWal",
         "CloseWal",
     )
-)  # fmt: skip
+)
 """The engine's steps that Wal.tla models."""

@@ -82,8 +82,13 @@ def _constants(traces: Sequence[Trace]) -> tuple[dict[str, str], dict[str, str]]
 WAL = TraceBinding(
     module="Wal",
     root="TraceWal",
-    parameters={"w": "e[2]", "out": "e[6]", "outcome": "e[6]", "r": "Record(Answers[e[4]])",
-                "child": "e[3]"},  # fmt: skip
+    parameters={
+        "w": "e[2]",
+        "out": "e[6]",
+        "outcome": "e[6]",
+        "r": "Record(Answers[e[4]])",
+        "child": "e[3]",
+    },
     free={"why": '{"sync", "close"}'},
     constant="Eager",
     cases=_cases,
@@ -91,8 +96,13 @@ WAL = TraceBinding(
     overrides="TraceFirst(ns) == Picked(ns, Answers[Events[Nodes[cursor']][4]][1])",
     unseen=frozenset(("Done", "Fork")),
     invariants=(
-        "TypeOK", "NoAcknowledgedLoss", "NoSyncedLoss", "NothingComesBack", "OneWriter",
-        "NoGhostWrite", "MemoryIsBacked",
+        "TypeOK",
+        "NoAcknowledgedLoss",
+        "NoSyncedLoss",
+        "NothingComesBack",
+        "OneWriter",
+        "NoGhostWrite",
+        "MemoryIsBacked",
     ),
     constants=_constants,
-)  # fmt: skip
+)

@@ -23,9 +23,9 @@ from lychgate_tools.walk import (
     queue,
     sql,
     sql_graph,
-    store as walk_store,
     wal,
 )
+from lychgate_tools.walk import store as walk_store
 from lychgate_tools.walk.compare import EngineBinding
 from lychgate_tools.walk.graph import Graph
 

@@ -37,8 +37,8 @@ from lychgate.core.steps import (
 from lychgate_conformance.crash.paths import failure
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
-from lychgate_tools.simulator.stepped import SteppedCall, perform
 from lychgate_tools.simulator.starts import PATH, files_on, machine_with
+from lychgate_tools.simulator.stepped import SteppedCall, perform
 from lychgate_tools.tlc.values import Fn
 from lychgate_tools.walk.compare import EngineBinding, Mismatch, changed
 from lychgate_tools.walk.dead_tasks_cells import CELL, FILES, Cells, store_cells

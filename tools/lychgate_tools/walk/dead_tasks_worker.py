@@ -16,8 +16,8 @@ from lychgate.disk.dead_tasks import Attempt
 from lychgate.disk.format import record_id
 from lychgate.disk.large_removal import LargeDeadStore
 from lychgate_tools.simulator.fs import SimFs
-from lychgate_tools.simulator.stepped import SteppedCall, kill
 from lychgate_tools.simulator.starts import PATH, PREFIX
+from lychgate_tools.simulator.stepped import SteppedCall, kill
 from lychgate_tools.tlc.values import render
 from lychgate_tools.walk.compare import Mismatch
 from lychgate_tools.walk.dead_tasks_cells import Cells, ids_in, line_of

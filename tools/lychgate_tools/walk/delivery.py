@@ -64,8 +64,15 @@ _METAS = (OpenMeta, ReadMeta, CloseMeta)
 _SEGMENTS = (OpenSegment, ReadSegment, CloseSegment)
 _READS = {"ReadMeta": _METAS, "ReadSegment": _SEGMENTS}
 _UNSEEN = (
-    *_METAS, *_SEGMENTS, MakeDir, FsyncParent, OpenLock, LockTry, CheckLock, CloseLock,
-)  # fmt: skip
+    *_METAS,
+    *_SEGMENTS,
+    MakeDir,
+    FsyncParent,
+    OpenLock,
+    LockTry,
+    CheckLock,
+    CloseLock,
+)
 _HALTS = {"ReadMeta": OpenMeta, "ReadSegment": OpenSegment}
 _COMPACTS = ("UnlinkSegment", "FsyncQueueDir")
 

@@ -80,8 +80,10 @@ class LeasesWorld:
         high = self._side.value(state, "next") - 1
         manifest = Manifest(1, 1, len(data), high) if data else Manifest(1, 0, 0, high)
         files: dict[str, bytes] = {
-            LOCK: clean_mark(BOOT), FORMAT: FORMAT_MARKER, MANIFEST: encode_manifest(manifest)
-        }  # fmt: skip
+            LOCK: clean_mark(BOOT),
+            FORMAT: FORMAT_MARKER,
+            MANIFEST: encode_manifest(manifest),
+        }
         if data:
             files[segment_name(1, 1)] = data
         return files

@@ -22,7 +22,7 @@ from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.results import Claimed, Enqueued
 from lychgate.delivery.segments import segment_name
-from lychgate.delivery.state import LiveItem, ItemIndex
+from lychgate.delivery.state import ItemIndex, LiveItem
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.starts import PATH, files_on, machine_with
 from lychgate_tools.tlc.cfg import constant

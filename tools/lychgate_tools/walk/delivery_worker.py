@@ -9,13 +9,13 @@ from unittest import mock
 from lychgate.core.op import Program
 from lychgate.delivery.errors import Result
 from lychgate.delivery.format import State
-from lychgate.delivery.limits import EMPTY, Fill, Capacity
+from lychgate.delivery.limits import EMPTY, Capacity, Fill
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.results import Claimed, Enqueued
 from lychgate.delivery.state import ItemIndex
 from lychgate_tools.simulator.fs import SimFs
-from lychgate_tools.simulator.stepped import SteppedCall
 from lychgate_tools.simulator.starts import PATH
+from lychgate_tools.simulator.stepped import SteppedCall
 from lychgate_tools.walk.delivery_cells import payload_of
 
 Change = tuple[int, str]

@@ -41,18 +41,33 @@ from lychgate_tools.walk.queue_worker import (
 )
 
 _EFFECTS = {
-    "Count": "add_task", "RunOk": "run", "RunFails": "run", "RunKills": "run", "Retry": "add_task",
-    "AddDead": "add_dead_task", "AddDeadTimesOut": "add_dead_task", "AddDeadFails": "add_dead_task",
-    "RemoveTask": "remove_task", "RetrySync": "sync", "RetryDrop": "remove_dead_tasks",
-}  # fmt: skip
+    "Count": "add_task",
+    "RunOk": "run",
+    "RunFails": "run",
+    "RunKills": "run",
+    "Retry": "add_task",
+    "AddDead": "add_dead_task",
+    "AddDeadTimesOut": "add_dead_task",
+    "AddDeadFails": "add_dead_task",
+    "RemoveTask": "remove_task",
+    "RetrySync": "sync",
+    "RetryDrop": "remove_dead_tasks",
+}
 _PCS = {
-    "run": "run", "add_task": "retry", "add_dead_task": "giveup", "remove_task": "remove",
-    "sync": "sync", "remove_dead_tasks": "drop",
-}  # fmt: skip
+    "run": "run",
+    "add_task": "retry",
+    "add_dead_task": "giveup",
+    "remove_task": "remove",
+    "sync": "sync",
+    "remove_dead_tasks": "drop",
+}
 _NEXT = {
-    "retry": "Retry", "giveup": "AddDead", "remove": "RemoveTask", "sync": "RetrySync",
+    "retry": "Retry",
+    "giveup": "AddDead",
+    "remove": "RemoveTask",
+    "sync": "RetrySync",
     "drop": "RetryDrop",
-}  # fmt: skip
+}
 
 
 class QueueWorld:
@@ -207,8 +222,9 @@ class QueueWorld:
     def _engine_view(self, state: int) -> View:
         store = self._store
         found: dict[str, object] = {
-            "dead": frozenset(store.dead), "up": frozenset(self._workers),
-        }  # fmt: skip
+            "dead": frozenset(store.dead),
+            "up": frozenset(self._workers),
+        }
         for key, task in store.tasks.items():
             runs = task["attempts"], task["crashes"] + task["running"]
             found[f"task {key}"] = str(store.owners[key]), runs

@@ -29,9 +29,14 @@ from lychgate_tools.walk.compare import Mismatch
 
 NOW = 1_700_000_000.0
 ABILITIES = Abilities(
-    tick=True, sync=True, stats=False, close=False, claims=False, claim_interval=math.inf,
+    tick=True,
+    sync=True,
+    stats=False,
+    close=False,
+    claims=False,
+    claim_interval=math.inf,
     adopt_tasks=True,
-)  # fmt: skip
+)
 
 
 class StillClock(SystemClock):

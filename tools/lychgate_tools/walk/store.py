@@ -49,19 +49,32 @@ from lychgate_tools.walk.store_worker import ComposedWorker, QueueThread
 
 _LIVE, _LOCK = FILES["live"], FILES["lock"]
 _AT = {
-    "add_dead_task": "add", "remove_dead_tasks": "drop", "remove_task": "remove", "sync": "sync",
-    "AppendRecord": "add.AppendRecord", "FsyncData": "add.FsyncData", "CloseData": "add.Unlock",
+    "add_dead_task": "add",
+    "remove_dead_tasks": "drop",
+    "remove_task": "remove",
+    "sync": "sync",
+    "AppendRecord": "add.AppendRecord",
+    "FsyncData": "add.FsyncData",
+    "CloseData": "add.Unlock",
     "ClearMark": "drop.Unlock",
-}  # fmt: skip
+}
 _STOPS = {
-    "LockTry": ("AppendRecord", "RenameStaging"), "RenameStaging": ("FsyncDir",),
-    "FsyncDir": ("AppendRecord", "ClearMark"), "AppendRecord": ("FsyncData",),
-    "FsyncData": ("CloseData",), "Unlock": ("remove_task",), "AppendRemoval": (),
-    "FsyncSuccessor": ("remove_dead_tasks",), "TimesOut": ("remove_task",),
-}  # fmt: skip
+    "LockTry": ("AppendRecord", "RenameStaging"),
+    "RenameStaging": ("FsyncDir",),
+    "FsyncDir": ("AppendRecord", "ClearMark"),
+    "AppendRecord": ("FsyncData",),
+    "FsyncData": ("CloseData",),
+    "Unlock": ("remove_task",),
+    "AppendRemoval": (),
+    "FsyncSuccessor": ("remove_dead_tasks",),
+    "TimesOut": ("remove_task",),
+}
 _STEPS = {
-    "add": "LockTry", "drop": "LockTry", "remove": "AppendRemoval", "sync": "FsyncSuccessor",
-}  # fmt: skip
+    "add": "LockTry",
+    "drop": "LockTry",
+    "remove": "AppendRemoval",
+    "sync": "FsyncSuccessor",
+}
 
 
 class ComposedWorld:

@@ -21,8 +21,8 @@ from lychgate.queue.task import Registry
 from lychgate.records import JSON, DeadTask
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.queue_calls import new_queue
-from lychgate_tools.simulator.stepped import SteppedCall, SteppedProgram
 from lychgate_tools.simulator.starts import PATH, PREFIX
+from lychgate_tools.simulator.stepped import SteppedCall, SteppedProgram
 from lychgate_tools.walk.queue_worker import ABILITIES, StillClock
 
 _NEVER_S = 1e9

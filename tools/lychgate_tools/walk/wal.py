@@ -48,8 +48,8 @@ from lychgate.core.steps import (
 from lychgate.disk.names import wal_name
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
-from lychgate_tools.simulator.stepped import kill
 from lychgate_tools.simulator.starts import PATH, PREFIX, files_on, machine_with
+from lychgate_tools.simulator.stepped import kill
 from lychgate_tools.tlc.values import mapping
 from lychgate_tools.walk.compare import Mismatch, changed, compare_views
 from lychgate_tools.walk.wal_cells import TORN, line_of
@@ -57,9 +57,13 @@ from lychgate_tools.walk.wal_view import BETWEEN_CALLS, REPEATED, WalModel
 from lychgate_tools.walk.wal_worker import WalCall, WalWorker
 
 _FORGIVEN = (
-    "start.ClaimOpen", "start.ClaimTry", "start.ClaimCheck", "start.ReadWal",
-    "discard.UnlinkWal", "close.UnlinkWal",
-)  # fmt: skip
+    "start.ClaimOpen",
+    "start.ClaimTry",
+    "start.ClaimCheck",
+    "start.ReadWal",
+    "discard.UnlinkWal",
+    "close.UnlinkWal",
+)
 """Where a failure is no error of the call: a file is left for a better day, or is empty (W14)."""
 
 

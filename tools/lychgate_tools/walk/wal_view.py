@@ -22,15 +22,28 @@ BETWEEN_CALLS = ("idle", "dropped.FsyncWalDir")
 REPEATED = ("retire.UnlinkWal", "drop.UnlinkWal", "settle.FsyncWalDir")
 """Steps that are taken again by the next call when they fail."""
 _ROLE_OF_PHASE = {
-    "skip": "cur", "merge": "cur", "retire": "cur", "quit": "cur",
-    "new": "new", "lost": "new", "drop": "new", "discard": "new",
-    "add": "own", "ack": "own", "close": "own",
-}  # fmt: skip
+    "skip": "cur",
+    "merge": "cur",
+    "retire": "cur",
+    "quit": "cur",
+    "new": "new",
+    "lost": "new",
+    "drop": "new",
+    "discard": "new",
+    "add": "own",
+    "ack": "own",
+    "close": "own",
+}
 _ROLE_OF_STEP = {
-    "start.ClaimTry": "cur", "start.ClaimCheck": "cur", "start.ReadWal": "cur",
-    "merge.CopyWal": "own", "merge.FsyncWal": "own",
-    "rotate.ReadWal": "own", "rotate.CopyWal": "new", "rotate.FsyncWal": "new",
-}  # fmt: skip
+    "start.ClaimTry": "cur",
+    "start.ClaimCheck": "cur",
+    "start.ReadWal": "cur",
+    "merge.CopyWal": "own",
+    "merge.FsyncWal": "own",
+    "rotate.ReadWal": "own",
+    "rotate.CopyWal": "new",
+    "rotate.FsyncWal": "new",
+}
 _WITHOUT_MEMORY = ("down", "quit", "quit.CloseWal")
 """Gone, or of no more use: a start that failed gives no object to anybody."""
 _WITHOUT_ROLE = ("FsyncWalDir", "CreateWal", "ClaimOpen", "ListWals")

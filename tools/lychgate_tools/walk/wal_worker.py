@@ -29,8 +29,8 @@ from lychgate.disk.wal_file import Own, WalFile
 from lychgate_conformance.crash.micro_ops import Node
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Description
-from lychgate_tools.simulator.stepped import SteppedCall
 from lychgate_tools.simulator.starts import PATH, PREFIX
+from lychgate_tools.simulator.stepped import SteppedCall
 from lychgate_tools.walk.wal_cells import line_of
 
 _ONE_BYTE = 1.0  # a limit that every append passes

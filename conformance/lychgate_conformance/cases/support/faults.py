@@ -35,9 +35,15 @@ Choose = Callable[[Sequence[Site], Recording], Iterable[Fault]]
 
 
 def faults(
-    context: Context, text: str, choose: Choose, frequency: float = 0.0, before: str = "",
-    host_crash: bool = False, other: bool = False, small: bool = False,
-) -> None:  # fmt: skip
+    context: Context,
+    text: str,
+    choose: Choose,
+    frequency: float = 0.0,
+    before: str = "",
+    host_crash: bool = False,
+    other: bool = False,
+    small: bool = False,
+) -> None:
     """Try the faults of a script, the most telling ones first; Failed with all that break
     a promise. `before` is done by an earlier process, without a fault; `other`: another one goes
     on after the fault."""

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from lychgate_conformance.cases.tasks import YEAR_9999
 from lychgate_conformance.harness.assertions import expect_ids
 from lychgate_conformance.harness.context import Context, ProcessWorker
-from lychgate_conformance.harness.store import StoreCall, Store, value_of
+from lychgate_conformance.harness.store import Store, StoreCall, value_of
 from lychgate_conformance.protocol.wire import ErrorText, Json
 
 

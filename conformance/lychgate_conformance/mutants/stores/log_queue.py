@@ -148,7 +148,7 @@ class LogQueue(DurableCalls):
     def claim(self, lease_ms: int) -> Answer:
         self.sound()
         now = self.now()
-        for seq, it in sorted(self.known.items()):
+        for seq, it in sorted(self.known.items()):  # noqa: B007  # The code below uses `seq`.
             if it["state"] != "quarantined" and it["until_ms"] <= now:
                 break
         else:

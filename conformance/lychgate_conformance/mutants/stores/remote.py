@@ -78,9 +78,11 @@ class RemoteStore:
     """A backend whose store is on a server."""
 
     claims: ClassVar[Mapping[str, object]] = {
-        "fsync_policy": "always", "pending_scope": "all", "multi_thread": False,
+        "fsync_policy": "always",
+        "pending_scope": "all",
+        "multi_thread": False,
         "fork_safe": False,
-    }  # fmt: skip
+    }
 
     def __init__(self, path: str, prefix: str = "", fsync_frequency: float = 0.0) -> None:
         self.name = f"{os.path.abspath(path)}/{prefix}"

@@ -59,9 +59,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
             _add_filters(action)
         if name in _DECODES:
             action.add_argument(
-                "--app", metavar="MODULE[:CODEC]",
+                "--app",
+                metavar="MODULE[:CODEC]",
                 help="module of your program with the codec of its tasks",
-            )  # fmt: skip
+            )
         if name in _CHANGES:
             action.add_argument(
                 "--dry-run", action="store_true", help="print what would change, and change nothing"
@@ -99,9 +100,13 @@ def _add_own(action: argparse.ArgumentParser, name: str) -> None:
 def _add_filters(action: argparse.ArgumentParser) -> None:
     for option, name in (("--class", "classes"), ("--error", "errors")):
         action.add_argument(
-            option, dest=name, metavar="PATTERN", action="append", default=[],
+            option,
+            dest=name,
+            metavar="PATTERN",
+            action="append",
+            default=[],
             help=f"only tasks with this {'class' if name == 'classes' else 'class of error'}",
-        )  # fmt: skip
+        )
     action.add_argument("--since", metavar="TIME", help="only tasks that failed at or after TIME")
     action.add_argument("--until", metavar="TIME", help="only tasks that failed before TIME")
 

@@ -149,11 +149,16 @@ def _values(dead: DeadTask) -> dict[str, object]:
     if dead.attempts > _INT_MAX:
         raise Refused(f"attempts must be at most {_INT_MAX}")
     return {
-        "id": stored_id(dead.task_id), "class": stored(dead.task_class), "data": data,
-        "codec": codec, "attempts": dead.attempts, "failure": stored(dead.error_class),
-        "message": stored(dead.error_message), "failed": dead.failed_at,
+        "id": stored_id(dead.task_id),
+        "class": stored(dead.task_class),
+        "data": data,
+        "codec": codec,
+        "attempts": dead.attempts,
+        "failure": stored(dead.error_class),
+        "message": stored(dead.error_message),
+        "failed": dead.failed_at,
         "enqueued": dead.enqueued_at,
-    }  # fmt: skip
+    }
 
 
 _INSERT = f"""

@@ -45,8 +45,10 @@ def run(args: argparse.Namespace) -> int:
     tones = {OK: "good", FAILS: "bad", WARNING: "note", UNKNOWN: "note"}
     for check in checks:
         state = f"{check.state:8}"
-        print(f"{colour(state, tones[check.state]) if check.state in tones else state} "
-              f"{plain(check.name)}: {plain(check.text)}")  # fmt: skip
+        print(
+            f"{colour(state, tones[check.state]) if check.state in tones else state} "
+            f"{plain(check.name)}: {plain(check.text)}"
+        )
         if check.fix:
             print(f"{'':9}fix: {plain(check.fix)}")
     print(f"{plain(args.path)}: {verdict}")
@@ -57,9 +59,13 @@ def examine(path: str) -> list[Check]:
     """Every check that can be made here, in order."""
     if sys.platform == "win32":
         return [
-            Check("system", FAILS, "Windows has no flock and cannot fsync a directory",
-                  "use Linux, macOS or a BSD (WSL 2 with its own ext4 disk is Linux)")
-        ]  # fmt: skip
+            Check(
+                "system",
+                FAILS,
+                "Windows has no flock and cannot fsync a directory",
+                "use Linux, macOS or a BSD (WSL 2 with its own ext4 disk is Linux)",
+            )
+        ]
     from lychgate_tools.operate.doctor import files, probe, system
 
     place, checks = system.find_place(path)

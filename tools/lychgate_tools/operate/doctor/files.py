@@ -84,9 +84,7 @@ def _distrust(path: str, found: os.stat_result, owners: set[int]) -> tuple[str, 
     return None
 
 
-def _describe(
-    directory: str, prefix: str, store: _Files, locked: frozenset[int] | None
-) -> Check:
+def _describe(directory: str, prefix: str, store: _Files, locked: frozenset[int] | None) -> Check:
     state, parts, fix = OK, [], ""
     if store["data"]:
         parts.append(f"{store['data'][0].st_size:,} bytes of dead tasks")

@@ -32,9 +32,7 @@ def parse_mountinfo(lines: Iterable[str]) -> list[Mount]:
         before, after = left.split(" "), right.split(" ")
         if separator and len(before) >= 6 and len(after) >= 2:
             options = _joined(before[5], after[2] if len(after) > 2 else "")
-            found.append(
-                Mount(_plain(before[4]), after[0], _plain(after[1]), options, before[2])
-            )
+            found.append(Mount(_plain(before[4]), after[0], _plain(after[1]), options, before[2]))
     return found
 
 

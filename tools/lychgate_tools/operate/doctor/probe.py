@@ -120,9 +120,12 @@ def _flock_between(directory: str) -> str:
         command = [sys.executable, "-I", "-S", "-c", _CHILD, path]
         try:
             child = subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                stderr=subprocess.DEVNULL, text=True,
-            )  # fmt: skip
+                command,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.DEVNULL,
+                text=True,
+            )
         except OSError as error:
             raise NotTried(f"no second process could be started: {error.strerror}") from error
         try:

@@ -155,8 +155,9 @@ def _others_may_write(found: os.stat_result) -> bool:
         return bool(found.st_mode & stat.S_IWOTH)
     users = pwd.getpwall()
     members = {user.pw_name for user in users if user.pw_gid == found.st_gid}
-    members |= {name for group in grp.getgrall() if group.gr_gid == found.st_gid
-                for name in group.gr_mem}  # fmt: skip
+    members |= {
+        name for group in grp.getgrall() if group.gr_gid == found.st_gid for name in group.gr_mem
+    }
     return bool(members - {user.pw_name for user in users if user.pw_uid in (0, found.st_uid)})
 
 

@@ -58,17 +58,17 @@ def _call(it: Mapping[str, str]) -> str:
 
 def _calls(calls: Sequence[Mapping[str, str]], cut: str) -> str:
     lines = [
-        f'<li class="cut">{_CUTS[cut]}</li>' if it is None
+        f'<li class="cut">{_CUTS[cut]}</li>'
+        if it is None
         else f'<li class="missing">{_call(it)} <small>missing</small></li>'
-        if it["mark"] == "+" else f"<li>{_call(it)}</li>"
+        if it["mark"] == "+"
+        else f"<li>{_call(it)}</li>"
         for it in _shown(calls, cut)
-    ]  # fmt: skip
+    ]
     return f'<ol class="calls" aria-label="The program">{"".join(lines)}</ol>'
 
 
-def _shown(
-    calls: Sequence[Mapping[str, str]], cut: str
-) -> Iterator[Mapping[str, str] | None]:
+def _shown(calls: Sequence[Mapping[str, str]], cut: str) -> Iterator[Mapping[str, str] | None]:
     """The calls in their order, with None for the power cut. A wrong call hides the right ones."""
     found = [it for it in calls if it["mark"] != "+" or all(one["mark"] != "-" for one in calls)]
     yield from (it for it in found if it["who"] != NEXT)
@@ -94,9 +94,10 @@ def _answers(program: Mapping[str, Any]) -> str:
         tone = "good" if it["good"] else "bad"
         cells = "".join(
             f'<td class="{tone}">{"✓" if it["good"] else "✗"}<span> possible</span></td>'
-            if may else '<td class="no">–</td>'
+            if may
+            else '<td class="no">–</td>'
             for may in it["may"]
-        )  # fmt: skip
+        )
         if not program["cut"]:
             cells = cells.replace("possible", "this happens")
         rows.append(f'<tr><th scope="row">{escape(it["label"])}</th>{cells}</tr>')
@@ -108,9 +109,10 @@ def _corrected(program: Mapping[str, Any]) -> str:
     right = [it for it in program["calls"] if it["mark"] != "-"]
     lines = "".join(
         f'<li class="added">{_call(it)} <small>{escape(it["why"])}</small></li>'
-        if it["mark"] == "+" else f"<li>{_call(it)}</li>"
+        if it["mark"] == "+"
+        else f"<li>{_call(it)}</li>"
         for it in right
-    )  # fmt: skip
+    )
     return f"""<h2>The corrected program</h2>
 <ol class="calls">{lines}</ol>
 <p><strong class="good">✓ {escape(_left(program))}</strong></p>"""

@@ -35,8 +35,12 @@ from lychgate_tools.litmus.program import apply, bytes_of, shown, start_of, step
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
 
-MODELS = {"any POSIX": PORTABLE, "ext4": FILE_SYSTEMS["ext4"],
-          "XFS": FILE_SYSTEMS["xfs"], "Btrfs": FILE_SYSTEMS["btrfs"]}  # fmt: skip
+MODELS = {
+    "any POSIX": PORTABLE,
+    "ext4": FILE_SYSTEMS["ext4"],
+    "XFS": FILE_SYSTEMS["xfs"],
+    "Btrfs": FILE_SYSTEMS["btrfs"],
+}
 _BYTES_MAX = 1 << 20
 NEXT = "next program"
 """Who acts after the power cut."""

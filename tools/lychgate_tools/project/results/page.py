@@ -1,7 +1,7 @@
 """docs/results.md, and the data that it is made of.
 
-    results.json    everything that was measured; `lychgate results --write` replaces parts of it
-    results.md      what a person reads: the page is a function of the data and of the adapters
+results.json    everything that was measured; `lychgate results --write` replaces parts of it
+results.md      what a person reads: the page is a function of the data and of the adapters
 """
 
 from __future__ import annotations
@@ -173,11 +173,18 @@ def _stores(part: Data) -> Iterator[str]:
     held = [_held(it) for it in part["held"]]
     yield _STORES
     headers = ("package", "version", "setting", *QUESTIONS)
-    yield _table(headers, [
-        (_peer(it).name, it.version or "not installed", _setting(it),
-         *(_fate(it, question) for question in QUESTIONS))
-        for it in held
-    ])  # fmt: skip
+    yield _table(
+        headers,
+        [
+            (
+                _peer(it).name,
+                it.version or "not installed",
+                _setting(it),
+                *(_fate(it, question) for question in QUESTIONS),
+            )
+            for it in held
+        ],
+    )
     yield _READING
     yield "\n".join(_measured(held))
     yield _FINDINGS

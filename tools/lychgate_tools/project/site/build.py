@@ -33,19 +33,45 @@ from lychgate_tools.project.site import learn
 from lychgate_tools.project.site.learn import FRONT_DOOR, Page, Section
 
 _ORDER = (
-    ("Learn", (
-        "lessons", "json-store", "first-counter-example", "crash", "crash-handbook", "lecture",
-    )),
-    ("Do", (
-        "quickstart", "guide", "recipes", "databases", "delivery-queue", "operator", "backends",
-        "review",
-    )),
-    ("Look up", (
-        "guarantees", "commands", "formats", "protocol", "steps", "glossary", "CHANGELOG",
-    )),
+    (
+        "Learn",
+        (
+            "lessons",
+            "json-store",
+            "first-counter-example",
+            "crash",
+            "crash-handbook",
+            "lecture",
+        ),
+    ),
+    (
+        "Do",
+        (
+            "quickstart",
+            "guide",
+            "recipes",
+            "databases",
+            "delivery-queue",
+            "operator",
+            "backends",
+            "review",
+        ),
+    ),
+    (
+        "Look up",
+        (
+            "guarantees",
+            "commands",
+            "formats",
+            "protocol",
+            "steps",
+            "glossary",
+            "CHANGELOG",
+        ),
+    ),
     ("Understand", ("spec-tour", "spec-names", "file-system-spec", "testing", "decisions")),
     ("Evidence", ("crash-results", "results", "litmus", "performance", "diagrams")),
-)  # fmt: skip
+)
 """Groups of the navigation; a page that is not named comes in a group of its own."""
 
 LEFT_OUT = {"requirements.md"}
@@ -204,8 +230,7 @@ What ext4, XFS and Btrfs guarantee.</a></p>"""
 def _groups(pages: Sequence[Page]) -> list[Group]:
     by_stem = {PurePosixPath(page.name).stem: page for page in pages}
     found = [
-        (title, [by_stem.pop(stem) for stem in stems if stem in by_stem])
-        for title, stems in _ORDER
+        (title, [by_stem.pop(stem) for stem in stems if stem in by_stem]) for title, stems in _ORDER
     ]
     return [group for group in [*found, ("More", list(by_stem.values()))] if group[1]]
 
@@ -270,7 +295,10 @@ def _source_page(path: Path, source: str) -> str:
 def _document(title: str, navigation: str, body: str, up: str) -> str:
     shown = title if title == "lychgate" else f"{title} – lychgate"
     style = f'<link rel="stylesheet" href="{up}site.css">'
-    return frame.document(shown, style, f"""<a class="skip" href="#main">Skip to the text</a>
+    return frame.document(
+        shown,
+        style,
+        f"""<a class="skip" href="#main">Skip to the text</a>
 <header>
 <a class="home" href="{up}index.html">lychgate</a>
 <form role="search" hidden><input type="search" name="q" autocomplete="off" role="combobox"
@@ -286,7 +314,8 @@ def _document(title: str, navigation: str, body: str, up: str) -> str:
 {body}
 </main>
 </div>
-<script src="{up}search.js" data-up="{up}"></script>""")
+<script src="{up}search.js" data-up="{up}"></script>""",
+    )
 
 
 # --- search -----------------------------------------------------------------------------------

@@ -1,8 +1,8 @@
 """Pages of the site that are made from data: the lessons, and what each file system guarantees.
 
-    lessons.html            a list of questions
-    lesson-NAME.html        one lesson, with the smallest program that shows its rule
-    guarantees.html         a table; each cell opens a small program and the states that were seen
+lessons.html            a list of questions
+lesson-NAME.html        one lesson, with the smallest program that shows its rule
+guarantees.html         a table; each cell opens a small program and the states that were seen
 """
 
 from __future__ import annotations
@@ -85,12 +85,16 @@ def lesson_pages() -> list[Page]:
 
 def _lesson(lesson: Lesson, after: str) -> Page:
     small = SMALL[lesson.name]
-    data = {"rule": lesson.rule, "program": small.as_json(),
-            "run": f"lychgate explain {lesson.name} --run DIR"}  # fmt: skip
+    data = {
+        "rule": lesson.rule,
+        "program": small.as_json(),
+        "run": f"lychgate explain {lesson.name} --run DIR",
+    }
     following = (
         f'<a rel="next" href="{address(after)}">{escape(BY_NAME[after].title)} →</a>'
-        if after else f'<a rel="next" href="{LESSONS}">All lessons →</a>'
-    )  # fmt: skip
+        if after
+        else f'<a rel="next" href="{LESSONS}">All lessons →</a>'
+    )
     body = f"""<style>{render.style()}</style>
 <h1>{escape(lesson.title)}</h1>
 <p>{escape(lesson.question)}</p>
@@ -150,8 +154,9 @@ def _cells(it: Expectation, left: dict[tuple[str, str], list[str]]) -> Iterator[
         bad = it.broken_by(states)
         place = f"{it.program}-{re.sub('[^a-z0-9]', '', system.lower())}"
         tone, verdict = ("bad", "✗ may break") if bad else ("good", "✓ holds")
-        calls = "".join(f"<li><code>{escape(words(one))}</code></li>"
-                        for one in program.steps.split(";"))  # fmt: skip
+        calls = "".join(
+            f"<li><code>{escape(words(one))}</code></li>" for one in program.steps.split(";")
+        )
         states_left = "".join(
             f'<li class="{"bad" if state in bad else "good"}">{"✗" if state in bad else "✓"} '
             f"{escape(said(state))}</li>"

@@ -87,9 +87,12 @@ def _start(url: str, *words: object) -> subprocess.Popen[str]:
     """One of the two programs of `worker.py`."""
     return subprocess.Popen(
         [sys.executable, "-m", "lychgate_tools.project.soak.worker", *map(str, words)],
-        env={**os.environ, "LYCHGATE_SQL_URL": url}, text=True, stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-    )  # fmt: skip
+        env={**os.environ, "LYCHGATE_SQL_URL": url},
+        text=True,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+    )
 
 
 class Fleet:
@@ -227,8 +230,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "url", nargs="?", help="a database with empty tables (default: start a server)"
     )
-    parser.add_argument("--engine", choices=("sqlite", *SERVERS), default="postgres",
-                        help="without a URL: database engine (default: %(default)s)")  # fmt: skip
+    parser.add_argument(
+        "--engine",
+        choices=("sqlite", *SERVERS),
+        default="postgres",
+        help="without a URL: database engine (default: %(default)s)",
+    )
     for name, what in (
         ("tasks", "tasks to enqueue, half of them delayed"),
         ("workers", "processes at a time"),
@@ -236,9 +243,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         ("seed", "for what is left to chance"),
     ):
         parser.add_argument(
-            f"--{name}", type=int, default=getattr(SoakPlan(), name), metavar="N",
+            f"--{name}",
+            type=int,
+            default=getattr(SoakPlan(), name),
+            metavar="N",
             help=f"{what} (default: %(default)s)",
-        )  # fmt: skip
+        )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -48,9 +48,13 @@ def fail(number: int) -> None:
 def open_worker(url: str) -> Sql:
     """Quick to notice the dead, and patient with those that die."""
     return Sql(
-        url, batch_size=50, claim_interval=0.05, heartbeat_interval=0.4, stale_threshold=2.0,
+        url,
+        batch_size=50,
+        claim_interval=0.05,
+        heartbeat_interval=0.4,
+        stale_threshold=2.0,
         claims_max=1000,
-    )  # fmt: skip
+    )
 
 
 def _say_up() -> None:
