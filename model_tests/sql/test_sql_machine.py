@@ -11,6 +11,8 @@ from functools import cache
 
 import pytest
 
+from derived import graph_machine
+from derived.graph_machine import run
 from lychgate.sql.statements import Statements
 from lychgate.sql.statements_mysql import SplitStatements
 from lychgate_tools.check.manifest import config_of
@@ -21,8 +23,6 @@ from lychgate_tools.walk.compare import Mismatch
 from lychgate_tools.walk.graph import Graph
 from lychgate_tools.walk.sql import SqlBinding
 from lychgate_tools.walk.sql_graph import atomic
-from walk import graph_machine
-from walk.graph_machine import run
 
 MODEL = "SqlRetry"
 PATHS = {"sqlite": 25, "postgres": 4, "mariadb": 4}

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from delivery import delivery_damage
+from engine import delivery_damage
 
 ROOT = Path(__file__).resolve().parents[2]
 TOOLS = ("bash", "cat", "cksum", "dirname", "grep", "mkdir", "rm", "tail", "printf", "env", "chmod")

@@ -190,7 +190,7 @@ def _mutants(root: Path) -> Iterator[tuple[str, list[str]]]:
     for other in all_mutants():
         cited = [one for case_id in other.kills for one in requires.get(case_id, ())]
         yield f"suite {other.name}", cited
-    for it in read_mutants(root / "model_tests" / "delivery" / "delivery_mutants.txt"):
+    for it in read_mutants(root / "model_tests" / "engine" / "delivery_mutants.txt"):
         yield f"delivery {it.name}", models[f"model {it.like}"] if it.like else []
 
 

@@ -331,8 +331,8 @@ class SqlWorld:
         for name, at in workers.items():
             view[f"age of {who[name]}"] = int((now - at) / UNIT_S)
         rows = ask("SELECT id, owner_id, claim_count, due_at, serialized_task FROM lychgate_tasks")
-        for key, owner, count, due_at, data in rows:
-            wait = max(0, int((due_at - now) / UNIT_S + 1))
+        for key, owner, count, due_s, data in rows:
+            wait = max(0, int((due_s - now) / UNIT_S + 1))
             view[f"row {key}"] = (who.get(owner), count, 0 if owner else wait, int(data))
         for w, sql in self._workers.items():
             held = sql._worker._held.items()

@@ -16,7 +16,7 @@ from lychgate_tools.page.document import BROKEN, checked
 from lychgate_tools.page.lessons import LESSONS
 from lychgate_tools.page.text import lines, plain
 from lychgate_tools.simulator.mutant import MUTANTS
-from pages.lesson_traces import NAMES, first_broken, made
+from tools.lesson_traces import NAMES, first_broken, made
 
 ROOT = Path(__file__).parents[2]
 HOLDS = [it.name for it in LESSONS if it.holds]

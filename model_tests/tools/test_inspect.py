@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from delivery.delivery_damage import COMPACTED, MANY, SEGMENT, WIDE, made
+from engine.delivery_damage import COMPACTED, MANY, SEGMENT, WIDE, made
 from lychgate import Disk
 from lychgate_tools.cli import main
 from lychgate_tools.operate.inspect import explain

@@ -1,7 +1,7 @@
 """Stores as large, busy and full as they get in production, with what each situation costs.
 
 Each test asserts that nothing was lost, and that bytes and memory grow no faster than the store. It
-reports what it measured: `./test --all model_tests/processes/test_operations.py -n 0 -s` prints it.
+reports what it measured: `./test --all model_tests/engine/test_operations.py -n 0 -s` prints it.
 Database servers that fail over or stand behind a pooler: `model_tests/sql/test_sql_failover.py`.
 """
 

@@ -24,7 +24,7 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from processes.stepped import TIMED_OUT, Answer, NoSync, SteppedWorker
+from engine.stepped import TIMED_OUT, Answer, NoSync, SteppedWorker
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 

@@ -8,6 +8,7 @@ from unittest import mock
 
 import pytest
 
+from derived.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 from lychgate.delivery import operations
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.tlc import toolchain
@@ -19,7 +20,6 @@ from lychgate_tools.trace.delivery_spec import joined
 from lychgate_tools.trace.explain import explain
 from lychgate_tools.trace.format import Event, Trace
 from lychgate_tools.trace.simulated import DeliveryRun
-from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 
 PIECES = ("Call", "Return", "ReadMeta", "ReadSegment")
 """Steps that the check joins, makes up or does not ask for."""

@@ -24,11 +24,11 @@ from hypothesis import Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, rule, run_state_machine_as_test
 
+from engine.stepped import LIFE_S, NoSync
 from lychgate import Disk, Limits, Queue, Registry, current
 from lychgate.backend import remove_task
 from lychgate.core.os_fs import OsFs
 from lychgate.queue import lifecycle
-from processes.stepped import LIFE_S, NoSync
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 

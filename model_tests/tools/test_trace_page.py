@@ -13,7 +13,7 @@ from conformance.browser import Browser
 from lychgate_tools.page.document import Builder, Document, Lanes, PageStep, piece
 from lychgate_tools.page.file_contents import names_of
 from lychgate_tools.page.html import as_html
-from pages.lesson_traces import first_broken, made
+from tools.lesson_traces import first_broken, made
 
 STEP = "document.querySelector('.row[aria-current]').querySelector('.n').textContent"
 WIDE = "document.documentElement.scrollWidth - document.documentElement.clientWidth"

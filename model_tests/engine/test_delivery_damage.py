@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from delivery.delivery_damage import CHECKS, made, opened
-from delivery.delivery_simulator import LIMITS, FoundItems
+from engine.delivery_damage import CHECKS, made, opened
+from engine.delivery_simulator import LIMITS, FoundItems
 from lychgate.delivery.errors import DeliveryLimits
 from lychgate.delivery.limits import Capacity
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from delivery.delivery_simulator import DeliveryExplorer, GuaranteeBroken, faults
+from engine.delivery_simulator import DeliveryExplorer, GuaranteeBroken, faults
 
 LIFE = "open enqueue:a claim retry claim quarantine:no enqueue:b claim ack close open"
 COMPACTION = (

@@ -9,6 +9,7 @@ from unittest import mock
 
 import pytest
 
+from derived.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 from lychgate.core.steps import OwnCheck, OwnTry
 from lychgate.disk import wal
 from lychgate.disk.wal_file import WalFile
@@ -22,7 +23,6 @@ from lychgate_tools.trace.format import Event, Trace
 from lychgate_tools.trace.simulated import WalRun
 from lychgate_tools.trace.wal_coarse_steps import idle_fsyncs, joined
 from lychgate_tools.trace.wal_observer import WalRecorder
-from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 
 PIECES = ("Call", "Return", "ReadWal")
 """Steps that the check joins or does not ask for."""

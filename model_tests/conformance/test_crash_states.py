@@ -8,6 +8,7 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import given, settings
 
+from conformance.brute_force import brute
 from lychgate_conformance.crash.enumerate import crash_states_after
 from lychgate_conformance.crash.micro_ops import (
     ROOT,
@@ -27,7 +28,6 @@ from lychgate_conformance.crash.state import (
     crash_state_of,
 )
 from lychgate_conformance.crash.state_sets import SetLimits
-from simulator.brute_force import brute
 
 STEPWISE = find_model("posix-min")
 

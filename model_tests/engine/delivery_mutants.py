@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from delivery import delivery_behaviour, delivery_damage
-from delivery.delivery_simulator import DeliveryExplorer, faults
+from engine import delivery_behaviour, delivery_damage
+from engine.delivery_simulator import DeliveryExplorer, faults
 from lychgate_tools.simulator.mutant import EngineMutant, read_mutants
 
 ALL = tuple(read_mutants(Path(__file__).with_suffix(".txt")))

@@ -9,8 +9,8 @@ import errno
 import random
 from typing import Any, TypeVar
 
-from delivery.delivery_damage import COMPACTED, WIDE, made
-from delivery.delivery_simulator import LIMITS, PATH
+from engine.delivery_damage import COMPACTED, WIDE, made
+from engine.delivery_simulator import LIMITS, PATH
 from lychgate.core.driver import run
 from lychgate.core.op import Program
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryLocked, DeliveryPoisoned, Result

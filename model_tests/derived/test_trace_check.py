@@ -8,6 +8,7 @@ from unittest import mock
 
 import pytest
 
+from derived.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 from lychgate.core.io import append_all
 from lychgate.core.steps import AppendRecord, ReadTail, StatData
 from lychgate.disk import dead_tasks
@@ -21,7 +22,6 @@ from lychgate_tools.trace.dead_tasks_observer import DeadTasksRecorder
 from lychgate_tools.trace.explain import explain
 from lychgate_tools.trace.format import Trace
 from lychgate_tools.trace.simulated import DeadTasksRun
-from traces.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
 
 
 @pytest.fixture(scope="module")

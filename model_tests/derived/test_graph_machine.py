@@ -8,6 +8,8 @@ from functools import cache
 
 import pytest
 
+from derived import sample
+from derived.graph_machine import Paths, run
 from lychgate.core import lock
 from lychgate.core.steps import OwnCheck, OwnTry
 from lychgate.disk import dead_tasks, wal
@@ -19,8 +21,6 @@ from lychgate_tools.walk import bindings
 from lychgate_tools.walk import graph as graphs
 from lychgate_tools.walk.compare import EngineBinding, Mismatch
 from lychgate_tools.walk.graph import Graph
-from walk import sample
-from walk.graph_machine import Paths, run
 
 WALKS = 6
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from delivery.delivery_simulator import LIMITS, PATH, FoundItems, look
+from engine.delivery_simulator import LIMITS, PATH, FoundItems, look
 from lychgate.core.driver import run
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryError
 from lychgate.delivery.format import (

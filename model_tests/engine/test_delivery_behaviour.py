@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from delivery.delivery_behaviour import CHECKS
+from engine.delivery_behaviour import CHECKS
 
 
 @pytest.mark.parametrize("check", CHECKS, ids=lambda check: check.__name__)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from delivery.delivery_mutants import ALL, detect
+from engine.delivery_mutants import ALL, detect
 from lychgate.errors import LychgateError
 from lychgate_tools.simulator.mutant import EngineMutant, injected
 

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from docs.step_labels import Labels, differences, read_labels, spec_actions
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.page.calls import engine_steps
 from lychgate_tools.tlc import toolchain
-from tidy.step_labels import Labels, differences, read_labels, spec_actions
 
 ROOT = Path(__file__).resolve().parents[2]
 
