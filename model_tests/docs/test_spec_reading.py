@@ -76,7 +76,6 @@ def _readers_of_history(root: str, steps: str) -> set[str]:
         ("DeliverySpec", "Next", set()),
         ("Handover", "Next", set()),
         ("Journal", "JNext", set()),
-        ("LargeRemoval", "LargeNext", set()),
         ("Queue", "Next", set()),
         ("Sql", "Next", {"CallerMayUse"}),
         ("Store", "Next", set()),

@@ -17,7 +17,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
-from unittest import mock
 
 from lychgate.aio.driver import drive
 from lychgate.core.driver import Execution, run
@@ -25,7 +24,6 @@ from lychgate.core.fs import Fs, OpenMode, Status
 from lychgate.core.mutex import Bell
 from lychgate.core.op import Op, Program
 from lychgate.core.os_fs import OsFs
-from lychgate.disk import large_removal
 from lychgate.disk.backend import DiskPrograms
 from lychgate.records import JSON, Codec
 
@@ -204,11 +202,6 @@ class Store:
 
     def remove_dead(self, *task_ids: str) -> int:
         return self.do(self.programs.remove_dead_tasks(list(task_ids)))
-
-    def remove_large(self, *task_ids: str) -> int:
-        """The same, as if the store were large (D40)."""
-        with mock.patch.object(large_removal, "LARGE_BYTES", 0):
-            return self.remove_dead(*task_ids)
 
     def stats(self) -> dict[str, int]:
         return self.programs.stats()

@@ -36,8 +36,6 @@ CALLS: dict[str, Call] = {
     "find": lambda store: store.do(store.programs.find_dead_task("d0")),
     "remove_dead": lambda store: store.remove_dead("d0"),
     "remove_dead unknown": lambda store: store.remove_dead("unknown"),
-    "remove_dead, large": lambda store: store.remove_large("d0"),
-    "remove_dead unknown, large": lambda store: store.remove_large("unknown"),
     "sync": lambda store: store.do(store.programs.sync()),
     "tick": lambda store: store.do(store.programs.tick(1e12)),
     "close": lambda store: store.close(),
@@ -61,7 +59,7 @@ class Expected:
             ("add_dead", self.dead, "+d-new"),
             ("remove_dead", self.dead, "-d0"),
         ):
-            if name != call.removesuffix(", large"):
+            if name != call:
                 continue
             if definite is None:
                 (ids.add if change[0] == "+" else ids.discard)(change[1:])

@@ -119,7 +119,6 @@ def _signals_come_in(frame: FrameType, event: str) -> bool:
 CALLS: dict[str, Callable[[Store, str], object]] = {
     "add_dead": lambda store, key: store.add_dead(key),
     "remove_dead": lambda store, key: store.remove_dead("a"),
-    "remove_dead, large": lambda store, key: store.remove_large("a"),
     "dead": lambda store, key: store.dead(),
     "add": lambda store, key: store.add(1, key),
     "remove": lambda store, key: store.remove("a"),

@@ -153,12 +153,11 @@ def test_leftovers(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(not os.path.exists("/proc/locks"), reason="Linux only")
-@pytest.mark.parametrize("name", ["deferred-dead_tasks.lock", "deferred-dead_tasks-0"])
-def test_a_store_under_change(tmp_path: Path, name: str) -> None:
-    """D13, D40: a lock that somebody holds is seen, and staging then is no leftover."""
+def test_a_store_under_change(tmp_path: Path) -> None:
+    """D13: a lock that somebody holds is seen, and staging then is no leftover."""
     with Disk(tmp_path):
         (tmp_path / "deferred-dead_tasks-0.tmp").touch()
-        with open(tmp_path / name, "r+b") as lock:
+        with open(tmp_path / "deferred-dead_tasks.lock", "r+b") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             check = _by_name(examine(str(tmp_path)))["store 'deferred-'"]
     assert "works on it now" in check.text and "staging" not in check.text

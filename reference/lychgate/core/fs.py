@@ -44,9 +44,6 @@ class Facts(Protocol):
     def resolve(self, path: str) -> str:
         """The absolute path with every symlink followed, existing or not (D27, W14)."""
 
-    def size(self, path: str) -> int:
-        """Bytes of a file, 0 if unknown. A hint: every program is correct with any answer (D40)."""
-
     def is_resized(self, fd: int) -> bool:
         """Whether somebody else has changed the size of an open file (D37)."""
 

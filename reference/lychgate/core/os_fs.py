@@ -215,11 +215,6 @@ class OsFs:
             todo += target.split("/")[::-1]
         return done
 
-    def size(self, path: str) -> int:
-        with suppress(OSError):
-            return os.lstat(path).st_size
-        return 0
-
     def now(self) -> float:
         return self._clock()
 

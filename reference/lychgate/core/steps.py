@@ -274,23 +274,6 @@ class FsyncDir(_FsyncDir):
     """Makes the live name durable."""
 
 
-class CopyTry(_TryLock):
-    """Locks the live file against other large removals (spec/LargeRemoval.tla)."""
-
-
-class CopyUnlock(_Unlock): ...
-
-
-class CheckData(_IsNamed): ...
-
-
-class ReadLastLine(_Read):
-    waits_for_disk = True
-
-
-class EmptyStaging(_Truncate): ...
-
-
 # --- the WAL (spec/Wal.tla) -------------------------------------------------------------------
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable
-from functools import partial
 from pathlib import PurePath
 from typing import Self, TypeVar
 
@@ -21,8 +20,8 @@ from lychgate.core.ids import TaskIds
 from lychgate.core.op import Program, StepError, with_release
 from lychgate.core.os_fs import OsFs
 from lychgate.core.stats import Stats
+from lychgate.disk.dead_tasks import DeadStore
 from lychgate.disk.format import dead_line, failed_at, id_field, parse_dead, record_id
-from lychgate.disk.large_removal import LargeDeadStore
 from lychgate.disk.names import check_prefix
 from lychgate.disk.tasks import ADOPT_INTERVAL_S, Tasks
 from lychgate.disk.turns import NAPS_MAX, Turns
@@ -69,9 +68,8 @@ class DiskPrograms:
         self._ids = TaskIds(facts)
         seconds = _check_frequency(fsync_frequency)
         self._wal = Wal(self._directory, prefix, seconds, facts, self._ids, self._stats)
-        self._dead = LargeDeadStore(self._directory, prefix, facts, self._stats)
+        self._dead = DeadStore(self._directory, prefix, facts, self._stats)
         self._dead_turns = Turns[bytes](facts, self._write_dead, NAPS_MAX)
-        self._removals = Turns[bytes](facts, self._write_dead, NAPS_MAX)  # one copy at a time
         period = check_period(dead_tasks_retention_period)
         self._sweeps = None if period is None else Sweeps(period)
         self._tasks = Tasks(self._wal, self.codec, facts, self._stats)
@@ -195,8 +193,7 @@ class DiskPrograms:
         if isinstance(task_ids, str):
             raise Refused("task_ids is a collection of ids; put the one id into a list")
         ids = frozenset(id_text(check_id(key)) for key in task_ids)
-        remove = partial(self._dead.remove, ids, self._dead_turns.take)
-        return await self._removals.take(remove) if ids else 0
+        return await self._dead_turns.take(lambda: self._dead.remove(ids)) if ids else 0
 
     async def tick(self, now: float) -> float | None:
         self._check_open()
@@ -225,8 +222,7 @@ class DiskPrograms:
 
         try:
             if not await self._dead.scan(lambda body: not is_over(body), self._dead_turns.take):
-                # Another worker that is copying the file most likely drops the same records.
-                dropped = await self._dead.drop(is_over, self._dead_turns.take, waits=False)
+                dropped = await self._dead_turns.take(lambda: self._dead.drop(is_over))
                 self._stats.count("dead_tasks_expired", dropped)
         except DeadTasksLockTimeout:
             self._stats.count("dead_sweeps_failed")  # the next sweep has them
@@ -242,13 +238,7 @@ class DiskPrograms:
 
     async def close(self) -> None:
         self._closed = True
-        await with_release(self._tasks.turns.take(self._wal.close), self._close_dead)
-
-    async def _close_dead(self) -> None:
-        try:
-            await self._removals.take(self._dead.close)
-        except (DeadTasksLockTimeout, StorageError):  # the removal will raise ClosedError
-            await self._dead.close()
+        await with_release(self._tasks.turns.take(self._wal.close), self._dead.close)
 
     def _check_open(self) -> None:
         if self._closed:

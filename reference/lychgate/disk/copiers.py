@@ -14,19 +14,14 @@ SEARCHED_MAX = 5
 class Dropping:
     """Drops and counts the lines whose body is `chosen`, and bad ones. A torn tail is no line."""
 
-    def __init__(self, chosen: Callable[[bytes], bool], waits: bool = True) -> None:
+    def __init__(self, chosen: Callable[[bytes], bool]) -> None:
         self._chosen = chosen
-        self.waits = waits  # for another removal from a large store
-        self.reset()
-
-    def reset(self) -> None:
-        self.scanner = LineScanner()
+        self._scanner = LineScanner()
         self.count = self.bad = 0
-        self.found: set[bytes] = set()  # the ids that `DroppingIds` has dropped
 
     def feed(self, chunk: bytes) -> bytes:
         """The bytes to write for the bytes read."""
-        lines = self.scanner.lines(chunk)
+        lines = self._scanner.lines(chunk)
         valid = lines if all_valid(lines) else [line for line in lines if all_valid([line])]
         self.bad += len(lines) - len(valid)
         block = b"".join(valid)
@@ -45,6 +40,7 @@ class DroppingIds(Dropping):
 
     def __init__(self, ids: frozenset[bytes]) -> None:
         super().__init__(self._has_id)
+        self.found: set[bytes] = set()  # the ids whose lines were dropped
         self._ids = ids
         self._starts = {task_id.partition(b'"')[0] for task_id in ids}
 

@@ -12,7 +12,7 @@ Rules of this file
   * Published means: fsync staging, rename, fsync the directory, in this order (D12).
   * Readers hold the lock to open the live file and to find its last newline, not to read (D36).
     What stands before that newline never changes: an append goes behind it, and everything else
-    makes another file. `large_removal.py` builds on that.
+    makes another file.
   * A failure is definite until the first step that makes the change visible (D17).
 """
 
@@ -142,24 +142,22 @@ class DeadStore:
 
         await self._locked(body)
 
-    async def remove(self, ids: frozenset[bytes], in_turn: InTurn = call) -> int:
+    async def remove(self, ids: frozenset[bytes]) -> int:
         """Drop every line of these ids (`id_text`); how many of them were there (D12, D26)."""
         if not ids:
             return 0
         dropping = DroppingIds(ids)
-        await self._remove(dropping, in_turn)
+        await self._remove(dropping)
         return len(dropping.found)
 
-    async def drop(
-        self, chosen: Callable[[bytes], bool], in_turn: InTurn = call, waits: bool = True
-    ) -> int:
+    async def drop(self, chosen: Callable[[bytes], bool]) -> int:
         """Drop every valid line whose body is `chosen`; how many. The steps are those of `remove`,
         but a later record of the same id stays."""
-        dropping = Dropping(chosen, waits)
-        await self._remove(dropping, in_turn)
+        dropping = Dropping(chosen)
+        await self._remove(dropping)
         return dropping.count
 
-    async def _remove(self, dropping: Dropping, in_turn: InTurn) -> None:
+    async def _remove(self, dropping: Dropping) -> None:
         async def body(attempt: Attempt) -> None:
             clean = await self._lock.is_clean(attempt.held)
 
@@ -174,7 +172,7 @@ class DeadStore:
             else:
                 await UnlinkStaging(self._staging)
 
-        await in_turn(lambda: self._locked(body))
+        await self._locked(body)
 
     async def scan(self, visit: Visit, in_turn: InTurn = call, start: bytes = b"") -> bool:
         """Show every valid line to `visit`, in file order (D8, D16); with `start`, those that begin
@@ -361,11 +359,7 @@ class DeadStore:
             if end < status.size:
                 self._stats.count("dead_tails_truncated")
         await MatchOwner(staging, status.mode, status.uid, status.gid)
-        await self._copy_part(live, staging, dropping, 0, end)
-
-    async def _copy_part(
-        self, live: int, staging: int, dropping: Dropping | None, offset: int, end: int
-    ) -> None:
+        offset = 0
         while offset < end:
             chunk = await read_some(ReadLive, live, offset, min(CHUNK_BYTES, end - offset))
             offset += len(chunk)

@@ -270,8 +270,8 @@ def compaction(plan: Plan) -> list[Figure]:
 
 
 def lock_timeout(plan: Plan) -> list[Figure]:
-    """How long an add waits for a removal, and the store size at which a second removal would time
-    out (D14, D40)."""
+    """How long an add waits for a removal, and the store size at which the add would time out
+    (D14, D40)."""
     with scratch(plan, "lock-timeout") as base:
         plan.note(f"making a store of {plan.size:,} records")
         data = write_dead(base / "big", plan.size)
@@ -290,7 +290,7 @@ def lock_timeout(plan: Plan) -> list[Figure]:
             slowest / seconds,
         ),
         Figure(
-            "bytes of a store from which a second removal times out",
+            "bytes of a store from which a removal makes an add time out",
             rate * LOCK_WAIT_S,
             "bytes compacted in this run",
             size_bytes,

@@ -50,7 +50,6 @@ class CampaignPart:
     rotate_bytes: int = ROTATE_NEVER
     length_max: int = 3
     lock_attempts: int = 3
-    is_large: bool = False
     knob: str = ""
     """What is put behind the name of the model (`crash.models.KNOBS`)."""
     only: Workload | None = None
@@ -111,16 +110,6 @@ PARTS: tuple[CampaignPart, ...] = (
     _Part("workers", DEAD_STEPS, _TWO_PROCESSES, _FEW_STARTS),
     _Part(
         "time-outs", DEAD_STEPS, ((2,), (1, 1), (2, 1)), _FEW_STARTS, bounds=_ONE, lock_attempts=1
-    ),
-    _Part("large", DEAD_STEPS, ((1,), (2,), (1, 1)), _FEW_STARTS, bounds=_BESIDE, is_large=True),
-    _Part(
-        "large-faults",
-        DEAD_STEPS,
-        ((1,), (2,)),
-        _FEW_STARTS,
-        bounds=_ONE,
-        faults=_HARD,
-        is_large=True,
     ),
     _Part("lock-file", (*DEAD_STEPS, "lose-lock", "reopen"), ((1,), (1, 1)), ("two", "old")),
     _Part("wal-file", (*WAL_STEPS, "lose-wal"), _ALONE, _FEW_STARTS),
@@ -203,7 +192,7 @@ def run_part(
     part: CampaignPart, search: Search, seconds: float, workloads_max: int | None = None
 ) -> PartResult:
     """Explore one part until it is done, out of time, interrupted, or at what it looks for."""
-    target = SimulatedEngine(search.target, part.lock_attempts, part.rotate_bytes, part.is_large)
+    target = SimulatedEngine(search.target, part.lock_attempts, part.rotate_bytes)
     bounds = replace(part.bounds, seconds=seconds)
     model = find_model(search.model.name + part.knob)
     explorer = EngineExplorer(target, model, bounds, search.distinct)

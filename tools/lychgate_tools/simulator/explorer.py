@@ -155,7 +155,6 @@ class EngineExplorer:
             limits.torn_max,
             limits.sample,
             limits.seed,
-            self.target.is_large,
         )
         return RunPlan(workload, self.target.name, self.model.name, fault, (), setting)
 

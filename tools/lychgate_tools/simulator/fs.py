@@ -309,13 +309,6 @@ class SimFs:
     def resolve(self, path: str) -> str:
         return self._machine.resolve(path)
 
-    def size(self, path: str) -> int:
-        try:
-            node = self._machine.look_up(path)
-        except OSError:
-            return 0
-        return len(node.data) if node else 0
-
     def is_resized(self, fd: int) -> bool:
         return False  # no workload changes a WAL file in place
 

@@ -46,8 +46,6 @@ class Setting:
     torn_max: int = 4096
     sample: int = 2_000
     seed: int = 1
-    is_large: bool = False
-    """Whether each removal copies without the lock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,8 +61,7 @@ class RunPlan:
 
     def engine(self) -> SimulatedEngine:
         """The target with the limits of the setting; UserError when there is no such mutant."""
-        setting = self.setting
-        return SimulatedEngine(self.target, setting.attempts, setting.rotate, setting.is_large)
+        return SimulatedEngine(self.target, self.setting.attempts, self.setting.rotate)
 
     def then(self, phase: RunPhase) -> RunPlan:
         return replace(self, phases=(*self.phases, phase))

@@ -17,7 +17,7 @@ from contextlib import contextmanager, nullcontext
 
 from lychgate.core import lock
 from lychgate.core.fs import Facts
-from lychgate.disk import large_removal, wal
+from lychgate.disk import wal
 from lychgate.disk.backend import DiskPrograms
 from lychgate.records import JSON, DeadTask
 from lychgate_tools.simulator.mutant import find_mutant, injected
@@ -36,13 +36,10 @@ class SimulatedEngine:
         name: str = ENGINE,
         lock_attempts: int = ATTEMPTS,
         rotate_bytes: int = ROTATE_NEVER,
-        is_large: bool = False,
     ) -> None:
         self.name = name
         self.lock_attempts = lock_attempts
         self.rotate_bytes = rotate_bytes
-        self.is_large = is_large
-        """Whether each removal copies without the lock, as from a large store (D40)."""
         self.mutant = None if name == ENGINE else find_mutant(name)
         self.closes_at_fork = self.mutant is None or self.mutant.closes_at_fork
         """Whether a child drops its parent's descriptors, as the real port's hook does (D23)."""
@@ -55,16 +52,14 @@ class SimulatedEngine:
     def constants(self) -> Iterator[None]:
         """Small limits, a silent queue and the mutant's fault, for as long as a run lasts."""
         log = logging.getLogger("lychgate.queue")
-        before = lock.LOCK_ATTEMPTS_MAX, wal.ROTATE_BYTES, large_removal.LARGE_BYTES
+        before = lock.LOCK_ATTEMPTS_MAX, wal.ROTATE_BYTES
         was_silent, log.disabled = log.disabled, True
         lock.LOCK_ATTEMPTS_MAX, wal.ROTATE_BYTES = self.lock_attempts, self.rotate_bytes
-        if self.is_large:
-            large_removal.LARGE_BYTES = 0
         try:
             with injected(self.mutant) if self.mutant else nullcontext():
                 yield
         finally:
-            lock.LOCK_ATTEMPTS_MAX, wal.ROTATE_BYTES, large_removal.LARGE_BYTES = before
+            lock.LOCK_ATTEMPTS_MAX, wal.ROTATE_BYTES = before
             log.disabled = was_silent
 
 

@@ -32,7 +32,6 @@ from lychgate_tools.walk.graph import Graph
 SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
     "MCLock": dead_tasks.DeadTasksBinding,
     "MCDeadTasks": dead_tasks.DeadTasksBinding,
-    "LargeRemoval": dead_tasks.DeadTasksBinding,
     "GroupCommit": group_commit.GroupCommitBinding,
     "Wal": wal.WalBinding,
     "WalIds": ids.IdsBinding,

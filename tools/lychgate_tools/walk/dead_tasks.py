@@ -1,4 +1,4 @@
-"""The dead-task store compared with its model: modules Lock, DeadTasks and LargeRemoval.
+"""The dead-task store compared with its model: modules Lock and DeadTasks.
 
 Model and engine are held together at every step:
   * the op that each fiber would take next is the action that `pc` names;
@@ -20,7 +20,6 @@ import itertools
 from collections.abc import Mapping
 from typing import Any
 
-from lychgate.core.fs import OpenMode
 from lychgate.core.lock import UNFINISHED_MARK, clean_mark
 from lychgate.core.op import Op
 from lychgate.core.steps import (
@@ -44,8 +43,7 @@ from lychgate_tools.walk.compare import EngineBinding, Mismatch, changed
 from lychgate_tools.walk.dead_tasks_cells import CELL, FILES, Cells, store_cells
 from lychgate_tools.walk.dead_tasks_worker import DeadTasksWorker, check_outcome, program_of
 
-FAULTS = ("FailLock", "Fail", "FailClearMark", "FailClose", "FailFsync", "LargeFail", "UsualFail")
-_GROUPS = ("LargeStep", "UsualStep")  # actions of LargeRemoval that take the step which `pc` names
+FAULTS = ("FailLock", "Fail", "FailClearMark", "FailClose", "FailFsync")
 _WRITES = (AppendRecord, WriteStaging)
 _OPENS = {OpenData: "data", CreateStaging: "staging"}
 _CLOSES: dict[type, str] = {CloseData: "data", CloseStaging: "staging", CloseLock: "lock"}
@@ -76,16 +74,10 @@ class StoreWorld:
             return
         if action == "DeleteLock":
             return self._machine.unlink(f"{PATH}/{FILES['lock']}")
-        if action == "ReplaceData":
-            return self._replace_data()
-        if action == "EmptyData":
-            return self._empty_data()
         if action in ("Kill", "Restart", "Fork", "DropInherited", "KillInWrite"):
             return self._process_step(source, action, target)
         w, f = self._model.who(source, action, target).split(".")
         job = self._value(source, "job")[w][f]
-        if action in _GROUPS:
-            action = self._value(source, "pc")[w][f]
         if action == "Call":
             return self._call(w, f, self._value(target, "job")[w][f])
         call = self._worker(w).calls.get(f)
@@ -96,18 +88,6 @@ class StoreWorld:
         if action == "ReadLive" and job["op"] == "list":
             self._read_less(call, job, self._value(target, "job")[w][f])
         self._take(self._worker(w), f, action, job)
-
-    def _replace_data(self) -> None:
-        fs = SimFs(self._machine)
-        fd = fs.open(f"{PATH}/restored", OpenMode.CREATE_NEW)
-        fs.append(fd, files_on(self._machine)[FILES["live"]])
-        fs.close(fd)
-        fs.rename(f"{PATH}/restored", f"{PATH}/{FILES['live']}")
-
-    def _empty_data(self) -> None:
-        fs = SimFs(self._machine)
-        fs.truncate(OpenData(f"{PATH}/{FILES['live']}").perform(fs), 0)
-        fs.close_all()
 
     def _worker(self, w: str) -> DeadTasksWorker:
         worker = self._workers.get(w)
@@ -264,11 +244,6 @@ class DeadTasksBinding(EngineBinding):
             for w in changed(before, after):
                 found.update(f"{w}.{f}" for f in changed(before[w], after[w]))
         return " ".join(sorted(found))
-
-    def allowed(self, state: int) -> frozenset[tuple[str, str]]:
-        pc = {f"{w}.{f}": at for w, its in self.value(state, "pc").items() for f, at in its.items()}
-        found = super().allowed(state)
-        return frozenset((who, pc[who] if action in _GROUPS else action) for who, action in found)
 
     def can_be_built(self, state: int) -> bool:
         """Every process is gone."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-import operator
 from collections.abc import Mapping
 from typing import Any
 
@@ -11,10 +10,8 @@ from lychgate import DeadTasksLockTimeout
 from lychgate.core.op import Program
 from lychgate.core.stats import Stats
 from lychgate.core.steps import CloseLock
-from lychgate.disk.copiers import DroppingIds
-from lychgate.disk.dead_tasks import Attempt
+from lychgate.disk.dead_tasks import Attempt, DeadStore
 from lychgate.disk.format import record_id
-from lychgate.disk.large_removal import LargeDeadStore
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.starts import PATH, PREFIX
 from lychgate_tools.simulator.stepped import SteppedCall, kill
@@ -28,7 +25,7 @@ class DeadTasksWorker:
 
     def __init__(self, fs: SimFs) -> None:
         self.fs = fs
-        self.store = LargeDeadStore(PATH, PREFIX, fs, Stats())
+        self.store = DeadStore(PATH, PREFIX, fs, Stats())
         self.calls: dict[str, SteppedCall] = {}
         self.opened: dict[tuple[str, str], int] = {}  # (fiber, role) -> descriptor
         self.inherited: int | None = None
@@ -71,22 +68,18 @@ def check_outcome(call: SteppedCall, job: Mapping[str, Any], cells: Cells) -> No
         return
     if isinstance(outcome, Exception) != job["err"]:
         raise Mismatch(f"{call.name} ends with {outcome!r}, in the model err is {job['err']}")
-    if call.name == "large" and not job["err"] and outcome.is_final != (job["mode"] == "done"):
-        raise Mismatch(f"the removal ends with {vars(outcome)}, in the model as {job['mode']}")
     if call.name == "list" and not job["err"]:
         buffer = cells.to_bytes(job["buf"])
         if outcome != ids_in(buffer):
             raise Mismatch(f"list gives {outcome}, in the model {render(job['buf'])}")
 
 
-def program_of(store: LargeDeadStore, name: str, record: str) -> Program[Any]:
+def program_of(store: DeadStore, name: str, record: str) -> Program[Any]:
     """A call as the model names it."""
     if name == "add":
         return store.add(line_of(record))
     if name == "remove":
         return store.remove(frozenset((record.encode("ascii"),)))
-    if name == "large":
-        return store._try_removal(DroppingIds(frozenset((record.encode("ascii"),))), operator.call)
     if name == "list":
         return _records_of(store)
     if name == "prepare":
@@ -95,7 +88,7 @@ def program_of(store: LargeDeadStore, name: str, record: str) -> Program[Any]:
     return store._locked(_nothing)
 
 
-async def _records_of(store: LargeDeadStore) -> list[str]:
+async def _records_of(store: DeadStore) -> list[str]:
     found: list[str] = []
 
     def visit(body: bytes) -> bool:

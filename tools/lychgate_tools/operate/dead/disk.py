@@ -24,9 +24,8 @@ from lychgate.core.ids import TaskIds
 from lychgate.core.os_fs import OsFs
 from lychgate.core.stats import Stats
 from lychgate.disk.backend import PREFIX
-from lychgate.disk.dead_tasks import CHUNK_BYTES, Snapshot
+from lychgate.disk.dead_tasks import CHUNK_BYTES, DeadStore, Snapshot
 from lychgate.disk.format import dead_line, parse_dead, wal_add_line
-from lychgate.disk.large_removal import LargeDeadStore
 from lychgate.disk.lines import Line, LineScanner, unseal
 from lychgate.disk.names import check_prefix, dead_data_name, dead_lock_name
 from lychgate.disk.wal import Wal
@@ -66,7 +65,7 @@ class DiskDeadLetters:
             )
         self._lock_path = self._fs.resolve(f"{self._directory}/{dead_lock_name(prefix)}")
         stats = Stats()
-        self._dead = LargeDeadStore(self._directory, prefix, self._fs, stats)
+        self._dead = DeadStore(self._directory, prefix, self._fs, stats)
         self._ids = TaskIds(self._fs)
         self._wal = Wal(self._directory, prefix, _SYNC_S, self._fs, self._ids, stats)
         self._snapshot = Snapshot()

@@ -88,7 +88,7 @@ def _describe(directory: str, prefix: str, store: _Files, locked: frozenset[int]
     state, parts, fix = OK, [], ""
     if store["data"]:
         parts.append(f"{store['data'][0].st_size:,} bytes of dead tasks")
-    busy = any(file.st_ino in (locked or ()) for file in store["lock"] + store["data"])
+    busy = any(file.st_ino in (locked or ()) for file in store["lock"])
     if busy:
         parts.append("somebody works on it now")
     elif store["lock"]:
