@@ -48,7 +48,6 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "depth": ("operate.depth", "print how many tasks wait in a store"),
     "dead": ("operate.dead.command", "list, retry and remove dead tasks"),
     "site": ("project.site.command", "make a static, searchable site of the pages"),
-    "requirements": ("project.requirements", "show what specifies and tests each requirement"),
     "bench": ("bench.command", "measure the engine next to bare system calls, as ratios"),
     "play": ("play.command", "a game: you have one power cut, lose a record"),
     "diagram": ("check.diagram", "draw the state diagrams of the protocols"),

@@ -75,7 +75,7 @@ _ORDER = (
 """Groups of the navigation; a page that is not named comes in a group of its own."""
 
 LEFT_OUT = {"requirements.md"}
-"""For maintainers: `lychgate requirements` shows them, and a test checks them."""
+"""These pages are for maintainers, and a test checks them."""
 
 _SEARCHED = {"results": 2, "litmus": 1, "diagrams": 1, "CHANGELOG": 1}
 """How many sections the search knows of long lists: it would find little else."""
