@@ -8,10 +8,9 @@ from pathlib import Path
 
 import pytest
 
-import lychgate
 from lychgate import Disk
 from lychgate.disk.names import wal_name
-from lychgate_tools.bench import goals, peers, sql_peers
+from lychgate_tools.bench import peers, sql_peers
 from lychgate_tools.bench.command import BENCHES
 from lychgate_tools.bench.measure import compare, in_child
 from lychgate_tools.bench.store import PREFIX, Plan, task_id, write_dead, write_wal
@@ -137,21 +136,6 @@ def test_no_room(
     """F2: a disk that is too small is said before anything is written."""
     assert main(["bench", "compaction", "--path", str(tmp_path), "--size", str(10**15)]) == 2
     assert "smaller --size" in capsys.readouterr().err
-
-
-@pytest.mark.slow
-def test_goals_compare_with_another_checkout(tmp_path: Path) -> None:
-    """D14, W16: both sides do their work; here the other version is this one."""
-    checkout = Path(lychgate.__file__).parents[2]
-    plan = Plan(tmp_path, 100, 1, lambda _: None)
-    adds, longest, opening = goals._next_to_before(plan, tmp_path, checkout)
-    assert adds.value > 0 and longest.value >= goals._SLOW_FSYNC_S and opening.value > 0
-    for place in (tmp_path / "now", tmp_path / "before"):
-        with Disk(place) as disk:
-            assert len(disk.list_dead_tasks()) == 2 * goals.PROCESSES
-    for place in tmp_path.glob("open-*"):
-        with Disk(place) as disk:
-            assert len(disk.pending_tasks()) == 100
 
 
 def test_made_stores_are_stores(tmp_path: Path) -> None:

@@ -81,12 +81,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         help="calls of each small operation (default %(default)s)",
     )
-    parser.add_argument(
-        "--before",
-        type=Path,
-        metavar="DIR",
-        help="goals: a checkout of version 0.1.0 to compare with",
-    )
 
 
 def _at_least_100(text: str) -> int:
@@ -135,7 +129,7 @@ def _measure(directory: Path, names: list[str], args: argparse.Namespace) -> int
     with Progress("bench", total=len(names), unit="benches") as progress:
         for done, name in enumerate(names):
             note = partial(_note, progress, done, name)
-            plan = Plan(directory, args.size, args.count, note, args.before)
+            plan = Plan(directory, args.size, args.count, note)
             try:
                 results += [(name, result) for result in BENCHES[name](plan)]
             except peers.PeerMissing as error:

@@ -4,24 +4,21 @@ Rules of this file
   * A row is time next to time, so less is better: "three times as fast" is a goal of 0.33.
   * Peers are as in `peers.py`. Their durable puts make one fsync each, and so does a caller of
     `add_task` who is alone.
-  * Rows that compare with version 0.1.0 need a checkout of it: `--before DIR`.
 """
 
 from __future__ import annotations
 
 import asyncio
-import os
 import statistics
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
-import lychgate
 from lychgate import DeadTask, Disk, JsonCodec, Limits, Queue, Registry, aio
 from lychgate.disk.format import dead_line
-from lychgate.disk.names import dead_data_name, wal_name
-from lychgate_tools.bench.measure import Figure, at_once, compare, timed, together
+from lychgate.disk.names import dead_data_name
+from lychgate_tools.bench.measure import Figure, compare, timed, together
 from lychgate_tools.bench.peers import PEERS, run_huey, run_litequeue
 from lychgate_tools.bench.store import (
     PREFIX,
@@ -33,43 +30,11 @@ from lychgate_tools.bench.store import (
     scratch,
     task_id,
     write_dead,
-    write_wal,
 )
 
 CALLERS = (1, 8, 64)
-PROCESSES = 8
 _ROUNDS = 5
 _BIG_ROUNDS = 3
-_SLOW_FSYNC_S = 0.01  # of a spinning disk
-
-_ADDER = """
-import json, os, sys, time
-from lychgate import DeadTasksLockTimeout, Disk
-disk, fsync, delay = Disk(sys.argv[1]), os.fsync, float(sys.argv[3])
-if delay:
-    os.fsync = lambda fd: (fsync(fd), time.sleep(delay))
-input("ready\\n")
-times = [time.monotonic()]
-while len(times) <= int(sys.argv[2]):
-    try:
-        disk.add_dead_task(f"task-{len(times)}", {}, ValueError("no"), "work", 1)
-        times.append(time.monotonic())
-    except DeadTasksLockTimeout:
-        pass
-disk.close()
-longest = max(after - before for before, after in zip(times, times[1:]))
-print(json.dumps({"start": times[0], "end": times[-1], "longest": longest}))
-"""
-_OPENER = """
-import json, os, sys, time
-from lychgate import Disk
-input("ready\\n")
-start = time.process_time()
-disk = Disk(sys.argv[1])
-getattr(disk, "set_running", bool)(True)  # version 0.1.0 took tasks over when it was constructed
-print(json.dumps({"start": start, "end": time.process_time()}), flush=True)
-os._exit(0)
-"""
 
 
 def _rounds(plan: Plan, most: int = _ROUNDS) -> int:
@@ -83,9 +48,6 @@ def goals(plan: Plan) -> list[Figure]:
         found += _large_stores(plan, base)
         plan.note("the life of a task next to other queues")
         found += _lives(plan, base)
-        if plan.before is not None:
-            plan.note("next to version 0.1.0")
-            found += _next_to_before(plan, base, plan.before)
     return [*found, *dead_add(plan)[:2], compaction(plan)[0]]
 
 
@@ -237,43 +199,3 @@ def _lives(plan: Plan, base: Path) -> Iterator[Figure]:
                 times = compare(timed(partial(own, queue)), timed(peer), _rounds(plan))
             what = f"enqueue, run and finish {plan.count:,}, threads: {limits.concurrency}"
             yield times.row(what, name, goal=1.0)
-
-
-# --- version 0.1.0 ------------------------------------------------------------------------------
-
-
-def _next_to_before(plan: Plan, base: Path, before: Path) -> Iterator[Figure]:
-    now = Path(lychgate.__file__).parents[1]
-    adds = max(1, plan.count // PROCESSES)
-    ours = partial(_processes, now, base / "now", adds)
-    theirs = partial(_processes, before / "reference", base / "before", adds)
-    times = compare(lambda: ours(0)[0], lambda: theirs(0)[0], _rounds(plan))
-    yield times.row(f"add_dead_task of {PROCESSES} processes", "version 0.1.0", goal=1 / 3)
-    slow, rounds = _SLOW_FSYNC_S, _rounds(plan, _BIG_ROUNDS)
-    times = compare(lambda: ours(slow)[1], lambda: theirs(slow)[1], rounds)
-    yield times.row(f"their longest wait, if an fsync takes {slow * 1000:g} ms", "version 0.1.0")
-    orphan = base / "orphan"
-    write_wal(orphan, plan.size)
-    times = compare(lambda: _open(now, orphan), lambda: _open(before / "reference", orphan), rounds)
-    yield times.row(
-        f"opening over {plan.size:,} waiting tasks",
-        "version 0.1.0",
-        goal=0.2,
-        note="processor time",
-    )
-
-
-def _processes(version: Path, place: Path, adds: int, delay_s: float) -> tuple[float, float]:
-    """Seconds for each dead task that several processes add at the same time, and for the slowest
-    one. `delay_s` is added to each fsync."""
-    words = map(str, (place, adds, delay_s))
-    seconds, said = at_once(PROCESSES, "-c", _ADDER, *words, PYTHONPATH=str(version))
-    return seconds / (adds * PROCESSES), max(it["longest"] for it in said)
-
-
-def _open(version: Path, orphan: Path) -> float:
-    """Processor time of a worker that takes over a WAL which a dead process has left."""
-    place = orphan.with_name(f"open-{len(list(orphan.parent.iterdir()))}")
-    place.mkdir()
-    os.link(orphan, place / wal_name(PREFIX, "20260101", 1, bytes(8)))
-    return at_once(1, "-c", _OPENER, str(place), PYTHONPATH=str(version))[0]

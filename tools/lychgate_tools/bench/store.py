@@ -48,7 +48,6 @@ class Plan:
     size: int  # records of a big store
     count: int  # calls of a small operation
     note: Callable[[str], None]
-    before: Path | None = None  # a checkout of version 0.1.0
 
     @property
     def each(self) -> int:
