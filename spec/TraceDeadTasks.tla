@@ -1,6 +1,6 @@
 ---------------------------- MODULE TraceDeadTasks ----------------------------
 (***************************************************************************)
-(* What a trace of the engine shows of DeadTasks.tla.  `lychgate trace`    *)
+(* What a trace of the engine shows of DeadTasks.tla.  `./dev trace`    *)
 (* makes a module of the traces and of the actions of DeadNext, and TLC    *)
 (* looks for a behaviour of the spec that agrees with every event.         *)
 (*                                                                         *)

@@ -1,7 +1,7 @@
 ----------------------------- MODULE TraceDelivery -----------------------------
 (***************************************************************************)
 (* What a trace of the engine shows of Delivery.tla; see TraceDeadTasks    *)
-(* for how `lychgate trace` uses such a module, and for the parts of an    *)
+(* for how `./dev trace` uses such a module, and for the parts of an    *)
 (* event.  Files go by the spec's own names.                               *)
 (***************************************************************************)
 EXTENDS Delivery, TLC

@@ -1,7 +1,7 @@
 ------------------------------- MODULE TraceWal -------------------------------
 (***************************************************************************)
 (* What a trace of the engine shows of Wal.tla; see TraceDeadTasks for how *)
-(* `lychgate trace` uses such a module, and for the parts of an event.     *)
+(* `./dev trace` uses such a module, and for the parts of an event.     *)
 (*                                                                         *)
 (* A trace knows files by labels; the spec numbers names and uses a number *)
 (* again when nobody can know the name any more.  `label` says which file  *)

@@ -15,7 +15,7 @@ from lychgate_conformance.mutants.trial import LINE_DISK, try_mutant
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", every_mutant(), ids=lambda it: it.name)
 def test_mutant_is_killed(mutant: Mutant) -> None:
-    """Each promise that a mutant breaks is noticed; `lychgate mutants suite` shows the matrix."""
+    """Each promise that a mutant breaks is noticed; `./dev mutants suite` shows the matrix."""
     trial = try_mutant(mutant)
     if trial.untried:
         pytest.skip(trial.untried)

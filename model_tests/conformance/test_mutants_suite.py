@@ -1,4 +1,4 @@
-"""`lychgate mutants suite`: scores, survivors, cases without a mutant, exit codes."""
+"""`./dev mutants suite`: scores, survivors, cases without a mutant, exit codes."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import json
 
 import pytest
 
+from dev.cli import main as dev
+from dev.results.mutants import Score, plan
 from lychgate_conformance.mutants import Mutant, every_mutant
 from lychgate_conformance.mutants.registry import LANGUAGES
 from lychgate_conformance.mutants.trial import Trial, controls, idle_cases
-from lychgate_tools.cli import main
-from lychgate_tools.project.results.mutants import Score, plan
 from lychgate_tools.ui import ExitCode
 
 DEAD = Trial("one", {"L0-ADD-001": 0}, (), (), "", 0.1)
@@ -63,9 +63,9 @@ def test_what_is_planned_is_of_the_level() -> None:
 
 
 def test_the_command_kills_a_mutant(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["mutants", "suite", "first-wins", "node-oldest-found", "--json"]) == 0
+    assert dev(["mutants", "suite", "first-wins", "node-oldest-found", "--json"]) == 0
     told = json.loads(capsys.readouterr().out)
     assert told["survivors"] == [] and told["not_tried"] == 0
     assert {it["name"] for it in told["mutants"]} == {"first-wins", "node-oldest-found"}
-    assert main(["mutants", "suite", "no-such-mutant"]) == 4
-    assert main(["mutants", "suite", "--level", "9"]) == 4
+    assert dev(["mutants", "suite", "no-such-mutant"]) == 4
+    assert dev(["mutants", "suite", "--level", "9"]) == 4

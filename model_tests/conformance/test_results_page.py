@@ -8,12 +8,12 @@ from unittest.mock import Mock
 
 import pytest
 
+from dev.cli import main as dev
+from dev.results import page as results_page
+from dev.results.mutants import Score
+from dev.results.stores import ListedStore, Observation
 from lychgate_conformance.harness.case import LEVELS
 from lychgate_conformance.runner.case_runner import CaseRunner
-from lychgate_tools.cli import main
-from lychgate_tools.project.results import page as results_page
-from lychgate_tools.project.results.mutants import Score
-from lychgate_tools.project.results.stores import ListedStore, Observation
 
 PAGE = Path(__file__).parents[2] / "docs" / "results.md"
 NAME = "lychgate_conformance.adapters.third_party.litequeue_store:Full"
@@ -29,9 +29,9 @@ def held(version: str | None) -> ListedStore:
 
 
 def test_the_page_lists_every_store_and_every_level() -> None:
-    """D17, F1: `lychgate results --check` finds nothing missing; the page is made of the data."""
+    """D17, F1: `./dev results --check` finds nothing missing; the page is made of the data."""
     assert results_page.problems(PAGE) == []
-    assert main(["results", "--check", str(PAGE)]) == 0
+    assert dev(["results", "--check", str(PAGE)]) == 0
 
 
 def test_what_is_missing_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -50,7 +50,7 @@ def test_what_is_missing_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[
         f"{shorter['spec']}: no level 3",
         "mutants: no level 3",
     ]
-    assert main(["results", "--check", str(tmp_path / "none.md")]) == 1
+    assert dev(["results", "--check", str(tmp_path / "none.md")]) == 1
     assert "no part stores" in capsys.readouterr().out
 
 
@@ -108,5 +108,5 @@ def test_one_store_can_be_measured_alone() -> None:
 def test_an_interrupted_run_writes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     pytest.importorskip("litequeue")
     monkeypatch.setattr(CaseRunner, "run_case", Mock(side_effect=KeyboardInterrupt))
-    assert main(["results", "--write", str(tmp_path / "page.md"), "--store", NAME]) == 130
+    assert dev(["results", "--write", str(tmp_path / "page.md"), "--store", NAME]) == 130
     assert list(tmp_path.iterdir()) == []

@@ -3,7 +3,7 @@
 Nothing about allowed steps is written down here. A rule is an action of the graph, enabled where
 the current state has an edge of that name; its argument picks one of these edges. Hypothesis picks
 and shrinks paths, the engine's side of the walk takes each step and compares the two whole states
-(`lychgate_tools.walk`). In every state the steps that the engine would take next must be among the
+(`dev.walk`). In every state the steps that the engine would take next must be among the
 edges: an action without an edge is thereby disabled in the engine as well.
 
 LYCHGATE_GRAPH_EXAMPLES is the number of paths tried on each graph (25), for long runs at night.
@@ -26,8 +26,8 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from lychgate_tools.walk.compare import EngineBinding, Mismatch
-from lychgate_tools.walk.graph import Graph
+from dev.walk.compare import EngineBinding, Mismatch
+from dev.walk.graph import Graph
 
 STEPS = 60
 PICKS = 100  # edges of one name that a rule can tell apart

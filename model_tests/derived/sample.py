@@ -18,12 +18,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from dev.walk.graph import Graph, parse_dump
 from lychgate_tools.check.spec_text import Source
 from lychgate_tools.tlc import cfg, sany, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.sany import Definition
 from lychgate_tools.ui import ExitCode, UserError
-from lychgate_tools.walk.graph import Graph, parse_dump
 
 _ROOT = "SampleRun"
 _DATA = "SampleData"

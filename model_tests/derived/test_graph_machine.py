@@ -10,6 +10,10 @@ import pytest
 
 from derived import sample
 from derived.graph_machine import Paths, run
+from dev.walk import bindings
+from dev.walk import graph as graphs
+from dev.walk.compare import EngineBinding, Mismatch
+from dev.walk.graph import Graph
 from lychgate.core import lock
 from lychgate.core.steps import OwnCheck, OwnTry
 from lychgate.disk import dead_tasks, wal
@@ -17,10 +21,6 @@ from lychgate.disk.wal_file import WalFile
 from lychgate_tools.check.manifest import config_of
 from lychgate_tools.check.spec_dir import in_words, locate
 from lychgate_tools.tlc import cfg
-from lychgate_tools.walk import bindings
-from lychgate_tools.walk import graph as graphs
-from lychgate_tools.walk.compare import EngineBinding, Mismatch
-from lychgate_tools.walk.graph import Graph
 
 WALKS = 6
 

@@ -9,19 +9,19 @@ from unittest import mock
 import pytest
 
 from derived.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
+from dev.trace import fibers, processes
+from dev.trace.check import TraceChecker, coverage
+from dev.trace.command import ALL_FAULTS
+from dev.trace.dead_tasks_observer import DeadTasksRecorder
+from dev.trace.explain import explain
+from dev.trace.format import Trace
+from dev.trace.simulated import DeadTasksRun
 from lychgate.core.io import append_all
 from lychgate.core.steps import AppendRecord, ReadTail, StatData
 from lychgate.disk import dead_tasks
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner
-from lychgate_tools.trace import fibers, processes
-from lychgate_tools.trace.check import TraceChecker, coverage
-from lychgate_tools.trace.command import ALL_FAULTS
-from lychgate_tools.trace.dead_tasks_observer import DeadTasksRecorder
-from lychgate_tools.trace.explain import explain
-from lychgate_tools.trace.format import Trace
-from lychgate_tools.trace.simulated import DeadTasksRun
 
 
 @pytest.fixture(scope="module")

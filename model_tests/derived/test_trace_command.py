@@ -1,4 +1,4 @@
-"""`lychgate trace` at the terminal: what it prints, and one line for every kind of bad input."""
+"""`./dev trace` at the terminal: what it prints, and one line for every kind of bad input."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.cli import main
+from tools.programs import main
 
 
 @pytest.fixture

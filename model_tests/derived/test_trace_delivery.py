@@ -9,17 +9,17 @@ from unittest import mock
 import pytest
 
 from derived.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
+from dev.trace import fibers, processes
+from dev.trace.check import TraceChecker, coverage
+from dev.trace.delivery_observer import DeliveryRecorder
+from dev.trace.delivery_spec import joined
+from dev.trace.explain import explain
+from dev.trace.format import Event, Trace
+from dev.trace.simulated import DeliveryRun
 from lychgate.delivery import operations
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner
-from lychgate_tools.trace import fibers, processes
-from lychgate_tools.trace.check import TraceChecker, coverage
-from lychgate_tools.trace.delivery_observer import DeliveryRecorder
-from lychgate_tools.trace.delivery_spec import joined
-from lychgate_tools.trace.explain import explain
-from lychgate_tools.trace.format import Event, Trace
-from lychgate_tools.trace.simulated import DeliveryRun
 
 PIECES = ("Call", "Return", "ReadMeta", "ReadSegment")
 """Steps that the check joins, makes up or does not ask for."""

@@ -10,19 +10,19 @@ from unittest import mock
 import pytest
 
 from derived.trace_tampers import altered, dropped, recorded, rejected, renumbered, swapped
+from dev.trace import fibers, processes
+from dev.trace.check import TraceChecker, coverage
+from dev.trace.explain import explain
+from dev.trace.format import Event, Trace
+from dev.trace.simulated import WalRun
+from dev.trace.wal_coarse_steps import idle_fsyncs, joined
+from dev.trace.wal_observer import WalRecorder
 from lychgate.core.steps import OwnCheck, OwnTry
 from lychgate.disk import wal
 from lychgate.disk.wal_file import WalFile
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner
-from lychgate_tools.trace import fibers, processes
-from lychgate_tools.trace.check import TraceChecker, coverage
-from lychgate_tools.trace.explain import explain
-from lychgate_tools.trace.format import Event, Trace
-from lychgate_tools.trace.simulated import WalRun
-from lychgate_tools.trace.wal_coarse_steps import idle_fsyncs, joined
-from lychgate_tools.trace.wal_observer import WalRecorder
 
 PIECES = ("Call", "Return", "ReadWal")
 """Steps that the check joins or does not ask for."""

@@ -1,6 +1,6 @@
 """The state graph and the walk along it, on graphs made by hand.
 
-The walk over TLC's graphs is `lychgate walk` itself, which `./run` calls; here its parts are shown
+The walk over TLC's graphs is `./dev walk` itself, which `./run` calls; here its parts are shown
 to notice what they must notice.
 """
 
@@ -13,6 +13,12 @@ from unittest import mock
 
 import pytest
 
+from dev.walk import dead_tasks as walk_dead_tasks
+from dev.walk import graph as graphs
+from dev.walk.compare import EngineBinding, Mismatch
+from dev.walk.dead_tasks_cells import CELL, Cells, ids_in, line_of
+from dev.walk.graph import Graph
+from dev.walk.tour import walk
 from lychgate.core import lock
 from lychgate.core.op import Program
 from lychgate.core.steps import RenameStaging
@@ -20,12 +26,6 @@ from lychgate.disk import dead_tasks
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.values import Fn
-from lychgate_tools.walk import dead_tasks as walk_dead_tasks
-from lychgate_tools.walk import graph as graphs
-from lychgate_tools.walk.compare import EngineBinding, Mismatch
-from lychgate_tools.walk.dead_tasks_cells import CELL, Cells, ids_in, line_of
-from lychgate_tools.walk.graph import Graph
-from lychgate_tools.walk.tour import walk
 
 DOT = r"""strict digraph DiskGraph {
 7 [label="/\\ x = 1\n/\\ s = [ a |->\n    \"b\" ]",style = filled]

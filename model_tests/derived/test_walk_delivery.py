@@ -1,7 +1,7 @@
 """The walk of the delivery queue notices what it must notice: the engine is changed, and the walk
 ends there.
 
-Small models of TLC; the quick ones are walked by `lychgate walk`.
+Small models of TLC; the quick ones are walked by `./dev walk`.
 """
 
 from __future__ import annotations
@@ -12,6 +12,11 @@ from unittest import mock
 
 import pytest
 
+from dev.walk import bindings
+from dev.walk import delivery_cells as cells
+from dev.walk import graph as graphs
+from dev.walk.graph import Graph
+from dev.walk.tour import walk
 from lychgate.core.stats import Stats
 from lychgate.delivery import compaction, operations
 from lychgate.delivery.format import Manifest, encode_manifest
@@ -21,11 +26,6 @@ from lychgate.delivery.segments import MANIFEST, Log, replace_meta
 from lychgate.delivery.state import ItemIndex, LiveItem
 from lychgate_tools.check.manifest import config_of
 from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.walk import bindings
-from lychgate_tools.walk import delivery_cells as cells
-from lychgate_tools.walk import graph as graphs
-from lychgate_tools.walk.graph import Graph
-from lychgate_tools.walk.tour import walk
 
 
 class Small:

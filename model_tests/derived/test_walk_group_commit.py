@@ -7,13 +7,13 @@ from unittest import mock
 
 import pytest
 
+from dev.walk import bindings
+from dev.walk import graph as graphs
+from dev.walk.group_commit import GroupCommitBinding
+from dev.walk.tour import TourResult, walk
 from lychgate.disk import turns
 from lychgate.disk.turns import Turn
 from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.walk import bindings
-from lychgate_tools.walk import graph as graphs
-from lychgate_tools.walk.group_commit import GroupCommitBinding
-from lychgate_tools.walk.tour import TourResult, walk
 
 CONFIG = """SPECIFICATION Spec
 CONSTANTS

@@ -1,6 +1,6 @@
 """The walk of the queue and of task ids: full coverage, and what a changed engine is told.
 
-Small models of TLC; the quick ones are walked by `lychgate walk`.
+Small models of TLC; the quick ones are walked by `./dev walk`.
 """
 
 from __future__ import annotations
@@ -11,16 +11,16 @@ from unittest import mock
 
 import pytest
 
+from dev.walk import bindings, ids, queue
+from dev.walk import graph as graphs
+from dev.walk.graph import Graph
+from dev.walk.tour import walk
 from lychgate.backend import add_dead_task, add_task, remove_task
 from lychgate.core.ids import TaskIds
 from lychgate.queue import lifecycle, requeue, run_loop
 from lychgate.queue.job import Item, Job, attempts_of, name_of, to_json
 from lychgate.queue.scheduler import Core
 from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.walk import bindings, ids, queue
-from lychgate_tools.walk import graph as graphs
-from lychgate_tools.walk.graph import Graph
-from lychgate_tools.walk.tour import walk
 
 QUEUE = """SPECIFICATION Spec
 CONSTANTS

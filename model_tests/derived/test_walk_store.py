@@ -1,6 +1,6 @@
 """The walk of the composed store: full coverage, and what a changed engine is told.
 
-A small model of TLC; the quick ones are walked by `lychgate walk`.
+A small model of TLC; the quick ones are walked by `./dev walk`.
 """
 
 from __future__ import annotations
@@ -11,6 +11,10 @@ from unittest import mock
 
 import pytest
 
+from dev.walk import bindings, store
+from dev.walk import graph as graphs
+from dev.walk.graph import Graph
+from dev.walk.tour import walk
 from lychgate.backend import add_dead_task, remove_task
 from lychgate.core import lock
 from lychgate.disk import backend
@@ -19,10 +23,6 @@ from lychgate.queue.job import attempts_of, name_of
 from lychgate.queue.scheduler import Core
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.walk import bindings, store
-from lychgate_tools.walk import graph as graphs
-from lychgate_tools.walk.graph import Graph
-from lychgate_tools.walk.tour import walk
 
 CONFIG = """SPECIFICATION Spec
 CONSTANTS

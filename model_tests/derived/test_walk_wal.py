@@ -1,6 +1,6 @@
 """The walk of the WAL notices what it must notice: the engine is changed, and the walk ends there.
 
-Small models of TLC; the quick ones are walked by `lychgate walk`.
+Small models of TLC; the quick ones are walked by `./dev walk`.
 """
 
 from __future__ import annotations
@@ -11,6 +11,12 @@ from unittest import mock
 
 import pytest
 
+from dev.walk import graph as graphs
+from dev.walk import wal
+from dev.walk.dead_tasks_cells import Cells
+from dev.walk.graph import Graph
+from dev.walk.tour import walk
+from dev.walk.wal_cells import TORN, line_of
 from lychgate.core.io import append_all
 from lychgate.core.op import Program, StepError
 from lychgate.core.steps import FsyncWal, UnlinkWal
@@ -18,12 +24,6 @@ from lychgate.disk import wal as disk_wal
 from lychgate.disk.wal import Wal
 from lychgate.disk.wal_file import Own, Replay, WalFile, close_wal
 from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.walk import graph as graphs
-from lychgate_tools.walk import wal
-from lychgate_tools.walk.dead_tasks_cells import Cells
-from lychgate_tools.walk.graph import Graph
-from lychgate_tools.walk.tour import walk
-from lychgate_tools.walk.wal_cells import TORN, line_of
 
 CONFIG = """SPECIFICATION LeftSystem
 CONSTANTS

@@ -6,8 +6,8 @@ import io
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from lychgate_tools.trace.check import TraceChecker
-from lychgate_tools.trace.format import Event, Trace, parse
+from dev.trace.check import TraceChecker
+from dev.trace.format import Event, Trace, parse
 
 
 def recorded(record: Callable[[io.StringIO], int], name: str) -> Trace:

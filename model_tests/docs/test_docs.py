@@ -10,7 +10,6 @@ Rules for a page
 
 from __future__ import annotations
 
-import argparse
 import ast
 import re
 import shlex
@@ -24,7 +23,7 @@ import pytest
 import lychgate
 from lychgate import Disk, Queue, Registry, aio
 from lychgate.backend import Backend
-from lychgate_tools.cli import COMMANDS, build_parser
+from tools.programs import PROGRAM_OF, PROGRAMS, executable, parse
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
@@ -105,8 +104,8 @@ def _run_python(block: Block, directory: Path) -> None:
 def _run_command(block: Block, command: str, expected: list[str], directory: Path) -> None:
     words = shlex.split(command, comments=True)
     where = f"{block.page.name}:{block.line}: {command}"
-    assert words[0] == "lychgate", f"{where}: not a command that a test may run"
-    done = _run([sys.executable, "-m", "lychgate_tools.cli", *words[1:]], directory)
+    assert words[0] in PROGRAMS, f"{where}: not a command that a test may run"
+    done = _run(executable(words), directory)
     said = EXIT.search(command)  # "# exit 1": what is shown is a failure
     codes = {int(said[1])} if said else DOCTOR_CODES if words[1] == "doctor" else {0}
     assert done.returncode in codes, f"{where}\n{done.stdout}"
@@ -151,27 +150,30 @@ def test_shown_output_is_matched_loosely_in_numbers_only() -> None:
 
 
 def _shown_commands() -> list[tuple[str, str]]:
-    """Every `lychgate …` line of a console block and every such code span, with its place."""
+    """Return each command line of ours in a console block or a code span, with its page."""
     found: list[tuple[str, str]] = []
     for page in PAGES:
         for block in blocks(page):
             if block.kind == "console":
                 found += [(page.name, command) for command, _ in commands(block)]
         prose = FENCE.sub("", page.read_text(encoding="utf-8"))
-        found += [(page.name, span) for span in re.findall(r"`(lychgate [a-z][^`]*)`", prose)]
-    return [(page, text) for page, text in found if text.startswith("lychgate ")]
+        found += [
+            (page.name, span) for span in re.findall(r"`((?:lychgate|\./dev) [a-z][^`]*)`", prose)
+        ]
+    return [(page, text) for page, text in found if text.split()[0] in PROGRAMS]
 
 
 @pytest.mark.parametrize(("page", "command"), _shown_commands())
 def test_every_shown_command_line_is_valid(page: str, command: str) -> None:
     """F3: subcommand and options of every command line in the pages exist."""
-    name, *words = shlex.split(command.partition(" -- ")[0], comments=True)[1:]
-    assert name in COMMANDS, f"{page}: there is no command {name!r}"
-    if not words:
-        return  # its name alone, in prose
-    parser = build_parser(name)
+    words = shlex.split(command.partition(" -- ")[0], comments=True)
+    if words[1:] in (["--help"], ["--version"]):
+        return
+    assert words[1] in PROGRAMS[words[0]].commands, f"{page}: there is no such command"
+    if len(words) == 2:
+        return  # The prose only names the command.
     try:
-        parser.parse_args([name, *words])
+        parse(words)
     except SystemExit as ended:  # --help
         assert ended.code == 0
 
@@ -179,19 +181,7 @@ def test_every_shown_command_line_is_valid(page: str, command: str) -> None:
 def test_every_command_is_in_the_pages() -> None:
     """F3: a command that nobody documents does not ship."""
     shown = {shlex.split(command, comments=True)[1] for _, command in _shown_commands()}
-    assert set(COMMANDS) <= shown, set(COMMANDS) - shown
-
-
-def test_every_command_has_help_with_an_example() -> None:
-    """F3: each subcommand says what it does and shows a line to begin with."""
-    for name in COMMANDS:
-        parser = build_parser(name)
-        (sub,) = (
-            action.choices[name]
-            for action in parser._actions
-            if isinstance(action, argparse._SubParsersAction)
-        )
-        assert f"lychgate {name}" in str(sub.epilog), name
+    assert not set(PROGRAM_OF) - shown
 
 
 # --- links and names ----------------------------------------------------------------------------

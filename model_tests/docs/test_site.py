@@ -1,4 +1,4 @@
-"""`lychgate site`: complete, linked, searchable, and nothing of it comes from elsewhere."""
+"""`./dev site`: complete, linked, searchable, and nothing of it comes from elsewhere."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from conformance.browser import Browser
-from lychgate_tools.cli import main
-from lychgate_tools.project.site.build import LEFT_OUT, slug
-from lychgate_tools.project.site.links import broken
+from dev.cli import main as dev
+from dev.site.build import LEFT_OUT, slug
+from dev.site.links import broken
 from lychgate_tools.ui import ExitCode
 
 ROOT = Path(__file__).parents[2]
@@ -21,7 +21,7 @@ ROOT = Path(__file__).parents[2]
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
     place = tmp_path_factory.mktemp("site") / "made"
-    assert main(["site", str(place)]) == ExitCode.OK
+    assert dev(["site", str(place)]) == ExitCode.OK
     return place
 
 
@@ -54,17 +54,17 @@ def test_the_pages_say_nothing_that_html_takes_for_a_tag(site: Path) -> None:
 def test_making_it_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """An older site is replaced, what it had more is gone, and foreign files are left alone."""
     place = tmp_path / "made"
-    assert main(["site", str(place), "--json"]) == ExitCode.OK
+    assert dev(["site", str(place), "--json"]) == ExitCode.OK
     assert json.loads(capsys.readouterr().out)["broken"] == []
     (place / "gone.html").write_text("<p>", encoding="utf-8")
     mark = place / "lychgate-site.txt"
     mark.write_text(f"{mark.read_text(encoding='utf-8')}gone.html\n", encoding="utf-8")
-    assert main(["site", str(place)]) == ExitCode.OK
+    assert dev(["site", str(place)]) == ExitCode.OK
     assert not (place / "gone.html").exists()
     (tmp_path / "full").mkdir()
     (tmp_path / "full" / "mine").write_text("", encoding="utf-8")
-    assert main(["site", str(tmp_path / "full")]) == ExitCode.USAGE
-    assert main(["site", str(tmp_path / "full" / "mine")]) == ExitCode.FAULT
+    assert dev(["site", str(tmp_path / "full")]) == ExitCode.USAGE
+    assert dev(["site", str(tmp_path / "full" / "mine")]) == ExitCode.FAULT
 
 
 def test_broken_links_are_found(tmp_path: Path) -> None:

@@ -19,6 +19,7 @@ PACKAGES = {
         ("reference", "lychgate"),
         ("conformance", "lychgate_conformance"),
         ("tools", "lychgate_tools"),
+        ("tools", "dev"),
     )
 }
 
@@ -85,6 +86,7 @@ def test_the_top_level_is_fixed() -> None:
         "LICENSE",
         "README.md",
         "pyproject.toml",
+        "dev",
         "run",
         "test",
         "conformance",

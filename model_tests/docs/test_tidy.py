@@ -29,7 +29,7 @@ OUTSIDE_ALLOWED = {
 }
 OPTIONAL = {
     "pytest": {"plugin.py", "runner/pytest_items.py", "no_skips.py"},  # loaded by pytest itself
-    "markdown_it": {"project/site/build.py"},  # loaded by `lychgate site` alone
+    "markdown_it": {"site/build.py"},  # loaded by `./dev site` alone
     "psycopg": {"sql/postgres.py"},  # loaded for a PostgreSQL URL alone
     "pymysql": {"sql/mariadb.py"},  # loaded for a MariaDB URL alone
 }
@@ -107,16 +107,17 @@ def test_the_engine_meets_the_world_in_one_place() -> None:
 
 
 def test_imports_go_one_way() -> None:
-    """Engine ← suite ← tools, and nothing but the standard library besides."""
+    """Engine ← suite ← tools ← maintainers' tools, and nothing but the standard library besides."""
     above = {
-        "reference": {"lychgate_conformance", "lychgate_tools"},
-        "conformance": {"lychgate_tools"},
-        "tools": set[str](),
+        "reference": {"lychgate_conformance", "lychgate_tools", "dev"},
+        "conformance": {"lychgate_tools", "dev"},
+        "tools/lychgate_tools": {"dev"},
+        "tools/dev": set[str](),
     }
-    own = {"lychgate", "lychgate_conformance", "lychgate_tools"}
+    own = {"lychgate", "lychgate_conformance", "lychgate_tools", "dev"}
 
     def problems() -> Iterator[str]:
-        for root in ROOTS:
+        for root in above:
             for path in _sources(root):
                 for line, name in _imports(path):
                     top = name.partition(".")[0]
@@ -200,7 +201,7 @@ def test_every_built_requirement_is_cited() -> None:
 
 
 def test_no_generic_names_reach_site_packages() -> None:
-    """Nothing but our three packages is importable from the roots."""
+    """The roots hold only our three installed packages and the maintainers' tools."""
     loose = [
         str(path.relative_to(ROOT))
         for root in (*ROOTS, "spec", "model_tests")
@@ -213,7 +214,7 @@ def test_no_generic_names_reach_site_packages() -> None:
         for path in (ROOT / root).iterdir()
         if path.is_dir() and path.name != "__pycache__"
     }
-    assert packages == {"lychgate", "lychgate_conformance", "lychgate_tools"}
+    assert packages == {"lychgate", "lychgate_conformance", "lychgate_tools", "dev"}
     assert all(
         (ROOT / root / name / "py.typed").is_file()
         for root, name in zip(
@@ -243,7 +244,7 @@ def test_no_leftovers() -> None:
     _clean(problems())
 
 
-@pytest.mark.parametrize("name", ["run", "test", ".ci/run"])
+@pytest.mark.parametrize("name", ["run", "test", "dev", ".ci/run"])
 def test_scripts_can_be_run(name: str) -> None:
     path = ROOT / name
     assert os.access(path, os.X_OK)

@@ -1,6 +1,6 @@
 """CrossHair contracts of the delivery queue's pure functions (L2, L5, L7, L8, L9).
 
-    lychgate contracts --per-condition 3
+    ./dev contracts --per-condition 3
 
 Sizes are bounded where a loop would be explored for ever.
 """

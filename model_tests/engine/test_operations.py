@@ -23,10 +23,10 @@ from pathlib import Path
 
 import pytest
 
+from dev.bench.store import PREFIX, task_id, write_dead, write_wal
 from lychgate import Disk, StorageError
 from lychgate.disk.names import wal_name
 from lychgate_conformance.adapters import disk_worker
-from lychgate_tools.bench.store import PREFIX, task_id, write_dead, write_wal
 
 pytestmark = pytest.mark.slow
 
@@ -50,7 +50,7 @@ WORK = """
 import json, sys
 from lychgate import Disk
 from lychgate_conformance.adapters import disk_worker
-from lychgate_tools.bench.measure import peak_bytes
+from dev.bench.measure import peak_bytes
 kind, path = sys.argv[1:]
 if kind == "open":
     store = disk_worker.Disk(path)

@@ -11,9 +11,9 @@ import pytest
 from lychgate import ConfigError, LychgateError, SchemaError, Sql, SqlError, configure
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
-from lychgate_tools.cli import main
 from lychgate_tools.sql_server import SqlServer
 from sql.database import ask, do
+from tools.programs import main
 
 
 @pytest.mark.parametrize(

@@ -13,16 +13,16 @@ import pytest
 
 from derived import graph_machine
 from derived.graph_machine import run
+from dev.walk import graph as graphs
+from dev.walk.compare import Mismatch
+from dev.walk.graph import Graph
+from dev.walk.sql import SqlBinding
+from dev.walk.sql_graph import atomic
 from lychgate.sql.statements import Statements
 from lychgate.sql.statements_mysql import SplitStatements
 from lychgate_tools.check.manifest import config_of
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.sql_server import SERVERS, SqlServer
-from lychgate_tools.walk import graph as graphs
-from lychgate_tools.walk.compare import Mismatch
-from lychgate_tools.walk.graph import Graph
-from lychgate_tools.walk.sql import SqlBinding
-from lychgate_tools.walk.sql_graph import atomic
 
 MODEL = "SqlRetry"
 PATHS = {"sqlite": 25, "postgres": 4, "mariadb": 4}

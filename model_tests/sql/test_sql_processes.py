@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from dev.soak.command import Fleet, SoakPlan, outcome, soak
 from lychgate import Sql
-from lychgate_tools.cli import main
-from lychgate_tools.project.soak.command import Fleet, SoakPlan, outcome, soak
 from sql.database import ask
+from tools.programs import main
 
 HERE = Path(__file__).parent
 
@@ -44,7 +44,7 @@ def test_killed_at_every_statement(url: str) -> None:
 @pytest.mark.slow
 def test_workers_replaced_under_load(url: str, tmp_path: Path) -> None:
     """Q10, U3, U9: killed at random moments and stopped gracefully, in turn: every task runs or is
-    dead once, none is early, and what ran twice has its reason. `lychgate soak` does it at length.
+    dead once, none is early, and what ran twice has its reason. `./dev soak` does it at length.
     """
     plan = SoakPlan(tasks=300, workers=3, replacements=5, seed=7)
     done = soak(url, plan, tmp_path / "runs", lambda turn, what: None)

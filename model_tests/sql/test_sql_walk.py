@@ -1,7 +1,7 @@
 """The SQL backend takes every edge of its model's graphs, and a backend with a fault does not.
 
 The larger graphs (Sql, SqlRetry, SqlClocks, SqlPair, SqlBad, SqlLimits) are walked by
-`lychgate walk`; here the small ones are, and the faults are looked for in one that shows them.
+`./dev walk`; here the small ones are, and the faults are looked for in one that shows them.
 """
 
 from __future__ import annotations
@@ -12,15 +12,15 @@ from typing import Any
 
 import pytest
 
+from dev.walk import graph as graphs
+from dev.walk.graph import Graph
+from dev.walk.sql import SqlBinding
+from dev.walk.sql_graph import atomic
+from dev.walk.tour import TourResult, walk
 from lychgate.sql.statements import Statements, Token
 from lychgate.sql.worker import Worker
 from lychgate_tools.check.manifest import config_of
 from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.walk import graph as graphs
-from lychgate_tools.walk.graph import Graph
-from lychgate_tools.walk.sql import SqlBinding
-from lychgate_tools.walk.sql_graph import atomic
-from lychgate_tools.walk.tour import TourResult, walk
 
 Patch = Callable[[pytest.MonkeyPatch], None]
 

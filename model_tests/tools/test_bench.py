@@ -1,4 +1,4 @@
-"""`lychgate bench`: its arithmetic, its output, nothing left behind. No time is asserted."""
+"""`./dev bench`: its arithmetic, its output, nothing left behind. No time is asserted."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from dev.bench import peers, sql_peers
+from dev.bench.command import BENCHES
+from dev.bench.measure import compare, in_child
+from dev.bench.store import PREFIX, Plan, task_id, write_dead, write_wal
+from dev.cli import main as dev
 from lychgate import Disk
 from lychgate.disk.names import wal_name
-from lychgate_tools.bench import peers, sql_peers
-from lychgate_tools.bench.command import BENCHES
-from lychgate_tools.bench.measure import compare, in_child
-from lychgate_tools.bench.store import PREFIX, Plan, task_id, write_dead, write_wal
-from lychgate_tools.cli import main
 from lychgate_tools.sql_server import PostgresServer
 from lychgate_tools.ui import UserError
 
@@ -50,7 +50,7 @@ def test_every_bench_measures(
     name: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """D14, W9: each bench gives ratios with their surroundings, and leaves nothing behind."""
-    assert main(["bench", name, "--path", str(tmp_path), "--json", *SMALL]) == 0
+    assert dev(["bench", name, "--path", str(tmp_path), "--json", *SMALL]) == 0
     said = json.loads(capsys.readouterr().out)
     assert {"machine", "kernel", "file system", "python", "command"} <= set(said["where"])
     assert said["results"] and all(
@@ -61,7 +61,7 @@ def test_every_bench_measures(
 
 def test_table_names_goals(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """D14: a goal is shown as met or missed, and the exit code does not depend on it."""
-    assert main(["bench", "first-page", "--path", str(tmp_path), *SMALL]) == 0
+    assert dev(["bench", "first-page", "--path", str(tmp_path), *SMALL]) == 0
     out = capsys.readouterr().out
     assert "command:" in out and "list_dead_tasks(limit=50)" in out
     assert "met" in out or "missed" in out
@@ -76,7 +76,7 @@ def test_a_missing_peer_is_not_a_pass(
         raise peers.PeerMissing("no module")
 
     monkeypatch.setattr(peers, "PEERS", {"huey": ("enqueue", missing)})
-    assert main(["bench", "peers", "--path", str(tmp_path), *SMALL]) == 2
+    assert dev(["bench", "peers", "--path", str(tmp_path), *SMALL]) == 2
     assert 'pip install "lychgate[bench]"' in capsys.readouterr().out
 
 
@@ -90,10 +90,10 @@ def test_missing_peers_of_the_sql_backend(
 
     with monkeypatch.context() as patch:
         patch.setattr(sql_peers, "_import", missing)
-        assert main(["bench", "sql-peers", "--path", str(tmp_path), *SMALL]) == 2
+        assert dev(["bench", "sql-peers", "--path", str(tmp_path), *SMALL]) == 2
     assert 'pip install "lychgate[bench]"' in capsys.readouterr().out
     monkeypatch.setattr(PostgresServer, "missing", lambda: "no server here")
-    assert main(["bench", "sql-peers", "--path", str(tmp_path), *SMALL]) == 2
+    assert dev(["bench", "sql-peers", "--path", str(tmp_path), *SMALL]) == 2
     assert "no server here" in capsys.readouterr().out
 
 
@@ -119,14 +119,14 @@ def test_peers_take_part(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
 )
 def test_bad_input(arguments: list[str], says: str, capsys: pytest.CaptureFixture[str]) -> None:
     """F3: one line on stderr and the code of a wrong command line."""
-    assert main(["bench", *arguments]) == 4
+    assert dev(["bench", *arguments]) == 4
     err = capsys.readouterr().err
     assert says in err and err.count("\n") == 1
 
 
 def test_a_place_that_is_not_there(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """F3: one line that names the remedy."""
-    assert main(["bench", "dead-add", "--path", str(tmp_path / "no"), *SMALL]) == 3
+    assert dev(["bench", "dead-add", "--path", str(tmp_path / "no"), *SMALL]) == 3
     assert "--path" in capsys.readouterr().err
 
 
@@ -134,7 +134,7 @@ def test_no_room(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """F2: a disk that is too small is said before anything is written."""
-    assert main(["bench", "compaction", "--path", str(tmp_path), "--size", str(10**15)]) == 2
+    assert dev(["bench", "compaction", "--path", str(tmp_path), "--size", str(10**15)]) == 2
     assert "smaller --size" in capsys.readouterr().err
 
 

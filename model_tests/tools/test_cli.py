@@ -9,55 +9,61 @@ import signal
 import subprocess
 import sys
 import time
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
 
 from conformance.languages import processes_below
-from lychgate_tools import main_job
-from lychgate_tools.cli import COMMANDS, build_parser, main
+from dev import main_job
+from lychgate_tools.cli import main
 from lychgate_tools.ui import ExitCode
 from tools import tiny
+from tools.programs import PROGRAM_OF, PROGRAMS, parse
 
 
-@pytest.mark.parametrize("name", sorted(COMMANDS))
+@pytest.mark.parametrize("name", sorted(PROGRAM_OF))
 def test_help_of_every_command(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     """An example that starts with the command itself, and --json."""
     with pytest.raises(SystemExit) as caught:
-        main([name, "--help"])
+        PROGRAM_OF[name].main([name, "--help"])
     assert caught.value.code == 0
     text = capsys.readouterr().out
-    assert re.search(rf"(?m)^example:\n  lychgate {name}\b", text), text
+    assert re.search(rf"(?m)^example:\n  {PROGRAM_OF[name].name} {name}\b", text), text
     assert "--json" in text
 
 
-@pytest.mark.parametrize("name", sorted(COMMANDS))
+@pytest.mark.parametrize("name", sorted(PROGRAM_OF))
 def test_examples_parse(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     """The example in the help is a command line that the parser takes."""
     with pytest.raises(SystemExit):
-        main([name, "--help"])
+        PROGRAM_OF[name].main([name, "--help"])
     text = capsys.readouterr().out.partition("example:\n")[2]
-    for line in re.findall(r"^  lychgate (.*)$", text, re.M):
-        words = shlex.split(line, comments=True)
-        if "--" in words:  # a program behind it: `main` takes it off first
-            del words[words.index("--") :]
-        assert build_parser(name).parse_args(words).command == name
+    for line in re.findall(r"^  ((?:lychgate|\./dev) .*)$", text, re.M):
+        assert parse(shlex.split(line, comments=True)).command == name
 
 
-def test_help_lists_every_command(capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize("program", PROGRAMS)
+def test_help_lists_every_command(program: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
-        main(["--help"])
+        PROGRAMS[program].main(["--help"])
     text = capsys.readouterr().out
-    assert all(name in text for name in COMMANDS)
+    assert all(f"  {name} " in text for name in PROGRAMS[program].commands)
     assert "exit codes:" in text
+
+
+def test_the_version_is_that_of_the_package(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["--version"]) == ExitCode.OK
+    assert capsys.readouterr().out.startswith(f"lychgate {version('lychgate')}, Python 3.")
 
 
 def test_help_imports_no_command() -> None:
     """`lychgate --help` stays fast: it loads the table, not the commands."""
     script = (
-        "import sys\nfrom lychgate_tools.cli import COMMANDS, main\n"
+        "import sys\nfrom lychgate_tools.cli import LYCHGATE, main\n"
         "try:\n main(['--help'])\nexcept SystemExit:\n pass\n"
-        "print([m for m, _ in COMMANDS.values() if f'lychgate_tools.{m}' in sys.modules], "
+        "print([m for m, _ in LYCHGATE.commands.values() "
+        "if f'lychgate_tools.{m}' in sys.modules], "
         "file=sys.stderr)"
     )
     command = [sys.executable, "-c", script]
@@ -71,7 +77,7 @@ def test_help_imports_no_command() -> None:
         (["chek"], "no command named 'chek'; did you mean check?"),
         (["zzzz"], "there are: "),
         (["check", "--no-such-option"], "see lychgate --help"),
-        (["--version"], "unrecognized arguments"),
+        (["--verbose"], "unrecognized arguments"),
     ],
 )
 def test_wrong_command_lines(
@@ -180,7 +186,7 @@ def test_main_job_needs_a_writable_directory(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "file").write_text("")
-    code = main(["all", "--reports", str(tmp_path / "r"), str(tmp_path / "file")])
+    code = PROGRAM_OF["run"].main(["run", "--reports", str(tmp_path / "r"), str(tmp_path / "file")])
     assert code == ExitCode.FAULT
     assert "name another directory" in capsys.readouterr().err
 
@@ -216,7 +222,7 @@ def test_ctrl_c_ends_the_main_job_and_all_that_it_has_started(tmp_path: Path) ->
     """One line, and no process is left, whatever sessions the children have made."""
     reports = tmp_path / "reports"
     job = subprocess.Popen(
-        [sys.executable, "-m", "lychgate_tools.cli", "all", "--reports", str(reports)],
+        [sys.executable, "-m", "dev.cli", "run", "--reports", str(reports)],
         env={**os.environ, "MARK": str(tmp_path), "PYTHONPATH": os.pathsep.join(sys.path)},
         stdout=subprocess.DEVNULL,
         stderr=subprocess.PIPE,
@@ -226,7 +232,7 @@ def test_ctrl_c_ends_the_main_job_and_all_that_it_has_started(tmp_path: Path) ->
     time.sleep(0.5)  # the children may have begun with anything
     job.send_signal(signal.SIGINT)
     _, err = job.communicate(timeout=120)
-    assert (job.returncode, err) == (130, b"lychgate: interrupted\n")
+    assert (job.returncode, err) == (130, b"./dev: interrupted\n")
     assert processes_below(tmp_path) == []
 
 
@@ -241,4 +247,4 @@ def test_ctrl_c_ends_the_main_job_and_all_that_it_has_started(tmp_path: Path) ->
 )
 def test_a_name_may_follow_an_option(line: str, name: str, value: object) -> None:
     words = line.split()
-    assert getattr(build_parser(words[0]).parse_args(words), name) == value
+    assert getattr(parse([PROGRAM_OF[words[0]].name, *words]), name) == value

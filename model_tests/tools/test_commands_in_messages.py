@@ -13,14 +13,16 @@ from zlib import crc32
 
 import pytest
 
+import dev
 import lychgate
 import lychgate_conformance
 import lychgate_tools
 from lychgate import DeliveryCorrupt, DeliveryQueue, Disk, SchemaError, Sql
-from lychgate_tools.cli import COMMANDS, build_parser, main
+from lychgate_tools.cli import main
 from lychgate_tools.ui import UserError
+from tools.programs import PROGRAM_OF, parse
 
-COMMAND = re.compile(r"\blychgate ([a-z]+)\b((?:'[^'\n]*'|[^`;,()'\n])*)")
+COMMAND = re.compile(r"((?:\blychgate|\./dev) ([a-z]+))\b((?:'[^'\n]*'|[^`;,()'\n])*)")
 
 
 def _texts(path: Path) -> Iterator[str]:
@@ -45,14 +47,14 @@ def _texts(path: Path) -> Iterator[str]:
 
 
 def _commands() -> list[str]:
-    """The command lines in messages and help texts of the three packages."""
+    """The command lines in messages and help texts of our packages."""
     found = {
-        f"{name[1]}{name[2]}".strip()
-        for package in (lychgate, lychgate_conformance, lychgate_tools)
+        f"{name[1]}{name[3]}".strip()
+        for package in (lychgate, lychgate_conformance, lychgate_tools, dev)
         for path in Path(str(package.__file__)).parent.rglob("*.py")
         for text in _texts(path)
         for name in COMMAND.finditer(text.replace("{}", "x"))
-        if name[1] in COMMANDS and "-->" not in name[2]  # a mark in a page
+        if name[2] in PROGRAM_OF and "-->" not in name[3]  # a mark in a page
     }
     return sorted(found)
 
@@ -64,14 +66,14 @@ def test_command_lines_in_messages_exist() -> None:
     assert len(found) > 60
     wrong = []
     for text in found:
-        name, *words = shlex.split(text.partition(" -- ")[0].rstrip(": ."))
+        program, name, *words = shlex.split(text.partition(" -- ")[0].rstrip(": ."))
         if all(word.isalpha() for word in words):
-            continue  # a name in prose, such as `lychgate trace record`
+            continue  # a name in prose, such as `./dev trace record`
         try:
-            build_parser(name).parse_args([name, *words])
+            parse([program, name, *words])
         except UserError as error:
             if "invalid choice: 'x'" not in error.message:  # the action is filled in
-                wrong.append(f"lychgate {text}: {error.message}")
+                wrong.append(f"{text}: {error.message}")
         except SystemExit:
             pass  # --help
     assert not wrong, "\n".join(wrong)

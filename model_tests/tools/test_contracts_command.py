@@ -1,4 +1,4 @@
-"""`lychgate contracts`: what CrossHair did not look at never passes for good."""
+"""`./dev contracts`: what CrossHair did not look at never passes for good."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import ast
 
 import pytest
 
-from lychgate_tools.project import contracts
-from lychgate_tools.project.contracts import Contract, explore, find, judge
+from dev import contracts
+from dev.contracts import Contract, explore, find, judge
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""`lychgate diagram`: what it draws is TLC's graph, reduced."""
+"""`./dev diagram`: what it draws is TLC's graph, reduced."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_tools.check import diagram
-from lychgate_tools.check.diagram import ANYWHERE, DIAGRAMS, Drawn
+from dev import diagram
+from dev.cli import main as dev
+from dev.diagram import ANYWHERE, DIAGRAMS, Drawn
 from lychgate_tools.check.manifest import load
 from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.cli import main
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "diagrams"
 
@@ -37,7 +37,7 @@ def test_arrows_from_most_places_become_one() -> None:
 
 def test_the_lock_is_taken_checked_and_given_back(capsys: pytest.CaptureFixture[str]) -> None:
     """D10, D15, D24: as the spec has it, from TLC's own graph."""
-    assert main(["diagram", "lock", "--json"]) == 0
+    assert dev(["diagram", "lock", "--json"]) == 0
     (drawn,) = json.loads(capsys.readouterr().out)
     arrows = {(it["from"], it["to"]): it["steps"] for it in drawn["arrows"]}
     assert drawn["initial"] == ["down"]
@@ -63,7 +63,7 @@ def test_the_pictures_of_the_docs_are_of_this_spec() -> None:
     for name in ("lock", "journal", "sql-task"):
         svg = (PAGE / f"{name}.svg").read_text(encoding="utf-8")
         drawn = diagram.draw(name, locate(None))
-        assert diagram.digest_in(svg) == diagram.digest(drawn), "lychgate diagram --format svg"
+        assert diagram.digest_in(svg) == diagram.digest(drawn), "./dev diagram --format svg"
 
 
 @pytest.mark.skipif(shutil.which("dot") is None, reason="no `dot` on PATH: install graphviz")
@@ -79,11 +79,11 @@ def test_mistakes_are_told(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """An unknown name, a place that cannot be written, no Graphviz."""
-    assert main(["diagram", "lok"]) == 4
+    assert dev(["diagram", "lok"]) == 4
     assert "did you mean lock?" in capsys.readouterr().err
     (tmp_path / "file").touch()
-    assert main(["diagram", "lock", "--output", str(tmp_path / "file")]) == 4
+    assert dev(["diagram", "lock", "--output", str(tmp_path / "file")]) == 4
     assert "cannot write" in capsys.readouterr().err
     monkeypatch.setattr(shutil, "which", lambda _name: None)
-    assert main(["diagram", "lock", "--format", "svg"]) == 2
+    assert dev(["diagram", "lock", "--format", "svg"]) == 2
     assert "apt-get install graphviz" in capsys.readouterr().err

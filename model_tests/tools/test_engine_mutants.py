@@ -1,7 +1,7 @@
 """Mutants of the engine: the simulator kills every one, and the engine survives the same runs.
 
 Every mutant is led: its entry names the part, the workload and the steps at which the run is
-preempted, killed or made to fail. `lychgate mutants engine --search 60` gives no such hint.
+preempted, killed or made to fail. `./dev mutants engine --search 60` gives no such hint.
 """
 
 from __future__ import annotations

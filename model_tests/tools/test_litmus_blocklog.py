@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import combinations
 
-from lychgate_tools.litmus.blocklog import (
+from dev.litmus.blocklog import (
     BLOCK_BYTES,
     Entry,
     Flush,

@@ -1,4 +1,4 @@
-"""`lychgate litmus` without a disk: the command line, the verdicts, the page (F1, F3)."""
+"""`./dev litmus` without a disk: the command line, the verdicts, the page (F1, F3)."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from pathlib import Path
 
 import pytest
 
+from dev.cli import main as dev
+from dev.litmus import jobs, page
+from dev.litmus.blocklog import WriteBounds
+from dev.litmus.filesystems import FILE_SYSTEMS, FileSystem
+from dev.litmus.judge import Judge
+from dev.litmus.report import SystemRun, details, text
 from lychgate_conformance.blackbox.failed_state import as_json, crash_state_from
 from lychgate_conformance.crash.enumerate import Enumerator
 from lychgate_conformance.crash.models import find_model
 from lychgate_conformance.crash.state import DIRECTORY, CrashState, Symlink, crash_state_of
-from lychgate_tools.cli import main
-from lychgate_tools.litmus import jobs, page
-from lychgate_tools.litmus.blocklog import WriteBounds
-from lychgate_tools.litmus.filesystems import FILE_SYSTEMS, FileSystem
-from lychgate_tools.litmus.judge import Judge
 from lychgate_tools.litmus.program import Litmus, outside, simulate, start_of
 from lychgate_tools.litmus.programs import LITMUS
-from lychgate_tools.litmus.report import SystemRun, details, text
 from lychgate_tools.ui import UserError
 
 PAGE = Path(__file__).parents[2] / "docs" / "litmus.md"
@@ -65,16 +65,16 @@ def test_mistakes_are_one_line(
     arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """F3: exit code 4 and the remedy."""
-    assert main(["litmus", *arguments]) == 4
+    assert dev(["litmus", *arguments]) == 4
     error = capsys.readouterr().err
     assert said in error and error.count("\n") == 1
 
 
 def test_programs_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
     """F3: for people and for programs."""
-    assert main(["litmus", "--list"]) == 0
+    assert dev(["litmus", "--list"]) == 0
     assert "append-in-block" in capsys.readouterr().out
-    assert main(["litmus", "--list", "--json", "tail-repair"]) == 0
+    assert dev(["litmus", "--list", "--json", "tail-repair"]) == 0
     (one,) = json.loads(capsys.readouterr().out)
     assert one["steps"] == "truncate f 1000; append f 100b"
 
@@ -84,9 +84,9 @@ def test_what_is_missing_is_named(
 ) -> None:
     """F3: not measured is exit code 2, and no page is written."""
     monkeypatch.setattr(jobs, "missing", lambda system: f"needs mkfs.{system.name}")
-    assert main(["litmus", "--fs", "xfs", "--json"]) == 2
+    assert dev(["litmus", "--fs", "xfs", "--json"]) == 2
     assert json.loads(capsys.readouterr().out)["not_measured"] == {"xfs": "needs mkfs.xfs"}
-    assert main(["litmus", "--write", str(tmp_path / "page.md")]) == 2
+    assert dev(["litmus", "--write", str(tmp_path / "page.md")]) == 2
     captured = capsys.readouterr()
     assert "btrfs: NOT MEASURED: needs mkfs.btrfs" in captured.out
     assert "was not written" in captured.err and not list(tmp_path.iterdir())
@@ -98,7 +98,7 @@ def test_a_driver_that_fails_is_not_measured_or_a_fault(
 ) -> None:
     """F3: a kernel without btrfs is exit code 2; anything else that breaks is 3."""
     give(monkeypatch, error=UserError("it broke", code))
-    assert main(["litmus", "append-in-block", "--fs", "btrfs"]) == code
+    assert dev(["litmus", "append-in-block", "--fs", "btrfs"]) == code
     captured = capsys.readouterr()
     assert "it broke" in (captured.out if code == 2 else captured.err)
 
@@ -122,7 +122,7 @@ def test_a_state_outside_its_model_ends_with_1_and_tells_everything(
     """F1: program, writes kept, the model's states."""
     torn = jobs.SeenState(TORN, {1: "7 durable writes"})
     give(monkeypatch, result(state(APPEND.start(), 0, 1), torn, untried=3))
-    assert main(["litmus", "append-in-block", "--fs", "xfs"]) == 1
+    assert dev(["litmus", "append-in-block", "--fs", "xfs"]) == 1
     said = capsys.readouterr().out
     for words in (
         "OUTSIDE xfs: append-in-block on xfs: f=1000a+100b",
@@ -134,7 +134,7 @@ def test_a_state_outside_its_model_ends_with_1_and_tells_everything(
     ):
         assert words in said
     assert "OUTSIDE portable" not in said  # a torn prefix is what it allows
-    assert main(["litmus", "append-in-block", "--fs", "xfs", "--json"]) == 1
+    assert dev(["litmus", "append-in-block", "--fs", "xfs", "--json"]) == 1
     (system,) = json.loads(capsys.readouterr().out)["file_systems"]
     (program,) = system["programs"]
     assert program["seen"] == ["f=1000a", "f=1000a+100b"]
@@ -147,7 +147,7 @@ def test_an_image_that_cannot_be_mounted_is_outside_every_model(
 ) -> None:
     """F1: a file system that a crash makes unusable keeps no promise at all."""
     give(monkeypatch, result(jobs.SeenState("mnt: Structure needs cleaning", {0: "none"})))
-    assert main(["litmus", "append-in-block", "--fs", "ext4"]) == 1
+    assert dev(["litmus", "append-in-block", "--fs", "ext4"]) == 1
     assert "OUTSIDE any" in capsys.readouterr().out
 
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_tools.cli import main
-from lychgate_tools.litmus import page
-from lychgate_tools.litmus.handbook import BEGIN, END, GROUPS, PROGRAMS, portable, rewritten
+from dev.cli import main as dev
+from dev.litmus import page
+from dev.litmus.handbook import BEGIN, END, GROUPS, PROGRAMS, portable, rewritten
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.ui import ExitCode
 
@@ -17,7 +17,7 @@ MEASURED = page.read(DOCS / "litmus.md")
 
 
 def test_the_tables_are_up_to_date() -> None:
-    """F1: the remedy is `lychgate litmus --handbook docs/crash-handbook.md`."""
+    """F1: the remedy is `./dev litmus --handbook docs/crash-handbook.md`."""
     handbook = (DOCS / "crash-handbook.md").read_text(encoding="utf-8")
     assert rewritten(handbook, MEASURED) == handbook
 
@@ -40,10 +40,10 @@ def test_the_command(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None
     page.write(tmp_path / "litmus.md", MEASURED, PROGRAMS)
     handbook = tmp_path / "handbook.md"
     handbook.write_text(f"before\n{BEGIN}\nold\n{END}\nbehind\n", encoding="utf-8")
-    assert main(["litmus", "--handbook", str(handbook)]) == ExitCode.OK
+    assert dev(["litmus", "--handbook", str(handbook)]) == ExitCode.OK
     text = handbook.read_text(encoding="utf-8")
     assert text.startswith(f"before\n{BEGIN}\n") and text.endswith(f"{END}\nbehind\n")
     assert "old" not in text.splitlines() and "| kept |" in text
     handbook.write_text("nothing", encoding="utf-8")
-    assert main(["litmus", "--handbook", str(handbook)]) == ExitCode.FAULT
+    assert dev(["litmus", "--handbook", str(handbook)]) == ExitCode.FAULT
     assert "no place for the tables" in capsys.readouterr().err

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_tools.litmus import jobs
-from lychgate_tools.litmus.filesystems import FILE_SYSTEMS, FileSystem
-from lychgate_tools.litmus.judge import Judge
+from dev.litmus import jobs
+from dev.litmus.filesystems import FILE_SYSTEMS, FileSystem
+from dev.litmus.judge import Judge
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.ui import ExitCode
 
@@ -95,7 +95,7 @@ def test_nothing_is_left_when_it_is_ended(
     """F3: no mount, loop device, process or file, not even after SIGKILL: the driver is told by
     the kernel."""
     child = subprocess.Popen(
-        [sys.executable, "-m", "lychgate_tools.cli", "litmus", "--fs", system.name],
+        [sys.executable, "-m", "dev.cli", "litmus", "--fs", system.name],
         env={**os.environ, "TMPDIR": str(tmp_path)},
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,

@@ -1,4 +1,4 @@
-"""`lychgate explain`, `lychgate page` and their like: bad input, narrow and old terminals."""
+"""`lychgate explain`, `./dev page` and their like: bad input, narrow and old terminals."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ import pytest
 
 from lychgate_conformance.blackbox.strace_adapter import need_strace
 from lychgate_conformance.verdict import NotMeasured
-from lychgate_tools.cli import main
 from lychgate_tools.page.document import FORMAT, SCHEMA, VERSION
 from lychgate_tools.page.lessons import LESSONS
 from lychgate_tools.ui import ExitCode
+from tools.programs import main
 
 QUICK = "rename-without-fsync"
 
@@ -51,7 +51,7 @@ def test_bad_input(
     """One line that says what to do."""
     found, _, err = said(words, capsys)
     assert found == code
-    lines = [line for line in err.splitlines() if line.startswith("lychgate: ")]
+    lines = [line for line in err.splitlines() if line.startswith(("lychgate: ", "./dev: "))]
     assert len(lines) == 1 and told in lines[0]
 
 
@@ -189,7 +189,7 @@ def test_a_run_on_real_files_is_told(tmp_path: Path, capsys: pytest.CaptureFixtu
 def test_a_trace_of_the_engine_becomes_a_page(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """What `lychgate trace record` wrote: every event is a step, with what could be seen."""
+    """What `./dev trace record` wrote: every event is a step, with what could be seen."""
     assert main(["trace", "record", "simulator-faults", "--out", str(tmp_path)]) == ExitCode.OK
     (path,) = tmp_path.glob("*.jsonl")
     capsys.readouterr()

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from conformance.browser import Browser
-from lychgate_tools.page.save_file import DAMAGED_BIT, EMPTY_BIT, NEW_BIT, OLD_BIT, outcomes, page
+from dev.site.save_file import DAMAGED_BIT, EMPTY_BIT, NEW_BIT, OLD_BIT, outcomes, page
 
 POSIX, EXT4, XFS, BTRFS = range(4)
 

@@ -1,4 +1,4 @@
-"""`lychgate explore`, `lychgate mutants engine`, `lychgate replay` of plans: output, exit codes."""
+"""`./dev explore`, `./dev mutants engine`, `lychgate replay` of plans: output, exit codes."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from lychgate_tools.cli import main
 from lychgate_tools.ui import ExitCode, Progress
+from tools.programs import main
 
 FAST = ["--workload", "new;0;list"]
 

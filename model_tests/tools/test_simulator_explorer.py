@@ -1,7 +1,7 @@
 """The explorer on the engine, and on engines that are broken on purpose.
 
 What `./test` runs is bounded by the number of workloads, not by time, so that it is the same
-everywhere; `lychgate explore --budget 3600` runs the same for longer.
+everywhere; `./dev explore --budget 3600` runs the same for longer.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 
+from dev.simulator.throughput import measure
 from lychgate import Disk
 from lychgate.core import steps
 from lychgate.core.fs import Fs
@@ -35,7 +36,6 @@ from lychgate_tools.simulator.run import SimulatedRun
 from lychgate_tools.simulator.shrink import shrink
 from lychgate_tools.simulator.starts import DATA, PATH, PREFIX, STARTS, find_start
 from lychgate_tools.simulator.target import SimulatedEngine, dead_record, task_record
-from lychgate_tools.simulator.throughput import measure
 from lychgate_tools.simulator.workload import generate, parse_workload
 
 FEW = 3

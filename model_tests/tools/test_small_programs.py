@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from conformance.browser import Browser
+from dev.site.learn import lesson_pages, said
 from lychgate_tools.page.lessons import BY_NAME
 from lychgate_tools.page.small.programs import SMALL
 from lychgate_tools.page.small.render import as_text
-from lychgate_tools.project.site.learn import lesson_pages, said
 
 
 @pytest.mark.parametrize("name", SMALL)

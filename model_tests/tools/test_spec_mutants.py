@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from dev.main_job import MANY_MUTANTS
 from lychgate_tools.check import mutants, switches
 from lychgate_tools.check.mutants import Mutation, replaced
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.cli import main
-from lychgate_tools.main_job import MANY_MUTANTS
 from lychgate_tools.tlc import cfg, sany, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.sany import Parsed, TextSpan

@@ -108,7 +108,7 @@ def _fsync(effects: Effects, call: Syscall) -> None:
 
 def _is_hollow(effects: Effects, directory: int) -> bool:
     """Whether this fsync would return 0 on btrfs, and make nothing durable: after one that failed,
-    when nothing was changed since. Measured with `lychgate litmus`' device, some writes of which
+    when nothing was changed since. Measured with `./dev litmus`' device, some writes of which
     failed. What was fsynced under its new name is durable there, and where a file was fsynced and
     then renamed, the second fsync of the directory fails, too."""
     log, failed = effects.disk.log, effects.failed.get(directory)

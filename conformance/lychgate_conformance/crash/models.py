@@ -98,7 +98,7 @@ MODELS: dict[str, Model] = {
         replace(PORTABLE, name="posix-min", torn_prefixes=False, atomic_rename=False),
         replace(PORTABLE, name="portable-stale", fills=(NUL, GARBAGE)),
         # A new block is an unwritten extent until its bytes are there, and its size need not
-        # wait for that: NULs inside a new length, measured by `lychgate litmus`.
+        # wait for that: NULs inside a new length, measured by `./dev litmus`.
         Model("ext4-ordered", Order.JOURNAL),
         Model(
             "ext4-writeback",

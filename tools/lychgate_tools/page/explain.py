@@ -212,9 +212,9 @@ def _from_tlc(source: lessons.FromModel) -> tuple[Builder, RealFiles]:
 
 _COMMANDS = {
     "model": "lychgate check {}",
-    "mutant": "lychgate mutants engine {}",
+    "mutant": "./dev mutants engine {}",
     "case": "lychgate conform disk --case {}",
-    "litmus": "lychgate litmus {}",
+    "litmus": "./dev litmus {}",
 }
 
 

@@ -40,7 +40,7 @@ def builder(
         source="litmus",
         name=litmus.name,
         model=model,
-        command=f"lychgate litmus {litmus.name}",
+        command=f"./dev litmus {litmus.name}",
     )
     made.worker("p", "the program")
     made.invariant("guarantee", about, "FsHostCrashes")

@@ -43,7 +43,7 @@ def as_html(document: Document) -> str:
 
 def _as_text(document: Document) -> str:
     if len(document["steps"]) > _TEXT_STEPS_MAX:
-        return f"{document['meta']['verdict']} The trace is long: `lychgate page` prints it."
+        return f"{document['meta']['verdict']} The trace is too long to be shown as text."
     return "\n".join(lines(document, 100))
 
 

@@ -25,8 +25,8 @@ from lychgate.core.mutex import Bell
 from lychgate.core.op import Op
 from lychgate.core.os_fs import OsFs
 from lychgate_conformance.crash.state import cached_state
+from lychgate_tools.litmus.on_disk import RealDirectory
 from lychgate_tools.litmus.program import Litmus
-from lychgate_tools.litmus.real import RealDirectory
 from lychgate_tools.page.file_contents import bytes_said
 from lychgate_tools.simulator.run import SimulatedRun
 from lychgate_tools.tlc.output import TraceState

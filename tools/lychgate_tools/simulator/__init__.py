@@ -10,8 +10,7 @@
     explorer, fault_sweep, campaign   try all schedules, crashes and faults within bounds
     plan, replay, shrink   run a failure again, and find the smallest run that still fails
     mutant, mutant_search   inject the faults of engine_mutants.txt into the engine, and find them
-    throughput     measures the speed
-    command, replay_command, mutants_command   are the command line
+    replay_command   is `lychgate replay` for a plan
 
 The crash states come from `lychgate_conformance.crash`.
 """

@@ -1,6 +1,6 @@
 """`lychgate replay` for plans of the simulator: one run again, step by step.
 
-A plan is the JSON text that `lychgate explore` and `lychgate mutants engine --json` print. With
+A plan is the JSON text that `./dev explore` and `./dev mutants engine --json` print. With
 `--mutant NAME` and no plan, the run that is known to show that mutant is found, shrunk and shown;
 with both, the plan is run on that mutant (`engine` is the engine as it is).
 """

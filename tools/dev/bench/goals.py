@@ -1,0 +1,201 @@
+"""The goals for speed, all in one run (bench `goals`); `callers` has those of many callers alone.
+
+Rules of this file
+  * A row is time next to time, so less is better: "three times as fast" is a goal of 0.33.
+  * Peers are as in `peers.py`. Their durable puts make one fsync each, and so does a caller of
+    `add_task` who is alone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import statistics
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+
+from dev.bench.measure import Figure, compare, timed, together
+from dev.bench.peers import PEERS, run_huey, run_litequeue
+from dev.bench.store import (
+    PREFIX,
+    TASK,
+    Plan,
+    compaction,
+    dead_add,
+    dead_adder,
+    scratch,
+    task_id,
+    write_dead,
+)
+from lychgate import DeadTask, Disk, JsonCodec, Limits, Queue, Registry, aio
+from lychgate.disk.format import dead_line
+from lychgate.disk.names import dead_data_name
+
+CALLERS = (1, 8, 64)
+_ROUNDS = 5
+_BIG_ROUNDS = 3
+
+
+def _rounds(plan: Plan, most: int = _ROUNDS) -> int:
+    return min(most, plan.count)
+
+
+def goals(plan: Plan) -> list[Figure]:
+    """One row for each goal."""
+    found = callers(plan)
+    with scratch(plan, "goals") as base:
+        found += _large_stores(plan, base)
+        plan.note("the life of a task next to other queues")
+        found += _lives(plan, base)
+    return [*found, *dead_add(plan)[:2], compaction(plan)[0]]
+
+
+# --- callers at the same time -------------------------------------------------------------------
+
+
+def callers(plan: Plan) -> list[Figure]:
+    """Callers that add tasks at the same time, next to other queues and next to one thread."""
+    found: list[Figure] = []
+    with scratch(plan, "callers") as base:
+        for number, goal in zip(CALLERS, (None, 1 / 3, 1 / 5), strict=True):
+            plan.note(f"{number} callers next to other queues")
+            found += _next_to_peers(plan, base / str(number), number, goal)
+        plan.note("64 threads next to one")
+        found += _threads(plan, base / "threads")
+    return found
+
+
+def _next_to_peers(plan: Plan, base: Path, callers: int, goal: float | None) -> Iterator[Figure]:
+    """`add_task` next to the fastest of the peers in each round. The peers always get threads."""
+    base.mkdir()
+    seconds: dict[str, list[float]] = {}
+    with Disk(base / "own", PREFIX, 0) as disk:
+        puts: dict[str, Callable[[], object]] = {"lychgate": lambda: disk.add_task(TASK)}
+        for name, (_, make) in PEERS.items():
+            (base / name).mkdir()
+            puts[name] = make(base / name, True)
+
+        def side(name: str, in_loop: bool = False) -> float:
+            if in_loop:
+                taken = asyncio.run(_in_loop(base / "aio", callers, plan.count))
+            else:
+                taken, _ = together(puts[name], callers, plan.count)
+            seconds.setdefault(name, []).append(taken)
+            return taken
+
+        for kind in ("threads", "asyncio tasks"):
+            seconds.clear()
+            own = partial(side, "lychgate", in_loop=kind != "threads")
+            times = compare(own, lambda: min(side(name) for name in PEERS), _rounds(plan))
+            rates = (f"{name} {1 / statistics.median(it):,.0f}" for name, it in seconds.items())
+            yield times.row(
+                f"add_task, durable, {kind}: {callers}",
+                "the fastest of the peers",
+                goal=goal,
+                note=f"calls a second: {', '.join(rates)}",
+            )
+
+
+async def _in_loop(place: Path, callers: int, calls: int) -> float:
+    """Seconds for each durable `add_task` of so many asyncio tasks."""
+    each = max(1, calls // callers)
+
+    async def add() -> None:
+        for _ in range(each):
+            await disk.add_task(TASK)
+
+    async with await aio.Disk.open(place, PREFIX, 0) as disk:
+        await disk.add_task(TASK)  # takes over the file of the last round
+        start = time.perf_counter()
+        await asyncio.gather(*(add() for _ in range(callers)))
+        return (time.perf_counter() - start) / (each * callers)
+
+
+def _threads(plan: Plan, place: Path) -> Iterator[Figure]:
+    """`add_dead_task` of 64 threads next to one; a time-out would end the run."""
+    waits: list[float] = []
+    with Disk(place) as disk:
+        add = dead_adder(disk)
+
+        def many() -> float:
+            seconds, some = together(add, CALLERS[-1], plan.count)
+            waits.extend(some)
+            return seconds
+
+        times = compare(many, lambda: together(add, 1, plan.count)[0], _rounds(plan))
+    yield times.row("add_dead_task of 64 threads", "of one thread", goal=1.0)
+    worst, median = max(waits), statistics.median(waits)
+    yield Figure(
+        "the longest wait of the 64", worst, "their median wait", median, worst / median, goal=10.0
+    )
+
+
+# --- large stores -------------------------------------------------------------------------------
+
+
+def _large_stores(plan: Plan, base: Path) -> Iterator[Figure]:
+    plan.note(f"finding one of {plan.size:,} dead tasks")
+    write_dead(base / "find", plan.size)
+    with Disk(base / "find") as disk:
+        for where, number in (("in the middle", plan.size // 2), ("absent", plan.size)):
+            find = timed(partial(disk.find_dead_task, task_id(number)))
+            times = compare(find, lambda: 0.1, _rounds(plan))
+            yield times.row(f"find_dead_task among {plan.size:,}, {where}", "0.1 s", goal=1.0)
+    many, few = max(2, plan.size * 64 // 1000), max(1, plan.size * 4 // 1000)
+    plan.note(f"retrying {many:,} dead tasks")
+    rounds = _rounds(plan, _BIG_ROUNDS)
+    times = compare(partial(_retry, base, many), partial(_retry, base, few), rounds)
+    yield times.row(f"retry_all_dead of {many:,}, each", f"of {few:,}, each", goal=1.5)
+
+
+def _retry(base: Path, size: int) -> float:
+    """Seconds for each dead task of a store that are all retried."""
+    place = base / f"retry-{len(list(base.iterdir()))}"
+    place.mkdir()
+    tasks = Registry()
+    tasks.task(name="work")(_work)
+    context = {
+        "task": "work",
+        "args": [],
+        "kwargs": {},
+        "enqueued_at": 1.0,
+        "attempts": 1,
+        "crashes": 0,
+    }
+    with open(place / dead_data_name(PREFIX), "wb") as file:
+        for number in range(size):
+            dead = DeadTask(task_id(number), "work", 1, context, "ValueError", "no", 2.0, 1.0)
+            file.write(dead_line(JsonCodec(), dead))
+    with Queue(Disk(place), registry=tasks) as queue:
+        start = time.perf_counter()
+        assert len(queue.retry_all_dead()) == size
+        return (time.perf_counter() - start) / size
+
+
+# --- the life of a task -------------------------------------------------------------------------
+
+
+def _work() -> None:
+    """A task that does nothing."""
+
+
+def _lives(plan: Plan, base: Path) -> Iterator[Figure]:
+    """Enqueue, run and finish, with the fsyncs that each makes when it need not be durable. The
+    peers run their tasks in one thread."""
+    tasks = Registry()
+    tasks.task(name="work")(_work)
+
+    def own(queue: Queue) -> None:
+        for _ in range(plan.count):
+            queue.enqueue(_work)
+        queue.run(until_idle=True, signals=False)
+
+    for limits in (Limits(concurrency=1), Limits()):
+        for name, make in {"huey": run_huey, "litequeue": run_litequeue}.items():
+            place = base / f"life-{name}-{limits.concurrency}"
+            with Queue(Disk(place), limits, registry=tasks) as queue:
+                peer = make(place, _work, plan.count)
+                times = compare(timed(partial(own, queue)), timed(peer), _rounds(plan))
+            what = f"enqueue, run and finish {plan.count:,}, threads: {limits.concurrency}"
+            yield times.row(what, name, goal=1.0)

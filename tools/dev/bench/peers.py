@@ -1,0 +1,121 @@
+"""Other Python queues next to the engine, with default settings and durable (bench `peers`).
+
+The peers are an optional extra. These settings make each of their puts durable:
+
+    persist-queue  FIFOSQLiteQueue(auto_commit=True): WAL journal, SQLite's own synchronous=FULL
+    litequeue      LiteQueue; its PRAGMA synchronous=NORMAL is set to FULL
+    huey           SqliteStorage(fsync=True): WAL journal, synchronous=FULL
+"""
+
+from __future__ import annotations
+
+import importlib
+import json
+from collections.abc import Callable
+from pathlib import Path
+from tempfile import mkdtemp
+from typing import Any
+
+from dev.bench.measure import Figure, compare, timed, version_of
+from dev.bench.store import PREFIX, TASK, Plan, dead_adder, scratch
+from lychgate import Disk
+
+INSTALL = 'not installed: pip install "lychgate[bench]"'
+
+
+class PeerMissing(Exception):
+    """A peer is not installed."""
+
+
+def _import(module: str) -> Any:  # the peers have no types
+    try:
+        return importlib.import_module(module)
+    except ImportError as error:
+        raise PeerMissing(str(error)) from error
+
+
+def _persist_queue(path: Path, durable: bool) -> Callable[[], object]:
+    queue = _import("persistqueue").FIFOSQLiteQueue(
+        str(path), auto_commit=True, multithreading=True
+    )
+    return lambda: queue.put(TASK)
+
+
+def _litequeue(path: Path, durable: bool) -> Callable[[], object]:
+    queue = _import("litequeue").LiteQueue(str(path / "queue.sqlite3"))
+    if durable:
+        queue.conn.execute("PRAGMA synchronous = FULL")
+    return lambda: queue.put(json.dumps(TASK))
+
+
+def _huey(path: Path, durable: bool) -> Callable[[], object]:
+    options = {"fsync": True} if durable else {}
+    storage = _import("huey.storage").SqliteStorage(filename=str(path / "queue.sqlite3"), **options)
+    return lambda: storage.enqueue(json.dumps(TASK).encode())
+
+
+PEERS: dict[str, tuple[str, Callable[[Path, bool], Callable[[], object]]]] = {
+    "persist-queue": ("put", _persist_queue),
+    "litequeue": ("put", _litequeue),
+    "huey": ("enqueue", _huey),
+}
+
+
+def run_huey(path: Path, work: Callable[[], object], count: int) -> Callable[[], object]:
+    """Enqueue, run and finish so many tasks; not durable."""
+    queue = _import("huey").SqliteHuey(filename=str(path / "queue.sqlite3"), fsync=False)
+    task = queue.task()(work)
+
+    def run() -> None:
+        for _ in range(count):
+            task()
+        while (one := queue.dequeue()) is not None:
+            queue.execute(one)
+
+    return run
+
+
+def run_litequeue(path: Path, work: Callable[[], object], count: int) -> Callable[[], object]:
+    """The same; litequeue's own synchronous=NORMAL syncs at checkpoints alone."""
+    queue = _import("litequeue").LiteQueue(str(path / "queue.sqlite3"))
+
+    def run() -> None:
+        for _ in range(count):
+            queue.put(json.dumps(TASK))
+        while (message := queue.pop()) is not None:
+            json.loads(message.data)
+            work()
+            claim = {"claim_id": message.claim_id} if hasattr(message, "claim_id") else {}
+            queue.done(message.message_id, **claim)  # version 0.9 has no claims
+
+    return run
+
+
+def peers(plan: Plan) -> list[Figure]:
+    """The engine's calls next to those of the peers; PeerMissing when none is there."""
+    results: list[Figure] = []
+    missing: list[str] = []
+    with scratch(plan, "peers") as base:
+        with Disk(base / "own") as usual, Disk(base / "each", PREFIX, 0) as each:
+            calls: dict[str, tuple[Callable[[], object], bool]] = {
+                "add_task": (lambda: usual.add_task(TASK), False),
+                "add_task, fsync_frequency=0": (lambda: each.add_task(TASK), True),
+                "add_dead_task": (dead_adder(usual), True),
+            }
+            for name, (verb, make) in PEERS.items():
+                plan.note(f"next to {name}")
+                for what, (call, durable) in calls.items():
+                    try:
+                        put = make(Path(mkdtemp(dir=base)), durable)
+                    except PeerMissing:
+                        missing.append(name)
+                        break
+                    setting = "durable" if durable else "default settings"
+                    times = compare(timed(call), timed(put), plan.rounds, plan.each)
+                    label = f"{name} {version_of(name)} {verb}, {setting}"
+                    results.append(times.row(what, label, goal=1.0))
+    if not results:
+        raise PeerMissing(INSTALL)
+    if missing:
+        plan.note(f"{', '.join(missing)} {INSTALL}")
+    return results

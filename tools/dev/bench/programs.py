@@ -1,0 +1,160 @@
+"""`lychgate crash` on programs of other people (bench `crash`).
+
+    the first finding for a program of ten lines        next to 3 s
+    a crash state and a checker that is started anew    next to a bare start of the same checker
+    a crash state and a checker that stays              next to the same bare start
+    a program recorded                                  next to the same under plain strace
+
+A rate for each second of processor time says what an idle machine does: two checkers run at a time.
+"""
+
+from __future__ import annotations
+
+import os
+import resource
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Sequence
+from contextlib import chdir
+from itertools import cycle, islice
+from pathlib import Path
+
+from dev.bench.measure import Figure, compare, timed
+from dev.bench.peers import PeerMissing
+from dev.bench.store import Plan
+from lychgate_conformance.blackbox.crash_states import Partial
+from lychgate_conformance.blackbox.strace import strace_path
+from lychgate_conformance.program.checker import CommandChecker
+from lychgate_conformance.program.record import run_command
+from lychgate_conformance.program.states import PowerCut, states
+
+_SAVE = """import json, os
+with open("settings.json.tmp", "w") as file:
+    json.dump({"colour": "blue"}, file)
+os.replace("settings.json.tmp", "settings.json")
+print("saved")
+"""
+_INSERT = """import sqlite3
+base = sqlite3.connect("shop.db")
+base.execute("create table if not exists orders (id)")
+for order in range(50):
+    base.execute("insert into orders values (?)", (order,))
+    base.commit()
+"""
+_ANEW = ("/bin/sh", "-c", "test -d .")
+_STAYS = (sys.executable, "-S", "-c", "import sys\nfor _ in sys.stdin: print('ok', flush=True)")
+_ROUNDS = 7
+_STATES = 300
+_FIRST_S = 3.0
+
+
+def crash(plan: Plan) -> list[Figure]:
+    """All four, in a directory of its own."""
+    if strace_path() is None:
+        raise PeerMissing("strace is not installed: it records the program")
+    rounds = min(_ROUNDS, plan.count)
+    files = plan.directory / "files"
+    files.mkdir()
+    (files / "settings.json").write_text('{"colour": "red"}')
+    with chdir(files):
+        plan.note("the first finding")
+        found = [_first(rounds)]
+        done = run_command([sys.executable, "-S", "-c", _INSERT], files, len)
+        some = list(states(done.recording, Partial(), _STATES))
+        for name, words, goal in (("started anew", _ANEW, 300), ("that stays", _STAYS, 1000)):
+            plan.note(f"a checker {name}")
+            found.append(_checked(name, words, goal, some, rounds))
+        plan.note("a recording")
+        found.append(_recorded(files, rounds))
+    return found
+
+
+def _first(rounds: int) -> Figure:
+    words = [sys.executable, "-m", "lychgate_tools.cli", "crash", "--", sys.executable, "-c", _SAVE]
+
+    def find() -> None:
+        Path("settings.json").write_text('{"colour": "red"}')
+        done = subprocess.run(words, capture_output=True, text=True)
+        assert done.returncode == 1 and "may be EMPTY" in done.stdout, done.stderr
+
+    before = _cpu_s()
+    taken = compare(timed(find), lambda: _FIRST_S, rounds)
+    note = f"{(_cpu_s() - before) / rounds:.1f} s of processor time"
+    return Figure(
+        "the first finding",
+        taken.first,
+        "the goal",
+        _FIRST_S,
+        taken.ratio,
+        goal=1,
+        note=note,
+    )
+
+
+def _checked(
+    name: str, words: Sequence[str], goal: int, some: Sequence[PowerCut], rounds: int
+) -> Figure:
+    busy = 0.0
+    crash_states = cycle(some)
+
+    def check() -> float:
+        nonlocal busy
+        before = _cpu_s()
+        with CommandChecker(words, Path(), stays=words is _STAYS) as checker:
+            list(checker.problems(islice(crash_states, 1)))  # it has started
+            begun = time.perf_counter()
+            for _, problem in checker.problems(islice(crash_states, _STATES)):
+                assert not problem, problem
+            taken = time.perf_counter() - begun
+        busy += _cpu_s() - before
+        return taken / _STATES
+
+    bare = timed(lambda: subprocess.run(_ANEW, check=True))
+    found = compare(check, lambda: sum(bare() for _ in range(50)) / 50, rounds)
+    note = (
+        f"{1 / found.first:,.0f} crash states a second, {rounds * _STATES / busy:,.0f} a second of "
+        f"processor time; the goal is {goal:,}"
+    )
+    return Figure(
+        f"a crash state, a checker {name}",
+        found.first,
+        "a bare start of sh",
+        found.second,
+        found.ratio,
+        note=note,
+    )
+
+
+def _recorded(files: Path, rounds: int) -> Figure:
+    words = [sys.executable, "-S", "-c", _INSERT]
+    plain = ["strace", "-f", "-o", os.devnull, *words]
+    found = compare(
+        _afresh(lambda: run_command(words, files, len)),
+        _afresh(lambda: subprocess.run(plain, check=True)),
+        rounds,
+    )
+    return Figure(
+        "50 commits of SQLite recorded",
+        found.first,
+        "plain strace",
+        found.second,
+        found.ratio,
+        goal=2,
+    )
+
+
+def _afresh(action: Callable[[], object]) -> Callable[[], float]:
+    """Without the database that the last round has left."""
+
+    def side() -> float:
+        Path("shop.db").unlink(missing_ok=True)
+        return timed(action)()
+
+    return side
+
+
+def _cpu_s() -> float:
+    """Processor time of this process and of those that it has waited for."""
+    used = [resource.getrusage(it) for it in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)]
+    return sum(it.ru_utime + it.ru_stime for it in used)

@@ -1,0 +1,50 @@
+"""`./dev NAME` runs one of the maintainers' tools. Add a tool by adding one line below."""
+
+from __future__ import annotations
+
+import sys
+
+from lychgate_tools.command_line import Program, Subcommand
+
+DEV = Program(
+    name="./dev",
+    package="dev",
+    description="These tools are for maintainers of lychgate. They work in a checkout only.",
+    example="./dev walk Lock",
+    groups={
+        "check the engine against the specification": {
+            "run": Subcommand("main_job", "run the checks of ./run"),
+            "walk": Subcommand("walk.command", "test the engine along TLC's state graphs"),
+            "trace": Subcommand(
+                "trace.command", "record traces of the engine and check them by TLC"
+            ),
+            "explore": Subcommand("simulator.command", "crash the engine on a simulated disk"),
+            "contracts": Subcommand("contracts", "confirm the contracts of the plain functions"),
+            "mutants": Subcommand(
+                "simulator.mutants_command", "check that deliberate bugs are caught"
+            ),
+        },
+        "measure": {
+            "bench": Subcommand(
+                "bench.command", "time the engine next to bare calls and its peers"
+            ),
+            "soak": Subcommand(
+                "soak.command", "test a database under load while workers are killed"
+            ),
+            "litmus": Subcommand("litmus.command", "compare real file systems with their models"),
+            "results": Subcommand(
+                "results.command", "test other stores, and write docs/results.md"
+            ),
+        },
+        "generate pages": {
+            "site": Subcommand("site.command", "make a static, searchable site of the pages"),
+            "diagram": Subcommand("diagram", "draw the state diagrams of the protocols"),
+            "page": Subcommand("page", "turn a trace file into one HTML page, or into text"),
+        },
+    },
+)
+
+main = DEV.main
+
+if __name__ == "__main__":
+    sys.exit(main())

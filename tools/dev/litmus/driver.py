@@ -1,0 +1,78 @@
+"""One file system, in a process and a mount namespace of its own. Run by `jobs`, not by hand.
+
+stdin is a connection that brings the job. It takes one result per program and variant, and then an
+exit code with its reason. Everything that the driver mounts, attaches and starts goes with it.
+"""
+
+from __future__ import annotations
+
+import signal
+import sys
+import time
+from collections.abc import Callable
+from contextlib import closing
+from multiprocessing.connection import Connection
+from pathlib import Path
+
+from dev.litmus import kernel, real
+from dev.litmus.blocklog import WriteBounds
+from dev.litmus.explore import Exploration
+from dev.litmus.fuse import BlockServer
+from dev.litmus.jobs import VariantResult
+from dev.litmus.machine import LoopDisk
+from lychgate_tools.litmus.program import Litmus
+from lychgate_tools.litmus.programs import BY_NAME
+from lychgate_tools.ui import ExitCode
+
+Send = Callable[[VariantResult], None]
+
+
+def _run_program(machine: LoopDisk, litmus: Litmus, seed: int, deadline: float, send: Send) -> None:
+    """Record and explore every variant; time that is left goes to those that had too little."""
+    machine.device.ask(BlockServer.use, "made")
+    with machine.mounted() as root:
+        real.set_up(real.MountedDirectory(root), litmus.start())
+    machine.device.ask(BlockServer.keep, litmus.name)
+    kinds = real.variants(machine.system)
+    unfinished: list[tuple[str, Exploration]] = []
+    for position, variant in enumerate(kinds):
+        log = machine.record(litmus, variant, seed)
+        machine.device.ask(BlockServer.use, litmus.name)
+        exploration = Exploration(machine, log, WriteBounds(seed=seed))
+        now = time.monotonic()
+        if exploration.go(now + (deadline - now) / (len(kinds) - position)):
+            send(exploration.stop(litmus.name, variant))
+        else:
+            unfinished.append((variant, exploration))
+    for position, (variant, exploration) in enumerate(unfinished):
+        now = time.monotonic()
+        machine.device.ask(BlockServer.use, litmus.name)
+        exploration.go(now + (deadline - now) / (len(unfinished) - position))
+        send(exploration.stop(litmus.name, variant))
+
+
+def main() -> None:
+    """Every program of the job, with an equal share of the remaining time for each."""
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    kernel.die_with_parent(signal.SIGTERM)
+    parent, is_possible = Connection(0), False
+    system, place, programs, budget_s, seed = parent.recv()
+    try:
+        with closing(LoopDisk(system, Path(place))) as machine:
+            machine.make()
+            with machine.mounted():
+                is_possible = True
+            deadline = time.monotonic() + budget_s
+            for position, name in enumerate(programs):
+                now = time.monotonic()
+                share = max(0.0, deadline - now) / (len(programs) - position)
+                _run_program(machine, BY_NAME[name], seed, now + share, parent.send)
+    except (OSError, RuntimeError) as error:
+        is_fault = is_possible or isinstance(error, RuntimeError)
+        parent.send((ExitCode.FAULT if is_fault else ExitCode.INCONCLUSIVE, str(error)))
+    else:
+        parent.send((ExitCode.OK, ""))
+
+
+if __name__ == "__main__":
+    main()

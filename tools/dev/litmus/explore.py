@@ -1,0 +1,121 @@
+"""Tries the crash states of a block log one by one, until the time is up."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from itertools import chain, zip_longest
+
+from dev.litmus.blocklog import (
+    Blocks,
+    Entry,
+    Piece,
+    Window,
+    WriteBounds,
+    durable_blocks,
+    overlay,
+    pieces,
+    rounds,
+    windows,
+)
+from dev.litmus.fuse import BlockServer
+from dev.litmus.jobs import SeenState, VariantResult
+from dev.litmus.machine import LoopDisk
+from lychgate_conformance.crash.state import CrashState
+
+Choice = tuple[Window, tuple[Piece, ...]]
+
+
+class Exploration:
+    """All choices of writes to keep, of one log. An image is mounted only if it may show news.
+
+    What is shown depends on the blocks that were read and on nothing else. So an image that has
+    the same content as an earlier one in every block that was read then shows the same.
+    """
+
+    def __init__(self, machine: LoopDisk, log: list[Entry], bounds: WriteBounds) -> None:
+        windows_of = windows(log)
+        self._left: Iterator[Choice] = _choices(windows_of, bounds)
+        self._seen: dict[frozenset[tuple[int, bytes]], CrashState | str] = {}
+        self._moments: dict[CrashState | str, dict[int, str]] = {}
+        self._mounts = 0
+        self._machine = machine
+        self._known: dict[int, bytes] = {}
+        self._shown: dict[frozenset[int], dict[tuple[bytes | None, ...], CrashState | str]] = {}
+        self._durable = {0: {}, **dict(durable_blocks(log, self._beneath))}
+        first = self._durable[windows_of[0].durable]
+        for blocks in self._durable.values():
+            for number in [n for n, data in blocks.items() if first.get(n) is data]:
+                del blocks[number]
+        last = self._durable[max(self._durable)]
+        pending = {piece.block for one in windows_of for w in one.writes for piece in pieces(w)}
+        self._first, self._watched = first, frozenset(pending | last.keys())
+        self._known.update(first)
+
+    def _beneath(self, number: int) -> bytes:
+        if number not in self._known:
+            self._known[number] = self._machine.device.ask(BlockServer.block, number)
+        return self._known[number]
+
+    def _recall(self, blocks: Blocks) -> CrashState | str | None:
+        """What an image shows, if an earlier one tells."""
+        for reads, shown in self._shown.items():
+            found = shown.get(tuple(blocks.get(number) for number in sorted(reads)))
+            if found is not None:
+                return found
+        return None
+
+    def _mount(self, blocks: Blocks) -> CrashState | str:
+        """What an image shows."""
+        shown = self._machine.state(blocks)
+        reads = self._machine.device.ask(BlockServer.reads)
+        content = tuple(blocks.get(number) for number in sorted(reads))
+        self._shown.setdefault(reads, {})[content] = shown
+        self._mounts += 1
+        return shown
+
+    def go(self, deadline: float) -> bool:
+        """Go on until nothing is left (True) or time is up. The device has the program's start."""
+        self._machine.device.ask(BlockServer.under, self._first, self._watched)
+        for choice in self._left:
+            if not self._try(*choice, time.monotonic() <= deadline):
+                self._left = chain([choice], self._left)
+                return False
+        return True
+
+    def stop(self, program: str, variant: str) -> VariantResult:
+        """What was found; of the choices that are left, those that need no mount count."""
+        untried = sum(not self._try(*choice, False) for choice in self._left)
+        states = tuple(SeenState(*it) for it in self._moments.items())
+        return VariantResult(program, variant, len(self._seen), self._mounts, untried, states)
+
+    def _try(self, window: Window, kept: tuple[Piece, ...], may_mount: bool) -> bool:
+        """Take one choice; False when only a mount could tell what it shows."""
+        blocks = overlay(kept, self._durable[window.durable], self._beneath)
+        key = frozenset(blocks.items())
+        known = self._seen.get(key) or self._recall(blocks)
+        if known is None and not may_mount:
+            return False
+        self._seen[key] = known or self._mount(blocks)
+        moments = self._moments.setdefault(self._seen[key], {})
+        for moment in window.moments(kept):
+            if moment not in moments:
+                moments[moment] = _evidence(window, kept)
+        return True
+
+
+def _choices(every: list[Window], bounds: WriteBounds) -> Iterator[Choice]:
+    """The first round of every window, the last window first; then the second, and so on."""
+    order = every[::-1]
+    for of_all in zip_longest(*(rounds(window, bounds) for window in order)):
+        for window, of_one in zip(order, of_all, strict=True):
+            for kept in of_one or ():
+                yield window, kept
+
+
+def _evidence(window: Window, kept: tuple[Piece, ...]) -> str:
+    places = sorted({piece.write for piece in kept})
+    text = f"{window.durable} durable writes, then of {len(window.writes)} in the cache: "
+    text += ", ".join(f"#{place} at {window.writes[place].offset}" for place in places) or "none"
+    whole = sum(len(window.writes[place].data) for place in places)
+    return text if whole == sum(len(piece.data) for piece in kept) else f"{text} (cut)"

@@ -1,0 +1,111 @@
+"""A litmus program on a mounted directory, and what is done between its steps.
+
+A crash leaves what happened to be written back, so each program runs several times, and between
+its steps something else pushes some of it out. None of this is part of the program: a model must
+allow what the kernel may do by itself at any time.
+
+    plain         nothing
+    other-fsync   a byte is appended to an unrelated file and fsynced: a journal commit
+    write-back    sync_file_range on every open file: data without metadata
+    commit        a btrfs transaction commit, which its timer makes: metadata without data
+    closing       every descriptor is closed after each step
+    mixed-N       after each step one of these, some files written back, or nothing (seeded)
+"""
+
+from __future__ import annotations
+
+import os
+import random
+from collections.abc import Callable
+from pathlib import Path
+
+from dev.litmus import kernel
+from dev.litmus.filesystems import FileSystem
+from lychgate_conformance.crash.state import DIRECTORY, Content, CrashState, Symlink, groups_of
+from lychgate_tools.litmus.on_disk import RealDirectory, on_directory
+
+OTHER = ".other"
+_NOT_OURS = {OTHER, "lost+found"}
+
+
+def variants(system: FileSystem) -> list[str]:
+    """What is done between steps, by name."""
+    commit = ["commit"] if system.commits_apart else []
+    return ["plain", "other-fsync", "write-back", *commit, "closing", "mixed-1", "mixed-2"]
+
+
+class MountedDirectory(RealDirectory):
+    """The root of a file system under test, with the calls that force parts of it to the disk."""
+
+    def sync_all(self) -> None:
+        """Make everything on this one file system durable."""
+        on_directory(self.root, kernel.sync_filesystem)
+
+    # --- between steps ------------------------------------------------------------------------
+
+    def other_fsync(self) -> None:
+        with open(self.root / OTHER, "ab", buffering=0) as file:
+            file.write(b"o")  # a change of size always needs the log
+            os.fsync(file)
+
+    def write_back(self, share: Callable[[], bool] = lambda: True) -> None:
+        for fd in self._open.values():
+            if share():
+                kernel.write_back(fd)
+
+    def commit(self) -> None:
+        on_directory(self.root, kernel.btrfs_commit)
+
+
+def between(variant: str, system: FileSystem, seed: str) -> Callable[[MountedDirectory], None]:
+    """What a variant does after each step."""
+    does: dict[str, Callable[[MountedDirectory], None]] = {
+        "plain": lambda directory: None,
+        "other-fsync": MountedDirectory.other_fsync,
+        "write-back": MountedDirectory.write_back,
+        "closing": MountedDirectory.close,
+    }
+    if system.commits_apart:
+        does["commit"] = MountedDirectory.commit
+    if variant in does:
+        return does[variant]
+    chance = random.Random(f"{seed} {variant}")
+    some: list[Callable[[MountedDirectory], None]] = [
+        *does.values(),
+        lambda directory: directory.write_back(lambda: chance.random() < 0.5),
+    ]
+    return lambda directory: chance.choice(some)(directory)
+
+
+def set_up(directory: MountedDirectory, start: CrashState) -> None:
+    """Put a program's start on a fresh file system, durably, with the unrelated file."""
+    for name in _NOT_OURS & set(os.listdir(directory.root)):
+        os.rmdir(directory.root / name)  # lost+found
+    start.write_to(directory.root)
+    directory.other_fsync()
+    directory.sync_all()
+
+
+def read(root: Path) -> CrashState:
+    """The whole tree as an image. OSError when the file system cannot read what it has."""
+    found: dict[str, tuple[Content, int]] = {}
+    todo = [""]
+    while todo:
+        prefix = todo.pop()
+        with os.scandir(root / prefix) as entries:
+            for entry in entries:
+                path = prefix + entry.name
+                if path in _NOT_OURS:
+                    continue
+                found[path] = (_content(entry), entry.inode())
+                if entry.is_dir(follow_symlinks=False):
+                    todo.append(f"{path}/")
+    paths = tuple(sorted(found))
+    groups = groups_of(found[path][1] for path in paths)
+    return CrashState(paths, tuple(found[path][0] for path in paths), groups)
+
+
+def _content(entry: os.DirEntry[str]) -> Content:
+    if entry.is_symlink():
+        return Symlink(os.readlink(entry.path))
+    return DIRECTORY if entry.is_dir() else Path(entry.path).read_bytes()

@@ -1,0 +1,155 @@
+"""The report of `./dev litmus`: figures, and each state that its model does not allow."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass
+from typing import Any
+
+from dev.litmus.blocklog import WriteBounds
+from dev.litmus.filesystems import FileSystem
+from dev.litmus.judge import LitmusVerdict, Outside
+from dev.litmus.real import variants
+from lychgate_tools.ui import colour, seconds, table
+
+SCHEMA = "lychgate-litmus-1"
+_UNSEEN_MAX = 6
+
+
+@dataclass(frozen=True, slots=True)
+class SystemRun:
+    """All programs on one file system."""
+
+    system: FileSystem
+    verdicts: tuple[LitmusVerdict, ...]
+    seconds: float
+
+    def total(self, name: str) -> int:
+        """A number of each verdict, or the length of a set, over all programs."""
+        values = [getattr(verdict, name) for verdict in self.verdicts]
+        return sum(it if isinstance(it, int) else len(it) for it in values)
+
+    @property
+    def outside(self) -> list[tuple[LitmusVerdict, Outside]]:
+        return [(verdict, one) for verdict in self.verdicts for one in verdict.outside]
+
+
+HEADERS = (
+    "file system",
+    "model",
+    "programs",
+    "images",
+    "mounts",
+    "mounts/s",
+    "seen",
+    "modelled",
+    "never seen",
+    "outside",
+    "untried",
+    "time",
+)
+
+
+def rows(runs: Sequence[SystemRun]) -> list[tuple[object, ...]]:
+    """The figures of each file system."""
+    return [
+        (
+            run.system.name,
+            run.system.model,
+            len(run.verdicts),
+            run.total("images"),
+            run.total("mounts"),
+            round(run.total("mounts") / run.seconds) if run.seconds else 0,
+            *(run.total(it) for it in ("seen", "modelled", "unseen", "outside", "untried")),
+            seconds(run.seconds),
+        )
+        for run in runs
+    ]
+
+
+def bound(bounds: WriteBounds) -> str:
+    """Which images are tried, in a sentence."""
+    return (
+        f"every subset of up to {bounds.exhaustive_max} writes between two flushes; of more "
+        f"writes, all prefixes, each one left out or alone, {bounds.sample} pairs left out or "
+        f"alone, {bounds.sample} subsets by chance (seed {bounds.seed}); and "
+        f"{2 * bounds.sample} cuts inside long writes"
+    )
+
+
+def text(runs: Sequence[SystemRun], bounds: WriteBounds) -> str:
+    """The report for a person."""
+    lines = [table(HEADERS, rows(runs)), "", f"Tried {bound(bounds)}."]
+    for run in runs:
+        if left := run.total("untried"):
+            lines.append(
+                f"{run.system.name}: PARTIAL, no time for {left:,} of these choices "
+                "(--budget gives more)"
+            )
+    for run in runs:
+        for verdict, one in run.outside:
+            lines += ["", *_outside(run.system, verdict, one)]
+    return "\n".join(lines)
+
+
+def _outside(system: FileSystem, verdict: LitmusVerdict, one: Outside) -> list[str]:
+    program, done = verdict.litmus, one.steps_done
+    headline = f"OUTSIDE {one.model}: {program.name} on {system.name}: {one.state or EMPTY}"
+    return [
+        colour(headline, "bad"),
+        f"  start    {program.files or EMPTY}",
+        f"  program  {program.steps}",
+        f"  crash    after step {done} of {len(program.program())} had returned; {one.variant}",
+        f"  kept     {one.writes_kept}",
+        f"  model    {' | '.join(state or EMPTY for state in one.allowed)}",
+        *([f"  bounded  {one.model_bounded}"] if one.model_bounded else []),
+    ]
+
+
+EMPTY = "(empty)"
+
+
+def details(verdict: LitmusVerdict) -> str:
+    """Seen and unseen states of one program on one file system."""
+    seen = " | ".join(sorted(state or EMPTY for state in verdict.seen))
+    unseen = sorted(state or EMPTY for state in verdict.unseen)
+    more = f" | and {len(unseen) - _UNSEEN_MAX} more" if len(unseen) > _UNSEEN_MAX else ""
+    lines = [f"{verdict.litmus.name} on {verdict.system.name}: {seen}"]
+    if unseen:
+        lines.append(f"  never seen: {' | '.join(unseen[:_UNSEEN_MAX])}{more}")
+    return "\n".join(lines)
+
+
+def to_json(runs: Sequence[SystemRun], bounds: WriteBounds, exit_code: int) -> dict[str, Any]:
+    """The report for a program."""
+    return {
+        "schema": SCHEMA,
+        "exit_code": exit_code,
+        "bound": bound(bounds),
+        "file_systems": [
+            {
+                "name": run.system.name,
+                "model": run.system.model,
+                "in_portable": run.system.in_portable,
+                "variants": variants(run.system),
+                "seconds": round(run.seconds, 1),
+                "programs": [_verdict_to_json(verdict) for verdict in run.verdicts],
+            }
+            for run in runs
+        ],
+    }
+
+
+def _verdict_to_json(verdict: LitmusVerdict) -> dict[str, Any]:
+    return {
+        "name": verdict.litmus.name,
+        "files": verdict.litmus.files,
+        "steps": verdict.litmus.steps,
+        "images": verdict.images,
+        "mounts": verdict.mounts,
+        "untried": verdict.untried,
+        "seen": sorted(verdict.seen),
+        "modelled": len(verdict.modelled),
+        "never_seen": sorted(verdict.unseen),
+        "outside": [asdict(one) for one in verdict.outside],
+    }

@@ -1,0 +1,97 @@
+"""`./dev results`: measures what docs/results.md shows, and writes it.
+
+There are two parts, and one can be measured without the other: stores of other projects under the
+suite, and the suite's own mutants. Apart from dates and versions the same seed gives the same data.
+"""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from dev.parallel import each
+from dev.results import mutants, page
+from dev.results.stores import ListedStore, hold
+from lychgate_conformance.adapters.third_party import all_stores, spec
+from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, unknown
+
+PARTS = ("stores", "mutants")
+EXAMPLE = """./dev results --check docs/results.md
+  ./dev results --write docs/results.md
+  ./dev results --part stores --store litequeue_store:Full
+  ./dev results --part mutants --write docs/results.md --jobs 2
+
+`--write` puts the data into a JSON file next to the page, and makes the page of it. Parts and
+stores that were not measured stay as they are. A finding in a store is no failure of this command.
+
+exit codes:
+  0 done   1 the page is incomplete, or a mutant survives   2 a store is missing   4 usage"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--write", metavar="FILE", help="update this page and its data")
+    parser.add_argument("--check", metavar="FILE", help="only check that this page is complete")
+    parser.add_argument("--part", choices=PARTS, action="append", default=[], help="only this part")
+    parser.add_argument(
+        "--store", metavar="MODULE:CLASS", action="append", default=[], help="test only this store"
+    )
+    parser.add_argument("--jobs", type=int, default=1, metavar="N", help="processes (default: 1)")
+
+
+def run(args: argparse.Namespace) -> int:
+    if args.check is not None:
+        return _check(Path(args.check), args.json)
+    if args.jobs < 1:
+        raise UserError("--jobs is a number of processes, at least 1", ExitCode.USAGE)
+    names = _names(args.store)
+    parts = args.part or (["stores"] if args.store else PARTS)
+    made: page.Data = {}
+    code = ExitCode.OK
+    if "stores" in parts:
+        held = _hold(names, args.jobs)
+        before = page.read(Path(args.write)).get("stores") if args.write else None
+        made["stores"] = page.stores_data(held, before)
+        if any(it.version is None for it in held):
+            code = ExitCode.INCONCLUSIVE
+    if "mutants" in parts:
+        score = mutants.plan((), (), quick=False)
+        mutants.measure(score, args.jobs, None, quick=False, alone=False)
+        made["mutants"] = page.mutants_data(score)
+        code = code or score.exit_code
+    if args.write is not None:
+        page.write(Path(args.write), page.read(Path(args.write)) | made)
+    if args.json:
+        print_json({"exit_code": int(code), "parts": made})
+    elif args.write is None:
+        print(page.render(made), end="")
+    return code
+
+
+def _names(wanted: list[str]) -> list[str]:
+    known = [spec(it) for it in all_stores()]
+    short = {it.rpartition(".")[2]: it for it in known}
+    for name in wanted:
+        if name not in short and name not in known:
+            raise unknown("store", name, short)
+    return [short.get(name, name) for name in wanted] or known
+
+
+def _hold(names: list[str], jobs: int) -> list[ListedStore]:
+    found: dict[str, ListedStore] = {}
+    with Progress("results", len(names), "stores") as progress:
+        for done, held in enumerate(each(names, hold, jobs, None)):
+            found[held.spec] = held
+            progress.update(done + 1, held.spec.rpartition(".")[2])
+    return [found[name] for name in names]
+
+
+def _check(path: Path, as_json: bool) -> int:
+    try:
+        problems = page.problems(path)
+    except OSError as error:
+        raise UserError(f"{path} cannot be read: {error.strerror}", ExitCode.FAULT) from error
+    if as_json:
+        print_json({"page": str(path), "problems": problems})
+    else:
+        print("\n".join(problems) or f"{path}: complete")
+    return ExitCode.SHORT if problems else ExitCode.OK

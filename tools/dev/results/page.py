@@ -1,0 +1,292 @@
+"""docs/results.md, and the data that it is made of.
+
+results.json    everything that was measured; `./dev results --write` replaces parts of it
+results.md      what a person reads: the page is a function of the data and of the adapters
+"""
+
+from __future__ import annotations
+
+import datetime
+import json
+import platform
+import re
+import sqlite3
+import tempfile
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import asdict, replace
+from itertools import groupby
+from pathlib import Path
+from textwrap import indent
+from typing import Any
+
+from dev.results.mutants import HEADERS, Score, control_rows
+from dev.results.stores import CASES, SEED, ListedStore, Observation, store_named
+from lychgate_conformance.adapters.third_party import Peer, all_stores, spec
+from lychgate_conformance.harness.case import LEVELS, suite_digest
+from lychgate_conformance.mutants import every_mutant
+from lychgate_conformance.verdict import effect_of
+from lychgate_tools.operate.doctor.mounts import mount_of
+
+Data = dict[str, Any]
+"""The parts "stores" and "mutants", as plain values."""
+
+_MAPPINGS = "../conformance/lychgate_conformance/adapters/third_party/__init__.py"
+_HEAD = """# Results
+
+<!-- Written by `./dev results --write docs/results.md`; do not edit. -->
+
+The conformance suite tested queues of other projects, and backends with a bug on purpose. This page
+has the findings; [results.json](results.json) has every number.
+"""
+_STORES = """## Does my queue lose tasks?
+
+Each package is judged by its own documentation. **Bold**: it breaks what is documented. *Not
+promised*: the documentation does not rule it out.
+"""
+_READING = f"""- "Safe" means that a few cases found nothing. It is no proof.
+  The cases are {", ".join(CASES)}.
+- The suite calls each package through an [adapter]({_MAPPINGS}). A fault may lie in the adapter.
+- A power cut *may* leave what is shown, because the [model](crash-handbook.md) of any POSIX file
+  system, `portable`, allows it. How likely it is depends on the file system.
+- To add your package, submit its adapter and a [signed report](backends.md#in-your-own-tests).
+"""
+_FINDINGS = """## Findings
+
+The first finding for each kind of failure, with the calls before it and a command that reproduces
+it.
+"""
+_PROMISES = """## What each package promises
+
+To run all cases on a package, put `lychgate_conformance.adapters.third_party.` in front of its name
+and pass that to `lychgate conform`.
+"""
+
+
+# --- data -------------------------------------------------------------------------------------
+
+
+def environment() -> str:
+    """When and where, in a sentence."""
+    mount = mount_of(tempfile.gettempdir())
+    kind = mount.kind if mount is not None else "an unknown file system"
+    return (
+        f"Measured on {datetime.date.today().isoformat()}: Python {platform.python_version()}, "
+        f"SQLite {sqlite3.sqlite_version}, {platform.system()} {platform.release()}, files on "
+        f"{kind}; seed {SEED}, suite {suite_digest()[:12]}."
+    )
+
+
+def stores_data(held: Sequence[ListedStore], before: Data | None = None) -> Data:
+    """These stores, measured now, and those of the data from `before` that are not among them."""
+    found = {it["spec"]: it for it in (before or {}).get("held", ())}
+    found |= {it.spec: asdict(replace(it, measured=it.measured or environment())) for it in held}
+    return {"held": [found[name] for name in map(spec, all_stores()) if name in found]}
+
+
+def mutants_data(score: Score) -> Data:
+    return {
+        "measured": environment(),
+        "foreign": sum(bool(it.program) for it in every_mutant()),
+        "levels": [list(row) for row in score.rows()],
+        "controls": [list(row[:3]) for row in control_rows(score)],
+        "killed_by": {it.name: list(it.killed) for it in score.trials if it.dead},
+        "survivors": {it.name: list(it.survived or it.odd) for it in score.survivors},
+        "false_alarms": score.false_alarms,
+        "cases_without_mutant": dict(score.idle),
+        "not_tried": score.left,
+    }
+
+
+def data_of(path: Path) -> Path:
+    """The file with the data of a page."""
+    return path.with_suffix(".json")
+
+
+def read(path: Path) -> Data:
+    """The data of a page; empty when there are none yet."""
+    file = data_of(path)
+    data: Data = json.loads(file.read_text(encoding="utf-8")) if file.exists() else {}
+    return data
+
+
+def write(path: Path, data: Data) -> None:
+    """The data, and the page of them."""
+    text = json.dumps(data, indent=1, ensure_ascii=False, sort_keys=True)
+    data_of(path).write_text(f"{text}\n", encoding="utf-8")
+    path.write_text(render(data), encoding="utf-8")
+
+
+def problems(path: Path) -> list[str]:
+    """What the data lack: a part, a store, a level; or that the page is not made of them."""
+    data = read(path)
+    found = [f"no part {name}" for name in ("stores", "mutants") if name not in data]
+    held = {it["spec"]: it for it in data.get("stores", {}).get("held", ())}
+    for name in map(spec, all_stores()):
+        if name not in held:
+            found.append(f"no store {name}")
+        elif held[name]["version"] is not None:
+            missing = [it for it in LEVELS if str(it) not in held[name]["counts"]]
+            found += [f"{name}: no level {level}" for level in missing]
+    levels = {str(row[0])[0] for row in data.get("mutants", {}).get("levels", ())}
+    found += [f"mutants: no level {it}" for it in LEVELS if str(it) not in levels]
+    if not found and path.read_text(encoding="utf-8") != render(data):
+        found.append(f"{path.name} is not the page of {data_of(path).name}")
+    return found
+
+
+# --- the page ---------------------------------------------------------------------------------
+
+
+def render(data: Mapping[str, Any]) -> str:
+    """The page of these data."""
+    parts = [_HEAD]
+    if "stores" in data:
+        parts += [*_stores(data["stores"])]
+    if "mutants" in data:
+        parts += [*_mutants(data["mutants"])]
+    return "\n".join(f"{part.strip()}\n" for part in parts)
+
+
+def _table(headers: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
+    lines = [headers, ["---"] * len(headers), *rows]
+    return "\n".join(f"| {' | '.join(str(cell) for cell in line)} |" for line in lines)
+
+
+QUESTIONS = {
+    "process kill": ("L1-KILL", "L2-"),
+    "power cut": ("L3-",),
+    "full disk, failed calls": ("L4-",),
+}
+"""What a user asks, and the beginnings of the cases that answer."""
+
+
+def _held(values: Mapping[str, Any]) -> ListedStore:
+    """What `asdict` made of it, as it was."""
+    lists = {key: tuple(Observation(**it) for it in values[key]) for key in _OBSERVED}
+    return ListedStore(**{**values, **lists})
+
+
+_OBSERVED = ("observations", "beyond")
+
+
+def _stores(part: Data) -> Iterator[str]:
+    held = [_held(it) for it in part["held"]]
+    yield _STORES
+    headers = ("package", "version", "setting", *QUESTIONS)
+    yield _table(
+        headers,
+        [
+            (
+                _peer(it).name,
+                it.version or "not installed",
+                _setting(it),
+                *(_fate(it, question) for question in QUESTIONS),
+            )
+            for it in held
+        ],
+    )
+    yield _READING
+    yield "\n".join(_measured(held))
+    yield _FINDINGS
+    for name, settings in groupby(held, lambda it: _peer(it).name):
+        if lines := [line for it in settings for line in _findings(it)]:
+            yield f"### {name}"
+            yield "\n".join(lines)
+    yield _PROMISES
+    rows = [(f"`{it.spec.rpartition('.')[2]}`", _peer(it).promises) for it in held]
+    yield _table(("name", "documented"), rows)
+
+
+def _measured(held: Sequence[ListedStore]) -> Iterator[str]:
+    """When and where; with the names of the stores where that differs."""
+    texts = dict.fromkeys(it.measured for it in held)
+    for text in texts:
+        names = dict.fromkeys(_peer(it).name for it in held if it.measured == text)
+        yield text if len(texts) == 1 else f"- {', '.join(names)}: {text}"
+
+
+def _peer(held: ListedStore) -> Peer:
+    return store_named(held.spec).peer
+
+
+def _setting(held: ListedStore) -> str:
+    return _peer(held).setting.partition(":")[0].partition(";")[0]
+
+
+def _worst(held: ListedStore, question: str) -> tuple[Observation, bool] | None:
+    """The first finding that answers a question, and whether the documentation rules it out.
+
+    No package documents what failed calls do. Where it promises durable writes, they are to hold
+    then, too."""
+    durable = bool(store_named(held.spec).claims.get("survives_host_crash"))
+    for found, claimed in ((held.observations, True), (held.beyond, False)):
+        for it in found:
+            if it.case_id.startswith(QUESTIONS[question]) and it.verdict == "fail":
+                return it, claimed and (durable or not it.case_id.startswith("L4-"))
+    return None
+
+
+def _fate(held: ListedStore, question: str) -> str:
+    """What happens to tasks then, with a link to the finding."""
+    if held.version is None:
+        return "-"
+    if worst := _worst(held, question):
+        anchor = re.sub(r"[^\w\- ]", "", _peer(held).name.lower()).replace(" ", "-")
+        link = f"[{effect_of(worst[0].what)}](#{anchor})"
+        return f"**{link}**" if worst[1] else f"{link} (not promised)"
+    if any(it.case_id.startswith(QUESTIONS[question]) for it in (*held.observations, *held.beyond)):
+        return "no verdict"
+    level = QUESTIONS[question][-1][1]
+    if held.counts[level]["passed"]:
+        return "safe"
+    if level == "3" and held.beyond_passed > 0:
+        return "safe (not promised)"
+    if _peer(held).like:
+        return "as with the other setting"
+    return "not promised" if held.counts[level]["not claimed"] else "not tried"
+
+
+def _findings(held: ListedStore) -> Iterator[str]:
+    for question in QUESTIONS:
+        if worst := _worst(held, question):
+            it, _ = worst
+            after = _escaped(it.after.partition("<- the fault")[0].strip())
+            models = it.where.partition(";")[0]
+            yield (
+                f"- **{question.capitalize()}**, {_setting(held)}: after `{after}`, "
+                f"{_escaped(it.what)}.{f' Models that allow it: {models}.' if models else ''}"
+                f"<br>`{it.replay}`"
+            )
+            if it.crash:
+                yield indent(f"\n```text\n{it.crash}\n```\n", "  ")
+    for it in (*held.observations, *held.beyond):
+        if it.verdict != "fail":
+            yield f"- {it.case_id}, {_setting(held)}: {it.verdict}: {_escaped(it.what)}"
+
+
+def _escaped(text: str) -> str:
+    """Text of a report within a line of Markdown."""
+    return re.sub(r"\s+", " ", text).replace("`", "'").replace("|", "\\|").rstrip(".")
+
+
+def _mutants(part: Data) -> Iterator[str]:
+    killed, lived = len(part["killed_by"]), part["survivors"]
+    alarms, left = part["false_alarms"], part["not_tried"]
+    yield "## Does the suite find bugs?"
+    yield (
+        f"The suite ran on {killed + len(lived)} mutants: backends with one bug each, "
+        f"{part['foreign']} of them in C, JavaScript and Ruby. It found the bug in **{killed}**. "
+        f"On {len(part['controls'])} backends without a bug, it reported {len(alarms)} false"
+        " alarms. "
+        f"{f'{left} were not tried. ' if left else ''}To repeat this: `./dev mutants suite`."
+    )
+    yield _table(HEADERS, part["levels"])
+    notes = [f"- Not found: {name}: {', '.join(cases)}" for name, cases in lived.items()]
+    notes += [f"- False alarm: {_escaped(it)}" for it in alarms]
+    notes += [
+        f"- No mutant fails {case_id}: {why or 'no reason is given'}"
+        for case_id, why in part["cases_without_mutant"].items()
+    ]
+    if notes:
+        yield "\n".join(notes)
+    yield part["measured"]

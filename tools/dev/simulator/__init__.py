@@ -1,0 +1,1 @@
+"""These commands run whole campaigns with the simulator of `lychgate_tools.simulator`."""

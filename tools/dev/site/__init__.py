@@ -1,0 +1,1 @@
+"""`./dev site DIR` builds a static site from README.md and docs/."""

@@ -1,0 +1,77 @@
+"""The page "Can you save a file?": what a power cut leaves of a file, for every order of the calls.
+
+`save_file.html` is the page. Its data is computed here: for each order of the calls that were made
+before the power cut, one hexadecimal digit for each file system says what the file may be.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from functools import cache
+from itertools import permutations
+from pathlib import Path
+
+from lychgate_conformance import frame
+from lychgate_conformance.crash.enumerate import Enumerator
+from lychgate_conformance.crash.micro_ops import ROOT, Recorder, Scope
+from lychgate_conformance.crash.models import PORTABLE
+from lychgate_conformance.crash.state import Content, crash_state_of
+from lychgate_conformance.crash.state_sets import SetLimits
+from lychgate_conformance.program.judge import FILE_SYSTEMS
+
+OLD, NEW = b"o" * 40, b"n" * 100
+CALLS = "wfrd"
+"""Write, fsync of the file, rename, fsync of the directory: after the new file was created."""
+
+_ABOUT = (
+    "Why a rename needs an fsync before it and one after it: cut the power at any call, and see "
+    "what is left."
+)
+
+NEW_BIT, OLD_BIT, EMPTY_BIT, DAMAGED_BIT = 1, 2, 4, 8
+
+
+def page() -> str:
+    """The whole page."""
+    data = json.dumps(outcomes(), separators=(",", ":"))
+    style, _, body = Path(__file__).with_suffix(".html").read_text("utf-8").partition("</style>")
+    style = style.removeprefix("<style>")
+    return frame.page("Can you save a file?", body.replace("{{data}}", data), style, _ABOUT)
+
+
+@cache
+def outcomes() -> dict[str, str]:
+    """Calls in their order: a digit each for any POSIX file system, ext4, xfs and btrfs."""
+    models = [PORTABLE, *FILE_SYSTEMS.values()]
+    enumerators = [Enumerator(model, SetLimits(torn_max=8)) for model in models]
+    found = {}
+    for count in range(len(CALLS) + 1):
+        for order in permutations(CALLS, count):
+            disk = _after(order)
+            digits = (sum({_bit(it) for it in _contents(one, disk)}) for one in enumerators)
+            found["".join(order)] = "".join(f"{digit:x}" for digit in digits)
+    return found
+
+
+def _after(order: tuple[str, ...]) -> Recorder:
+    disk = crash_state_of({"config": OLD}).mount()
+    new = disk.create(ROOT, "config.new")
+    for call in order:
+        if call == "w":
+            disk.write(new.number, 0, NEW)
+        elif call == "r":
+            disk.rename(ROOT, "config.new", ROOT, "config")
+        else:
+            disk.sync(*((Scope.FILE, new.number) if call == "f" else (Scope.DIR, ROOT)))
+    return disk
+
+
+def _contents(enumerator: Enumerator, disk: Recorder) -> Iterator[Content | None]:
+    for family in enumerator.at(disk).families:
+        yield from family.slots[family.places[family.paths.index("config")]].contents
+
+
+def _bit(content: Content | None) -> int:
+    known: dict[Content | None, int] = {b"": EMPTY_BIT, NEW: NEW_BIT, OLD: OLD_BIT}
+    return known.get(content, DAMAGED_BIT)

@@ -1,0 +1,1 @@
+"""`./dev soak` replaces the workers of a database while they are busy."""

@@ -1,0 +1,94 @@
+"""Maps each model to the part of the engine that is tested with it, or to the reason why none is.
+
+Every quick model that must hold is tested, or named here: `./dev walk` prints both lists.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+
+from dev.walk import (
+    dead_tasks,
+    delivery,
+    delivery_leases,
+    delivery_space,
+    group_commit,
+    ids,
+    queue,
+    sql,
+    sql_graph,
+    wal,
+)
+from dev.walk import store as walk_store
+from dev.walk.compare import EngineBinding
+from dev.walk.graph import Graph
+from lychgate.disk.wal import ROTATE_BYTES
+from lychgate_tools.check.manifest import TlcModel
+from lychgate_tools.simulator.target import ENGINE, SimulatedEngine
+from lychgate_tools.tlc import cfg
+
+SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
+    "MCLock": dead_tasks.DeadTasksBinding,
+    "MCDeadTasks": dead_tasks.DeadTasksBinding,
+    "GroupCommit": group_commit.GroupCommitBinding,
+    "Wal": wal.WalBinding,
+    "WalIds": ids.IdsBinding,
+    "Queue": queue.QueueBinding,
+    "Store": walk_store.StoreBinding,
+    "Sql": sql.SqlBinding,
+    "Delivery": delivery.DeliveryBinding,
+    "DeliverySpace": delivery_space.DeliverySpaceBinding,
+    "DeliverySpec": delivery_leases.DeliveryLeasesBinding,
+}
+"""The engine's side, by root module; called with the graph and the text of the model file."""
+
+_TRIES = 2  # attempts on a lock where the model does not count them
+
+_WITHOUT_ENGINE = {
+    "BackendSpec": "a guarantee without steps of its own: Queue and Store refine it",
+    "Journal": "a design that was not taken: no engine is built so",
+    "AtomicReplace": "an example for other people's specifications",
+    "FileSystemExamples": "examples of what we assume of a disk",
+}
+
+
+def possible(models: tuple[TlcModel, ...]) -> list[TlcModel]:
+    """The quick models that must hold: those that a test is asked for."""
+    return [model for model in models if model.positive and model.time_class == "quick"]
+
+
+def excluded(model: TlcModel) -> str:
+    """Why a model is not tested; empty if it is."""
+    if not model.positive:
+        return "it must fail, and the engine must not"
+    if model.module.endswith("Broken"):
+        return "a design that was rejected: no engine is built so"
+    if plain(model.module, "")[0] in SIDES:
+        return ""
+    return _WITHOUT_ENGINE.get(model.module, f"module {model.module} has no side of the engine")
+
+
+def walked(root: str, graph: Graph) -> Graph:
+    """The part of a graph that the engine's side can take: of Sql, what one writer leaves."""
+    return sql_graph.atomic(graph) if root == "Sql" else graph
+
+
+def plain(root: str, config: str) -> tuple[str, str]:
+    """Root module and model file of the graph to test.
+
+    WalRefines computes two more variables out of the others in each step, and TLC does not name the
+    actions inside. The same model without them has the same states and steps, and names.
+    """
+    if root != "WalRefines":
+        return root, config
+    for refined, name in (("RefSpec", "WalSystem"), ("RefLeftSpec", "LeftSystem")):
+        config = re.sub(rf"SPECIFICATION {refined}\b", f"SPECIFICATION {name}", config)
+    return "Wal", config
+
+
+def constants(config: str) -> AbstractContextManager[None]:
+    """The engine with the model's constants, the cap of the retry loop (D14), and without a log."""
+    tries = int(cfg.constant(config, "MaxTries") or _TRIES)
+    return SimulatedEngine(ENGINE, tries, ROTATE_BYTES).constants()

@@ -1,0 +1,127 @@
+"""`./dev walk`: every edge of a model's state graph, taken by the engine.
+
+At each edge the engine takes the same step on the simulated file system, and its whole state is
+compared with the model's. A step that the engine can take and the spec cannot, or the reverse,
+ends the test with both sides shown. Coverage must be 100 % for every quick model.
+"""
+
+from __future__ import annotations
+
+import argparse
+import gc
+import time
+from functools import partial
+from typing import Any
+
+from dev.parallel import each
+from dev.walk import bindings, graph
+from dev.walk.tour import walk
+from lychgate_tools.check import manifest as manifests
+from lychgate_tools.check.manifest import TlcModel
+from lychgate_tools.check.models import default_jobs
+from lychgate_tools.check.spec_dir import Spec, locate
+from lychgate_tools.tlc import toolchain
+from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, seconds, table
+
+EXAMPLE = """./dev walk
+  ./dev walk Lock --json"""
+_COUNTS = ("model", "states", "edges", "walked", "steps")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("models", nargs="*", metavar="MODEL", help="only these models")
+    parser.add_argument("--spec", metavar="DIR", help="the directory with manifest.toml")
+    parser.add_argument(
+        "--states-max", type=int, default=0, metavar="N", help="only models of at most N states"
+    )
+    parser.add_argument("--jobs", type=int, default=0, metavar="N", help="models at the same time")
+
+
+def run(args: argparse.Namespace) -> int:
+    spec = locate(args.spec)
+    models, left_out = _chosen(spec, args.models, args.states_max)
+    toolchain.find()  # fetched once, before several processes would
+    by_size = sorted(models, key=lambda model: -(model.distinct or 0))
+    found = {}
+    with Progress("testing", len(models), "models") as progress:
+        for it in each(by_size, partial(_test, spec), args.jobs or default_jobs("quick"), None):
+            found[it["model"]] = it
+            progress.update(len(found), it["model"])
+    rows = [found[model.name] for model in models]
+    is_short = any(it["failure"] or it["walked"] < it["edges"] for it in rows)
+    code = ExitCode.SHORT if is_short else ExitCode.OK
+    if args.json:
+        print_json({"models": rows, "not_walked": left_out})
+        return code
+    print(table((*_COUNTS, "coverage", "time"), map(_row, rows)))
+    for name, reason in left_out.items():
+        print(f"not tested: {name}, {reason}")
+    for it in rows:
+        if failure := it["failure"]:
+            print(f"\n{it['model']}: {failure['message']}", *failure["path"], sep="\n  ")
+            print(f"again: ./dev walk {it['model']}")
+    return code
+
+
+def _chosen(spec: Spec, names: list[str], states_max: int) -> tuple[list[TlcModel], dict[str, str]]:
+    """The models to test, and why others are not."""
+    manifest = manifests.load(spec.manifest)
+    reasons = {model.name: bindings.excluded(model) for model in manifest.models}
+    if not names:
+        asked = bindings.possible(manifest.models)
+        too_large = f"more than {states_max:,} states"
+        for model in asked:
+            if states_max and (model.distinct or 0) > states_max:
+                reasons[model.name] = reasons[model.name] or too_large
+        left_out = {model.name: reasons[model.name] for model in asked if reasons[model.name]}
+        return [model for model in asked if not reasons[model.name]], left_out
+    chosen = manifest.chosen(names, "quick")
+    for model in chosen:
+        if reasons[model.name]:
+            raise UserError(f"{model.name} is not tested: {reasons[model.name]}", ExitCode.USAGE)
+    return chosen, {}
+
+
+def _test(spec: Spec, model: TlcModel) -> dict[str, Any]:
+    """Test one model to its end, or to the first edge on which engine and model part ways."""
+    begun = time.monotonic()
+    root, config = bindings.plain(model.module, spec.config(model.config))
+    found = graph.load(spec.modules(), root, config)
+    if model.distinct not in (None, len(found.states)):
+        raise UserError(
+            f"the graph of {model.name} has {len(found.states)} states and the manifest says "
+            f"{model.distinct}: run `lychgate check {model.name}`",
+            ExitCode.SHORT,
+        )
+    found = bindings.walked(root, found)
+    gc.freeze()  # the graph is never garbage: looking through it again costs a third of the test
+    side = bindings.SIDES[root](found, config)
+    with bindings.constants(config):
+        done = walk(found, side)
+    failure = done.failure
+    return {
+        "model": model.name,
+        "states": len(found.states),
+        "edges": done.edges,
+        "walked": done.walked,
+        "coverage": round(100 * done.walked / done.edges, 2) if done.edges else 100.0,
+        "steps": done.steps,
+        "seconds": round(time.monotonic() - begun, 1),
+        "failure": failure and {"message": failure[1], "path": _explain(found, failure[0])},
+    }
+
+
+def _explain(found: graph.Graph, path: list[tuple[int, str, int]]) -> tuple[str, ...]:
+    lines = [action for _, action, _ in path]
+    if path:
+        source, _, target = path[-1]
+        lines += [
+            f"{name}: {found.value(source, name)} -> {found.value(target, name)}"
+            for name in found.variables
+            if found.value(source, name) != found.value(target, name)
+        ]
+    return tuple(lines)
+
+
+def _row(it: dict[str, Any]) -> tuple[object, ...]:
+    return *map(it.get, _COUNTS), f"{it['coverage']:.1f} %", seconds(it["seconds"])

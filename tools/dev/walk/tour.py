@@ -1,0 +1,116 @@
+"""State-graph tests: a way over every edge of a graph, and what the engine does along it.
+
+The engine's coroutines cannot be copied, so a state is reached by replaying a path to it. From
+there the test goes on along untried edges as far as they lead, and starts again where some are
+left. States that can be built directly (nobody is inside a call) are starts as well as the initial
+ones, which keeps the paths short.
+
+A crash of the host leaves nothing of the engine but a disk, which is taken from the model: so there
+is no step to take, and the state behind such an edge is built and compared, once for all edges that
+lead to it. `EngineBinding.rebuilds` names these actions.
+"""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Mapping
+from contextlib import closing
+from dataclasses import dataclass
+
+from dev.walk.compare import EngineBinding, Mismatch
+from dev.walk.graph import Graph
+
+Edge = tuple[int, str, int]
+
+
+@dataclass
+class TourResult:
+    """What a state-graph test did. `failure`: the states and actions of a path that failed."""
+
+    edges: int
+    walked: int = 0
+    steps: int = 0
+    failure: tuple[list[Edge], str] | None = None
+
+    @property
+    def complete(self) -> bool:
+        return self.failure is None and self.walked == self.edges
+
+
+def walk(graph: Graph, side: EngineBinding) -> TourResult:
+    """Test every edge that leads from one state to another. Self-loops change nothing and are
+    stutters of the spec, except where the engine takes a step in them: none does."""
+    done = TourResult(edges=0)
+    untried: list[list[tuple[str, int]]] = []
+    rebuilt: dict[int, str] = {}
+    for state, out in enumerate(graph.edges):
+        edges = [(action, target) for action, target in reversed(out) if target != state]
+        untried.append([edge for edge in edges if edge[0] not in side.rebuilds])
+        rebuilt.update((target, action) for action, target in edges if action in side.rebuilds)
+        done.edges += len(edges)
+        done.walked += len(edges) - len(untried[-1])
+    above = _tree(graph, side.starts())
+    assert all(above[state] is None for state in rebuilt), "what a crash leaves can be built"
+    path: list[Edge] = []
+    try:
+        for state, action in rebuilt.items():
+            path = [(state, action, state)]
+            done.steps += 1
+            with closing(side.world(state)) as world:
+                world.compare(state)
+        for state in above:
+            while untried[state]:
+                path = []
+                _follow(side, above, state, untried, path, done)
+    except Exception as error:
+        done.failure = path, _said(error)
+    return done
+
+
+def _said(error: Exception) -> str:
+    """A mismatch says it all; of an engine that breaks, the path to it is worth more than a trace
+    of calls."""
+    if isinstance(error, Mismatch):
+        return str(error)
+    where = traceback.extract_tb(error.__traceback__)[-1]
+    name = type(error).__name__
+    return f"{name} in {where.name}, line {where.lineno} of {where.filename}: {error}"
+
+
+def _follow(
+    side: EngineBinding,
+    above: Mapping[int, Edge | None],
+    state: int,
+    untried: list[list[tuple[str, int]]],
+    path: list[Edge],
+    done: TourResult,
+) -> None:
+    """Go to a state, and on along untried edges. `path` gets each edge before it is taken."""
+    way: list[Edge] = []
+    while edge := above[state]:
+        way.append(edge)
+        state = edge[0]
+    with closing(side.world(state)) as world:
+        if not way:
+            world.compare(state)
+        while way or untried[state]:
+            is_new = not way
+            path.append((state, *untried[state].pop()) if is_new else way.pop())
+            world.step(*path[-1])
+            state = path[-1][2]
+            if is_new:
+                world.compare(state)
+                done.walked += 1
+            done.steps += 1
+
+
+def _tree(graph: Graph, starts: list[int]) -> dict[int, Edge | None]:
+    """Breadth-first from the starts: the edge by which each state is first reached."""
+    above: dict[int, Edge | None] = dict.fromkeys(starts)
+    for state in (order := list(starts)):
+        for action, target in graph.edges[state]:
+            if target not in above:
+                above[target] = state, action, target
+                order.append(target)
+    assert len(above) == len(graph.states), "every state is reached"
+    return above

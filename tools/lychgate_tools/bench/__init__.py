@@ -1,1 +1,0 @@
-"""`lychgate bench` measures the engine next to bare system calls and other queues."""

@@ -1,0 +1,190 @@
+"""A program with subcommands, such as `lychgate` and `./dev`.
+
+A subcommand is a module with `EXAMPLE`, `add_arguments(parser)` and `run(args) -> int`. Only the
+module that the command line names is imported, so that `--help` stays fast.
+
+The exit codes are those of `ui.ExitCode`. An interrupt ends the program with 130 and one line.
+"""
+
+from __future__ import annotations
+
+import argparse
+import importlib
+import io
+import os
+import signal
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from types import FrameType, ModuleType
+from typing import Any, NamedTuple, NoReturn
+
+from lychgate_tools.ui import ExitCode, UserError, add_command, unknown
+
+_EXIT_CODES = """exit codes:
+  0    every check passed
+  1    a check failed
+  2    the check could not be made on this machine
+  3    an adapter, a tool or the environment failed
+  4    the command line is wrong
+  130  the command was interrupted"""
+
+
+class Subcommand(NamedTuple):
+    """The module of a subcommand below its program's package, and one line of help."""
+
+    module: str
+    summary: str
+
+
+@dataclass(frozen=True)
+class Program:
+    """A name that users type, and its subcommands by name under the headings of `--help`."""
+
+    name: str
+    package: str
+    description: str
+    example: str
+    groups: Mapping[str, Mapping[str, Subcommand]]
+
+    @property
+    def commands(self) -> dict[str, Subcommand]:
+        return {name: it for group in self.groups.values() for name, it in group.items()}
+
+    def main(self, argv: Sequence[str] | None = None) -> int:
+        """Run one subcommand and return its exit code. A traceback is always a bug of ours."""
+        arguments = list(sys.argv[1:] if argv is None else argv)
+        for stream in (sys.stdout, sys.stderr):
+            if isinstance(stream, io.TextIOWrapper):  # The locale may lack one of our characters.
+                stream.reconfigure(errors="backslashreplace")
+        if _is_one_pipe():  # A remark on stderr must not overtake the result that it is about.
+            assert isinstance(sys.stdout, io.TextIOWrapper)
+            sys.stdout.reconfigure(line_buffering=True)
+        previous = signal.getsignal(signal.SIGTERM)
+        try:
+            signal.signal(signal.SIGTERM, _terminate)
+        except ValueError:  # This is not the main thread, so another program owns the signals.
+            previous = None
+        try:
+            return self._run(arguments)
+        except UserError as error:
+            print(f"{self.name}: {_without_urls(error.message, arguments)}", file=sys.stderr)
+            return error.code
+        except KeyboardInterrupt:
+            print(f"{self.name}: interrupted", file=sys.stderr)
+            return ExitCode.INTERRUPTED
+        except BrokenPipeError:  # The reader of our output has gone away.
+            sys.stderr.close()
+            return ExitCode.FAULT
+        finally:
+            if previous is not None:
+                signal.signal(signal.SIGTERM, previous)
+
+    def _run(self, arguments: list[str]) -> int:
+        named = next((word for word in arguments if not word.startswith("-")), None)
+        if named is not None and named not in self.commands:
+            raise unknown("command", named, self.commands)
+        arguments, adapter = _split(arguments)
+        parser = self.parser(named)
+        if named is None and not arguments:
+            parser.print_help()
+            return ExitCode.USAGE
+        args = parser.parse_args(arguments)
+        if args.version:
+            print(_version())
+            return ExitCode.OK
+        if named is None:
+            raise UserError(f"name a command (see {self.name} --help)", ExitCode.USAGE)
+        if adapter is not None:
+            if "adapter" not in args:
+                raise UserError(f"{self.name} {named} takes no `-- COMMAND`", ExitCode.USAGE)
+            args.adapter = adapter
+        result: int = self._module(named).run(args)
+        return result
+
+    def parser(self, named: str | None) -> argparse.ArgumentParser:
+        """Return a parser that lists all subcommands, and knows the options of `named` alone."""
+        lines = [self.description]
+        for heading, group in self.groups.items():
+            lines += ["", f"{heading}:"]
+            lines += [f"  {name:<10} {command.summary}" for name, command in group.items()]
+        parser: argparse.ArgumentParser = _Parser(
+            prog=self.name,
+            usage=f"{self.name} COMMAND [--help] ...",
+            description="\n".join(lines),
+            epilog=f"example:\n  {self.example}\n\n{_EXIT_CODES}",
+            formatter_class=argparse.RawDescriptionHelpFormatter,
+        )
+        parser.add_argument("--version", action="store_true", help="print the version and exit")
+        parser.set_defaults(json=False)
+        subparsers = parser.add_subparsers(dest="command", prog=self.name, help=argparse.SUPPRESS)
+        if named is not None:
+            module, summary = self._module(named), self.commands[named].summary
+            module.add_arguments(add_command(subparsers, named, summary, module.EXAMPLE))
+        return parser
+
+    def _module(self, name: str) -> ModuleType:
+        return importlib.import_module(f"{self.package}.{self.commands[name].module}")
+
+
+def _version() -> str:
+    """Return what a bug report needs to say about the program."""
+    from importlib import metadata  # The import is slow, and no other command needs it.
+
+    try:
+        number = metadata.version("lychgate")
+    except metadata.PackageNotFoundError:
+        number = "(not installed)"
+    return f"lychgate {number}, Python {sys.version.split()[0]} on {sys.platform}"
+
+
+class _Parser(argparse.ArgumentParser):
+    """Ends with our usage code instead of argparse's 2, in one line. Names may follow options."""
+
+    _mixing = False
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        if self._subparsers is not None or self._mixing:
+            return super().parse_known_args(args, namespace)
+        self._mixing = True  # some versions of argparse come back to this method
+        try:
+            return self.parse_known_intermixed_args(args, namespace)
+        finally:
+            self._mixing = False
+
+    def error(self, message: str) -> NoReturn:
+        raise UserError(f"{message} (see {self.prog} --help)", ExitCode.USAGE)
+
+
+def _without_urls(message: str, arguments: list[str]) -> str:
+    """argparse quotes what it does not understand, and an argument in a wrong place may be the URL
+    of a database with its password (Q14). SQLite has none."""
+    for word in arguments:
+        place = word.partition("=")[2] if word.startswith("--") else word
+        if ":/" in place and not place.startswith("sqlite:///"):
+            for shown in (place, repr(place)[1:-1]):
+                message = message.replace(shown, "URL")
+    return message
+
+
+def _is_one_pipe() -> bool:
+    """Whether stdout and stderr lead to one pipe or file, as with `2>&1`."""
+    try:
+        return isinstance(sys.stdout, io.TextIOWrapper) and os.path.samestat(
+            os.fstat(sys.stdout.fileno()), os.fstat(sys.stderr.fileno())
+        )
+    except (OSError, ValueError, AttributeError):  # closed, or no file at all
+        return False
+
+
+def _split(arguments: list[str]) -> tuple[list[str], list[str] | None]:
+    """What is ours, and the adapter's command after `--` for the commands that take one."""
+    if "--" not in arguments:
+        return arguments, None
+    at = arguments.index("--")
+    return arguments[:at], arguments[at + 1 :]
+
+
+def _terminate(signum: int, frame: FrameType | None) -> None:
+    """SIGTERM takes the same way out as Ctrl-C, so that children are ended either way."""
+    raise KeyboardInterrupt

@@ -1,1 +1,0 @@
-"""`lychgate results` tests the stores of other projects and writes docs/results.md."""

@@ -1,1 +1,0 @@
-"""`lychgate site DIR` builds a static site from README.md and docs/."""

@@ -1,1 +1,0 @@
-"""`lychgate soak` replaces the workers of a database while they are busy."""
