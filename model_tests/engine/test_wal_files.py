@@ -18,7 +18,6 @@ from lychgate import Disk, StorageError
 from lychgate.core.fs import OpenMode
 from lychgate.core.os_fs import OsFs
 from lychgate.disk import wal, wal_file
-from lychgate.disk.format import parse_usual
 from lychgate.disk.lines import LineScanner, seal
 from lychgate.disk.wal_file import Replay, replay_wal
 
@@ -192,9 +191,9 @@ IDS = [
 ]
 TIMES = [b"0", b"1767225700.125", b"1e+20", b"1.2.3", b"", b"-1", b"nan", b"9" * 400]
 _adds = st.tuples(st.just(b"add"), st.sampled_from(IDS), st.sampled_from(TIMES), st.just(b"{}"))
-_usual_adds = st.sampled_from([b"a", b"b", *STAMPED]).map(lambda task_id: b"add:%b:0:{}" % task_id)
+_valid_adds = st.sampled_from([b"a", b"b", *STAMPED]).map(lambda task_id: b"add:%b:0:{}" % task_id)
 _rems = st.sampled_from([*IDS, b"a:0:{}"]).map(b"rem:".__add__)
-_bodies = _usual_adds | _rems | _adds.map(b":".join) | st.sampled_from([b"", b"add:a", b"new:a"])
+_bodies = _valid_adds | _rems | _adds.map(b":".join) | st.sampled_from([b"", b"add:a", b"new:a"])
 _lines = _bodies.map(lambda body: b"%08x:%b\n" % (crc32(body), body))
 _damaged = st.tuples(_lines, st.integers(0, 30)).map(lambda it: it[0][it[1] :] or b"\0")
 _blocks = st.lists(_lines | _lines | _lines.map(bytes.upper) | _damaged, max_size=8).map(b"".join)
@@ -214,24 +213,17 @@ def replayed(data: bytes) -> Replay:
 
 @given(_blocks, st.sampled_from([20, 100, 1000]))
 @example(add("a") + add("b") + add("a") + rem("b"), 1000)
-def test_whole_blocks_are_read_as_line_by_line(data: bytes, batch: int) -> None:
-    """W16, W7: the same tasks, in the same order, and the same count of damaged lines."""
-    careful, scanner = Replay(), LineScanner()
+def test_the_size_of_a_read_does_not_change_the_replay(data: bytes, batch: int) -> None:
+    """W7: the same tasks, in the same order, and the same count of damaged lines."""
+    at_once, scanner = Replay(), LineScanner()
     for line in scanner.feed(data):
-        careful.take(line)
-    careful.bad += scanner.torn_bytes > 0
+        at_once.take(line)
+    at_once.bad += scanner.torn_bytes > 0
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(wal_file, "BATCH_BYTES", batch)
         found = replayed(data)
-    assert list(found.live.items()) == list(careful.live.items())
-    assert (found.newest, found.bad) == (careful.newest, careful.bad)
-
-
-def test_usual_lines_are_read_at_once() -> None:
-    """W16: those of `add_task` and `remove_task`, with own ids, too."""
-    lines = [add("a"), seal(b"add:b:1767225700.125:{}"), rem("a")]
-    found = parse_usual(b"".join(lines))
-    assert found == (["a", "b", "a"], [None, None, b"a"], [len(line) for line in lines])
+    assert list(found.live.items()) == list(at_once.live.items())
+    assert (found.newest, found.bad) == (at_once.newest, at_once.bad)
 
 
 def test_a_task_that_cannot_be_read_is_kept(tmp_path: Path) -> None:

@@ -18,9 +18,8 @@ import math
 import re
 from base64 import b64decode, b64encode
 from typing import NamedTuple
-from zlib import crc32
 
-from lychgate.disk.lines import HEADER_BYTES, LINE_BYTES_MAX, all_match, seal
+from lychgate.disk.lines import HEADER_BYTES, LINE_BYTES_MAX, seal
 from lychgate.errors import Refused
 from lychgate.records import (
     ERROR_TEXT_MAX,
@@ -119,33 +118,6 @@ def parse_wal(body: bytes) -> WalAdd | WalRemove | None:
         return WalAdd(unquote_id(field), publish_at or None, payload)
     except ValueError:
         return None
-
-
-_USUAL_LINE = re.compile(rb"(.{9})(add:([^:]++):(?:0:|[0-9]{1,20}+\.[0-9]{1,20}+:).*+|rem:(.++))\n")
-
-
-def parse_usual(block: bytes) -> tuple[list[str], list[bytes | None], list[int]] | None:
-    """A block's lines as three columns: the id, the id again for a removal, and the length.
-
-    This costs a fifth of `parse_wal`. None if a line is damaged, or so unusual that `parse_wal` has
-    to look: an id with quoted characters, a time like 1e+20."""
-    parts = _USUAL_LINE.split(block)
-    between, headers, bodies, added, removed = (parts[start::5] for start in range(5))
-    if any(between) or not all_match(headers, [*map(crc32, bodies)]):
-        return None
-    fields = (
-        [one or other for one, other in zip(added, removed, strict=False)]
-        if any(removed)
-        else added
-    )
-    text = b"\n".join(fields)
-    try:
-        task_ids = [] if b"%" in text else text.decode("utf-8", "surrogatepass").split("\n")
-    except UnicodeDecodeError:
-        return None
-    if len(task_ids) != len(bodies):  # an id with a newline is none of ours
-        return None
-    return task_ids, removed, [len(body) + HEADER_BYTES + 1 for body in bodies]
 
 
 # --- dead-task lines --------------------------------------------------------------------------

@@ -46,13 +46,8 @@ def unseal(text: bytes) -> bytes | None:
 def all_valid(lines: list[bytes]) -> bool:
     """Whether each line, newline included, carries its CRC; four times as fast as `unseal`."""
     crcs = [crc32(line[_BODY]) for line in lines]
-    return all_match([line[_HEADER] for line in lines], crcs)
-
-
-def all_match(headers: list[bytes], crcs: list[int]) -> bool:
-    """Whether these headers of lines say these CRCs, written as `seal` writes them."""
     found = pack(f">{len(crcs)}I", *crcs).hex(":", 4) + ":" if crcs else ""
-    return found.encode("ascii") == b"".join(headers)
+    return found.encode("ascii") == b"".join([line[_HEADER] for line in lines])
 
 
 def windows_backward(size: int, window: int) -> Iterator[tuple[int, int]]:
@@ -93,8 +88,8 @@ class Line(NamedTuple):
 class LineScanner:
     """Splits a stream of chunks into lines, holding at most one line that may be valid."""
 
-    def __init__(self, offset: int = 0) -> None:
-        self._start = offset  # where the line in hand begins in the file
+    def __init__(self) -> None:
+        self._start = 0  # where the line in hand begins in the file
         self.torn_bytes = 0  # its bytes so far
         self._parts: list[bytes] = []  # the same bytes, unless the line cannot be valid
         self._hopeless = False

@@ -28,7 +28,7 @@ from lychgate.core.steps import (
     TruncateWal,
     UnlinkWal,
 )
-from lychgate.disk.format import WalAdd, parse_usual, parse_wal
+from lychgate.disk.format import WalAdd, parse_wal
 from lychgate.disk.lines import Line, LineScanner
 from lychgate.errors import StorageError
 
@@ -146,25 +146,6 @@ class Replay:
         if isinstance(record, WalAdd):
             self.live[record.task_id] = (line.offset, line.length)
 
-    def take_usual(self, offset: int, block: bytes) -> bool:
-        """Take whole lines at once; False, and nothing taken, if one of them needs `take`."""
-        lines = parse_usual(block)
-        if lines is None:
-            return False
-        ids, removed, lengths = lines
-        self.newest = newest_id((self.newest, newest_id(ids)))
-        slots = list(zip(accumulate(lengths, initial=offset), lengths, strict=False))
-        if not any(removed):
-            before = len(self.live)
-            self.live.update(zip(ids, slots, strict=False))
-            if len(self.live) == before + len(ids):
-                return True  # else an id came again, and its place in the order is another one
-        for task_id, gone, slot in zip(ids, removed, slots, strict=False):
-            self.live.pop(task_id, None)
-            if gone is None:
-                self.live[task_id] = slot
-        return True
-
 
 def runs(slots: Iterable[Slot]) -> Iterator[list[Slot]]:
     """Join neighbours into runs of at most BATCH_BYTES (a longer record is a run of its own).
@@ -208,16 +189,12 @@ async def claim_wal(path: str) -> int | None:
 
 
 async def replay_wal(fd: int) -> Replay:
-    """What the lines of a file amount to; usual ones are read in whole blocks (W16)."""
+    """Read a file line by line, and return its live records and its count of damaged lines."""
     replay, scanner, offset = Replay(), LineScanner(), 0
     while chunk := await ReadWal(fd, offset, BATCH_BYTES):
-        block = chunk[: chunk.rfind(b"\n") + 1] or chunk  # what follows begins the next one
-        if scanner.torn_bytes or not replay.take_usual(offset, block):
-            for line in scanner.feed(block):
-                replay.take(line)
-        offset += len(block)
-        if not scanner.torn_bytes:
-            scanner = LineScanner(offset)
+        offset += len(chunk)
+        for line in scanner.feed(chunk):
+            replay.take(line)
     replay.bad += scanner.torn_bytes > 0
     return replay
 
