@@ -12,7 +12,7 @@ cites, and a mutant: a backend with one fault, on which the case is shown to fai
     crash/      computes every state in which a crash may leave the files
     blackbox/   runs any adapter under strace, and kills, crashes, pauses or fails it at each call
     mutants/    have one fault each, and prove that the cases find it
-    adapters/   show how to connect a backend, in four languages
+    adapters/   connect Python objects and the built-in backends
 
 `claims` and `verdict` are the words that all of them use; `plugin` runs the suite under pytest.
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from examples import EXAMPLES
 from lychgate_conformance.adapters import HOME
 from lychgate_conformance.protocol.session import Command
 
@@ -31,7 +32,7 @@ def adapter(language: str, place: Path) -> Command:
     if language == "c":
         return Command((str(_compiled(program, place)),))
     ending = {"node": "node_adapter.mjs", "ruby": "ruby_adapter.rb"}[language]
-    return Command((program, str(HOME / ending)))
+    return Command((program, str(EXAMPLES / ending)))
 
 
 def python_adapter(spec: str, *claims: str) -> Command:
@@ -42,7 +43,7 @@ def _compiled(compiler: str, place: Path) -> Path:
     program = place / "c_adapter"
     if not program.exists():
         words = [compiler, "-O1", "-Wall", "-Wextra", "-Werror", "-o", str(program)]
-        subprocess.run([*words, str(HOME / "c_adapter.c")], check=True)
+        subprocess.run([*words, str(EXAMPLES / "c_adapter.c")], check=True)
     return program
 
 

@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from conformance.languages import LANGUAGES, STORE, adapter, python_adapter
+from examples import EXAMPLES
 from lychgate_conformance import Options, Report, Verdict, all_cases, load_target, run
-from lychgate_conformance.adapters import HOME, sqlite_store
+from lychgate_conformance.adapters import sqlite_store
 from lychgate_conformance.cases.support import faults
 from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.protocol.session import Command
@@ -72,7 +73,7 @@ def test_example_bears_failing_calls(tmp_path: Path, monkeypatch: pytest.MonkeyP
 def test_an_adapter_that_believes_its_files_fails(tmp_path: Path) -> None:
     """D28, F3: what a crash has made of a line reaches standard output; the backend is to blame."""
     words = adapter("c", tmp_path).words  # skipped where there is no compiler
-    source = (HOME / "c_adapter.c").read_text(encoding="utf-8")
+    source = (EXAMPLES / "c_adapter.c").read_text(encoding="utf-8")
     trusting = source.replace("if (size < SUM) return 0;", "return size >= SUM;")
     assert trusting != source
     (tmp_path / "trusting.c").write_text(trusting, encoding="utf-8")

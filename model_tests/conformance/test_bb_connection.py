@@ -23,10 +23,10 @@ from lychgate_conformance.blackbox.ptrace import on_connection, taken
 from lychgate_conformance.blackbox.scope import CONNECTION, blind, unseen
 from lychgate_conformance.blackbox.strace import Syscall, parse, strace_path
 from lychgate_conformance.claims import Claims
-from lychgate_conformance.mutants.stores.remote import RemoteStore
 from lychgate_conformance.verdict import NotClaimed, NotMeasured
+from mutants.stores.remote import RemoteStore
 
-REMOTE = "lychgate_conformance.mutants.stores.remote:RemoteStore"
+REMOTE = "mutants.stores.remote:RemoteStore"
 EXAMPLE = "lychgate_conformance.adapters.sqlite_store:Wal"
 needs_sockets = pytest.mark.skipif(blind() != "", reason=blind())
 needs_strace = pytest.mark.skipif(

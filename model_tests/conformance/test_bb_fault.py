@@ -27,9 +27,9 @@ from lychgate_conformance.blackbox.strace_attach import family
 from lychgate_conformance.claims import Claims
 from lychgate_conformance.harness.context import CaseClock
 from lychgate_conformance.harness.target import load_target
-from lychgate_conformance.mutants.stores.remote import RemoteStore
 from lychgate_conformance.protocol.host import HostPool
 from lychgate_conformance.runner.run import StopRule
+from mutants.stores.remote import RemoteStore
 
 needs_strace = pytest.mark.skipif(
     strace_path() is None, reason="needs strace: install the package of that name"

@@ -18,8 +18,8 @@ from lychgate_conformance.blackbox.pause import ANSWER, Tracer
 from lychgate_conformance.blackbox.schedule import Schedule
 from lychgate_conformance.blackbox.schedule_runner import ScheduleRunner
 from lychgate_conformance.harness.target import Target, load_command
-from lychgate_conformance.mutants.registry import LANGUAGES
 from lychgate_conformance.verdict import NotMeasured
+from mutants import LANGUAGES
 
 DURABLE = "lychgate_conformance.mutants.stores.durable:Durable"
 MUTANTS = "lychgate_conformance.mutants"

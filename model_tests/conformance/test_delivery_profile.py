@@ -10,14 +10,15 @@ from pathlib import Path
 import pytest
 
 from conformance.languages import python_adapter
+from examples import EXAMPLES
 from lychgate_conformance import Options, Report, Verdict, all_cases, load_target, run
-from lychgate_conformance.adapters import HOME
 from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.harness.target import load_command
-from lychgate_conformance.mutants import QUEUES, find_mutant
+from lychgate_conformance.mutants import find_mutant
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.runner.smoke import smoke
 from lychgate_tools.cli import main
+from mutants import QUEUES
 
 ENGINE = "lychgate_conformance.adapters.delivery_queue:Engine"
 QUIET = (Verdict.PASS, Verdict.NOT_CLAIMED)
@@ -84,7 +85,7 @@ def node_queue() -> Command:
     node = shutil.which("node")
     if node is None:
         pytest.skip("node is not installed: no node on PATH")
-    return Command((node, str(HOME / "node_queue.mjs")))
+    return Command((node, str(EXAMPLES / "node_queue.mjs")))
 
 
 def test_a_queue_in_another_language() -> None:

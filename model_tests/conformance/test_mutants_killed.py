@@ -8,8 +8,9 @@ from __future__ import annotations
 import pytest
 
 from lychgate_conformance import Options, Verdict, load_target, run
-from lychgate_conformance.mutants import CONTROLS, Mutant, every_mutant
-from lychgate_conformance.mutants.trial import LINE_DISK, try_mutant
+from lychgate_conformance.mutants import Mutant, every_mutant
+from mutants import CONTROLS
+from mutants.trial import LINE_DISK, try_mutant
 
 
 @pytest.mark.slow

@@ -9,9 +9,9 @@ import pytest
 from dev.cli import main as dev
 from dev.results.mutants import Score, plan
 from lychgate_conformance.mutants import Mutant, every_mutant
-from lychgate_conformance.mutants.registry import LANGUAGES
-from lychgate_conformance.mutants.trial import Trial, controls, idle_cases
 from lychgate_tools.ui import ExitCode
+from mutants import LANGUAGES
+from mutants.trial import Trial, controls, idle_cases
 
 DEAD = Trial("one", {"L0-ADD-001": 0}, (), (), "", 0.1)
 ALIVE = Trial("two", {}, ("L0-ADD-002",), (), "", 0.1)

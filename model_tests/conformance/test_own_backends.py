@@ -57,7 +57,7 @@ def test_plain_stores(store: str, case_ids: tuple[str, ...]) -> None:
     """F2: `put`, `get`, `delete` and `list`, or `push` and `pop`, are enough."""
     if strace_path() is None:
         pytest.skip("needs strace: install the package of that name")
-    target = load_target(f"lychgate_conformance.adapters.plain_sqlite:{store}")
+    target = load_target(f"examples.plain_sqlite:{store}")
     report = run(target, Options(case_ids=case_ids, jobs=2))
     assert [it.verdict for it in report.results] == [Verdict.PASS] * len(case_ids), trouble(report)
     again = run(target, Options(case_ids=("L0-ADD-005",)))

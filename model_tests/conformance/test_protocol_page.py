@@ -25,7 +25,7 @@ from lychgate_conformance.runner.smoke import smoke
 PAGE = Path(__file__).parents[2] / "docs" / "protocol.md"
 TEXT = PAGE.read_text(encoding="utf-8")
 TALKS = re.findall(r"^```protocol\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)
-QUEUE = "lychgate_conformance.adapters.sqlite_queue:SqliteQueue"
+QUEUE = "examples.sqlite_queue:SqliteQueue"
 
 
 @pytest.mark.parametrize("number", range(len(TALKS)))

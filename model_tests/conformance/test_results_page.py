@@ -16,7 +16,7 @@ from lychgate_conformance.harness.case import LEVELS
 from lychgate_conformance.runner.case_runner import CaseRunner
 
 PAGE = Path(__file__).parents[2] / "docs" / "results.md"
-NAME = "lychgate_conformance.adapters.third_party.litequeue_store:Full"
+NAME = "examples.third_party.litequeue_store:Full"
 
 
 def held(version: str | None) -> ListedStore:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from examples.third_party import MappedStore, all_stores, spec
 from lychgate_conformance import Options, Verdict, all_cases, load_target, run
-from lychgate_conformance.adapters.third_party import MappedStore, all_stores, spec
 
 SHORT = (
     *("L0-ADD-001", "L0-ADD-005", "L0-REM-001", "L0-DEAD-001", "L0-DEAD-008", "L0-DEAD-013"),

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from lychgate_conformance.mutants.stores.durable import Durable
-from lychgate_conformance.mutants.stores.remote import RemoteStore
+from mutants.stores.remote import RemoteStore
 
 
 class Turns(Durable):

@@ -108,13 +108,15 @@ def test_the_engine_meets_the_world_in_one_place() -> None:
 
 def test_imports_go_one_way() -> None:
     """Engine ← suite ← tools ← maintainers' tools, and nothing but the standard library besides."""
+    not_installed = {"dev", "examples", "mutants"}
     above = {
-        "reference": {"lychgate_conformance", "lychgate_tools", "dev"},
+        "reference": {"lychgate_conformance", "lychgate_tools", *not_installed},
         "conformance": {"lychgate_tools", "dev"},
-        "tools/lychgate_tools": {"dev"},
+        "conformance/lychgate_conformance": not_installed,
+        "tools/lychgate_tools": not_installed,
         "tools/dev": set[str](),
     }
-    own = {"lychgate", "lychgate_conformance", "lychgate_tools", "dev"}
+    own = {"lychgate", "lychgate_conformance", "lychgate_tools", *not_installed}
 
     def problems() -> Iterator[str]:
         for root in above:
@@ -201,7 +203,7 @@ def test_every_built_requirement_is_cited() -> None:
 
 
 def test_no_generic_names_reach_site_packages() -> None:
-    """The roots hold only our three installed packages and the maintainers' tools."""
+    """The roots hold only our three installed packages and what stays in the checkout."""
     loose = [
         str(path.relative_to(ROOT))
         for root in (*ROOTS, "spec", "model_tests")
@@ -214,7 +216,8 @@ def test_no_generic_names_reach_site_packages() -> None:
         for path in (ROOT / root).iterdir()
         if path.is_dir() and path.name != "__pycache__"
     }
-    assert packages == {"lychgate", "lychgate_conformance", "lychgate_tools", "dev"}
+    not_installed = {"dev", "examples", "mutants"}
+    assert packages == {"lychgate", "lychgate_conformance", "lychgate_tools", *not_installed}
     assert all(
         (ROOT / root / name / "py.typed").is_file()
         for root, name in zip(

@@ -37,7 +37,8 @@ def test_three_packages_and_nothing_else(wheel: Path) -> None:
     assert {f"{package}/py.typed" for package in packages} <= set(names)
     shipped = {name for name in names if name.startswith("lychgate_tools/_spec/")}
     suite = {name for name in names if name.startswith("lychgate_conformance/")}
-    assert {it.rpartition(".")[2] for it in suite} >= {"py", "json", "c", "mjs", "rb"}
+    assert {it.rpartition(".")[2] for it in suite}.isdisjoint({"c", "mjs", "rb"})
+    assert "lychgate_conformance/docs/protocol.md" in suite
     spec = {
         str(path.relative_to(ROOT / "spec"))
         for pattern in ("*.tla", "*.cfg", "*.toml", "models/*.cfg")
@@ -47,7 +48,7 @@ def test_three_packages_and_nothing_else(wheel: Path) -> None:
 
 
 def test_the_wheel_works_away_from_the_checkout(wheel: Path, tmp_path: Path) -> None:
-    """The packaged spec is found, and the engine keeps a task."""
+    """The packaged spec is found, the engine keeps a task, and the suite finds a mutant."""
     site = tmp_path / "site"
     with zipfile.ZipFile(wheel) as archive:
         archive.extractall(site)
@@ -58,6 +59,8 @@ def test_the_wheel_works_away_from_the_checkout(wheel: Path, tmp_path: Path) -> 
         "disk.add_task({'a': 1})\n"
         "assert [task for _, task, _ in disk.pending_tasks()] == [{'a': 1}]\n"
         "disk.close()\n"
+        "mutant = ['conform', '--mutant', 'first-wins', '--case', 'L0-ADD-005']\n"
+        "assert lychgate_tools.cli.main(mutant) == 1\n"
         "sys.exit(lychgate_tools.cli.main(['check', '--list']))\n"
     )
     done = subprocess.run(

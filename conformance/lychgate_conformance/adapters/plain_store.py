@@ -29,11 +29,20 @@ from pathlib import Path
 from typing import Any
 
 from lychgate_conformance.adapters.sqlite_store import file_prefix
-from lychgate_conformance.adapters.third_party.mapping_adapter import MappedStore
 
 Task = tuple[str, Any, float | None]
 
-CLAIMS = {**MappedStore.claims, "fsync_policy": "always", "any_text": False}
+CLAIMS = {
+    "pending_scope": "all",
+    "uses_path": True,
+    "reclaims_space": False,
+    "multi_process": False,
+    "multi_thread": False,
+    "fork_safe": False,
+    "survives_host_crash": False,
+    "fsync_policy": "always",
+    "any_text": False,
+}
 """What is not claimed by the store's own attribute `claims`."""
 
 

@@ -1,8 +1,8 @@
 """Mutants: stores without a fault, each with one injected fault, as patches of their source.
 
-A `.txt` file here names the source and its class, and then one mutant in each paragraph:
+A `.txt` file names the source and its class, and then one mutant in each paragraph:
 
-    @ mutants/stores/control.py Control
+    @ lychgate_conformance/mutants/stores/control.py Control
 
     first-wins: Keeps the first task of an id when it is added again.
       L0-ADD-005 L0-ADD-006
@@ -33,7 +33,8 @@ from lychgate_conformance.mutants.patch import Edit, patched, read_patches
 from lychgate_conformance.protocol.resolve import Factory
 from lychgate_conformance.protocol.session import Command
 
-HOME = Path(__file__).parents[1]
+HOME = Path(__file__).parents[2]
+"""The paths of sources begin here. In a checkout, this is the folder `conformance`."""
 PROGRAMS = {"c": "cc", "mjs": "node", "rb": "ruby"}
 """What runs or compiles an adapter in another language, by the end of its file's name."""
 
@@ -97,14 +98,6 @@ class Mutant:
         return Command((str(binary),))
 
 
-LANGUAGES = {
-    "c": Mutant("c", "", (), "adapters/c_adapter.c"),
-    "node": Mutant("node", "", (), "adapters/node_adapter.mjs"),
-    "ruby": Mutant("ruby", "", (), "adapters/ruby_adapter.rb"),
-}
-"""The adapters in other languages as they are, without a fault."""
-
-
 @functools.cache
 def _loaded(mutant: Mutant) -> Factory:
     """The class of the patched source, in a module of its own."""
@@ -117,8 +110,10 @@ def _loaded(mutant: Mutant) -> Factory:
 
 @functools.cache
 def every_mutant() -> tuple[Mutant, ...]:
-    """Every mutant, in any language, by name."""
-    files = sorted(Path(__file__).parent.glob("*.txt"))
+    """Return the installed mutants, and in a checkout all others too, sorted by name."""
+    files = [Path(__file__).with_name("installed.txt")]
+    if HOME.name == "conformance":
+        files += sorted((HOME / "mutants").glob("*.txt"))
     found = [it for file in files for it in _read(file.read_text(encoding="utf-8"))]
     assert len({it.name for it in found}) == len(found), "two mutants have one name"
     return tuple(sorted(found, key=lambda it: it.name))

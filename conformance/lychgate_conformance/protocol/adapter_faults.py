@@ -7,9 +7,14 @@ finding: its backend has failed the case.
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from lychgate_conformance.verdict import AdapterFault
 
-PAGE = "docs/protocol.md"
+_PACKAGE = Path(__file__).parents[1]
+_IN_WHEEL = _PACKAGE / "docs" / "protocol.md"
+PAGE = str(_IN_WHEEL if _IN_WHEEL.exists() else _PACKAGE.parents[1] / "docs" / "protocol.md")
+"""Where the text of the protocol is on this machine."""
 
 FINDINGS: dict[str, tuple[str, str]] = {
     "does-not-start": ("the command cannot be started, or ends before its greeting", "greeting"),

@@ -23,8 +23,8 @@ from pathlib import Path
 
 from dev.bench.measure import Figure, compare, timed
 from dev.bench.store import Plan
+from examples import EXAMPLES
 from lychgate_conformance import load_target
-from lychgate_conformance.adapters import HOME
 from lychgate_conformance.blackbox.checker import Checker
 from lychgate_conformance.blackbox.crash_states import Bounds, groups, kills
 from lychgate_conformance.blackbox.dialect import call_of
@@ -73,7 +73,7 @@ def _targets(directory: Path) -> Iterator[tuple[str, Target]]:
     compiler = shutil.which("cc")
     if compiler is not None:
         program = directory / "c_adapter"
-        source = str(HOME / "c_adapter.c")
+        source = str(EXAMPLES / "c_adapter.c")
         subprocess.run([compiler, "-O1", "-o", str(program), source], check=True)
         yield "C adapter", load_command(Command((str(program),)), base=str(directory))
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from dev.parallel import each
 from dev.results import mutants, page
 from dev.results.stores import ListedStore, hold
-from lychgate_conformance.adapters.third_party import all_stores, spec
+from examples.third_party import all_stores, spec
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, unknown
 
 PARTS = ("stores", "mutants")

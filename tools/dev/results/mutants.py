@@ -15,14 +15,6 @@ from typing import Any
 from dev.parallel import each
 from lychgate_conformance.harness.case import LEVELS, all_cases
 from lychgate_conformance.mutants import Mutant, every_mutant
-from lychgate_conformance.mutants.trial import (
-    SEEDS,
-    Trial,
-    controls,
-    idle_cases,
-    try_control,
-    try_mutant,
-)
 from lychgate_tools.ui import (
     ExitCode,
     Progress,
@@ -32,6 +24,14 @@ from lychgate_tools.ui import (
     seconds,
     table,
     unknown,
+)
+from mutants.trial import (
+    SEEDS,
+    Trial,
+    controls,
+    idle_cases,
+    try_control,
+    try_mutant,
 )
 
 SCHEMA = "lychgate-suite-mutants-1"

@@ -21,7 +21,7 @@ from typing import Any
 
 from dev.results.mutants import HEADERS, Score, control_rows
 from dev.results.stores import CASES, SEED, ListedStore, Observation, store_named
-from lychgate_conformance.adapters.third_party import Peer, all_stores, spec
+from examples.third_party import Peer, all_stores, spec
 from lychgate_conformance.harness.case import LEVELS, suite_digest
 from lychgate_conformance.mutants import every_mutant
 from lychgate_conformance.verdict import effect_of
@@ -30,7 +30,7 @@ from lychgate_tools.operate.doctor.mounts import mount_of
 Data = dict[str, Any]
 """The parts "stores" and "mutants", as plain values."""
 
-_MAPPINGS = "../conformance/lychgate_conformance/adapters/third_party/__init__.py"
+_MAPPINGS = "../conformance/examples/third_party/__init__.py"
 _HEAD = """# Results
 
 <!-- Written by `./dev results --write docs/results.md`; do not edit. -->
@@ -57,7 +57,7 @@ it.
 """
 _PROMISES = """## What each package promises
 
-To run all cases on a package, put `lychgate_conformance.adapters.third_party.` in front of its name
+To run all cases on a package, put `examples.third_party.` in front of its name
 and pass that to `lychgate conform`.
 """
 

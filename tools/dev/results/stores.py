@@ -13,9 +13,9 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from examples.third_party import MappedStore, all_stores, spec
+from examples.third_party.mapping_adapter import DURABLE
 from lychgate_conformance import Options, Report, Target, Verdict, load_target, run
-from lychgate_conformance.adapters.third_party import MappedStore, all_stores, spec
-from lychgate_conformance.adapters.third_party.mapping_adapter import DURABLE
 from lychgate_conformance.claims import STORE, as_mapping
 from lychgate_conformance.harness.case import LEVELS, all_cases
 from lychgate_conformance.runner.result import Result

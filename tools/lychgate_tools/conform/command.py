@@ -17,6 +17,7 @@ from pathlib import Path
 from lychgate_conformance import AdapterFault, Options, Report, UsageError
 from lychgate_conformance import run as run_cases
 from lychgate_conformance.blackbox.schedule import Schedule
+from lychgate_conformance.protocol.adapter_faults import PAGE
 from lychgate_conformance.runner.html import as_html
 from lychgate_conformance.runner.junit import as_junit
 from lychgate_conformance.runner.known_failures import read_expected
@@ -50,7 +51,8 @@ EXAMPLE = f"""lychgate conform disk
 A factory is called with path, prefix and fsync_frequency, and returns an object with the seven
 methods add_task, remove_task, pending_tasks, add_dead_task, list_dead_tasks, find_dead_task and
 remove_dead_tasks. Its attribute `claims` says what it promises. An adapter is a program in any
-language that speaks the protocol of docs/protocol.md; try `lychgate smoke` on it first.
+language that speaks the adapter protocol; try `lychgate smoke` on it first. The protocol is in
+{PAGE}
 
 {CODES}"""
 

@@ -18,7 +18,7 @@ import zlib
 from collections.abc import Iterable, Mapping
 from typing import Any, ClassVar
 
-from lychgate_conformance.adapters.sqlite_queue import QueueError
+from examples.sqlite_queue import QueueError
 from lychgate_conformance.mutants.stores.durable import DurableCalls, opened
 
 Answer = dict[str, Any]

@@ -1,6 +1,6 @@
-"""`python -m lychgate_conformance.mutants.foreign NAME`: become a mutant in another language.
+"""`python -m mutants.foreign NAME`: become a mutant in another language.
 
-    lychgate conform -- python -m lychgate_conformance.mutants.foreign c-no-fsync
+    lychgate conform -- python -m mutants.foreign c-no-fsync
 
 Nothing is left behind: scripts are given on the command line, the program in C by descriptor.
 """

@@ -16,12 +16,12 @@ from pathlib import Path
 from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.harness.case import all_cases
 from lychgate_conformance.harness.target import Target, load_command, load_target
-from lychgate_conformance.mutants import CONTROLS
-from lychgate_conformance.mutants.registry import LANGUAGES, Mutant, every_mutant
+from lychgate_conformance.mutants.registry import Mutant, every_mutant
 from lychgate_conformance.runner.options import Options
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.runner.run import run
 from lychgate_conformance.verdict import Verdict
+from mutants import CONTROLS, LANGUAGES
 
 SEEDS = range(5)
 """A mutant counts as killed by a case when one of these runs kills it."""

@@ -1,6 +1,6 @@
 """A delivery queue in a hundred lines on SQLite: one table, one transaction a call.
 
-`python_adapter.py lychgate_conformance.adapters.sqlite_queue:SqliteQueue` makes an adapter of it.
+`python_adapter.py examples.sqlite_queue:SqliteQueue` makes an adapter of it.
 It shares nothing with the engine's queue, so that what the suite finds in one and not in the other
 is that one's. Numbers come from AUTOINCREMENT, which keeps the highest that was ever given;
 `synchronous = EXTRA` makes a commit durable (see sqlite_store.py); the lock is a flock, for

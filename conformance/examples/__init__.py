@@ -1,0 +1,19 @@
+"""Example adapters and stores, to read and to copy. They are not installed.
+
+    node_adapter.mjs    a task store on one append-only log, with its adapter, in Node.js
+    ruby_adapter.rb     the same in Ruby
+    c_adapter.c         the same in C: cc -O2 -o c_adapter c_adapter.c
+    node_queue.mjs      a delivery queue on a log, with its adapter, in Node.js
+    sqlite_queue.py     a delivery queue on SQLite
+    plain_sqlite.py     a key-value store and a plain queue on SQLite
+    third_party/        adapters for the stores that docs/results.md compares
+
+Each log has one line for each change, with a CRC in front, and is fsynced before the call returns.
+A torn line is cut off or skipped. The logs never shrink.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+EXAMPLES = Path(__file__).parent

@@ -1,0 +1,23 @@
+"""The mutants that are not installed, and the control stores of which they are patches.
+
+Each `.txt` file holds mutants in the form that `lychgate_conformance.mutants.registry` describes.
+A mutant names the cases that must fail on it, and `trial` checks that they do. A control store has
+no bug, so the suite must find nothing in it.
+"""
+
+from __future__ import annotations
+
+from lychgate_conformance.mutants import Mutant
+
+CONTROLS = ("lychgate_conformance.mutants.stores.control:Control", "mutants.stores.lines:LineDisk")
+"""Correct task stores that are not the engine."""
+
+QUEUES = ("examples.sqlite_queue:SqliteQueue", "mutants.stores.log_queue:LogQueue")
+"""Correct delivery queues that are not the engine's."""
+
+LANGUAGES = {
+    "c": Mutant("c", "", (), "examples/c_adapter.c"),
+    "node": Mutant("node", "", (), "examples/node_adapter.mjs"),
+    "ruby": Mutant("ruby", "", (), "examples/ruby_adapter.rb"),
+}
+"""The adapters in other languages, without a patch."""

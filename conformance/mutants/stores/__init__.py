@@ -1,0 +1,1 @@
+"""Control stores: they have no bug, and the mutants are patches of them."""
