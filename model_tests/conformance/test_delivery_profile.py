@@ -138,7 +138,7 @@ def test_a_task_store_is_not_asked_for_a_queue() -> None:
 
 
 def test_the_commands_take_a_queue(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Conform, verify, replay, expect and list, as for a task store."""
+    """Conform, replay, expect and list, as for a task store."""
     case, reports, known = "L0-QEND-005", tmp_path / "reports", str(tmp_path / "known.json")
     how = ("--case", case, "--report", str(reports))
     assert main(("conform", "delivery", *how)) == 0
@@ -146,7 +146,6 @@ def test_the_commands_take_a_queue(tmp_path: Path, capsys: pytest.CaptureFixture
     report = reports / "conform-delivery.json"
     claims = json.loads(report.read_text())["backend"]["claims"]
     assert claims["profile"] == "delivery" and "pending_scope" not in claims
-    assert main(("verify", str(report))) == 0
     assert main(("replay", str(report), "--case", case)) == 0
     mutant = ("conform", "--mutant", "queue-last-reason", *how)
     assert main(mutant) == 1
@@ -154,7 +153,7 @@ def test_the_commands_take_a_queue(tmp_path: Path, capsys: pytest.CaptureFixture
     assert main(("expect", str(failed), "--write", known, "--reason", "a mutant")) == 0
     assert main((*mutant, "--expect", known)) == 0
     capsys.readouterr()
-    assert main(("list", "--profile", "delivery", "--json")) == 0
+    assert main(("conform", "--list", "--profile", "delivery", "--json")) == 0
     listed = json.loads(capsys.readouterr().out)
     assert {it["profile"] for it in listed["cases"]} == {"delivery"}
     assert list(listed["claims"])[0] == "profile" and len(listed["mutants"]) >= 55

@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 
 from conformance.languages import STORE, processes_below, python_adapter
-from lychgate_tools.cli import main
 
 WAIT_S = 120.0
 
@@ -42,6 +41,4 @@ def test_an_interrupted_run_reports_what_it_did(
     (path,) = report.glob("*.json")
     said = json.loads(path.read_text())
     assert not said["complete"] and said["exit_code"] == 2
-    assert main(["verify", str(path)]) == 0
-    assert "stands" in capsys.readouterr().out
     assert list(cases.iterdir()) == [] and processes_below(tmp_path) == []

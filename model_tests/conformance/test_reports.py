@@ -1,17 +1,14 @@
-"""Reports, and what is done with them: HTML, JUnit, expectations, verify, replay."""
+"""Reports, and what is done with them: HTML, JUnit, expectations, replay."""
 
 from __future__ import annotations
 
 import json
 import re
 import shlex
-import shutil
-import subprocess
 import sys
 from dataclasses import replace
 from html.parser import HTMLParser
 from pathlib import Path
-from typing import Any
 from xml.etree import ElementTree
 
 import pytest
@@ -133,88 +130,12 @@ def saved(report: Report, tmp_path: Path) -> Path:
     return path
 
 
-def test_the_verdict_of_a_report_stands(saved: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["verify", str(saved)]) == 0
-    assert "the verdict 'not conformant' stands" in capsys.readouterr().out
-
-
-def test_a_signature_names_the_author(saved: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """By OpenSSH; a report that was changed afterwards, or signed by others, does not stand."""
-    if shutil.which("ssh-keygen") is None:
-        pytest.skip("needs ssh-keygen: install openssh-client")
-    keys = {name: saved.with_name(name) for name in ("ada", "eve")}
-    for name, key in keys.items():
-        make = ("-q", "-t", "ed25519", "-N", "", "-C", name, "-f", key)
-        subprocess.run(["ssh-keygen", *make], check=True)
-    signers = saved.with_name("allowed")
-    signers.write_text(f"ada@example.org {keys['ada'].with_suffix('.pub').read_text()}")
-    words = ["verify", str(saved), "--signers", str(signers)]
-    assert main(words) == 4 and "report.json.sig does not exist" in capsys.readouterr().err
-
-    def sign(name: str) -> None:
-        sign = ("-q", "-Y", "sign", "-n", "lychgate", "-f", keys[name], saved)
-        saved.with_name("report.json.sig").unlink(missing_ok=True)
-        subprocess.run(["ssh-keygen", *sign], check=True, capture_output=True)
-
-    sign("ada")
-    assert main(words) == 0 and "stands, signed by ada@example.org" in capsys.readouterr().out
-    saved.write_text(f"{saved.read_text()} ")
-    assert main(words) == 1 and "is not by one of" in capsys.readouterr().out
-    sign("eve")
-    assert main(words) == 1
-
-
 def test_recommendations_are_marked(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["list", "--case", "L0-FILE-003"]) == 0
+    assert main(["conform", "--list", "--case", "L0-FILE-003"]) == 0
     assert "SHOULD" in capsys.readouterr().out
-    assert main(["list", "--case", "L0-ADD-001"]) == 0
+    assert main(["conform", "--list", "--case", "L0-ADD-001"]) == 0
     listed = capsys.readouterr().out
     assert "MUST" in listed and "SHOULD" not in listed
-
-
-def _pass(said: Any) -> None:
-    said["verdict"], said["exit_code"] = "conformant", 0
-
-
-def _hide(said: Any) -> None:
-    said["results"] = [it for it in said["results"] if it["verdict"] != "fail"]
-    said["counts"]["fail"] = 0
-    said["executed"].remove("L0-DEAD-005")
-    _pass(said)
-
-
-def _excuse(said: Any) -> None:
-    said["results"][1]["expected"] = "it is like that"
-
-
-def _repeat(said: Any) -> None:
-    said["results"].append(said["results"][0])
-
-
-def _invent(said: Any) -> None:
-    said["results"].append({**said["results"][0], "id": "L0-EASY-001"})
-
-
-FORGED = {
-    "answer is {'calls': 'safe'}": lambda said: said["answer"].update(calls="safe"),
-    "faults is []": lambda said: said["faults"].clear(),
-    "exit_code is 0": _pass,
-    "1 cases are missing, L0-DEAD-005": _hide,
-    "its expectation is not the one of the run": _excuse,
-    "L0-ADD-001 stands 2 times": _repeat,
-    "L0-EASY-001 is no case of this suite": _invent,
-}
-
-
-@pytest.mark.parametrize("said", FORGED)
-def test_a_forged_report_does_not_stand(
-    said: str, saved: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    forged = json.loads(saved.read_text())
-    FORGED[said](forged)
-    saved.write_text(json.dumps(forged))
-    assert main(["verify", str(saved)]) == 1
-    assert said in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"schema": "other"}', "\0", "[" * 100_000])
@@ -223,10 +144,10 @@ def test_what_is_no_report_is_one_line(
 ) -> None:
     path = tmp_path / "r.json"
     path.write_text(text)
-    for command in ("verify", "replay", "expect"):
+    for command in ("replay", "expect"):
         assert main([command, str(path)]) == 4
         assert capsys.readouterr().err.count("\n") == 1
-    assert main(["verify", str(tmp_path / "absent.json")]) == 4
+    assert main(["replay", str(tmp_path / "absent.json")]) == 4
 
 
 def test_replay_runs_what_failed(saved: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -278,7 +199,6 @@ def test_expected_failures(saved: Path, tmp_path: Path, capsys: pytest.CaptureFi
     said = json.loads(capsys.readouterr().out)
     assert said["stale"] == {"L0-DEAD-005": "pass"} and said["verdict"] == "not conformant"
     saved.write_text(json.dumps(said))
-    assert main(["verify", str(saved)]) == 0
     assert main(["expect", str(saved), "--write", str(known)]) == 0
     assert json.loads(known.read_text())["failures"] == []
 

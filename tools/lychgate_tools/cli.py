@@ -28,8 +28,6 @@ LYCHGATE = Program(
             "replay": Subcommand(
                 "conform.replay", "repeat the failures of a report or a simulation"
             ),
-            "verify": Subcommand("conform.verify", "recompute the verdict of a report"),
-            "list": Subcommand("conform.listing", "list the conformance cases and mutants"),
             "crash": Subcommand("crash", "show what a power cut may leave of a program's files"),
         },
         "teach, learn and review": {

@@ -156,7 +156,7 @@ class Session:
             self._send_now(self._waiting.popleft())
 
     def _send_now(self, message: Json) -> None:
-        if message["do"] in ("open", "crash_check", "migrate"):
+        if message["do"] in ("open", "crash_check"):
             if message["path"] not in self._paths:
                 self._paths.append(message["path"])
         self._open.append((message, time.monotonic_ns()))

@@ -32,7 +32,7 @@ from lychgate_conformance.verdict import (
 
 _ELSEWHERE = "not claimed: uses_path"
 _CAPABILITIES = frozenset(
-    ("tick", "sync", "stats", "clock", "recover", "chdir", "parallel", "fork", "lifecycle")
+    ("tick", "sync", "stats", "clock", "recover", "chdir", "parallel", "fork")
 )
 """Those that run code of the backend. The others only help the suite."""
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from lychgate_conformance.runner.result import Known
-from lychgate_conformance.runner.verify import known_ids, read_report
+from lychgate_conformance.runner.saved import known_ids, read_report
 from lychgate_conformance.verdict import UsageError
 
 SCHEMA = "lychgate-expectations/1"

@@ -1,8 +1,8 @@
 """The report of a run: one object, from which every form is made.
 
 The JSON form is for machines and for keeping: it names its schema, the digest of the suite that
-said so, the seed, the versions and every case with its verdict, so that a verdict can be recomputed
-from it. Times stand in fields of their own; everything else is the same for the same seed and the
+said so, the seed, the versions and every case with its verdict.
+Times stand in fields of their own; everything else is the same for the same seed and the
 same versions.
 """
 

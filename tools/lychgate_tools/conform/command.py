@@ -17,6 +17,7 @@ from pathlib import Path
 from lychgate_conformance import AdapterFault, Options, Report, UsageError
 from lychgate_conformance import run as run_cases
 from lychgate_conformance.blackbox.schedule import Schedule
+from lychgate_conformance.claims import PROFILES
 from lychgate_conformance.protocol.adapter_faults import PAGE
 from lychgate_conformance.runner.html import as_html
 from lychgate_conformance.runner.junit import as_junit
@@ -46,6 +47,7 @@ EXAMPLE = f"""lychgate conform disk
   lychgate conform disk --case L1-KILL-007 --seed 3
   lychgate conform delivery --level 3
   lychgate conform --mutant first-wins
+  lychgate conform --list --level 1
   lychgate conform --level 0 -- node my_adapter.mjs
 
 A factory is called with path, prefix and fsync_frequency, and returns an object with the seven
@@ -102,11 +104,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="run only this schedule of a level 5 case",
     )
     parser.add_argument("--list", action="store_true", help="show the cases and the mutants")
+    parser.add_argument(
+        "--profile", choices=sorted(PROFILES), help="with --list: only the cases of this profile"
+    )
 
 
 def run(args: argparse.Namespace) -> int:
     if args.list:
         return listing.run(args)
+    if args.profile:
+        raise UserError("--profile needs --list; a backend names its own profile", ExitCode.USAGE)
     with faults_in_words(args.debug):
         spec = "" if args.adapter is not None else spec_of(args)
         with surroundings(spec):

@@ -6,7 +6,7 @@ import argparse
 from pathlib import Path
 
 from lychgate_conformance.runner.known_failures import expected_of, read_expected, write_expected
-from lychgate_conformance.runner.verify import faults, read_report
+from lychgate_conformance.runner.saved import read_report
 from lychgate_tools.conform.target import faults_in_words
 from lychgate_tools.ui import ExitCode, UserError, print_json
 
@@ -33,8 +33,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     with faults_in_words(debug=False):
         report = read_report(Path(args.report))
-        if wrong := faults(report):
-            raise UserError(f"{args.report} does not stand: {wrong[0]}", ExitCode.FAULT)
         source = args.old or args.write
         old = read_expected(Path(source)) if source and Path(source).exists() else {}
         reason = args.reason if args.write else args.reason or "(no reason given)"

@@ -1,4 +1,4 @@
-"""`lychgate list`: the cases, the mutants and the claims of the conformance suite."""
+"""`lychgate conform --list`: the cases, the mutants and the claims of the conformance suite."""
 
 from __future__ import annotations
 
@@ -13,22 +13,10 @@ from lychgate_conformance.runner.options import select
 from lychgate_tools.conform.target import faults_in_words
 from lychgate_tools.ui import ExitCode, print_json, table
 
-EXAMPLE = """lychgate list --level 1
-  lychgate list --profile delivery --json"""
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--level", type=int, action="append", default=[], help="only this level")
-    parser.add_argument("--case", metavar="ID", action="append", default=[], help="only this case")
-    parser.add_argument(
-        "--profile", choices=sorted(PROFILES), help="only cases for task stores, or for queues"
-    )
-
 
 def run(args: argparse.Namespace) -> int:
     with faults_in_words(debug=False):
-        profile = getattr(args, "profile", None)
-        listed = as_json(Options(tuple(args.level), tuple(args.case), profile))
+        listed = as_json(Options(tuple(args.level), tuple(args.case), args.profile))
     if args.json:
         print_json(listed)
         return ExitCode.OK

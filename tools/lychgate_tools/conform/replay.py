@@ -22,7 +22,7 @@ from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.runner.report import as_text
 from lychgate_conformance.runner.result import Known
-from lychgate_conformance.runner.verify import read_report, same_suite
+from lychgate_conformance.runner.saved import read_report, same_suite
 from lychgate_tools.conform import replay_state
 from lychgate_tools.conform.target import faults_in_words, known_case, shown_by, surroundings
 from lychgate_tools.simulator import replay_command

@@ -145,7 +145,7 @@ def known_case(case_id: str) -> str:
     known = [it.id for it in all_cases()]
     if case_id not in known:
         hint = nearest(case_id, known)
-        raise UsageError(f"no case named {case_id!r}{hint} (to see them: lychgate list)")
+        raise UsageError(f"no case named {case_id!r}{hint} (to see them: lychgate conform --list)")
     return case_id
 
 

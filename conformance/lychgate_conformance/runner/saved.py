@@ -1,0 +1,34 @@
+"""Reading a report, or a list of known failures, that an earlier run has saved."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+from lychgate_conformance.harness.case import all_cases, suite_digest
+from lychgate_conformance.protocol.schema import load
+from lychgate_conformance.verdict import UsageError
+
+
+def read_report(path: Path, schema: str = "report-1", what: str = "report of this suite") -> Any:
+    """A report, or another file with a schema. UsageError when it is none."""
+    try:
+        report = json.loads(path.read_text(encoding="utf-8"))
+    except OSError as error:
+        raise UsageError(f"{path} cannot be read: {error.strerror}") from error
+    except (ValueError, RecursionError) as error:
+        raise UsageError(f"{path} is no JSON: {error}") from error
+    problem = load(schema).problem(report)
+    if problem is not None:
+        raise UsageError(f"{path} is no {what}: {problem}")
+    return report
+
+
+def same_suite(report: Any) -> bool:
+    """Whether the report is by the suite that is installed here."""
+    return bool(report["suite"]["digest"] == suite_digest())
+
+
+def known_ids() -> set[str]:
+    return {it.id for it in all_cases()}
