@@ -262,6 +262,8 @@ class Adapter:
 
 def end_with_input() -> None:
     """End this process when the other end of its standard input is closed."""
+    while not hasattr(select, "poll"):  # Some builds for macOS lack it. The suite then kills us.
+        time.sleep(60)
     wait = select.poll()
     wait.register(0, 0)
     wait.poll()

@@ -23,7 +23,15 @@ from lychgate_conformance.protocol.host import Host, HostPool, KillableHost, Pro
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Inconclusive, NotClaimed, NotMeasured
 
-_UNTIL_INPUT_ENDS = "import select; p = select.poll(); p.register(0, 0); p.poll()"
+_UNTIL_INPUT_ENDS = """
+import select, time
+if hasattr(select, "poll"):
+    wait = select.poll()
+    wait.register(0, 0)
+    wait.poll()
+else:
+    time.sleep(60)
+"""
 BYSTANDER = (sys.executable, "-S", "-c", _UNTIL_INPUT_ENDS)
 """An unrelated program, which does nothing until our end of its standard input closes."""
 

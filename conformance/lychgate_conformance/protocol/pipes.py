@@ -10,7 +10,7 @@ Rules
 from __future__ import annotations
 
 import os
-import select
+import selectors
 import signal
 import subprocess
 import tempfile
@@ -24,6 +24,9 @@ LINE_BYTES_MAX = 256 * 1024 * 1024
 """A longer line is not waited for."""
 
 _CHUNK_BYTES = 1 << 16  # what a pipe holds; a larger buffer costs a mapping for each read
+
+# poll takes descriptors of any number, but some builds of Python for macOS lack it.
+_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 
 class Process(Protocol):
@@ -111,12 +114,13 @@ class Pipes:
             if left <= 0:
                 self.process.kill()
                 raise Inconclusive("no answer from the backend within the time")
-            poll = select.poll()
-            poll.register(self._out, select.POLLIN)
-            if self._to_write:
-                poll.register(self._in, select.POLLOUT)
-            for fd, _ in poll.poll(1000 * min(left, 0.25)):
-                if fd != self._out:
+            with _Selector() as selector:
+                selector.register(self._out, selectors.EVENT_READ)
+                if self._to_write:
+                    selector.register(self._in, selectors.EVENT_WRITE)
+                ready = selector.select(min(left, 0.25))
+            for key, _ in ready:
+                if key.fd != self._out:
                     self._write_some()
                 elif not self._read_some():
                     return None

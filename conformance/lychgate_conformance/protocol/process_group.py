@@ -58,7 +58,11 @@ class ProcessGroup:
         return self._look(os.WNOHANG)
 
     def _look(self, how: int) -> int | None:
-        """Its exit code, without reaping it."""
+        """Return the leader's exit code, without reaping it where the system allows that."""
+        if not all(hasattr(os, name) for name in ("waitid", "WNOWAIT", "CLD_EXITED")):
+            # Python 3.11 and 3.12 on macOS can only reap. The id of the group is still safe to
+            # signal, because the system gives it to nobody else while a member is alive.
+            return self._popen.poll() if how else self._popen.wait()
         if self._code is None:
             found = os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT | how)
             if found is not None:

@@ -1,0 +1,43 @@
+"""Levels 0 and 1 need none of the functions that Python lacks on macOS or in some builds."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from conformance.languages import STORE, python_adapter
+
+LACKING = {
+    "os": "waitid waitid_result WNOWAIT P_PID P_PIDFD CLD_EXITED sched_getaffinity pidfd_open "
+    "fdatasync pipe2 memfd_create eventfd posix_fallocate posix_fadvise copy_file_range splice "
+    "getxattr getresuid unshare O_PATH O_TMPFILE O_DIRECT",
+    "select": "poll epoll POLLIN POLLOUT",
+    "resource": "prlimit",
+    "signal": "pidfd_send_signal sigtimedwait sigwaitinfo SIGRTMIN",
+    "socket": "SOCK_CLOEXEC SO_PEERCRED",
+}
+SITECUSTOMIZE = f"""
+for module, names in {LACKING!r}.items():
+    for name in names.split():
+        vars(__import__(module)).pop(name, None)
+"""
+
+
+@pytest.mark.parametrize(
+    "backend", [("disk",), (STORE,), ("--", *python_adapter(STORE).words)], ids=lambda it: it[0]
+)
+def test_calls_restarts_kills_and_forks_run(backend: tuple[str, ...], tmp_path: Path) -> None:
+    (tmp_path / "sitecustomize.py").write_text(SITECUSTOMIZE)
+    cases = ("L0-ADD-001", "L1-OPEN-001", "L1-KILL-001", "L1-FORK-001", "L1-FORK-003")
+    words = [word for case_id in cases for word in ("--case", case_id)]
+    done = subprocess.run(
+        [sys.executable, "-m", "lychgate_tools.cli", "conform", *words, *backend],
+        env={**os.environ, "PYTHONPATH": str(tmp_path)},
+        capture_output=True,
+        text=True,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
