@@ -4,7 +4,7 @@
     compaction   journal and overwrite in place, next to copy and rename      (D21, decision 10)
     add          a second fsync, between truncation and append, next to one   (D29, decision 9)
     add          an fsync of the directory as well                           (D32, decision 1)
-    add          eight writers with a second lock for the fsync              (spec/SharedFsync.tla)
+    add          eight writers with a second lock for the fsync              (decision 46)
 
 Only the calls that reach the disk are made: what the designs share is left out.
 """
