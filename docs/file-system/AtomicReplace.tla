@@ -1,1 +1,1 @@
-../../spec/AtomicReplace.tla
+../../spec/file-system/AtomicReplace.tla

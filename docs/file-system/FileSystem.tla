@@ -1,1 +1,1 @@
-../../spec/FileSystem.tla
+../../spec/file-system/FileSystem.tla

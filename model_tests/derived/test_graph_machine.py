@@ -63,9 +63,9 @@ def model(name: str) -> tuple[dict[str, str], str, str]:
     spec = locate()
     modules = in_words(spec.modules())
     if name == "dead":
-        config = changed(spec.config("models/DeadTasksFull.cfg"), LONG_DEAD)
+        config = changed(config_of(spec, "DeadTasksFull"), LONG_DEAD)
         return {**modules, "MC_Long": LONG}, "MC_Long", config
-    config = changed(spec.config("models/WalPairFull.cfg"), LONG_WAL)
+    config = changed(config_of(spec, "WalPairFull"), LONG_WAL)
     return modules, *bindings.plain("WalRefines", config)
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_tools.check.spec_dir import locate
+from lychgate_tools.check.spec_dir import Spec, locate
 from tools.programs import main
 
 
@@ -95,8 +95,8 @@ def test_what_is_no_trace_is_one_line_and_code_4(
 
 def spec_with(tmp_path: Path, module: str, text: str) -> str:
     root = tmp_path / "spec"
-    shutil.copytree(locate().root, root)
-    (root / f"{module}.tla").write_text(text, encoding="utf-8")
+    shutil.copytree(locate().root, root, symlinks=True)
+    Spec(root).paths()[module].write_text(text, encoding="utf-8")
     return str(root)
 
 

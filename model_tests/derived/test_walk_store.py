@@ -102,7 +102,7 @@ def test_pieces_put_together_otherwise_end_the_walk(
 
 def test_every_quick_model_of_the_store_is_walked() -> None:
     """What is not walked says why; no model of the disk engine and its queue is among these."""
-    models = bindings.possible(manifest.load(locate().manifest).models)
+    models = bindings.possible(manifest.load(locate()).models)
     walked = {model.module for model in models if not bindings.excluded(model)}
     assert walked >= {"MCLock", "MCDeadTasks", "Wal", "WalRefines", "WalIds", "Queue", "Store"}
     assert all(bindings.excluded(model) for model in models if model.module not in walked)

@@ -52,7 +52,7 @@ CONSTANTS
 FRESH = CONFIG.replace("LeftSystem", "WalSystem")
 PAIR = CONFIG.replace('{"w1"}', '{"w1", "w2"}').replace("RotationMax = 1", "RotationMax = 0")
 PAIR = PAIR.replace("StartMax = 1", "StartMax = 2").replace("FailMax = 1", "FailMax = 0")
-ROLES = (locate().root / "models" / "WalRoles.cfg").read_text(encoding="utf-8")
+ROLES = locate().config("wal/WalRoles.cfg")
 
 
 @pytest.fixture(scope="module")

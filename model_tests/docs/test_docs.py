@@ -311,7 +311,7 @@ def test_names_of_the_spec_exist() -> None:
 def test_every_module_is_in_the_tour() -> None:
     """D20: no module of the spec goes unexplained."""
     tour = _text("spec-tour.md")
-    missing = {path.name for path in (ROOT / "spec").glob("*.tla") if f"/{path.name})" not in tour}
+    missing = {path.name for path in (ROOT / "spec").rglob("*.tla") if f"/{path.name})" not in tour}
     assert not missing
 
 

@@ -39,8 +39,8 @@ def test_every_page_is_there_and_in_the_navigation(site: Path) -> None:
 
 def test_what_the_links_show_is_in_the_site(site: Path) -> None:
     """Files of the checkout that a page links to are there as text, line by line."""
-    shown = (site / "source" / "spec" / "Lock.tla.html").read_text(encoding="utf-8")
-    assert '<span id="L1">-------' in shown and 'href="../../site.css"' in shown
+    shown = (site / "source" / "spec/dead-letters/Lock.tla.html").read_text(encoding="utf-8")
+    assert '<span id="L1">-------' in shown and 'href="../../../site.css"' in shown
 
 
 def test_the_pages_say_nothing_that_html_takes_for_a_tag(site: Path) -> None:

@@ -18,7 +18,7 @@ ROOT = Path(__file__).resolve().parents[2]
 def test_engine_spec_and_docs_agree() -> None:
     """A step that one of the three lacks, or calls by another name, is named."""
     spec = Spec(ROOT / "spec")
-    known = manifest.load(spec.manifest)
+    known = manifest.load(spec)
     problems = differences(
         engine_steps(),
         spec_actions(toolchain.find(), spec, known),

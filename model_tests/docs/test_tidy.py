@@ -183,7 +183,11 @@ def test_cited_requirements_exist() -> None:
 
     def problems() -> Iterator[str]:
         files = [*_sources(*ROOTS, "model_tests"), *(ROOT / "spec").rglob("*.tla")]
-        for path in [*files, ROOT / "spec" / "manifest.toml", *(ROOT / "docs").rglob("*.md")]:
+        for path in [
+            *files,
+            *(ROOT / "spec").rglob("manifest.toml"),
+            *(ROOT / "docs").rglob("*.md"),
+        ]:
             if not path.exists() or path == Path(__file__).resolve():
                 continue
             for number, line in enumerate(_text(path).splitlines(), start=1):

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from lychgate_tools.check.spec_dir import Spec
+
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -41,8 +43,8 @@ def test_three_packages_and_nothing_else(wheel: Path) -> None:
     assert "lychgate_conformance/docs/protocol.md" in suite
     spec = {
         str(path.relative_to(ROOT / "spec"))
-        for pattern in ("*.tla", "*.cfg", "*.toml", "models/*.cfg")
-        for path in (ROOT / "spec").glob(pattern)
+        for pattern in ("*.tla", "*.cfg", "*.toml")
+        for path in (ROOT / "spec").rglob(pattern)
     }
     assert {name.removeprefix("lychgate_tools/_spec/") for name in shipped} >= spec
 
@@ -73,3 +75,4 @@ def test_the_wheel_works_away_from_the_checkout(wheel: Path, tmp_path: Path) -> 
     )
     assert done.returncode == 0, done.stderr
     assert "Lock" in done.stdout
+    assert Spec(site / "lychgate_tools" / "_spec").modules() == Spec(ROOT / "spec").modules()

@@ -5,7 +5,7 @@
     depth 2   some of those, opened again: a short script, crashed at every step as well
     fault     one call fails in some way; the owner recovers and goes on; crashes as above
 
-The oracle is `may` of spec/Delivery.tla: for every number the states that may be found, one once a
+The oracle is `may` of Delivery.tla: for every number the states that may be found, one once a
 call has returned, two while it is under way. Beside it: no number is given twice, and the log bytes
 of every directory stay within the bound of L12.
 """

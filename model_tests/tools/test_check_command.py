@@ -58,8 +58,7 @@ def test_drift_is_named_and_recorded(tmp_path: Path, capsys: pytest.CaptureFixtu
     assert code == ExitCode.OK
     assert "distinct = 7\n" in manifest.read_text()
     again = tiny.write(tmp_path / "other")
-    recorded = manifest.read_text().partition("[effort]")[0]  # no two machines take the same time
-    assert recorded.split() == (again / "manifest.toml").read_text().split()
+    assert manifest.read_text().split() == (again / "manifest.toml").read_text().split()
 
 
 def test_dead_action_is_a_failure(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -117,7 +116,7 @@ def test_liveness_with_a_constraint_is_refused(
 ) -> None:
     """A CONSTRAINT was seen to make a false liveness property pass."""
     spec = tiny.write(tmp_path / "spec")
-    with (spec / "models" / "Good.cfg").open("a") as file:
+    with (spec / "Good.cfg").open("a") as file:
         file.write("CONSTRAINT Vacuous\n")
     code, _, err = _lychgate(capsys, "check", "--spec", str(spec), "Good")
     assert code == ExitCode.SHORT
@@ -208,7 +207,7 @@ def test_plain_tlc_runs_what_the_tour_begins_with(tmp_path: Path) -> None:
     shutil.copytree(ROOT / "spec", tmp_path / "spec")
     shutil.copy(ROOT / ".gitignore", tmp_path)
     tools = toolchain.find()
-    (tmp_path / "spec" / "tla2tools.jar").symlink_to(tools.jar)
+    (tmp_path / "spec" / "wal" / "tla2tools.jar").symlink_to(tools.jar)
     subprocess.run("git init -q && git add -A", cwd=tmp_path, shell=True, check=True)
     env = {"PATH": f"{tools.java.parent}:{os.environ['PATH']}", "HOME": str(tmp_path)}
 

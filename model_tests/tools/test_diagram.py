@@ -19,7 +19,7 @@ PAGE = Path(__file__).resolve().parents[2] / "docs" / "diagrams"
 
 def test_every_diagram_is_of_a_quick_model_that_holds() -> None:
     """A picture of a broken design would teach it."""
-    models = {model.name: model for model in load(locate(None).manifest).models}
+    models = {model.name: model for model in load(locate(None)).models}
     for drawn in DIAGRAMS.values():
         model = models[drawn.model]
         assert model.positive and model.time_class == "quick"

@@ -6,13 +6,14 @@ preempted, killed or made to fail. `./dev mutants engine --search 60` gives no s
 
 from __future__ import annotations
 
-import tomllib
 from pathlib import Path
 
 import pytest
 
 from lychgate.disk import dead_tasks, lines
 from lychgate_conformance.mutants.patch import Edit
+from lychgate_tools.check import manifest
+from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.simulator.mutant import MUTANTS, EngineMutant, codes_of, find_mutant, injected
 from lychgate_tools.simulator.mutant_search import control, free, led, shrunk
 from lychgate_tools.simulator.plan import parse_plan
@@ -83,11 +84,10 @@ def test_there_are_many_and_every_one_says_what_it_breaks() -> None:
 
 def test_every_negative_model_of_store_and_queue_has_its_mutant() -> None:
     """A fault that the spec rejects is injected into the engine too, or it is said why not."""
-    manifest = tomllib.loads((ROOT / "spec" / "manifest.toml").read_text(encoding="utf-8"))
     broken = {
-        model["name"]: model["module"]
-        for model in manifest["model"]
-        if model["expect"].startswith("violates")
+        model.name: model.module
+        for model in manifest.load(Spec(ROOT / "spec")).models
+        if not model.positive
     }
     embodied = {mutant.like for mutant in MUTANTS if mutant.like}
     assert embodied <= set(broken)

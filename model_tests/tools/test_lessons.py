@@ -133,7 +133,7 @@ def test_guards_exist() -> None:
     spec = locate()
     defined = "\n".join(spec.modules().values())
     known: dict[str, Any] = {
-        "model": {it.name for it in manifests.load(spec.manifest).models},
+        "model": {it.name for it in manifests.load(spec).models},
         "mutant": {it.name for it in MUTANTS},
         "case": {it.id for it in all_cases()},
         "litmus": {it.name for it in LITMUS},

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from lychgate_tools.check import manifest as manifests
-from lychgate_tools.check.manifest import TlcModel, parse, rewritten, with_efforts
+from lychgate_tools.check.manifest import TlcModel, parse, rewritten
 from lychgate_tools.check.models import ModelResult, compare, dead_actions, measurements
+from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.tlc.output import TlcVerdict, TraceState
 from lychgate_tools.ui import ExitCode, UserError
 
@@ -18,7 +20,7 @@ TEXT = '''# What TLC must say.
 [[model]]
 name = "Lock"  # the lock alone
 module = "MCLock"
-config = "models/Lock.cfg"
+config = "Lock.cfg"
 expect = "ok"
 class = "quick"
 distinct = 10  # with two workers
@@ -30,7 +32,7 @@ inside."""
 [[model]]
 name = "Broken"
 module = "MCLock"
-config = "models/Broken.cfg"
+config = "Broken.cfg"
 expect = "violates Mutex"
 class = "quick"
 about = "new"
@@ -133,18 +135,6 @@ def test_recording_removes_a_stale_number() -> None:
     assert "depth" not in text.split("[[model]]")[1]
 
 
-def test_efforts_stand_in_one_table_at_the_end() -> None:
-    """They are no part of what is compared, and do not change with every machine."""
-    text = with_efforts(TEXT, {"Lock": 50, "Broken": 4})
-    assert text == TEXT + "\n[effort]\nLock = 50\nBroken = 4\n"
-    assert [model.effort for model in parse(text, "here").models] == [50, 4]
-    more = text + TEXT[TEXT.index("[[model]]") :].replace('"Lock"', '"New"').replace("Broken", "X")
-    assert with_efforts(more, {"Lock": 30, "Broken": 9, "New": 1}).endswith(
-        "[effort]\nLock = 50\nBroken = 9\nNew = 1\n"
-    )
-    assert len(parse(with_efforts(more, {}), "here").models) == 4
-
-
 def test_unknown_model_suggests_the_nearest() -> None:
     manifest = parse(TEXT, "here")
     with pytest.raises(UserError) as caught:
@@ -155,6 +145,21 @@ def test_unknown_model_suggests_the_nearest() -> None:
     assert manifest.chosen([], "full") == []
 
 
-def test_manifest_that_is_not_there(tmp_path: object) -> None:
-    with pytest.raises(UserError):
-        manifests.load(__import__("pathlib").Path(str(tmp_path)) / "manifest.toml")
+def test_manifests_of_the_top_and_of_the_folders_are_joined(tmp_path: Path) -> None:
+    """Recording changes only the file that has the model, and a name is unique in all files."""
+    (tmp_path / "wal").mkdir()
+    top, below = tmp_path / "manifest.toml", tmp_path / "wal" / "manifest.toml"
+    top.write_text(TEXT)
+    below.write_text(TEXT.replace('"Lock"', '"Wal"').replace("Broken", "Torn"))
+    spec = Spec(tmp_path)
+    manifests.record(spec, {"Torn": {"trace_length": 5}})
+    assert top.read_text() == TEXT
+    assert [(it.config, it.trace_length) for it in manifests.load(spec).models] == [
+        ("Lock.cfg", None),
+        ("Broken.cfg", None),
+        ("wal/Lock.cfg", None),
+        ("wal/Torn.cfg", 5),
+    ]
+    below.write_text(TEXT)
+    with pytest.raises(UserError, match="wal/manifest.toml: two models are named Lock"):
+        manifests.load(spec)

@@ -158,7 +158,7 @@ def test_the_full_text_has_calls_places_and_every_outcome(
 ) -> None:
     short = said(["explain", QUICK], capsys)[1]
     full = said(["explain", QUICK, "--full"], capsys)[1]
-    assert "call: rename(2)" in full and "see: spec/FileSystem.tla:" in full
+    assert "call: rename(2)" in full and "see: spec/file-system/FileSystem.tla:" in full
     assert "next: the program" not in short and "next: p append" in full
     assert short.count("×100") < full.count("×100")
 
@@ -173,7 +173,7 @@ def test_a_counter_example_without_files_becomes_a_page(
     assert code == ExitCode.OK and "violates NoGivenUpLoss" in out
     assert document["objects"] == [] and document["steps"][-1]["verdicts"].count("broken") == 1
     assert all(it.get("says") for it in document["steps"][1:])
-    assert document["steps"][-1]["links"]["spec"].startswith("spec:spec/QueueBroken.tla")
+    assert document["steps"][-1]["links"]["spec"].startswith("spec:spec/queue/QueueBroken.tla")
 
 
 def test_a_run_on_real_files_is_told(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -21,8 +21,12 @@ from lychgate_tools.ui import ExitCode, UserError
 from tools import tiny
 
 MODULES = {"Tiny": tiny.MODULE}
-SPEC = locate().root
-USUAL = tomllib.loads((SPEC / "survivors.toml").read_text("utf-8"))["models"]
+PATHS = locate().paths()
+USUAL = {
+    module
+    for path in locate().root.rglob("survivors.toml")
+    for module in tomllib.loads(path.read_text("utf-8"))["models"]
+}
 
 
 @pytest.fixture(scope="module")
@@ -292,7 +296,7 @@ def test_switches_agree_with_plain_tlc() -> None:
 def test_the_cache_hides_no_violation() -> None:
     """Mutants of the lock: the same verdict, counter-example and counts as without the cache."""
     modules, tools = locate().modules(), toolchain.find()
-    text = locate().config("models/LockFibers.cfg")
+    text = locate().config("dead-letters/LockFibers.cfg")
     config = cfg.parse(text)
     parsed = sany.parse(tools, modules, "MCLock")
     tasks = [
@@ -357,12 +361,12 @@ def test_a_module_that_refines_notices_a_step_that_it_needs(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("module", sorted(USUAL.keys() - {*MANY_MUTANTS, "FileSystemExamples"}))
+@pytest.mark.parametrize("module", sorted(USUAL - {*MANY_MUTANTS, "FileSystemExamples"}))
 def test_every_survivor_of_our_models_is_explained(
     module: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """What no property notices has a reason in survivors.toml. `./run --all` tries the others."""
-    code = main(["mutate", str(SPEC / f"{module}.tla"), "--jobs", "1", "--budget", "9m"])
+    code = main(["mutate", str(PATHS[module]), "--jobs", "1", "--budget", "9m"])
     out = capsys.readouterr().out
     assert code == ExitCode.OK and "no unexplained survivor is left" in out, out
 
@@ -370,7 +374,7 @@ def test_every_survivor_of_our_models_is_explained(
 @pytest.mark.slow
 def test_the_examples_pin_the_file_system_down(capsys: pytest.CaptureFixture[str]) -> None:
     """A mutant that changes no example counts as equivalent. Here it needs a reason as well."""
-    main(["mutate", str(SPEC / "FileSystemExamples.tla"), "--jobs", "1", "--json"])
+    main(["mutate", str(PATHS["FileSystemExamples"]), "--jobs", "1", "--json"])
     found = json.loads(capsys.readouterr().out)["mutants"]
     assert {one["place"].split(":")[0] for one in found} == {"FileSystem", "Lines"}
     assert not [one["mutant"] for one in found if not one["noticed_by"] and not one["reason"]]

@@ -65,16 +65,16 @@ NUMBERS = {
 
 def write(root: Path, module: str = MODULE, numbers: dict[str, dict[str, int]] = NUMBERS) -> Path:
     """The spec in a directory; `--spec` takes what this returns."""
-    (root / "models").mkdir(parents=True)
+    root.mkdir(parents=True)
     (root / "Tiny.tla").write_text(module)
     entries = []
     for name, (behaviour, checked, expect, more) in MODELS.items():
-        (root / "models" / f"{name}.cfg").write_text(
+        (root / f"{name}.cfg").write_text(
             f"SPECIFICATION {behaviour}\nCONSTANTS Workers = {{w1, w2}}\n  Max = 2\n{checked}\n"
         )
         measured = "".join(f"{key} = {value}\n" for key, value in numbers.get(name, {}).items())
         entries.append(
-            f'[[model]]\nname = "{name}"\nmodule = "Tiny"\nconfig = "models/{name}.cfg"\n'
+            f'[[model]]\nname = "{name}"\nmodule = "Tiny"\nconfig = "{name}.cfg"\n'
             f'expect = "{expect}"\nclass = "quick"\n{measured}{more}\n'
         )
     (root / "manifest.toml").write_text("\n".join(entries))

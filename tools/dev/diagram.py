@@ -143,7 +143,7 @@ DIAGRAMS: dict[str, Diagram] = {
 def draw(name: str, spec: Spec) -> Drawn:
     """Project the model's graph, and reduce it. Runs TLC where the graph is not in the cache."""
     diagram = DIAGRAMS[name]
-    models = manifests.load(spec.manifest).models
+    models = manifests.load(spec).models
     model = next(it for it in models if it.name == diagram.model)
     root, config = bindings.plain(model.module, spec.config(model.config))
     found = graph.load(spec.modules(), root, config)

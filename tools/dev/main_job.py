@@ -48,7 +48,6 @@ _AT_ONCE = 2
 _GRACE_S = 1.2  # what children get for their clean-up after Ctrl-C
 _MARK = "LYCHGATE_RUN"
 
-_MODEL_CPU = "2s"  # processor time of the largest model that is checked by default
 # Modules whose mutants take minutes.
 MANY_MUTANTS = ("Wal", "Sql", "Delivery", "MCDeadTasks", "MCLock", "Queue", "Store")
 _GRAPH_STATES = 2_000  # of the largest one whose state graph is tested on the engine by default
@@ -123,13 +122,12 @@ def parts(directory: Path, everything: bool) -> list[JobPart]:
 
     if not everything:
         return [
-            JobPart("models", ("check", "--cpu-max", _MODEL_CPU), "check.json", 70),
+            JobPart("models", ("check", "--main"), "check.json", 70),
             JobPart("engine", ("walk", "--states-max", str(_GRAPH_STATES)), "walk.json", 25),
             conform("disk", 20, "--quick"),
         ]
-    spec = locate().root
+    modules = locate().paths()
     return [
-        JobPart("largest models", ("check", "--class", "nightly"), "check-nightly.json", 7200),
         JobPart("large models", ("check", "--class", "full"), "check-full.json", 1800),
         JobPart("suite's mutants", ("mutants", "suite"), "mutants-suite.json", 1200),
         JobPart("simulator", ("explore",), "explore.json", 600),
@@ -138,7 +136,7 @@ def parts(directory: Path, everything: bool) -> list[JobPart]:
         *(conform(name, 200) for name in ("disk", "delivery", "sqlite", "postgres", "mariadb")),
         JobPart("models", ("check",), "check.json", 150),
         *(
-            JobPart(f"mutants of {name}", ("mutate", f"{spec}/{name}.tla"), f"{name}.json", 300)
+            JobPart(f"mutants of {name}", ("mutate", str(modules[name])), f"{name}.json", 300)
             for name in MANY_MUTANTS
         ),
         JobPart("contracts", ("contracts",), "contracts.json", 120),

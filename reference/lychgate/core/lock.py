@@ -1,4 +1,4 @@
-"""The lock of the dead-task store, and its dirty flag (spec/DeadTasks.tla: LockTry … Unlock,
+"""The lock of the dead-task store, and its dirty flag (DeadTasks.tla: LockTry … Unlock,
 ReadMark … ClearMark).
 
 The lock is `flock` on a file that is never renamed, unlinked or replaced by us (D13). It excludes

@@ -159,7 +159,7 @@ class FsyncParent(_FsyncDir):
     """Makes a directory that was just made durable in its parent (D22)."""
 
 
-# --- the lock file (spec/DeadTasks.tla) -------------------------------------------------------
+# --- the lock file (DeadTasks.tla) -------------------------------------------------------
 
 
 class OpenLock(_Open):
@@ -191,7 +191,7 @@ class Unlock(_Unlock): ...
 class CloseLock(_Close): ...
 
 
-# --- dead-task data and staging (spec/DeadTasks.tla) ------------------------------------------
+# --- dead-task data and staging (DeadTasks.tla) ------------------------------------------
 
 
 class OpenData(_Open):
@@ -274,7 +274,7 @@ class FsyncDir(_FsyncDir):
     """Makes the live name durable."""
 
 
-# --- the WAL (spec/Wal.tla) -------------------------------------------------------------------
+# --- the WAL (spec/wal/Wal.tla) -------------------------------------------------------------------
 
 
 @step

@@ -5,7 +5,7 @@
     CreateMeta WriteMeta FsyncMeta RenameMeta FsyncQueueDir   it is selected, for good
     UnlinkSegment*                                            the old one goes
 
-Rules of this file (spec/Delivery.tla)
+Rules of this file (spec/delivery/Delivery.tla)
   * The names of the new segments are durable before the rename: a crash may keep the rename and
     lose them. L10 asks only for the sync after it.
   * What was unlinked is durably gone before a new byte is written, else three generations could be

@@ -1,4 +1,4 @@
-"""The arithmetic of room and of leases: pure functions (spec/DeliverySpace.tla, DeliverySpec.tla).
+"""The arithmetic of room and of leases: pure functions (DeliverySpace.tla, DeliverySpec.tla).
 
 Room. A log is a `Fill`: how many segments, and the bytes in the last one. Records are never split,
 so a segment's end may stay empty. The rule of admission (L9): were every item quarantined for the

@@ -3,7 +3,7 @@
 `DeliveryPrograms` is the queue as programs over ops; `DeliveryQueue` drives them in the calling
 thread, `aio.DeliveryQueue` under asyncio, the simulator on a simulated disk (L1-L16).
 
-Rules of this file (spec/Delivery.tla, DeliverySpec.tla, DeliverySpace.tla)
+Rules of this file (spec/delivery/Delivery.tla, DeliverySpec.tla, DeliverySpace.tla)
   * One event, one record, one fsync: what a call returns is durable (L2, L5).
   * Whatever ends a change early, a failure or a cancellation, leaves the instance poisoned (L11).
   * `items` and `stats` are no programs. Any thread may call them at any time, also during a change:

@@ -1,4 +1,4 @@
-"""The steps of the delivery queue that the stores have not got (spec/Delivery.tla).
+"""The steps of the delivery queue that the stores have not got (spec/delivery/Delivery.tla).
 
 Rules as in `core/steps.py`: one class, one action of the spec, one call on the port. The lock and
 its dirty flag have the same steps as those of the dead-task store. *Meta* stands for the two small

@@ -1,4 +1,4 @@
-"""The dead-task store: lock, append with tail repair, copy and publish (spec/DeadTasks.tla).
+"""The dead-task store: lock, append with tail repair, copy and publish (DeadTasks.tla).
 
     {prefix}dead_tasks-0        live: lines, opened by path under the lock only (D13)
     {prefix}dead_tasks-0.tmp    staging: always a new inode, renamed over live or unlinked

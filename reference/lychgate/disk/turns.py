@@ -5,7 +5,7 @@
     await turns.share(item)     # returns when `write` has made the item, or several, durable
 
 The first caller in the queue has the turn. When it shares, it is the leader: it takes along the
-items of all others that share, so that they cost one write and one fsync (spec/GroupCommit.tla).
+items of all others that share, so that they cost one write and one fsync (GroupCommit.tla).
 
 Rules of this file
   * A caller is acknowledged after its own item is durable, never before.

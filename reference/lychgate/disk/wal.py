@@ -1,4 +1,4 @@
-"""The tasks WAL: one file of lines per process, merged at start, rotated when large (spec/Wal.tla).
+"""The tasks WAL: one file of lines per process, merged at start, rotated when large (Wal.tla).
 
 Rules of this file
   * A process appends only to a file that it created (W2). Files that others left are copied into it

@@ -1,6 +1,6 @@
 """What an observer sees of the dead-task store: three files as cells, calls as the spec names them.
 
-A record is a line of two cells, its front `r<` and its back `r>`, as in spec/FileSystem.tla; `r` is
+A record is a line of two cells, its front `r<` and its back `r>`, as in FileSystem.tla; `r` is
 its id. A front alone is the beginning of a line without its newline.
 """
 

@@ -1,4 +1,4 @@
-"""Traces of spec/DeadTasks.tla, and how the constants of a check follow from them.
+"""Traces of spec/dead-letters/DeadTasks.tla, and how the constants of a check follow from them.
 
 Records, workers and fibers are those that occur; budgets are as large as the traces need; the
 assumptions on crashes (torn writes, NUL tails) are only switched on where a trace has a crash or a

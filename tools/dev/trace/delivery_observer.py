@@ -1,6 +1,6 @@
 """What an observer sees of the delivery queue: its files as cells, under the spec's names.
 
-A record is two cells, as in spec/Delivery.tla; of the lock file it is seen whether it says that the
+A record is two cells, as in Delivery.tla; of the lock file it is seen whether it says that the
 last end was clean, in this boot.
 
 The calls suit a trace: few items, few numbers, few generations. The spec counts records per

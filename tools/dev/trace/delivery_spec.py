@@ -1,4 +1,4 @@
-"""Traces of spec/Delivery.tla, and how the constants of a check follow from them.
+"""Traces of spec/delivery/Delivery.tla, and how the constants of a check follow from them.
 
 One step of the spec where the engine takes several, or none:
   * a file that is read in pieces is one ReadMeta for both small files, one ReadSegment for all of

@@ -1,6 +1,6 @@
 """One step of the spec where the engine takes several: reading and copying a file piece by piece.
 
-spec/Wal.tla reads a claimed file at once, and copies the lines of a file in one batch; the engine
+Wal.tla reads a claimed file at once, and copies the lines of a file in one batch; the engine
 reads to the end of the file, and copies runs of lines that lie side by side. Nobody else writes to
 either file meanwhile, and nobody looks into a file that is locked. So the pieces become one event:
 of reads where the first stood, of copies where the last stood, and what the others saw of a file

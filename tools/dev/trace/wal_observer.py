@@ -1,7 +1,7 @@
 """What an observer sees of the tasks WAL: the files of the directory as cells, by label.
 
 A label is `f1`, `f2`, … in the order in which names were first seen. A record is a line of two
-cells; `+t` adds the task t and `-t` removes it, as in spec/Wal.tla.
+cells; `+t` adds the task t and `-t` removes it, as in spec/wal/Wal.tla.
 """
 
 from __future__ import annotations

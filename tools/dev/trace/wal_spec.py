@@ -1,4 +1,4 @@
-"""Traces of spec/Wal.tla, and how the constants of a check follow from them.
+"""Traces of spec/wal/Wal.tla, and how the constants of a check follow from them.
 
 Tasks and workers are those that occur, names and inodes as many as were known at one time, budgets
 as large as the traces need. A record of the spec is written whole or not at all in a trace without

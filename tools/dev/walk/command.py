@@ -65,7 +65,7 @@ def run(args: argparse.Namespace) -> int:
 
 def _chosen(spec: Spec, names: list[str], states_max: int) -> tuple[list[TlcModel], dict[str, str]]:
     """The models to test, and why others are not."""
-    manifest = manifests.load(spec.manifest)
+    manifest = manifests.load(spec)
     reasons = {model.name: bindings.excluded(model) for model in manifest.models}
     if not names:
         asked = bindings.possible(manifest.models)

@@ -1,4 +1,4 @@
-"""Cells of the delivery queue: how a file of spec/Delivery.tla stands for bytes.
+"""Cells of the delivery queue: how a file of spec/delivery/Delivery.tla stands for bytes.
 
 A record of the model is two cells: header and body are its front, the commit footer is its back.
 `i1p` is item 1, pending, as a record of its own; `e1c` is an event, here a claim of item 1; `m102`

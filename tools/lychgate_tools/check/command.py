@@ -34,7 +34,7 @@ from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json,
 EXAMPLE = """lychgate check --class quick
   lychgate check --trace Lock
   lychgate check --mutants"""
-_TIMEOUT_S = {"quick": 300.0, "full": 7200.0, "nightly": 36000.0}
+_TIMEOUT_S = {"quick": 300.0, "full": 7200.0}
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -46,7 +46,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="all models of a time class (default: quick)",
     )
     parser.add_argument(
-        "--cpu-max", type=duration, metavar="TIME", help="only models that usually take less, as 3s"
+        "--main",
+        action="store_true",
+        help="only the main model of each subject, and one rejected design for each protocol",
     )
     parser.add_argument("--list", action="store_true", help="list the models and run nothing")
     parser.add_argument(
@@ -93,20 +95,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     spec = locate(args.spec)
-    manifest = manifests.load(spec.manifest)
+    manifest = manifests.load(spec)
     _check_options(args)
     time_class = args.time_class or "quick"
     names = [args.trace] if args.trace else args.models
     chosen = manifest.chosen(names, time_class)
     left_out = []
-    if args.cpu_max:
-        left_out = [model.name for model in chosen if model.usual_s > args.cpu_max]
+    if args.main:
+        left_out = [model.name for model in chosen if not model.main]
         chosen = [model for model in chosen if model.name not in left_out]
     if args.list:
-        is_narrowed = names or args.time_class or args.cpu_max
+        is_narrowed = names or args.time_class or args.main
         return _list(chosen if is_narrowed else list(manifest.models), args.json)
     if not chosen:
-        raise UserError(f"{spec.manifest} has no {time_class} model", ExitCode.USAGE)
+        raise UserError(f"{spec.root} has no {time_class} model", ExitCode.USAGE)
     if args.mutants:
         from lychgate_tools.check import mutant_matrix
 
@@ -126,7 +128,7 @@ def run(args: argparse.Namespace) -> int:
         return _print_trace(result, args.json)
     if args.record:
         return _record(spec, results)
-    whole = not args.models and time_class == "quick" and not args.cpu_max
+    whole = not args.models and time_class == "quick" and not args.main
     dead = dead_actions(results) if whole else []
     code = _exit_code(results, dead)
     _show(args, results, dead, {**_report(results, dead, code), "left_out": left_out})
@@ -175,7 +177,7 @@ def _show(
     else:
         _print(results, dead, args.reports)
         if names := report["left_out"]:
-            print(f"left out, because they take longer: {', '.join(names)}")
+            print(f"left out: {', '.join(names)}")
         if names := report["not_checked"]:
             print(f"not checked before the interrupt: {' '.join(names)}")
 
@@ -298,13 +300,8 @@ def _record(spec: Spec, results: list[ModelResult]) -> int:
     """Write the numbers of every model whose verdict is the expected one; complain of the rest."""
     good = [result for result in results if result.verdict.said == result.model.expect]
     numbers = {result.model.name: measurements(result.model, result.verdict) for result in good}
-    efforts = {
-        result.model.name: max(1, round(result.cpu_s * 10))
-        for result in good
-        if result.cpu_s is not None
-    }
-    manifests.record(spec.manifest, numbers, efforts)
-    print(f"recorded {len(good)} of {len(results)} models in {spec.manifest}")
+    manifests.record(spec, numbers)
+    print(f"recorded {len(good)} of {len(results)} models in {spec.root}")
     for result in results:
         if result not in good:
             print(colour(f"{result.model.name}: not recorded: {result.problems[0]}", "bad"))

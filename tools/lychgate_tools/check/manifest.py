@@ -1,12 +1,13 @@
-"""spec/manifest.toml: what TLC must say of each model, and what it was measured to say.
+"""manifest.toml: what TLC must say of each model of a folder, and what it was measured to say.
 
     [[model]]
-    name = "Lock"                  # unique
-    module = "MCLock"             # the root module
-    config = "MCLock.cfg"          # the main model of a module lies next to it under its name, so
-                                   # that plain TLC and the editor find it; the others in models/
+    name = "Lock"                  # unique in the whole specification
+    module = "MCLock"              # the root module
+    config = "MCLock.cfg"          # relative to this file; the first model of a module has the
+                                   # module's name, so that plain TLC and the editor find it
     expect = "ok"                  # or "violates NAME"; Deadlock is a name
-    class = "quick"                # quick, full, nightly
+    class = "quick"                # quick, or full if it has more than 60,000 states
+    main = true                    # `lychgate check --main` runs it; default false
     liveness = true                # a temporal property is checked; default false
     deadlock = false               # a deadlock is no error; default true
     coverage = false               # its actions do not count in the search for dead ones
@@ -19,9 +20,6 @@
     step = "MakeDir"
     reason = "…"
 
-    [effort]                       # tenths of a second of processor time that a model takes, for
-    Lock = 53                      # the estimate of the time left; not compared
-
 The measured numbers are written by `lychgate check --record` and by nobody else; what is expected
 is never written by a program.
 """
@@ -32,7 +30,8 @@ import os
 import re
 import tempfile
 import tomllib
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -40,7 +39,7 @@ from typing import Any
 from lychgate_tools.check.spec_dir import Spec, read
 from lychgate_tools.ui import ExitCode, UserError, nearest
 
-CLASSES = ("quick", "full", "nightly")
+CLASSES = ("quick", "full")
 MEASURED = ("distinct", "depth", "trace_length")
 _KINDS: dict[str, type] = {
     "name": str,
@@ -49,6 +48,7 @@ _KINDS: dict[str, type] = {
     "expect": str,
     "class": str,
     "about": str,
+    "main": bool,
     "liveness": bool,
     "deadlock": bool,
     "coverage": bool,
@@ -63,9 +63,10 @@ _REQUIRED = ("name", "module", "config", "expect", "class")
 class TlcModel:
     name: str
     module: str
-    config: str
+    config: str  # after `load`, the path below the root of the specification
     expect: str
     time_class: str
+    main: bool = False
     liveness: bool = False
     deadlock: bool = True
     coverage: bool = True
@@ -73,12 +74,6 @@ class TlcModel:
     depth: int | None = None
     trace_length: int | None = None
     about: str = ""
-    effort: int | None = None
-
-    @property
-    def usual_s(self) -> float:
-        """Seconds of processor time that it usually takes; one if nobody has measured it."""
-        return (self.effort or 10) / 10
 
     @property
     def positive(self) -> bool:
@@ -103,14 +98,24 @@ class SpecManifest:
         return [model for model in self.models if model.time_class == time_class]
 
 
-def load(path: Path) -> SpecManifest:
-    """Read and check the manifest; a slip in it is one line with the place."""
-    return parse(read(path), str(path))
+def load(spec: Spec) -> SpecManifest:
+    """Read all manifests of a specification. A mistake is a `UserError` that names the file."""
+    models: list[TlcModel] = []
+    unmodelled: dict[str, str] = {}
+    environment: dict[str, str] = {}
+    for path in spec.manifests():
+        part = parse(read(path), str(path))
+        folder = path.parent.relative_to(spec.root)
+        models += [replace(model, config=str(folder / model.config)) for model in part.models]
+        _require_unique_names(models, str(path))
+        unmodelled.update(part.unmodelled)
+        environment.update(part.environment)
+    return SpecManifest(tuple(models), unmodelled, environment)
 
 
 def config_of(spec: Spec, name: str) -> str:
     """The text of a model's configuration."""
-    return spec.config(load(spec.manifest).chosen([name], "")[0].config)
+    return spec.config(load(spec).chosen([name], "")[0].config)
 
 
 def parse(text: str, where: str) -> SpecManifest:
@@ -118,21 +123,19 @@ def parse(text: str, where: str) -> SpecManifest:
         data = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         raise UserError(f"{where} is not TOML: {error}") from error
-    efforts = data.get("effort", {})
-    models = tuple(
-        replace(model, effort=efforts.get(model.name))
-        for model in (_model(entry, where) for entry in data.get("model", []))
-    )
-    seen: set[str] = set()
-    for model in models:
-        if model.name in seen:
-            raise UserError(f"{where}: two models are named {model.name}")
-        seen.add(model.name)
+    models = tuple(_model(entry, where) for entry in data.get("model", []))
+    _require_unique_names(models, where)
     return SpecManifest(
         models,
         _reasons(data.get("unmodelled", []), "step", "reason", where),
         _reasons(data.get("environment", []), "action", "about", where),
     )
+
+
+def _require_unique_names(models: Iterable[TlcModel], where: str) -> None:
+    for name, count in Counter(model.name for model in models).items():
+        if count > 1:
+            raise UserError(f"{where}: two models are named {name}")
 
 
 def _model(entry: Mapping[str, Any], where: str) -> TlcModel:
@@ -163,11 +166,16 @@ def _reasons(entries: Any, key: str, reason: str, where: str) -> dict[str, str]:
     return found
 
 
-def record(
-    path: Path, measured: Mapping[str, Mapping[str, int]], efforts: Mapping[str, int]
-) -> None:
-    """Write measured numbers into the file, in place of the old ones; nothing else changes."""
-    text = with_efforts(rewritten(read(path), measured), efforts)
+def record(spec: Spec, measured: Mapping[str, Mapping[str, int]]) -> None:
+    """Write measured numbers into the manifests, in place of the old ones; nothing else changes."""
+    for path in spec.manifests():
+        old = read(path)
+        new = rewritten(old, measured)
+        if new != old:
+            _replace_file(path, new)
+
+
+def _replace_file(path: Path, text: str) -> None:
     handle, temporary = tempfile.mkstemp(prefix=".manifest-", dir=path.parent)
     try:
         with os.fdopen(handle, "w", encoding="utf-8") as file:
@@ -192,21 +200,6 @@ def rewritten(text: str, measured: Mapping[str, Mapping[str, int]]) -> str:
     result = "".join(parts)
     assert _expectations(result) == _expectations(text), "recording may not change an expectation"
     return result
-
-
-def with_efforts(text: str, efforts: Mapping[str, int]) -> str:
-    """The text with these efforts. One that is right within a factor of two stays, because machines
-    differ, and one of a model that is gone goes."""
-    models = parse(text, "manifest").models
-    known = {model.name: model.effort for model in models if model.effort is not None}
-    for name, new in efforts.items():
-        if not known.get(name, 0) / 2 <= new <= known.get(name, 0) * 2:
-            known[name] = new
-    if not known:
-        return text
-    lines = [f"{model.name} = {known[model.name]}\n" for model in models if model.name in known]
-    rest = re.sub(r"(?ms)^\[effort\]\n.*?(?=^\[|\Z)", "", text).rstrip()
-    return "".join([f"{rest}\n\n[effort]\n", *lines])
 
 
 def _rewritten_entry(entry: str, numbers: Mapping[str, int]) -> str:

@@ -42,7 +42,6 @@ class ModelResult:
     verdict: TlcVerdict
     seconds: float
     problems: tuple[str, ...]
-    cpu_s: float | None = None
 
     @property
     def code(self) -> ExitCode:
@@ -54,7 +53,7 @@ class ModelResult:
 
 
 _SMALL_MAX = 50_000
-_SHORT_MAX_S = 20.0  # of work for one process; above it the optimising compiler pays
+_START_IN_STATES = 3_000  # TLC visits about so many states in the time that it needs to start
 _SIDE_EFFECT = re.compile(r"\b(TLCGet|TLCSet|JavaTime|PrintT?|RandomElement|Randomization)\b")
 _ERROR_CODES = {
     "memory": ExitCode.FAULT,
@@ -102,24 +101,28 @@ def run_models(
     source = Source(modules)
     tasks = {model.name: task_of(spec, modules, model, limits) for model in models}
     states = _StateCount(models, progress)
-    long = sum(model.usual_s for model in models) > _SHORT_MAX_S * limits.jobs
     cached = limits.cached and not any(map(_SIDE_EFFECT.search, modules.values()))
     results: list[ModelResult] = []
 
     def one(model: TlcModel) -> None:
         task = tasks[model.name]
-        task = replace(task, small=task.small and not long, cached=cached)
+        task = replace(task, cached=cached)
         run = runner.run(task, lambda found: states.partly(model, found))
         states.done(model, run.verdict.distinct)
         verdict = _named(run.verdict, source, model.module, cfg.parse(task.config).properties)
         if not runner.is_stopped:
             problems = tuple(compare(model, verdict, runner.tools.pinned))
-            results.append(ModelResult(model, verdict, run.seconds, problems, run.cpu_s))
+            results.append(ModelResult(model, verdict, run.seconds, problems))
 
-    longest_first = sorted(models, key=lambda model: -model.usual_s)
+    longest_first = sorted(models, key=_work, reverse=True)
     with suppress(KeyboardInterrupt):
         in_parallel(one, longest_first, limits.jobs, runner, states.show)
     return sorted(results, key=lambda result: models.index(result.model))
+
+
+def _work(model: TlcModel) -> int:
+    """Estimate the cost of a model in states, for the order of the runs and the progress line."""
+    return _START_IN_STATES + (model.distinct or 0)
 
 
 def in_parallel(
@@ -204,11 +207,7 @@ def merged_coverage(results: Iterable[ModelResult]) -> dict[tuple[str, str], int
 
 
 class _StateCount:
-    """The progress line: distinct states so far, and the share of the work that is done.
-
-    The manifest has the usual processor time of each model, so the share grows evenly whatever the
-    models are like: a state of one may cost twenty times as much as a state of another.
-    """
+    """The progress line: distinct states so far, and the share of the work that is done."""
 
     def __init__(self, models: Sequence[TlcModel], progress: Progress) -> None:
         self._progress = progress
@@ -244,6 +243,6 @@ class _StateCount:
             if self._running:
                 note += f", now {', '.join(self._running)}"
             found = sum(self._found.values())
-            efforts = {name: model.usual_s for name, model in self._models.items()}
+            efforts = {name: _work(model) for name, model in self._models.items()}
             over = sum(effort * self._share(name) for name, effort in efforts.items())
         self._progress.update(found, note, over / sum(efforts.values()))

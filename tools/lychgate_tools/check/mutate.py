@@ -12,7 +12,7 @@ written reason why it makes no difference:
     reason = "…"                                  # one for several mutants, if they are a list
 
     [models]                                      # what to try if no configuration is named
-    Lock = "Lock.cfg models/LockLive.cfg"
+    Lock = "Lock.cfg LockLive.cfg"
 
     [given]                                       # modules that it extends and that stay whole
     Lock = "FileSystem"
@@ -47,7 +47,7 @@ from lychgate_tools.check import switches
 from lychgate_tools.check.models import TlcLimits, default_jobs, in_parallel
 from lychgate_tools.check.mutants import Mutation, mutants, text_at
 from lychgate_tools.check.options import duration, memory, positive
-from lychgate_tools.check.spec_dir import read
+from lychgate_tools.check.spec_dir import read, read_modules
 from lychgate_tools.tlc import cfg, sany, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, seconds, table
@@ -150,10 +150,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     path = Path(args.module)
-    modules = {one.stem: read(one) for one in {*path.parent.glob("*.tla"), path}}
     notes = _notes(path.parent)
     usual = [str(path.parent / word) for word in notes.get("models", {}).get(path.stem, "").split()]
-    models = _models(path, args.config or usual)
+    words = args.config or usual
+    roots = [path, *(Path(word) for word in words if word.endswith(".tla"))]
+    modules = read_modules([*roots, *(it for root in roots for it in root.parent.glob("*.tla"))])
+    models = _models(path, words)
     earlier = _noticed_in(Path(args.resume)) if args.resume else {}
     started = time.monotonic()
     with Runner(toolchain.find()) as runner, Progress("mutants", unit="mutants") as progress:

@@ -1,13 +1,14 @@
-"""Where the TLA+ spec is, and what is in it.
+"""Where the TLA+ specification is, and what is in it.
 
-Order: `--spec DIR`, LYCHGATE_SPEC, the checkout around this package or the current directory, the
-copy inside the installed package (`lychgate_tools/_spec`).
+A specification is a directory with modules, their configurations and a manifest.toml, or with one
+such folder for each subject, or with both. A folder reaches the modules of other folders through
+symbolic links, so that plain TLC runs there. A wheel and some copies turn these links into files.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,26 +19,50 @@ MANIFEST = "manifest.toml"
 
 @dataclass(frozen=True)
 class Spec:
-    """A directory with manifest.toml, modules in it or one level down, model files."""
+    """A directory with modules and manifests, which lie in it or one level down."""
 
     root: Path
 
-    @property
-    def manifest(self) -> Path:
-        return self.root / MANIFEST
+    def manifests(self) -> list[Path]:
+        """Return the files with the expected results, the one at the top first."""
+        return self._files(MANIFEST)
 
-    def modules(self) -> dict[str, str]:
-        """Sources by module name. TLA+ module names are global, so two files cannot share one."""
-        found: dict[str, str] = {}
-        for path in sorted([*self.root.glob("*.tla"), *self.root.glob("*/*.tla")]):
-            if path.stem in found:
-                raise UserError(f"two modules are named {path.stem}: rename {path}", ExitCode.FAULT)
-            found[path.stem] = read(path)
+    def paths(self) -> dict[str, Path]:
+        """Return the file of each module, by name. A file is preferred to a link to it."""
+        found: dict[str, Path] = {}
+        for path in sorted(self._files("*.tla"), key=Path.is_symlink):
+            found.setdefault(path.stem, path)
         return found
 
+    def modules(self) -> dict[str, str]:
+        """Return the source of each module, by name. Raise as `read_modules` does."""
+        return read_modules(self._files("*.tla"))
+
     def config(self, name: str) -> str:
-        """The text of a model file, named as in the manifest."""
+        """Return the text of a configuration, given its path below the root."""
         return read(self.root / name)
+
+    def _files(self, pattern: str) -> list[Path]:
+        return [*sorted(self.root.glob(pattern)), *sorted(self.root.glob(f"*/{pattern}"))]
+
+
+def read_modules(paths: Iterable[Path]) -> dict[str, str]:
+    """Return the sources of these files, by module name.
+
+    Raise `UserError` if two files of one name differ. That happens when somebody edits one copy of
+    a shared module, and a verdict about the other copy would mislead them.
+    """
+    sources: dict[str, str] = {}
+    first: dict[str, Path] = {}
+    for path in paths:
+        source = read(path)
+        first.setdefault(path.stem, path)
+        if sources.setdefault(path.stem, source) != source:
+            raise UserError(
+                f"{first[path.stem]} and {path} differ, but a module can have only one text: "
+                "copy the right file over the others of its name, or link them to it"
+            )
+    return sources
 
 
 def in_words(modules: Mapping[str, str]) -> dict[str, str]:
@@ -48,22 +73,45 @@ def in_words(modules: Mapping[str, str]) -> dict[str, str]:
 
 
 def locate(named: str | None = None) -> Spec:
-    """The spec to use; `named` is the value of --spec."""
+    """Return the specification that the user means. `named` is the value of --spec.
+
+    The first of these is taken: the directory that --spec or LYCHGATE_SPEC names; spec/ in the
+    current directory; the current directory itself; spec/ in a directory above it; our own.
+    Raise `UserError` if the directory that was found has no manifest.
+    """
     explicit = named or os.environ.get("LYCHGATE_SPEC")
     if explicit:
-        root = Path(explicit).absolute()
-        if not (root / MANIFEST).is_file():
+        spec = Spec(Path(explicit).absolute())
+        if not spec.manifests():
             what = "--spec" if named else "LYCHGATE_SPEC"
             raise UserError(f"{what} {explicit}: no {MANIFEST} there", ExitCode.USAGE)
-        return Spec(root)
-    for start in (Path(__file__).resolve().parent, Path.cwd()):
-        for directory in (start, *start.parents):
-            if (directory / "spec" / MANIFEST).is_file():
-                return Spec(directory / "spec")
+        return spec
+    here = Path.cwd()
+    for directory in (here, *here.parents):
+        spec = Spec(directory / "spec")
+        if spec.paths():
+            if not spec.manifests():
+                raise UserError(
+                    f"{spec.root} has modules but no {MANIFEST}: "
+                    "write one, or name another directory with --spec DIR",
+                    ExitCode.USAGE,
+                )
+            return spec
+        # Other programs have a manifest.toml as well, so a module must lie beside it.
+        if directory == here and any(any(it.parent.glob("*.tla")) for it in Spec(here).manifests()):
+            return Spec(here)
+    return own_spec()
+
+
+def own_spec() -> Spec:
+    """Return the specification that came with this package, wherever the user stands."""
     packaged = Path(__file__).resolve().parents[1] / "_spec"
-    if (packaged / MANIFEST).is_file():
+    root = checkout()
+    if packaged.is_dir():
         return Spec(packaged)
-    raise UserError("no spec found: name its directory with --spec DIR", ExitCode.FAULT)
+    if root is None:
+        raise UserError("no specification was found: name its directory with --spec DIR")
+    return Spec(root / "spec")
 
 
 def checkout() -> Path | None:

@@ -27,7 +27,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from lychgate_conformance.protocol.schema import Schema
-from lychgate_tools.check.spec_dir import Spec, locate
+from lychgate_tools.check.spec_dir import Spec, own_spec
 from lychgate_tools.page.sources import Sources
 from lychgate_tools.ui import ExitCode, UserError
 
@@ -115,7 +115,7 @@ class Builder:
     """Makes a document step by step."""
 
     def __init__(self, spec: Spec | None = None, **meta: Any) -> None:
-        self.sources = Sources((spec or locate()).modules())
+        self.sources = Sources(spec or own_spec())
         self.meta = meta
         self.invariants: list[dict[str, str]] = []
         self.workers: dict[str, str] = {}

@@ -18,7 +18,7 @@ from typing import Any
 from lychgate_conformance.crash.state import CrashState
 from lychgate_tools.check import manifest as manifests
 from lychgate_tools.check.models import TlcLimits, task_of
-from lychgate_tools.check.spec_dir import in_words, locate
+from lychgate_tools.check.spec_dir import in_words, own_spec
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.page import from_litmus, from_simulator, from_tlc, lessons, output, real_files
 from lychgate_tools.page.document import Builder, Document
@@ -188,8 +188,8 @@ def _plan(source: lessons.FromMutant | lessons.FromEngine) -> RunPlan:
 
 def _from_tlc(source: lessons.FromModel) -> tuple[Builder, RealFiles]:
     """TLC's counter-example of the model, with the lesson's own definitions on top."""
-    spec = locate()
-    (model,) = manifests.load(spec.manifest).chosen([source.name], "quick")
+    spec = own_spec()
+    (model,) = manifests.load(spec).chosen([source.name], "quick")
     modules = in_words(spec.modules())
     task = task_of(spec, modules, model, TlcLimits(1, "1g", _TLC_LIMIT_S))
     if source.extra:

@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import functools
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
 import lychgate
+from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.check.spec_text import read_module
 
 _AROUND = 7
@@ -25,8 +26,9 @@ _ENGINE = Path(lychgate.__file__).parent
 class Sources:
     """Collects the excerpts of one document."""
 
-    def __init__(self, modules: Mapping[str, str]) -> None:
-        self.modules = modules
+    def __init__(self, spec: Spec) -> None:
+        self.modules = spec.modules()
+        self._paths = {name: path.relative_to(spec.root) for name, path in spec.paths().items()}
         self.excerpts: dict[str, dict[str, Any]] = {}
 
     def links(
@@ -56,7 +58,8 @@ class Sources:
                 first -= 1
             while last < len(lines) and lines[last].strip() and last - first < _LINES_MAX:
                 last += 1
-            return self._keep("spec", f"spec/{module}.tla", line, first, lines[first - 1 : last])
+            path = f"spec/{self._paths[module]}"
+            return self._keep("spec", path, line, first, lines[first - 1 : last])
         return ""
 
     def _keep(self, kind: str, path: str, line: int, first: int, shown: Sequence[str]) -> str:
