@@ -18,7 +18,9 @@ SHORT = (
 def test_mapping_keeps_the_contract(store: type[MappedStore]) -> None:
     """D2, D12, D16, D26, W2: a small part of levels 0 and 1, on every store and setting."""
     if store.peer.version is None:
-        pytest.skip(f"{store.peer.distribution} is not installed: pip install lychgate[peers]")
+        pytest.skip(
+            f"{store.peer.distribution} is not installed: .venv/bin/pip install -e .[peers]"
+        )
     report = run(load_target(spec(store), in_process=True), Options(case_ids=SHORT))
     quiet = (Verdict.PASS, Verdict.NOT_CLAIMED)
     trouble = [f"{it.case.id}: {it.message}" for it in report.results if it.verdict not in quiet]

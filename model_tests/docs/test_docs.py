@@ -26,7 +26,7 @@ from lychgate.backend import Backend
 from tools.programs import PROGRAM_OF, PROGRAMS, executable, parse
 
 ROOT = Path(__file__).parents[2]
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md"))]
 FIRST = ("README", "quickstart", "first-counter-example")  # of the newcomer; `--all` runs the rest
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 NOT_RUN = re.compile(r"<!-- not run by the tests: [^>]{5,} -->\s*\Z")

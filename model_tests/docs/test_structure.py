@@ -83,6 +83,7 @@ def test_the_top_level_is_fixed() -> None:
     """Only tracked files count: a user may have a store or a site in the checkout."""
     tracked = subprocess.check_output(["git", "ls-files", "-z"], cwd=ROOT, text=True).split("\0")
     assert {it.partition("/")[0] for it in tracked if it and not it.startswith(".")} == {
+        "CONTRIBUTING.md",
         "LICENSE",
         "README.md",
         "pyproject.toml",

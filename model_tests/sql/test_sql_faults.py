@@ -377,8 +377,9 @@ def test_a_driver_that_is_not_installed(monkeypatch: pytest.MonkeyPatch) -> None
         raise ImportError("No module named 'psycopg'")
 
     monkeypatch.setattr("lychgate.sql.options.import_module", import_module)
-    for scheme, extra in (("postgresql", "postgres"), ("mariadb", "mariadb"), ("mysql", "mariadb")):
-        with pytest.raises(ConfigError, match=rf"pip install 'lychgate\[{extra}\]'"):
+    packages = {"postgresql": "psycopg[binary]", "mariadb": "PyMySQL", "mysql": "PyMySQL"}
+    for scheme, package in packages.items():
+        with pytest.raises(ConfigError, match=re.escape(f"pip install '{package}'")):
             Sql(f"{scheme}://host/name")
 
 

@@ -77,7 +77,7 @@ def test_a_missing_peer_is_not_a_pass(
 
     monkeypatch.setattr(peers, "PEERS", {"huey": ("enqueue", missing)})
     assert dev(["bench", "peers", "--path", str(tmp_path), *SMALL]) == 2
-    assert 'pip install "lychgate[bench]"' in capsys.readouterr().out
+    assert ".venv/bin/pip install -e .[bench]" in capsys.readouterr().out
 
 
 def test_missing_peers_of_the_sql_backend(
@@ -91,7 +91,7 @@ def test_missing_peers_of_the_sql_backend(
     with monkeypatch.context() as patch:
         patch.setattr(sql_peers, "_import", missing)
         assert dev(["bench", "sql-peers", "--path", str(tmp_path), *SMALL]) == 2
-    assert 'pip install "lychgate[bench]"' in capsys.readouterr().out
+    assert ".venv/bin/pip install -e .[bench]" in capsys.readouterr().out
     monkeypatch.setattr(PostgresServer, "missing", lambda: "no server here")
     assert dev(["bench", "sql-peers", "--path", str(tmp_path), *SMALL]) == 2
     assert "no server here" in capsys.readouterr().out

@@ -14,8 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from conformance.languages import processes_below
-from dev import main_job
 from lychgate_tools.cli import main
 from lychgate_tools.ui import ExitCode
 from tools import tiny
@@ -172,68 +170,6 @@ def test_reader_that_goes_away(tmp_path: Path) -> None:
     child.stderr.close()
     child.wait(timeout=60)
     assert b"Traceback" not in err
-
-
-def test_worst_exit_code_of_the_main_job() -> None:
-    """What fell short outweighs a fault, and that outweighs what could not be measured."""
-    assert main_job.worst([0, 0, 0]) == ExitCode.OK
-    assert main_job.worst([0, 2, 3]) == ExitCode.FAULT
-    assert main_job.worst([2, 3, 1]) == ExitCode.SHORT
-    assert main_job.worst([0, 77, 0]) == 77
-
-
-def test_main_job_needs_a_writable_directory(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    (tmp_path / "file").write_text("")
-    code = PROGRAM_OF["run"].main(["run", "--reports", str(tmp_path / "r"), str(tmp_path / "file")])
-    assert code == ExitCode.FAULT
-    assert "name another directory" in capsys.readouterr().err
-
-
-def test_reports_of_both_kinds_are_summarised() -> None:
-    models: list[dict[str, object]] = [
-        {"name": "A", "problems": [], "expect": "ok", "trace_length": None},
-        {"name": "B", "problems": [], "expect": "violates Kept", "trace_length": 7},
-        {"name": "C", "problems": [], "expect": "violates Told", "trace_length": 9},
-    ]
-    said = main_job.summarise({"models": models, "dead_actions": []})
-    assert said.startswith("1 hold, 2 rejected designs") and "B violates Kept after 7" in said
-    models[0]["problems"] = ["x"]
-    assert "1 differ" in main_job.summarise({"models": models, "dead_actions": []})
-    walked = {"models": [{"edges": 1200, "walked": 1100}], "not_walked": {}}
-    said = main_job.summarise(walked)
-    assert said == "it takes only 1,100 of 1,200 steps of 1 models, one by one"
-    assert main_job.summarise({"counts": {"pass": 3, "fail": 0}}) == "3 pass"
-
-
-def test_the_main_job_begins_with_a_crash(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """D10, D17: found now, on a store without its fsync; the sound store passes the same search."""
-    main_job.show_crash(tmp_path)
-    said = capsys.readouterr().out
-    assert "forgets the fsync" in said and "docs/crash-handbook.md" in said
-    assert "<html" in (tmp_path / "crash.html").read_text(encoding="utf-8")
-
-
-@pytest.mark.slow
-def test_ctrl_c_ends_the_main_job_and_all_that_it_has_started(tmp_path: Path) -> None:
-    """One line, and no process is left, whatever sessions the children have made."""
-    reports = tmp_path / "reports"
-    job = subprocess.Popen(
-        [sys.executable, "-m", "dev.cli", "run", "--reports", str(reports)],
-        env={**os.environ, "MARK": str(tmp_path), "PYTHONPATH": os.pathsep.join(sys.path)},
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.PIPE,
-    )
-    while not (reports / "check.json").exists() and job.poll() is None:
-        time.sleep(0.05)
-    time.sleep(0.5)  # the children may have begun with anything
-    job.send_signal(signal.SIGINT)
-    _, err = job.communicate(timeout=120)
-    assert (job.returncode, err) == (130, b"./dev: interrupted\n")
-    assert processes_below(tmp_path) == []
 
 
 @pytest.mark.parametrize(

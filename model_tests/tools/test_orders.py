@@ -108,7 +108,7 @@ def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[str,
 def test_every_order_has_its_mail(store: tuple[str, Disk | Sql], tmp_path: Path) -> None:
     """U10, U12, W15: with restarts, kills and a rolling release."""
     if importlib.util.find_spec("gunicorn") is None:
-        pytest.skip("gunicorn is not installed: pip install 'lychgate[recipes]'")
+        pytest.skip("gunicorn is not installed: .venv/bin/pip install -e .[recipes]")
     fleet = Fleet(tmp_path, store[0])
     try:
         order_in_time(fleet.port, "0.first")

@@ -47,7 +47,7 @@ def test_a_web_server_and_a_worker(shop: Shop, module: str, needs: str, store: s
     """U10, U18, Q12: what the server has answered, the worker runs; both end on SIGTERM."""
     for package in needs.split():
         if importlib.util.find_spec(package) is None:
-            pytest.skip(f"{package} is not installed: pip install 'lychgate[recipes]'")
+            pytest.skip(f"{package} is not installed: .venv/bin/pip install -e .[recipes]")
     if store == "disk":
         shop.write((STORE, '"disk", path="queue-storage"'))
     port = serve(shop, *module.split())

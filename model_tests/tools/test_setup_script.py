@@ -16,7 +16,20 @@ import pytest
 from engine import delivery_damage
 
 ROOT = Path(__file__).resolve().parents[2]
-TOOLS = ("bash", "cat", "cksum", "dirname", "grep", "mkdir", "rm", "tail", "printf", "env", "chmod")
+TOOLS = (
+    "bash",
+    "cat",
+    "cksum",
+    "dirname",
+    "grep",
+    "mkdir",
+    "rm",
+    "tail",
+    "printf",
+    "env",
+    "chmod",
+    "ls",
+)
 
 
 @pytest.fixture
@@ -27,7 +40,9 @@ def place(tmp_path: Path) -> Path:
     shutil.copy(ROOT / ".ci" / "setup", checkout / ".ci" / "setup")
     (checkout / "pyproject.toml").write_text("[project]\n")
     (checkout / ".ci" / "versions.txt").write_text("pytest==9.2.0\n")
-    (checkout / "go").write_text('source "$(dirname "$0")/.ci/setup"\n"$PY" --work\n')
+    (checkout / "go").write_text(
+        'EXTRA=${EXTRA:-run}\nsource "$(dirname "$0")/.ci/setup"\n"$PY" --work\n'
+    )
     (tmp_path / "bin").mkdir()
     for name in TOOLS:
         found = shutil.which(name)
@@ -62,6 +77,8 @@ case "$*" in
   "-m venv "*) [ {broken} = 0 ] || {{ echo disk full >&2; exit 1; }}
                mkdir -p "$3/bin"; cat "$0" > "$3/bin/python"; chmod +x "$3/bin/python" ;;
   *"pip install"*) [ {offline} = 0 ] || {{ echo "ERROR: no such host" >&2; exit 1; }} ;;
+  *"not timed"*) exit "${{PARALLEL:-0}}" ;;
+  *"and timed"*) exit "${{TIMED:-0}}" ;;
   --work) echo working ;;
 esac
 """
@@ -71,41 +88,79 @@ def _fake(old: int = 0, bare: int = 0, broken: int = 0, offline: int = 0) -> str
     return FAKE.format(old=old, bare=bare, broken=broken, offline=offline)
 
 
-def test_second_run_skips_everything(place: Path) -> None:
-    """The stamp covers pyproject.toml: a change of it sets up again."""
-    _python(place, "python3", _fake())
-    first = _go(place)
-    assert (first.returncode, first.stdout) == (0, "working\n"), first.stderr
-    assert "setup: making" in first.stderr
+def _installs(place: Path, **variables: str) -> list[str]:
+    """Run the set-up, and return what it asked pip to install."""
     calls = place.parent / "calls"
-    assert "pip install" in calls.read_text()
-    calls.unlink()
-    second = _go(place)
-    assert (second.returncode, second.stdout, second.stderr) == (0, "working\n", "")
-    assert "pip install" not in calls.read_text()
-    (place / "pyproject.toml").write_text("[project]\nname = 'x'\n")
-    assert "setup: making" in _go(place).stderr
+    calls.write_text("")
+    done = _go(place, **variables)
+    assert (done.returncode, done.stdout) == (0, "working\n"), done.stderr
+    return [line.split()[-1] for line in calls.read_text().splitlines() if "pip install" in line]
 
 
-def test_a_change_updates_what_is_there(place: Path) -> None:
-    """Packages that are installed are not downloaded again."""
+def test_each_extra_is_installed_once_and_again_after_a_change(place: Path) -> None:
     _python(place, "python3", _fake())
-    _go(place)
-    venv = place / ".venv"
-    (venv / "bin" / "pip").write_text(f"#!{venv}/bin/python\n")
-    (venv / "kept").write_text("")
+    assert _installs(place) == [".[run]"]
+    assert _installs(place) == []
+    assert _installs(place, EXTRA="dev") == [".[dev]"]
+    assert _installs(place) == []
+    (place / ".venv" / "lib").write_text("the installed packages")
     (place / "pyproject.toml").write_text("[project]\nname = 'x'\n")
-    done = _go(place)
-    assert done.returncode == 0 and "up to date" in done.stderr and (venv / "kept").exists()
-    (venv / "bin" / "pip").write_text("#!/elsewhere/.venv/bin/python\n")
-    (place / "pyproject.toml").write_text("[project]\nname = 'y'\n")
-    assert "setup: making" in _go(place).stderr and not (venv / "kept").exists()
+    assert _installs(place) == [".[run]"]
+    assert (place / ".venv" / "lib").exists()
+
+
+def test_a_moved_environment_is_made_again_and_keeps_foreign_files(place: Path) -> None:
+    _python(place, "python3", _fake())
+    _installs(place)
+    (place / ".venv" / "lib").write_text("the installed packages")
+    (place / ".venv" / "notes.txt").write_text("mine")
+    moved = place.rename(place.with_name("moved"))
+    assert _installs(moved) == [".[run]"]
+    assert not (moved / ".venv" / "lib").exists()
+    assert (moved / ".venv" / "notes.txt").read_text() == "mine"
+
+
+FOREIGN = ["thesis.txt", ".hidden", "bin/python", "pyvenv.cfg", "stamp-run", "lib/a.py", "."]
+"""A file below the place of the environment. The last one is that place itself."""
+
+
+def _files(root: Path) -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in [root, *root.rglob("*")] if path.is_file()}
+
+
+@pytest.mark.parametrize("name", FOREIGN)
+@pytest.mark.parametrize("is_link", [False, True], ids=["directly", "through a link"])
+@pytest.mark.parametrize("is_named", [False, True], ids=[".venv", "LYCHGATE_VENV"])
+def test_what_the_set_up_did_not_create_stays_as_it_is(
+    place: Path, name: str, is_link: bool, is_named: bool
+) -> None:
+    """A named place is rejected. Beside the user's own .venv, the set-up makes another."""
+    _python(place, "python3", _fake())
+    venv = place / ("work" if is_named else ".venv")
+    real = place.parent / "real" if is_link else venv
+    (real / name).parent.mkdir(parents=True, exist_ok=True)
+    (real / name).write_text("three years of work")
+    if is_link:
+        venv.symlink_to(real)
+    before = _files(real)
+    done = _go(place, LYCHGATE_VENV=str(venv)) if is_named else _go(place)
+    assert _files(real) == before and venv.is_symlink() == is_link
+    if is_named:
+        assert done.returncode == 3 and "a new or empty directory" in done.stderr
+    else:
+        assert done.returncode == 0 and ".venv-lychgate" in done.stderr
+
+
+def test_an_empty_directory_can_be_named(place: Path) -> None:
+    _python(place, "python3", _fake())
+    (place / "empty").mkdir()
+    assert _installs(place, LYCHGATE_VENV=str(place / "empty")) == [".[run]"]
 
 
 @pytest.mark.parametrize(
     ("body", "says"),
     [
-        (_fake(old=1), "no Python 3.11 or newer found"),
+        (_fake(old=1), "no Python 3.11 or newer was found"),
         (_fake(bare=1), "has no venv module"),
         (_fake(broken=1), "python -m venv failed: disk full"),
         (_fake(offline=1), "ERROR: no such host"),
@@ -115,11 +170,12 @@ def test_obstacles_are_one_line(place: Path, body: str, says: str) -> None:
     _python(place, "python3", body)
     done = _go(place)
     assert done.returncode == 3
-    lines = [line for line in done.stderr.splitlines() if not line.startswith("setup: making")]
+    announcements = ("setup: creating", "setup: installing")
+    lines = [line for line in done.stderr.splitlines() if not line.startswith(announcements)]
     assert len(lines) == 1
     assert says in lines[0]
     assert done.stdout == ""
-    assert not (place / ".venv" / "stamp").exists()
+    assert not (place / ".venv" / "stamp-run").exists()
 
 
 def test_every_package_that_is_installed_is_pinned() -> None:
@@ -145,30 +201,48 @@ def test_python_can_be_named(place: Path) -> None:
     assert _go(place, PYTHON=str(place.parent / "bin" / "my-python")).stdout == "working\n"
 
 
-@pytest.mark.parametrize("name", ["run", "test", ".ci/run", ".ci/setup", ".ci/newest", ".ci/bare"])
+@pytest.mark.parametrize(
+    "name", ["run", "test", "dev", ".ci/run", ".ci/setup", ".ci/newest", ".ci/bare"]
+)
 def test_scripts_parse(name: str) -> None:
     done = subprocess.run(["bash", "-n", str(ROOT / name)], capture_output=True, check=False)
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.parametrize(
-    ("words", "asked"),
-    [
-        (["lock"], "-m pytest -n 3 -k lock"),
-        (["lock", "-x"], "-m pytest -n 3 -k lock -x"),
-        (["--all", "lock or wal"], "-m pytest -n 3 -m  -k lock or wal"),
-        (["go"], "-m pytest -n 3 go"),
-        (["go::test_it"], "-m pytest -n 3 go::test_it"),
-        (["--lf"], "-m pytest -n 3 --lf"),
-    ],
-)
-def test_a_pattern_starts_pytest_at_once(place: Path, words: list[str], asked: str) -> None:
-    """`./test PATTERN` checks no types before."""
+def _test(place: Path, words: list[str], **variables: str) -> tuple[int, list[str]]:
+    """Run ./test, and return its exit code and the arguments of each start of pytest."""
     shutil.copy(ROOT / "test", place / "test")
     _python(place, "python3", _fake())
-    env = {"PATH": str(place.parent / "bin"), "HOME": str(place.parent)}
-    subprocess.run(["bash", str(place / "test"), *words], env=env, check=True, capture_output=True)
-    assert (place.parent / "calls").read_text().splitlines()[-1] == asked
+    env = {"PATH": str(place.parent / "bin"), "HOME": str(place.parent), **variables}
+    done = subprocess.run(["bash", str(place / "test"), *words], env=env, capture_output=True)
+    calls = (place.parent / "calls").read_text().splitlines()
+    return done.returncode, [it.removeprefix("-m pytest ") for it in calls if "-m pytest" in it]
+
+
+@pytest.mark.parametrize(
+    ("words", "marks", "passed_on"),
+    [
+        (["lock"], "not slow", "-k lock"),
+        (["lock", "-x"], "not slow", "-k lock -x"),
+        (["--all", "lock or wal"], "(slow or not slow)", "-k lock or wal"),
+        (["go"], "not slow", "go"),
+        (["go::test_it"], "not slow", "go::test_it"),
+    ],
+)
+def test_a_pattern_selects_tests(place: Path, words: list[str], marks: str, passed_on: str) -> None:
+    assert _test(place, words) == (
+        0,
+        [f"-n 3 -m {marks} and not timed {passed_on}", f"-m {marks} and timed {passed_on}"],
+    )
+
+
+@pytest.mark.parametrize("parallel", [0, 1, 5])
+@pytest.mark.parametrize("timed", [0, 1, 5])
+def test_each_test_runs_once_and_any_failure_counts(place: Path, parallel: int, timed: int) -> None:
+    """Pytest's exit code is 1 for a failure, and 5 if it has selected no test."""
+    code, starts = _test(place, [], PARALLEL=str(parallel), TIMED=str(timed))
+    assert len(starts) == 2
+    assert code == (1 if 1 in (parallel, timed) else min(parallel, timed))
 
 
 def test_helpers_show_the_values_of_a_failed_assertion() -> None:

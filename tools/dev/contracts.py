@@ -67,7 +67,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     if importlib.util.find_spec("crosshair") is None:
         raise UserError(
-            "CrossHair is not installed: pip install 'lychgate[dev]'", ExitCode.INCONCLUSIVE
+            "CrossHair is not installed: .venv/bin/pip install -e .[dev]", ExitCode.INCONCLUSIVE
         )
     known = {target.name: target for target in find()}
     targets = [named("contract", name, known) for name in args.functions or known]

@@ -1,11 +1,8 @@
-"""`./run`: the main job, which `./run` starts.
+"""`./run` checks the models, the engine and the backends, and ends with one verdict.
 
-First one real crash, found while the reader waits: a store with a missing fsync loses what it has
-acknowledged. Then the proof that ours does not: its models, the state-graph tests of the engine,
-and the conformance of its backends on real files. A line appears for each part as it ends.
-
-Each part is the command that a person would type, run as a child, two at a time, because many of
-them mostly wait. The worst exit code is ours.
+Each part is a command that a person could type. The parts run as child processes, two at a time,
+and a line appears for each part as it ends. The last lines say whether everything passed, and what
+was left out.
 """
 
 from __future__ import annotations
@@ -13,6 +10,8 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import shlex
+import shutil
 import signal
 import subprocess
 import sys
@@ -25,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from lychgate_tools.check.spec_dir import locate, reports_dir
-from lychgate_tools.cli import LYCHGATE
+from lychgate_tools.tlc import toolchain
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, seconds, wrapped
 
 EXAMPLE = "./dev run --reports reports /mnt/disk-under-test"
@@ -36,30 +35,33 @@ _WORST_FIRST = (
     ExitCode.USAGE,
     ExitCode.INCONCLUSIVE,
 )
-_WORDS = {
+_WORDS: dict[int, str] = {
     ExitCode.OK: "ok",
-    ExitCode.SHORT: "FELL SHORT",
+    ExitCode.SHORT: "FAILED",
     ExitCode.INCONCLUSIVE: "NOT MEASURED",
-    ExitCode.FAULT: "FAULT",
-    ExitCode.USAGE: "USAGE",
     ExitCode.INTERRUPTED: "INTERRUPTED",
 }
 _AT_ONCE = 2
 _GRACE_S = 1.2  # what children get for their clean-up after Ctrl-C
 _MARK = "LYCHGATE_RUN"
 
-# Modules whose mutants take minutes.
+# The mutants of these modules take minutes. `./test --all` tries those of the other modules.
 MANY_MUTANTS = ("Wal", "Sql", "Delivery", "MCDeadTasks", "MCLock", "Queue", "Store")
-_GRAPH_STATES = 2_000  # of the largest one whose state graph is tested on the engine by default
+_GRAPH_STATES = 2_000  # Without --all, the engine is tested on state graphs up to this size.
+_MODULES = {"lychgate": "lychgate_tools.cli", "./dev": "dev.cli"}
+_NO_STRACE = (
+    "strace is not installed, so kills at every call, power cuts and failed system calls cannot be "
+    "tested on real files. On Debian, install it with: sudo apt-get install strace"
+)
 
 
 @dataclass(frozen=True)
 class JobPart:
-    """A command, and its usual seconds on two idle cores: their ratio gives the time left."""
+    """A command line, the name of its report, and the seconds that it usually takes."""
 
     name: str
     command: tuple[str, ...]
-    report: str  # the file's name
+    report: str
     usual: float
 
 
@@ -75,31 +77,57 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "directory", nargs="?", metavar="DIR", help="where the backends keep their files"
     )
-    parser.add_argument("--all", action="store_true", help="every check that exists; takes hours")
+    parser.add_argument("--all", action="store_true", help="check everything, which takes hours")
     parser.add_argument("--reports", metavar="DIR", help="where the reports go")
 
 
 def run(args: argparse.Namespace) -> int:
     reports = reports_dir(args.reports)
+    has_strace = shutil.which("strace") is not None
     with tempfile.TemporaryDirectory(prefix="lychgate-run-") as temporary:
         directory = _writable(Path(args.directory) if args.directory else Path(temporary))
+        if not has_strace:
+            print(_NO_STRACE, file=sys.stderr, flush=True)
+        toolchain.find()  # Download TLC and Java once, here, where the user sees what is fetched.
         if not args.json:
             show_crash(reports)
-        chosen = parts(directory, args.all)
+        chosen = all_parts(directory) if args.all else main_parts(directory, has_strace)
+        outcomes = []
         with closing(_run(chosen, reports, Path(temporary))) as ended:
-            outcomes = [_told(outcome, args.json) for outcome in ended]
+            for outcome in ended:
+                outcomes.append(outcome)
+                if not args.json:
+                    _print_outcome(outcome)
     code = worst([outcome.code for outcome in outcomes])
+    omitted = left_out(args.all, has_strace)
     if args.json:
+        listed = [_as_json(outcome, reports) for outcome in outcomes]
         print_json(
-            {
-                "schema": "lychgate-all-1",
-                "exit_code": code,
-                "parts": [_as_json(outcome, reports) for outcome in outcomes],
-            }
+            {"schema": "lychgate-all-1", "exit_code": code, "parts": listed, "left_out": omitted}
         )
-        return code
-    print(f"\nreports: {reports}" if code else f"\nAll is well. Reports: {reports}")
+    else:
+        print(f"\nThe reports are in {_short(reports)}.")
+        print("\n".join(wrapped(f"{verdict(outcomes)} {omitted}")))
     return code
+
+
+def verdict(outcomes: Sequence[PartOutcome]) -> str:
+    """Return one sentence that says whether all parts passed, or names those that did not."""
+    failed = [outcome.part.name for outcome in outcomes if outcome.code != ExitCode.OK]
+    if failed:
+        return f"{len(failed)} of {len(outcomes)} parts did not pass: {', '.join(failed)}."
+    return f"All {len(outcomes)} parts passed."
+
+
+def left_out(everything: bool, has_strace: bool) -> str:
+    """Return one sentence that says what this run did not check, and what would check it."""
+    if everything:
+        return "Left out: the tests (./test --all), and real file systems (./dev litmus)."
+    with_strace = "" if has_strace else "every case that needs strace, "
+    return (
+        f"Left out: {with_strace}most models and conformance cases, the other backends and the "
+        "mutants (./run --all, which takes hours)."
+    )
 
 
 def _as_json(outcome: PartOutcome, reports: Path) -> dict[str, Any]:
@@ -112,40 +140,48 @@ def _as_json(outcome: PartOutcome, reports: Path) -> dict[str, Any]:
     }
 
 
-def parts(directory: Path, everything: bool) -> list[JobPart]:
-    """What is run: in about two minutes what each check is like, or all that exist. The longest
-    parts come first, so that no core is idle at the end."""
-
-    def conform(backend: str, usual: float, *more: str) -> JobPart:
-        command = ("conform", backend, "--path", str(directory / backend), *more)
-        return JobPart(f"{backend} backend", command, f"{backend}.json", usual)
-
-    if not everything:
-        return [
-            JobPart("models", ("check", "--main"), "check.json", 70),
-            JobPart("engine", ("walk", "--states-max", str(_GRAPH_STATES)), "walk.json", 25),
-            conform("disk", 20, "--quick"),
-        ]
-    modules = locate().paths()
+def main_parts(directory: Path, has_strace: bool) -> list[JobPart]:
+    """Return the parts of a first run, which together take about two minutes."""
+    levels = () if has_strace else ("--level", "0", "--level", "1")
+    walk = ("./dev", "walk", "--states-max", str(_GRAPH_STATES))
     return [
-        JobPart("large models", ("check", "--class", "full"), "check-full.json", 1800),
-        JobPart("suite's mutants", ("mutants", "suite"), "mutants-suite.json", 1200),
-        JobPart("simulator", ("explore",), "explore.json", 600),
-        JobPart("engine's mutants", ("mutants", "engine"), "mutants-engine.json", 600),
-        JobPart("engine", ("walk",), "walk.json", 300),
-        *(conform(name, 200) for name in ("disk", "delivery", "sqlite", "postgres", "mariadb")),
-        JobPart("models", ("check",), "check.json", 150),
-        *(
-            JobPart(f"mutants of {name}", ("mutate", str(modules[name])), f"{name}.json", 300)
-            for name in MANY_MUTANTS
-        ),
-        JobPart("contracts", ("contracts",), "contracts.json", 120),
-        conform("nil", 5),
+        JobPart("TLC on the main models", ("lychgate", "check", "--main"), "check.json", 70),
+        JobPart("engine against the specification", walk, "walk.json", 25),
+        _conform("disk", directory, 20, "--quick", *levels),
     ]
 
 
+def all_parts(directory: Path) -> list[JobPart]:
+    """Return every check. The longest come first, so that no core is idle at the end."""
+    modules = locate().paths()
+    backends = ("disk", "delivery", "sqlite", "postgres", "mariadb")
+    large = ("lychgate", "check", "--class", "full")
+    return [
+        JobPart("TLC on the large models", large, "check-full.json", 7200),
+        JobPart("TLC on the small models", ("lychgate", "check"), "check.json", 1200),
+        JobPart("mutants of the suite", ("./dev", "mutants", "suite"), "suite.json", 1200),
+        JobPart("mutants of the engine", ("./dev", "mutants", "engine"), "engine.json", 600),
+        JobPart("engine in the simulator", ("./dev", "explore"), "explore.json", 600),
+        JobPart("engine against the specification", ("./dev", "walk"), "walk.json", 600),
+        *(_mutate(modules[name]) for name in MANY_MUTANTS),
+        *(_conform(name, directory, 200) for name in backends),
+        JobPart("contracts", ("./dev", "contracts"), "contracts.json", 120),
+        _conform("nil", directory, 5),
+    ]
+
+
+def _conform(backend: str, directory: Path, usual: float, *options: str) -> JobPart:
+    command = ("lychgate", "conform", backend, "--path", str(directory / backend), *options)
+    return JobPart(f"conformance of the {backend} backend", command, f"{backend}.json", usual)
+
+
+def _mutate(module: Path) -> JobPart:
+    command = ("lychgate", "mutate", str(module))
+    return JobPart(f"mutants of {module.name}", command, f"mutants-{module.stem}.json", 300)
+
+
 def worst(codes: Sequence[int]) -> int:
-    """The exit code of the whole: what fell short outweighs what failed to run."""
+    """Return the exit code of the whole. A failed check outweighs one that could not run."""
     return next((int(code) for code in _WORST_FIRST if code in codes), max(codes, default=0))
 
 
@@ -180,11 +216,10 @@ def show_crash(reports: Path) -> None:
     page = reports / "crash.html"
     output.write(made.document(), page)
     for text in (
-        "A crash, found just now: a store adds a record, forgets the fsync, and reports success. "
-        f"Then the power fails. Of {found.images:,} crash states that were tried, the last one has "
-        "no such record. With the fsync, no crash state loses it.",
-        f"Watch it step by step: {page}",
-        "What each file operation guarantees: docs/crash-handbook.md",
+        "As an example, we broke the engine on purpose: it now acknowledges a record without an "
+        f"fsync. The simulator tried {found.images:,} crash states, and the last one lacks the "
+        "record. With the fsync, the same search finds no such state.",
+        f"Open {_short(page)} to watch this crash step by step.",
     ):
         print("\n".join(wrapped(text)))
     print(flush=True)
@@ -200,11 +235,11 @@ class _Child:
         self.part = part
         self._report = reports / part.report
         self._log = logs / f"{part.report}.log"
-        module = "lychgate_tools.cli" if part.command[0] in LYCHGATE.commands else "dev.cli"
+        program, *words = part.command
         self.began = time.monotonic()
         with open(self._report, "wb") as out, open(self._log, "wb") as log:
             self.process = subprocess.Popen(
-                [sys.executable, "-m", module, *part.command, "--json"],
+                [sys.executable, "-m", _MODULES[program], *words, "--json"],
                 stdin=subprocess.DEVNULL,
                 stdout=out,
                 stderr=log,
@@ -282,18 +317,31 @@ def _kill_marked(mark: str) -> None:
             continue  # it has ended, or it is somebody else's
 
 
-def _told(outcome: PartOutcome, quietly: bool) -> PartOutcome:
-    """Print a line about a part, and how to run it alone if it is not well."""
-    if quietly:
-        return outcome
-    word = _WORDS.get(ExitCode(outcome.code) if outcome.code in _WORDS else ExitCode.FAULT, "")
+def _print_outcome(outcome: PartOutcome) -> None:
+    """Print a line about a part and, if it did not pass, the command that runs it alone."""
+    word = _WORDS.get(outcome.code, "ERROR")
     kind = "good" if outcome.code == ExitCode.OK else "bad"
     head = f"{outcome.part.name}: "
     lines = wrapped(f"{outcome.summary} ({seconds(outcome.seconds)})", head, "  ")
     print(f"{colour(word, kind)}  " + "\n".join(lines), flush=True)
     if outcome.code != ExitCode.OK:
-        print(f"  again: lychgate {' '.join(outcome.part.command)}", flush=True)
-    return outcome
+        print(f"  To see the details, run: {as_typed(outcome.part.command)}", flush=True)
+
+
+def as_typed(command: Sequence[str]) -> str:
+    """Return a command line that works in the user's shell, where no environment is activated."""
+    program, *words = command
+    if program == "lychgate":
+        path = Path(sys.executable).with_name("lychgate")
+    else:
+        path = Path(__file__).parents[2] / "dev"
+    shown = _short(path)
+    return shlex.join([shown if "/" in shown else f"./{shown}", *words])
+
+
+def _short(path: Path) -> str:
+    """Return a path relative to the current directory, if it lies below it."""
+    return str(path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path)
 
 
 def summarise(report: dict[str, Any]) -> str:
@@ -302,7 +350,7 @@ def summarise(report: dict[str, Any]) -> str:
         edges = sum(model["edges"] for model in report["models"])
         walked = sum(model["walked"] for model in report["models"])
         steps = f"all {edges:,}" if walked == edges else f"only {walked:,} of {edges:,}"
-        return f"it takes {steps} steps of {len(report['models'])} models, one by one"
+        return f"the engine takes {steps} edges of {len(report['models'])} state graphs"
     if "dead_actions" in report:
         return _models(report)
     if report.get("answer"):
@@ -312,18 +360,12 @@ def summarise(report: dict[str, Any]) -> str:
 
 
 def _models(report: dict[str, Any]) -> str:
-    """How many designs hold, how many are rejected, and the shortest counterexample."""
-    models, dead = report["models"], len(report["dead_actions"])
-    wrong = sum(bool(model["problems"]) for model in models)
-    holding = sum(model["expect"] == "ok" for model in models)
-    said = f"{holding} hold"
-    rejected = [model for model in models if model["expect"] != "ok" and not model["problems"]]
-    if rejected:
-        first = min(rejected, key=lambda model: model["trace_length"] or sys.maxsize)
-        said += (
-            f", {len(rejected)} rejected designs have a counterexample, "
-            f"e.g. {first['name']} {first['expect']} after {first['trace_length']} steps"
-        )
-    if report.get("left_out"):
-        said += f"; {len(report['left_out'])} larger models: lychgate check"
-    return said + (f"; {wrong} differ from the manifest, {dead} dead actions" if wrong else "")
+    """Say how many models hold and how many have their counterexample, and which TLC said so."""
+    expected = [model for model in report["models"] if not model["problems"]]
+    holding = sum(model["expect"] == "ok" for model in expected)
+    said = f"{holding} models hold, and {len(expected) - holding} rejected designs fail as expected"
+    if wrong := len(report["models"]) - len(expected):
+        said += f"; {wrong} models do NOT give their expected result"
+    if dead := len(report["dead_actions"]):
+        said += f"; {dead} actions are never taken"
+    return f"{said}; checked by {report['tlc']} in {_short(Path(report['spec']))}"

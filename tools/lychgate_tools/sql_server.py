@@ -47,6 +47,7 @@ class SqlServer(ABC):
 
     engine: ClassVar[str]
     driver: ClassVar[str]
+    driver_package: ClassVar[str]
     packages: ClassVar[str]
     FAST: ClassVar[int]
     CRASH: ClassVar[int]
@@ -68,7 +69,7 @@ class SqlServer(ABC):
         if cls.programs() is None:
             return f"no {cls.engine} server programs (Debian: apt-get install {cls.packages})"
         if find_spec(cls.driver) is None:
-            return f"no {cls.driver} (pip install 'lychgate[{cls.engine}]')"
+            return f"no {cls.driver} (pip install '{cls.driver_package}')"
         if os.geteuid() == 0 and _other_user() is None:
             return "no user but root to run a server as"
         return None
@@ -173,6 +174,7 @@ class PostgresServer(SqlServer):
 
     engine = "postgres"
     driver = "psycopg"
+    driver_package = "psycopg[binary]"
     packages = "postgresql"
     FAST, CRASH = signal.SIGINT, signal.SIGQUIT
     and_all_in_it = " CASCADE"
@@ -226,6 +228,7 @@ class MariadbServer(SqlServer):
 
     engine = "mariadb"
     driver = "pymysql"
+    driver_package = "PyMySQL"
     packages = "mariadb-server-core mariadb-client-core"
     FAST, CRASH = signal.SIGTERM, signal.SIGKILL
     _SETTINGS = (

@@ -26,7 +26,7 @@ def need_strace() -> None:
     """NotMeasured when no process can be traced here."""
     path = strace.strace_path()
     if path is None:
-        raise NotMeasured("strace is not installed: its package has the same name everywhere")
+        raise NotMeasured("strace is not installed (on Debian: sudo apt-get install strace)")
     tried = subprocess.run(
         [path, "-qq", "-e", "trace=none", "-o", os.devnull, "true"], capture_output=True, text=True
     )

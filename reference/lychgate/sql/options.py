@@ -52,12 +52,12 @@ def driver_of(url: object, resolve: Callable[[str], str]) -> Driver:
             raise ConfigError("a SQLite URL is sqlite:///relative.db or sqlite:////absolute.db")
         return Sqlite(rest[1:], resolve)
     if found and scheme in _SERVERS:
-        module_name, class_name, extra = _SERVERS[scheme]
+        module_name, class_name, package = _SERVERS[scheme]
         try:
             module = import_module(module_name)
         except ImportError as error:
             raise ConfigError(
-                f"{class_name} needs a driver ({error}): pip install 'lychgate[{extra}]'"
+                f"{class_name} needs a driver ({error}): pip install '{package}'"
             ) from error
         driver: Driver = getattr(module, class_name)(url, CONNECT_TIMEOUT_S)
         return driver
@@ -67,12 +67,12 @@ def driver_of(url: object, resolve: Callable[[str], str]) -> Driver:
     )
 
 
-_POSTGRES = ("lychgate.sql.postgres", "Postgres", "postgres")
-_MARIADB = ("lychgate.sql.mariadb", "Mariadb", "mariadb")
+_POSTGRES = ("lychgate.sql.postgres", "Postgres", "psycopg[binary]")
+_MARIADB = ("lychgate.sql.mariadb", "Mariadb", "PyMySQL")
 _SERVERS = {
     "postgresql": _POSTGRES,
     "postgres": _POSTGRES,
     "mariadb": _MARIADB,
     "mysql": _MARIADB,
 }
-"""Module, class and extra by the scheme of a URL: a driver is imported when it is needed."""
+"""Module, class and package by the scheme of a URL: a driver is imported when it is needed."""

@@ -20,7 +20,7 @@ from dev.bench.measure import Figure, compare, timed, version_of
 from dev.bench.store import PREFIX, TASK, Plan, dead_adder, scratch
 from lychgate import Disk
 
-INSTALL = 'not installed: pip install "lychgate[bench]"'
+INSTALL = "not installed: .venv/bin/pip install -e .[bench]"
 
 
 class PeerMissing(Exception):

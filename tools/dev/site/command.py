@@ -37,7 +37,7 @@ def run(args: argparse.Namespace) -> int:
         build = import_module("dev.site.build")
     except ImportError as error:
         raise UserError(
-            f"the site needs a Markdown parser ({error}): pip install 'lychgate[site]'",
+            f"the site needs a Markdown parser ({error}): .venv/bin/pip install -e .[site]",
             ExitCode.INCONCLUSIVE,
         ) from error
     target: Path = args.directory

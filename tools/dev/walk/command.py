@@ -34,12 +34,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--states-max", type=int, default=0, metavar="N", help="only models of at most N states"
     )
+    parser.add_argument(
+        "--each-module",
+        action="store_true",
+        help="also test the smallest model of each module, however many states it has",
+    )
     parser.add_argument("--jobs", type=int, default=0, metavar="N", help="models at the same time")
 
 
 def run(args: argparse.Namespace) -> int:
     spec = locate(args.spec)
-    models, left_out = _chosen(spec, args.models, args.states_max)
+    models, left_out = _chosen(spec, args.models, args.states_max, args.each_module)
     toolchain.find()  # fetched once, before several processes would
     by_size = sorted(models, key=lambda model: -(model.distinct or 0))
     found = {}
@@ -60,17 +65,28 @@ def run(args: argparse.Namespace) -> int:
         if failure := it["failure"]:
             print(f"\n{it['model']}: {failure['message']}", *failure["path"], sep="\n  ")
             print(f"again: ./dev walk {it['model']}")
+    passed = sum(not it["failure"] and it["walked"] == it["edges"] for it in rows)
+    omitted = "the models that were not named"
+    if not args.models:
+        omitted = f"the {len(left_out)} small models above, and all large models"
+    print(f"The engine took every edge of {passed} of {len(rows)} graphs. Left out: {omitted}.")
     return code
 
 
-def _chosen(spec: Spec, names: list[str], states_max: int) -> tuple[list[TlcModel], dict[str, str]]:
+def _chosen(
+    spec: Spec, names: list[str], states_max: int, each_module: bool
+) -> tuple[list[TlcModel], dict[str, str]]:
     """The models to test, and why others are not."""
     manifest = manifests.load(spec)
     reasons = {model.name: bindings.excluded(model) for model in manifest.models}
     if not names:
         asked = bindings.possible(manifest.models)
         too_large = f"more than {states_max:,} states"
+        largest_first = sorted(asked, key=lambda model: -(model.distinct or 0))
+        smallest = {model.module: model for model in largest_first}
         for model in asked:
+            if each_module and model is smallest[model.module]:
+                continue
             if states_max and (model.distinct or 0) > states_max:
                 reasons[model.name] = reasons[model.name] or too_large
         left_out = {model.name: reasons[model.name] for model in asked if reasons[model.name]}

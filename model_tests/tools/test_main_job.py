@@ -1,0 +1,130 @@
+"""`./run`: its parts are valid commands, its verdict is true, and Ctrl-C leaves nothing behind."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from conformance.languages import processes_below
+from dev import main_job
+from dev.cli import main as dev
+from dev.main_job import JobPart, PartOutcome
+from lychgate_tools.ui import ExitCode
+from tools.programs import main, parse
+
+PLACE = Path("/nowhere")
+PARTS = [
+    *main_job.all_parts(PLACE),
+    *main_job.main_parts(PLACE, has_strace=True),
+    *main_job.main_parts(PLACE, has_strace=False),
+]
+
+
+@pytest.mark.parametrize("part", PARTS, ids=lambda part: part.report)
+def test_every_part_is_a_valid_command_line(part: JobPart) -> None:
+    assert parse([*part.command, "--json"]).json
+    if part.command[1] == "mutate":
+        assert Path(part.command[2]).with_suffix(".cfg").is_file()
+
+
+@pytest.mark.parametrize(
+    "part", [part for part in PARTS if part.command[1] == "check"], ids=lambda part: part.report
+)
+def test_every_part_with_tlc_selects_models(
+    part: JobPart, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A class of models can parse and still be empty."""
+    assert main([*part.command[1:], "--list"]) == ExitCode.OK
+    assert "Wal" in capsys.readouterr().out
+
+
+def test_no_part_overwrites_the_report_of_another() -> None:
+    reports = [part.report.lower() for part in main_job.all_parts(PLACE)]
+    assert len(set(reports)) == len(reports)
+
+
+@pytest.mark.parametrize("program", ["lychgate", "./dev"])
+@pytest.mark.parametrize("inside", [True, False], ids=["in the checkout", "elsewhere"])
+def test_a_suggested_command_needs_no_activated_environment(
+    program: str, inside: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(Path(__file__).parents[2] if inside else tmp_path)
+    path, *words = shlex.split(main_job.as_typed([program, "a b"]))
+    assert "/" in path and os.access(path, os.X_OK) and words == ["a b"]
+
+
+def test_a_failed_check_outweighs_one_that_could_not_run() -> None:
+    assert main_job.worst([0, 0, 0]) == ExitCode.OK
+    assert main_job.worst([0, 2, 3]) == ExitCode.FAULT
+    assert main_job.worst([2, 3, 1]) == ExitCode.SHORT
+    assert main_job.worst([0, 77, 0]) == 77
+
+
+@pytest.mark.parametrize("code", [1, 2, 3, 4, 77])
+def test_the_verdict_names_each_part_that_did_not_pass(code: int) -> None:
+    passed, other = PartOutcome(PARTS[0], 0, "", 0), PartOutcome(PARTS[1], code, "", 0)
+    assert main_job.verdict([passed, passed]) == "All 2 parts passed."
+    assert main_job.verdict([passed, other]) == f"1 of 2 parts did not pass: {PARTS[1].name}."
+
+
+def test_the_last_line_says_what_a_machine_without_strace_left_out() -> None:
+    assert "strace" in main_job.left_out(everything=False, has_strace=False)
+    assert "strace" not in main_job.left_out(everything=False, has_strace=True)
+
+
+def test_the_directory_must_be_writable(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (tmp_path / "file").write_text("")
+    code = dev(["run", "--reports", str(tmp_path / "r"), str(tmp_path / "file")])
+    assert code == ExitCode.FAULT
+    assert "name another directory" in capsys.readouterr().err
+
+
+def test_a_summary_counts_only_what_went_as_expected() -> None:
+    models: list[dict[str, object]] = [
+        {"problems": [], "expect": "ok"},
+        {"problems": [], "expect": "violates Kept"},
+        {"problems": [], "expect": "violates Told"},
+    ]
+    report = {"models": models, "dead_actions": [], "tlc": "TLC 2.19", "spec": "/my/spec"}
+    said = main_job.summarise(report)
+    assert said.startswith("1 models hold, and 2 rejected") and "TLC 2.19 in /my/spec" in said
+    models[0]["problems"] = ["it violates an invariant"]
+    said = main_job.summarise(report)
+    assert said.startswith("0 models hold") and "1 models do NOT give" in said
+    walked = {"models": [{"edges": 1200, "walked": 1100}], "not_walked": {}}
+    assert "only 1,100 of 1,200 edges" in main_job.summarise(walked)
+    assert main_job.summarise({"counts": {"pass": 3, "fail": 0}}) == "3 pass"
+
+
+def test_a_run_begins_with_a_crash(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """D10, D17: the simulator finds the loss now, and finds none in the sound store."""
+    main_job.show_crash(tmp_path)
+    assert "broke the engine on purpose" in capsys.readouterr().out
+    assert "<html" in (tmp_path / "crash.html").read_text(encoding="utf-8")
+
+
+@pytest.mark.slow
+def test_ctrl_c_ends_the_run_and_all_that_it_has_started(tmp_path: Path) -> None:
+    """No process is left, whatever sessions the children have made."""
+    reports = tmp_path / "reports"
+    job = subprocess.Popen(
+        [sys.executable, "-m", "dev.cli", "run", "--reports", str(reports)],
+        env={**os.environ, "MARK": str(tmp_path), "PYTHONPATH": os.pathsep.join(sys.path)},
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.PIPE,
+    )
+    while not (reports / "check.json").exists() and job.poll() is None:
+        time.sleep(0.05)
+    time.sleep(0.5)  # This lets the children begin their work, and any moment of it must do.
+    job.send_signal(signal.SIGINT)
+    _, err = job.communicate(timeout=120)
+    assert (job.returncode, err.splitlines()[-1]) == (130, b"./dev: interrupted")
+    assert b"Traceback" not in err
+    assert processes_below(tmp_path) == []
