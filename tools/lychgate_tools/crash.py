@@ -15,10 +15,10 @@ from typing import Any
 
 from lychgate_conformance.blackbox.crash_states import Partial
 from lychgate_conformance.blackbox.recording import Recording
-from lychgate_conformance.crash.models import PORTABLE
+from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE
 from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.program.checker import CommandChecker
-from lychgate_conformance.program.judge import FILE_SYSTEMS, example, possible_on
+from lychgate_conformance.program.judge import example, possible_on
 from lychgate_conformance.program.kept import keep, load
 from lychgate_conformance.program.record import ProgramRun, run_command
 from lychgate_conformance.program.report import (

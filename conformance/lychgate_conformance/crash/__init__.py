@@ -2,6 +2,10 @@
 
     micro_ops      record what a run did to a disk, in the smallest parts that a crash can lose
     models         say what a file system keeps in order, and what a sync forces to the disk
+    replay         builds the files that one power cut leaves
+    timeline       says when each change is durable under a model, and which changes it needs
+    listing        lists the crash states of a whole run, the most telling ones first
+    fix            finds the cause of a bad state, the missing syncs, and the file systems
     file_states    lists the states of one file, for models that order nothing
     ordered, ordered_sets   do the same for models that order things
     enumerate, bounded, state_sets   combine them: all crash states, or a sample within bounds

@@ -189,13 +189,16 @@ def read_free(disk: Recorder, upto: int, model: Model) -> FreeState:
                 state.dirs[parent].pending.append(op)
         elif isinstance(op, Sync):
             if model.forces(op, log):
-                _force(state, op, model)
+                _force(state, op, model, disk.unit)
         elif isinstance(op, SyncFailed):
             _lose(state, op)
     return state
 
 
-def _force(state: FreeState, sync: Sync, model: Model) -> None:
+def _force(state: FreeState, sync: Sync, model: Model, unit: int) -> None:
+    if sync.span is not None:
+        state.files[sync.inode].force_span(sync, unit)
+        return
     everything = sync.scope is Scope.ALL
     if everything or sync.scope is not Scope.DIR:
         for number in state.files if everything else (sync.inode,):

@@ -24,6 +24,7 @@ from lychgate_conformance.crash.micro_ops import (
     Growth,
     Rename,
     SizeSet,
+    Sync,
     UnitWrite,
     WriteCall,
 )
@@ -50,6 +51,17 @@ class FileState:
                 self.size = op.size
         self.pending = []
         self.last_write = None
+
+    def force_span(self, sync: Sync, unit: int) -> None:
+        """What a sync of some bytes covers becomes durable, with the sizes that came before."""
+        covered = [op for op in self.pending if sync.covers(op, unit)]
+        last = max((op.index for op in covered if isinstance(op, SizeSet)), default=-1)
+        forced = {op.index for op in covered}
+        forced |= {op.index for op in self.pending if isinstance(op, SizeSet) and op.index < last}
+        rest = [op for op in self.pending if op.index not in forced]
+        self.pending = [op for op in self.pending if op.index in forced]
+        self.force()
+        self.pending = rest
 
     def lose(self, units: frozenset[int]) -> None:
         """The pending versions of these units are never written."""
@@ -280,13 +292,15 @@ def apply_entry(op: EntryOp, parent: int, entries: dict[str, int]) -> None:
     else:
         if op.parent == parent and entries.get(op.name) == op.inode:
             del entries[op.name]
+        if op.parent == parent and op.exchanges and op.replaced is not None:
+            entries[op.name] = op.replaced
         if op.to_parent == parent:
             entries[op.to_name] = op.inode
 
 
 def entry_steps(op: EntryOp, parent: int, model: Model) -> list[EntryOp]:
     """The independent steps of one op inside one directory, under a model."""
-    if not isinstance(op, Rename):
+    if not isinstance(op, Rename) or op.exchanges:
         return [op]
     if op.parent == op.to_parent and model.atomic_rename:
         return [op]

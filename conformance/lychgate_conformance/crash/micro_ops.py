@@ -98,7 +98,9 @@ class EntryDrop(_OnEntry):
 
 @dataclass(slots=True)
 class Rename(_Logged):
-    """R(d1,n1,d2,n2,i,j): `inode` moves, `replaced` (or None) loses the name."""
+    """R(d1,n1,d2,n2,i,j): `inode` moves, `replaced` (or None) loses the name.
+
+    With `exchanges`, `replaced` gets the old name of `inode` (RENAME_EXCHANGE)."""
 
     parent: int
     name: str
@@ -106,6 +108,7 @@ class Rename(_Logged):
     to_name: str
     inode: int
     replaced: int | None
+    exchanges: bool = False
 
 
 @dataclass(slots=True)
@@ -113,11 +116,22 @@ class Sync(_Logged):
     """A sync that returned success.
 
     `hollow`: of a directory, after one that failed, with nothing changed since. On btrfs it makes
-    nothing durable."""
+    nothing durable.
+
+    `span` holds the offsets of the only bytes that it covers, as after a write with O_DSYNC."""
 
     scope: Scope
     inode: int
     hollow: bool = False
+    span: range | None = None
+
+    def covers(self, op: UnitWrite | SizeSet, unit: int) -> bool:
+        """Return True if this sync of a file asks for an earlier change of that file."""
+        if self.span is None:
+            return True
+        if isinstance(op, SizeSet):
+            return op.before < self.span.stop
+        return self.span.start // unit <= op.unit <= (self.span.stop - 1) // unit
 
 
 @dataclass(slots=True)
@@ -195,6 +209,8 @@ class Node:
     base_raw: bytes = b""  # durable bytes at mount; those beyond `base_size` are hidden
     base_size: int = 0
     base_entries: dict[str, int] = field(default_factory=dict)
+    recorded_modes: tuple[tuple[int, int], ...] = ()
+    """The permissions of a real file, each with the length of the log from which on it had them."""
 
     @property
     def first_name(self) -> str:
@@ -277,6 +293,18 @@ class Recorder:
             Rename(len(self.log), call, parent, name, to_parent, to_name, inode, replaced)
         )
 
+    def exchange(self, parent: int, name: str, to_parent: int, to_name: str) -> None:
+        """Swap the inodes of two names."""
+        source, target = self.nodes[parent].entries, self.nodes[to_parent].entries
+        inode, other = source[name], target[to_name]
+        source[name], target[to_name] = other, inode
+        index, call = len(self.log), self._call()
+        self.log.append(Rename(index, call, parent, name, to_parent, to_name, inode, other, True))
+
+    def set_mode(self, inode: int, mode: int) -> None:
+        """Note the permissions of a real file. No crash loses them."""
+        self.nodes[inode].recorded_modes += ((len(self.log), mode),)
+
     # --- bytes ----------------------------------------------------------------------------------
 
     def write(self, inode: int, offset: int, data: bytes) -> None:
@@ -331,9 +359,11 @@ class Recorder:
 
     # --- syncs and outputs ----------------------------------------------------------------------
 
-    def sync(self, scope: Scope, inode: int = ROOT, hollow: bool = False) -> None:
+    def sync(
+        self, scope: Scope, inode: int = ROOT, hollow: bool = False, span: range | None = None
+    ) -> None:
         """A sync that returned success."""
-        self.log.append(Sync(len(self.log), self._call(), scope, inode, hollow))
+        self.log.append(Sync(len(self.log), self._call(), scope, inode, hollow, span))
 
     def sync_failed(
         self,

@@ -125,6 +125,18 @@ MODELS: dict[str, Model] = {
 }
 """All models by name."""
 
+FILE_SYSTEMS = {
+    # A rename over an existing file allocates its blocks first there (auto_da_alloc). It need not
+    # write them: NULs in the new file, measured as litmus program `replace-no-fsync`.
+    "ext4": replace(MODELS["ext4-ordered"], name="ext4", replace_allocates=True),
+    "xfs": MODELS["xfs"],
+    "btrfs": MODELS["btrfs"],
+}
+"""The models that say on which real file systems a bug can happen."""
+
+VERDICT_MODELS = {PORTABLE.name: PORTABLE, **FILE_SYSTEMS}
+"""The values of the option `--model`."""
+
 
 KNOBS: dict[str, dict[str, Any]] = {
     "512": {"unit": 512},

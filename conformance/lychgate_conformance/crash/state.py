@@ -1,7 +1,7 @@
 """Crash states: the files on a disk after a crash, in canonical form.
 
 Rules of this file
-  * A crash state is names, types, bytes and which names share an inode; nothing else. Two crash
+  * A crash state is names, types, bytes and which names share an inode. Two crash
     states with the same content are equal and have the same digest, whatever history led to them.
   * `hidden` is what a file may hold beyond its end: invisible, not part of the state's identity,
     but a later append that a second crash tears may expose it (D29), so mounting keeps it.
@@ -45,6 +45,8 @@ class CrashState:
     groups: tuple[tuple[int, ...], ...] = ()
     """Positions of names that share one inode, where there are several."""
     hidden: Mapping[str, bytes] = field(default_factory=dict, compare=False, hash=False)
+    modes: Mapping[str, int] = field(default_factory=dict, compare=False, hash=False)
+    """The permissions of paths, where they are known."""
 
     def __post_init__(self) -> None:
         assert len(self.paths) == len(self.contents), "one content per path"
@@ -95,6 +97,8 @@ class CrashState:
                 node.target = content.target
             else:
                 node = disk.new_node(OpKind.DIR, name)
+            if path in self.modes:
+                disk.set_mode(node.number, self.modes[path])
             disk.place(inodes[parent], name, node)
             inodes[path] = node.number
         return disk
@@ -122,6 +126,11 @@ class CrashState:
                         view = view[os.write(fd, view) :]
                 finally:
                     os.close(fd)
+            if path in self.modes and not isinstance(content, Symlink):
+                # We must be able to fill a directory and to remove it again. A recorded program
+                # must not be able to make us create a file that runs with our user id.
+                ours = 0o700 if isinstance(content, Directory) else 0
+                os.chmod(target, self.modes[path] & 0o777 | ours)
 
     def _links(self) -> dict[str, str]:
         """For each further name of a file, its first one."""

@@ -14,7 +14,7 @@ import posixpath
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from lychgate_conformance.claims import SHARED_MEMORY
 from lychgate_conformance.crash.enumerate import Enumerator
@@ -29,7 +29,7 @@ from lychgate_conformance.crash.micro_ops import (
     Rename,
     touched,
 )
-from lychgate_conformance.crash.models import MODELS, PORTABLE
+from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE
 from lychgate_conformance.crash.rewrite import Part, calls, carry, mounted
 from lychgate_conformance.crash.state import (
     Content,
@@ -40,15 +40,6 @@ from lychgate_conformance.crash.state import (
 )
 from lychgate_conformance.crash.state_sets import CrashStates, SetLimits
 from lychgate_conformance.program.versions import Versions, versions_of
-
-FILE_SYSTEMS = {
-    # A rename over an existing file allocates its blocks first there (auto_da_alloc). It need not
-    # write them: NULs in the new file, measured as litmus program `replace-no-fsync`.
-    "ext4": replace(MODELS["ext4-ordered"], name="ext4", replace_allocates=True),
-    "xfs": MODELS["xfs"],
-    "btrfs": MODELS["btrfs"],
-}
-"""The models that say which deployments a finding hits."""
 
 _LIMITS = SetLimits(states_max=20_000, torn_max=64, sample=60)
 _MODEL_LIMITS = SetLimits(states_max=1_000, torn_max=16, sample=30)

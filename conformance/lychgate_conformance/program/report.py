@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.crash.micro_ops import Scope, UnitWrite
+from lychgate_conformance.crash.models import FILE_SYSTEMS
 from lychgate_conformance.crash.rewrite import Missing, Part, Parts
 from lychgate_conformance.program.cure import Cure, cure_of
 from lychgate_conformance.program.judge import (
-    FILE_SYSTEMS,
     FileDamage,
     FileSystems,
     Judged,

@@ -15,10 +15,9 @@ from pathlib import Path
 from lychgate_conformance import frame
 from lychgate_conformance.crash.enumerate import Enumerator
 from lychgate_conformance.crash.micro_ops import ROOT, Recorder, Scope
-from lychgate_conformance.crash.models import PORTABLE
+from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE
 from lychgate_conformance.crash.state import Content, crash_state_of
 from lychgate_conformance.crash.state_sets import SetLimits
-from lychgate_conformance.program.judge import FILE_SYSTEMS
 
 OLD, NEW = b"o" * 40, b"n" * 100
 CALLS = "wfrd"

@@ -26,11 +26,10 @@ from typing import Any
 from lychgate.core.fs import OpenMode
 from lychgate_conformance.crash.enumerate import Enumerator
 from lychgate_conformance.crash.micro_ops import ROOT, Recorder
-from lychgate_conformance.crash.models import PORTABLE
+from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE
 from lychgate_conformance.crash.paths import dirty_units
 from lychgate_conformance.crash.state import CrashState, cached_state, crash_state_of
 from lychgate_conformance.crash.state_sets import SetLimits
-from lychgate_conformance.program.judge import FILE_SYSTEMS
 from lychgate_tools.litmus.program import apply, bytes_of, shown, start_of, step_of
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
