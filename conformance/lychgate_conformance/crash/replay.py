@@ -216,7 +216,8 @@ class Replay:
 
     def files_of(self, tree: dict[str, Image], at: int) -> CrashState:
         """Return the files of a tree, with the permissions that they had at a moment."""
-        contents, hidden, modes = [], {}, {}
+        contents, hidden = [], {}
+        modes: dict[str, int] = {}
         for path, image in tree.items():
             node = self.disk.nodes[image.inode]
             contents.append(self.content(image))
