@@ -1,13 +1,9 @@
-"""How TLC starts fast: a class-data archive, trusted no further than it was tried, and one process
-for many models."""
+"""The class-data archive, which makes TLC start faster, is trusted only as far as it was tried."""
 
 from __future__ import annotations
 
-import hashlib
 import os
-import re
 import stat
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -123,66 +119,3 @@ def test_tlc_answers_the_same_with_any(tmp_path: Path) -> None:
     assert [run.verdict.said for run in runs] == ["violates Mutex"] * 2
     assert runs[0].verdict == runs[1].verdict
     assert [run.output.loose for run in runs if "archive" in str(run.output.loose)] == []
-
-
-# --- one process for many models ----------------------------------------------------------------
-
-
-@pytest.mark.slow
-def test_a_series_answers_like_separate_processes() -> None:
-    """Verdicts, traces and counts, whatever ran before: a violation, a spec that does not parse, a
-    liveness model, other variables, names in another order, a model that ran out of time."""
-    constants = "CONSTANTS Workers = {a, b} Max = 2\n"
-    other = tiny.MODULE.replace("MODULE Tiny", "MODULE Other").replace("held", "among")
-    modules = {"Tiny": tiny.MODULE, "Other": other}
-    config = f"SPECIFICATION Spec\nINVARIANT Mutex\n{constants}"
-    good = TlcTask(modules, "Tiny", config)
-    barged = replace(good, config=good.config.replace("Spec", "BadSpec", 1))
-    lazy = f"SPECIFICATION LazySpec\nPROPERTY Ends\n{constants}"
-    tasks = [
-        good,
-        barged,
-        replace(good, modules={"Tiny": "---- MODULE Tiny ----"}),
-        replace(good, config=lazy, liveness=True),
-        replace(good, config=lazy, liveness=True),
-        replace(barged, root="Other"),
-        replace(barged, config=barged.config.replace("{a, b}", "{b, a}")),
-        replace(good, modules={"User": "---- MODULE User ----\nEXTENDS Tiny\n===="}, root="User"),
-        replace(good, timeout_s=0.0),
-        barged,
-    ]
-    tools = toolchain.find()
-    with Runner(tools) as shared, Runner(replace(tools, pinned=False)) as separate:
-        series = [shared.run(task).verdict for task in tasks]
-        alone = [separate.run(task).verdict for task in tasks]
-    assert [verdict.said for verdict in series] == [
-        "ok",
-        "violates Mutex",
-        "error parse",
-        "violates Ends",
-        "violates Ends",
-        "violates Mutex",
-        "violates Mutex",
-        "error parse",
-        "error timeout",
-        "violates Mutex",
-    ]
-    assert series == alone
-
-
-def test_steps_are_counted_as_by_tlc() -> None:
-    config = "SPECIFICATION Spec\nCONSTANTS Workers = {a, b} Max = 2\n"
-    with Runner(toolchain.find()) as runner:
-        run = runner.run(TlcTask({"Tiny": tiny.MODULE}, "Tiny", config, extra=("-coverage", "1")))
-    table = "\n".join(message.text for message in run.output.messages if message.code == 2772)
-    theirs = {("Tiny", name): int(steps) for name, steps in re.findall(r"<(\w+) .*:(\d+)", table)}
-    assert theirs and dict(run.verdict.coverage) == theirs
-
-
-@pytest.mark.parametrize("name", ["Series", "LychgateSwitch", "cache/tlc2/tool/impl/FastTool"])
-def test_each_class_is_made_from_its_source(name: str) -> None:
-    source = Path(archive.__file__).parent.joinpath(f"{name}.java").read_text(encoding="utf-8")
-    rest = "".join(line for line in source.splitlines(True) if "String SOURCE" not in line)
-    digest = hashlib.sha256(rest.encode()).hexdigest()[:32]
-    assert f'SOURCE = "{digest}"' in source, f"compile {name}.java again and write this digest"
-    assert digest.encode() in Path(archive.__file__).parent.joinpath(f"{name}.class").read_bytes()

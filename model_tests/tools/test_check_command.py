@@ -42,6 +42,7 @@ def test_everything_as_expected(tmp_path: Path, capsys: pytest.CaptureFixture[st
         "Barged": "violates Mutex",
         "Lazy": "violates Ends",
     }
+    assert (report["tlc"], report["spec"]) == (toolchain.find().name, str(spec))
     taken = {action["action"] for action in report["actions"]}
     assert {"LockTry", "Unlock", "Done"} <= taken and "Barge" not in taken
     assert json.loads((tmp_path / "reports" / "check.json").read_text()) == report
@@ -68,6 +69,52 @@ def test_dead_action_is_a_failure(tmp_path: Path, capsys: pytest.CaptureFixture[
     code, out, _ = _lychgate(capsys, "check", "--spec", str(spec))
     assert code == ExitCode.SHORT
     assert "Tiny.Never: no quick model ever takes this action" in out
+
+
+def test_the_verdict_names_its_subject_and_what_was_left_out(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The model at the top uses a module of a folder, and --main runs it alone."""
+    spec = tmp_path / "spec"
+    tiny.write(spec / "subject")
+    (spec / "Tiny.tla").symlink_to("subject/Tiny.tla")
+    (spec / "Top.tla").write_text("---- MODULE Top ----\nEXTENDS Tiny\n====\n")
+    shutil.copy(spec / "subject" / "Barged.cfg", spec / "Top.cfg")
+    entry = '[[model]]\nmodule = "Top"\nconfig = "Top.cfg"\nexpect = "violates Mutex"\n'
+    (spec / "manifest.toml").write_text(
+        f'{entry}name = "Top"\nclass = "quick"\nmain = true\ntrace_length = 3\n'
+        f'{entry}name = "Large"\nclass = "full"\n'
+    )
+    monkeypatch.chdir(tmp_path)
+    code, out, _ = _lychgate(capsys, "check", "--main")
+    assert code == ExitCode.OK
+    summary, subject, left_out = out.splitlines()[-3:]
+    assert summary.startswith("1 model, ")
+    assert re.search(rf"TLC \d.* in {re.escape(str(spec))}\.", subject)
+    assert left_out == (
+        "Left out: 3 quick models (lychgate check), 1 large model (lychgate check --class full), "
+        "the search for actions that no model takes."
+    )
+
+
+@pytest.mark.slow
+def test_steps_are_counted_until_every_action_was_taken(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Only the second model takes `Late`, which is therefore not dead. The third adds no steps."""
+    module = tiny.MODULE.replace("Next ==", "Late == n = 2 /\\ UNCHANGED vars\nNext == Late \\/")
+    (tmp_path / "Tiny.tla").write_text(module)
+    entries = ""
+    for most, distinct, depth in (1, 4, 3), (2, 7, 5), (3, 10, 7):
+        config = f"SPECIFICATION Spec\nCONSTANTS Workers = {{a, b}} Max = {most}\n"
+        (tmp_path / f"M{most}.cfg").write_text(config)
+        entries += f'[[model]]\nname = "M{most}"\nmodule = "Tiny"\nconfig = "M{most}.cfg"\n'
+        entries += f'expect = "ok"\nclass = "quick"\ndistinct = {distinct}\ndepth = {depth}\n'
+    (tmp_path / "manifest.toml").write_text(entries)
+    code, out, _ = _lychgate(capsys, "check", "--spec", str(tmp_path), "--json", "--jobs", "1")
+    steps = {it["action"]: it["generated"] for it in json.loads(out)["actions"]}
+    assert code == ExitCode.OK, out
+    assert steps["Late"] > 0 and steps["LockTry"] == 2 + 4
 
 
 def test_negative_model_that_passes_is_a_failure(
@@ -191,8 +238,8 @@ def test_an_interrupt_keeps_the_results_so_far(
         signal.signal(signal.SIGINT, handler)
     report = json.loads((tmp_path / "check.json").read_text())
     assert code == report["exit_code"] == ExitCode.INTERRUPTED
-    assert [model["name"] for model in report["models"]] == ["Good"]
-    assert "not checked before the interrupt: Barged Lazy" in out and "DRIFT" not in out
+    assert [model["name"] for model in report["models"]] == ["Barged"]
+    assert "not checked before the interrupt: Good Lazy" in out and "DRIFT" not in out
 
 
 ROOT = Path(__file__).resolve().parents[2]

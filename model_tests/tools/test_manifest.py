@@ -109,9 +109,9 @@ def test_length_of_a_counter_example() -> None:
 def test_another_tlc_may_find_another_loop_but_no_other_verdict() -> None:
     model, trace = replace(BROKEN, trace_length=4), (TraceState("A", "M", {}),)
     loop = TlcVerdict("violates", violated="Mutex", trace=trace, loop_to=1)
-    assert compare(model, loop) and not compare(model, loop, is_pinned=False)
-    assert compare(model, replace(loop, loop_to=None), is_pinned=False)
-    assert compare(model, replace(loop, violated="Other"), is_pinned=False)
+    assert not compare(model, loop)
+    assert compare(model, replace(loop, loop_to=None))
+    assert compare(model, replace(loop, violated="Other"))
 
 
 def test_a_disjunct_over_an_empty_set_is_no_dead_action() -> None:

@@ -14,7 +14,7 @@ from lychgate_tools.check import mutants, switches
 from lychgate_tools.check.mutants import Mutation, replaced
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.cli import main
-from lychgate_tools.tlc import cfg, sany, toolchain
+from lychgate_tools.tlc import helper, sany, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.sany import Parsed, TextSpan
 from lychgate_tools.ui import ExitCode, UserError
@@ -266,22 +266,25 @@ Rests == [][pc = "tell" => pc' = "rest"]_pc
 
 
 @pytest.mark.slow
-def test_switches_agree_with_plain_tlc() -> None:
-    """Each mutant behind its switch, and the same one written out for a run of its own."""
+def test_the_helper_agrees_with_one_run_of_tlc_for_each_mutant() -> None:
+    """Both ways must find the same outcome, and TLC must reject the mutants that were noticed."""
     modules, tools = {"Save": SAVE}, toolchain.find()
-    config = "INIT Init\nNEXT Next\nINVARIANT Saved\nPROPERTY Rests\n"
+    classes = helper.compiled(tools)
+    if classes is None:
+        pytest.skip("this Java has no compiler")
+    task = TlcTask(modules, "Save", "INIT Init\nNEXT Next\nINVARIANT Saved\nPROPERTY Rests\n")
     made = mutants.mutants(sany.parse(tools, modules, "Save"), modules, ("Next",), ("Saved",))
     found = [mutant for mutant in made if mutant.operator != "garbage"]
+    states = dict.fromkeys(found, 100)
     with Runner(tools) as runner:
-        said = switches.outcomes(
-            runner, TlcTask(modules, "Save", config), dict.fromkeys(found, 100)
-        )
-        outcomes = {mutant: outcome for mutant, outcome, _ in said}
-        tasks = (TlcTask(it.applied(modules), "Save", config) for it in found)
-        verdicts = [runner.run(task).verdict for task in tasks]
-    for mutant, verdict in zip(found, verdicts, strict=True):
-        assert verdict.kind != "parse", mutant.name
-        assert (outcomes[mutant] == "noticed") == (verdict.outcome != "ok"), mutant.name
+        outcomes = {it: said for it, said, _ in switches.outcomes(runner, classes, task, states)}
+        by_tlc = {it: said for it, said, _ in switches.outcomes_by_tlc(runner, task, states)}
+        assert outcomes == by_tlc
+        # Both ways use the switches, so one mutant of each operator is also written out.
+        for mutant in {it.operator: it for it in found}.values():
+            verdict = runner.run(replace(task, modules=mutant.applied(modules))).verdict
+            assert verdict.kind != "parse", mutant.name
+            assert (outcomes[mutant] == "noticed") == (verdict.outcome != "ok"), mutant.name
     assert {
         ("swaps", "Write", "noticed"),
         ("skips", "Program", "noticed"),
@@ -293,23 +296,33 @@ def test_switches_agree_with_plain_tlc() -> None:
 
 
 @pytest.mark.slow
-def test_the_cache_hides_no_violation() -> None:
-    """Mutants of the lock: the same verdict, counter-example and counts as without the cache."""
-    modules, tools = locate().modules(), toolchain.find()
-    text = locate().config("dead-letters/LockFibers.cfg")
-    config = cfg.parse(text)
-    parsed = sany.parse(tools, modules, "MCLock")
-    tasks = [
-        TlcTask(it.applied(modules), "MCLock", text, lenient=True)
-        for it in mutants.mutants(parsed, modules, (config.behaviour,), config.checked)
-        if it.operator in ("frozen", "condition")
-        and it.definition in ("Attempt", "Sleep", "Unlock", "LockTry", "FailLock", "Restart")
-    ]
-    with Runner(tools) as runner:
-        plain = [runner.run(task).verdict for task in tasks]
-        assert [runner.run(replace(task, cached=True)).verdict for task in tasks] == plain
-    violated = {verdict.violated for verdict in plain}
-    assert violated & set(config.invariants) and violated & set(config.properties)
+def test_mutate_works_without_a_compiler(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The outcomes are those of the helper, also for an endless mutant and an unreached one."""
+    module = COUNTER.replace("Done == n = 3", "Done == n > 99 /\\ n < 200")
+    (tmp_path / "Counter.tla").write_text(module)
+    (tmp_path / "Counter.cfg").write_text("INIT Init\nNEXT Next\nINVARIANT Answered\n")
+    words = ["mutate", str(tmp_path / "Counter.tla"), "--only", "Ask", "--only", "Done"]
+    words += ["--states", "50", "--no-deadlock", "--json"]
+
+    def outcomes() -> tuple[dict[str, tuple[str, bool]], str]:
+        main(words)
+        out, err = capsys.readouterr()
+        report = json.loads(out)
+        assert (report["tlc"], report["spec"]) == (toolchain.find().name, str(tmp_path))
+        return {it["mutant"]: (it["outcome"], it["reached"]) for it in report["mutants"]}, err
+
+    usual, _ = outcomes()
+    source = tmp_path / "Unused.java"  # another source has no classes in the cache
+    source.write_text("class Unused {}")
+    monkeypatch.setattr(helper, "_SOURCE", source)
+    monkeypatch.setattr(helper, "_COMPILER", ("-m", "no.such.module/Main"))
+    found, err = outcomes()
+    assert "TLC runs once for each mutant" in err
+    assert found == usual
+    assert found["guard Ask: n < 3 -> TRUE"] == ("undecided", True)
+    assert found["guard Done: n < 200 -> TRUE"] == ("survived", False)
 
 
 def test_steps_of_a_table_are_swapped() -> None:

@@ -165,9 +165,16 @@ def test_nested_and_cut_off_messages() -> None:
     assert (got.kind, got.detail) == ("config", "at line 3")
 
 
-def test_coverage_adds_up_the_parts_of_an_action() -> None:
-    counts = "@!@!@ACTION Lock Try 2\n@!@!@ACTION Lock Try 6\n@!@!@ACTION Lock Kill 0\n"
-    found = verdict(COMPLETED + STATS + counts).coverage
+def test_coverage_adds_up_the_parts_of_an_action_in_the_last_table() -> None:
+    def table(*rows: tuple[str, str]) -> str:
+        text = "@!@!@STARTMSG 2201:0 @!@!@\nThe coverage statistics\n@!@!@ENDMSG 2201 @!@!@\n"
+        for action, rest in rows:
+            row = f"<{action} line 3, col 1 to line 3, col 6 of module Lock{rest}"
+            text += f"@!@!@STARTMSG 2772:0 @!@!@\n{row}\n@!@!@ENDMSG 2772 @!@!@\n"
+        return text
+
+    last = table(("Try", ">: 1:2"), ("Try", " (4 7 5 39)>: 0:6"), ("Kill", ">: 0:0"))
+    found = verdict(table(("Try", ">: 1:1")) + COMPLETED + last + STATS).coverage
     assert dict(found) == {("Lock", "Try"): 8, ("Lock", "Kill"): 0}
 
 

@@ -151,7 +151,8 @@ def _check(args: argparse.Namespace) -> int:
     traces = [read(Path(name)) for name in args.files]
     spec = locate(args.spec)
     steps = sum(len(trace.events) for trace in traces)
-    with Runner(toolchain.find()) as runner, Progress("check", steps, "steps") as progress:
+    tools = toolchain.find()
+    with Runner(tools) as runner, Progress("check", steps, "steps") as progress:
         checker = TraceChecker(spec, runner, args.memory, float(args.timeout), args.invariants)
         batches = checker.check(traces, lambda states: progress.update(min(states, steps)))
         wrong = [
@@ -167,10 +168,12 @@ def _check(args: argparse.Namespace) -> int:
     if args.json:
         visited = {name: asdict(found) for name, found in covered.items()}
         explained = [_rejection_json(one) for one in rejections]
-        print_json({"batches": rows, "coverage": visited, "rejected": explained})
+        report = {"batches": rows, "coverage": visited, "rejected": explained}
+        print_json({**report, **tools.subject(spec.root)})
         return code
     counts = ("module", "traces", "steps", "distinct", "states", "rejected")
     print(table((*counts, "time"), [[*map(it.get, counts), seconds(it["seconds"])] for it in rows]))
+    print(tools.subject_line(spec.root))
     for name, found in covered.items():
         missing = f"; not {', '.join(found.not_visited)}" if found.not_visited else ""
         of = len(found.actions) + len(found.not_visited)

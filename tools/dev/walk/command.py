@@ -45,7 +45,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     spec = locate(args.spec)
     models, left_out = _chosen(spec, args.models, args.states_max, args.each_module)
-    toolchain.find()  # fetched once, before several processes would
+    tools = toolchain.find()  # fetched once, before several processes would
     by_size = sorted(models, key=lambda model: -(model.distinct or 0))
     found = {}
     with Progress("testing", len(models), "models") as progress:
@@ -56,9 +56,10 @@ def run(args: argparse.Namespace) -> int:
     is_short = any(it["failure"] or it["walked"] < it["edges"] for it in rows)
     code = ExitCode.SHORT if is_short else ExitCode.OK
     if args.json:
-        print_json({"models": rows, "not_walked": left_out})
+        print_json({"models": rows, "not_walked": left_out, **tools.subject(spec.root)})
         return code
     print(table((*_COUNTS, "coverage", "time"), map(_row, rows)))
+    print(tools.subject_line(spec.root))
     for name, reason in left_out.items():
         print(f"not tested: {name}, {reason}")
     for it in rows:

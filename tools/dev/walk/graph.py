@@ -76,7 +76,8 @@ def _digest(modules: Mapping[str, str], root: str, config: str) -> str:
         if name in modules and name not in needed:
             needed[name] = modules[name]
             todo += re.findall(r"\w+", " ".join(_EXTENDS.findall(modules[name])))
-    text = json.dumps([_FORMAT, root, sorted(needed.items()), config])
+    tlc = toolchain.sha256(toolchain.find_jar())  # a verdict names the TLC that made its graph
+    text = json.dumps([_FORMAT, tlc, root, sorted(needed.items()), config])
     return hashlib.sha256(text.encode("utf-8")).hexdigest()[:24]
 
 

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import argparse
 import json
-from dataclasses import replace
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -29,12 +31,13 @@ from lychgate_tools.check.options import duration, memory, positive
 from lychgate_tools.check.spec_dir import Spec, in_words, locate, reports_dir
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner
+from lychgate_tools.tlc.toolchain import Toolchain
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, table
 
-EXAMPLE = """lychgate check --class quick
-  lychgate check --trace Lock
+EXAMPLE = """lychgate check --main
+  lychgate check --trace LockUnlinkedOnRelease
   lychgate check --mutants"""
-_TIMEOUT_S = {"quick": 300.0, "full": 7200.0}
+_TIMEOUT_S = {"quick": 900.0, "full": 7200.0}
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -75,15 +78,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--all", action="store_true", help="with --mutants: the whole matrix, not one killer each"
     )
     parser.add_argument(
-        "--plain", action="store_true", help="let TLC repeat evaluations whose result is known"
+        "--spec", metavar="DIR", help="the specification (default: the one in this directory)"
     )
-    parser.add_argument("--spec", metavar="DIR", help="the directory with manifest.toml")
     parser.add_argument("--reports", metavar="DIR", help="where to write the report")
     parser.add_argument(
         "--jobs",
         type=positive,
         metavar="N",
-        help="models at once (default: 2 quick ones if there are more than 2 processors, else 1)",
+        help="models at once (default: up to 4 quick ones, depending on the processors)",
     )
     parser.add_argument(
         "--memory", type=memory, metavar="SIZE", help="Java heap of each model, e.g. 2g"
@@ -99,40 +101,71 @@ def run(args: argparse.Namespace) -> int:
     _check_options(args)
     time_class = args.time_class or "quick"
     names = [args.trace] if args.trace else args.models
-    chosen = manifest.chosen(names, time_class)
-    left_out = []
-    if args.main:
-        left_out = [model.name for model in chosen if not model.main]
-        chosen = [model for model in chosen if model.name not in left_out]
+    chosen = [model for model in manifest.chosen(names, time_class) if model.main or not args.main]
     if args.list:
         is_narrowed = names or args.time_class or args.main
         return _list(chosen if is_narrowed else list(manifest.models), args.json)
     if not chosen:
-        raise UserError(f"{spec.root} has no {time_class} model", ExitCode.USAGE)
+        kind = "main" if args.main else time_class
+        raise UserError(f"{spec.root} has no {kind} model", ExitCode.USAGE)
     if args.mutants:
         from lychgate_tools.check import mutant_matrix
 
         return mutant_matrix.run(args, spec, [model for model in chosen if model.positive])
-    tools = toolchain.find()
+    is_whole = not (names or args.main or args.record) and time_class == "quick"
+    scope = _Scope(spec, toolchain.find(), manifest.models, chosen, is_whole)
     modules = in_words(spec.modules()) if args.trace and not chosen[0].positive else spec.modules()
-    with Runner(tools) as runner, Progress("TLC", unit="states") as progress:
-        results = run_models(spec, modules, chosen, runner, _limits(args, chosen), progress)
+    limits = _limits(args, chosen)
+    with Runner(scope.tools) as runner, Progress("TLC", unit="states") as progress:
+        results = run_models(spec, modules, chosen, runner, limits, progress, is_whole)
     if len(results) < len(chosen):
-        _interrupted(args, spec, results, chosen, left_out)
+        _interrupted(args, scope, results)
     if args.trace:
         [result] = results
-        if result.verdict.loop_to is not None and result.verdict.said == result.model.expect:
-            result = replace(result, problems=())  # in words, TLC may find a loop of another length
         if args.page and result.verdict.trace:
             _write_page(spec, result, args.page)
-        return _print_trace(result, args.json)
+        return _print_trace(scope, result, args.json)
     if args.record:
-        return _record(spec, results)
-    whole = not args.models and time_class == "quick" and not args.main
-    dead = dead_actions(results) if whole else []
+        return _record(scope, results)
+    dead = dead_actions(results) if is_whole else []
     code = _exit_code(results, dead)
-    _show(args, results, dead, {**_report(results, dead, code), "left_out": left_out})
+    _show(args, scope, results, dead, code)
     return code
+
+
+@dataclass(frozen=True)
+class _Scope:
+    """What a verdict is about: which specification, which TLC, and which of its models."""
+
+    spec: Spec
+    tools: Toolchain
+    models: Sequence[TlcModel]
+    chosen: Sequence[TlcModel]
+    finds_dead_actions: bool  # this needs the steps of all quick models
+
+    @property
+    def left_out(self) -> list[TlcModel]:
+        return [model for model in self.models if model not in self.chosen]
+
+    @property
+    def subject_line(self) -> str:
+        return self.tools.subject_line(self.spec.root)
+
+    def left_out_line(self) -> str:
+        """Say what was not asked for, each with the command that checks it."""
+        counts = Counter(model.time_class for model in self.left_out)
+        parts = []
+        if counts["quick"]:
+            parts.append(f"{_models(counts['quick'], 'quick model')} (lychgate check)")
+        if counts["full"]:
+            parts.append(f"{_models(counts['full'], 'large model')} (lychgate check --class full)")
+        if not self.finds_dead_actions:
+            parts.append("the search for actions that no model takes")
+        return f"Left out: {', '.join(parts) or 'nothing'}."
+
+
+def _models(count: int, noun: str = "model") -> str:
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
 def _check_options(args: argparse.Namespace) -> None:
@@ -146,51 +179,42 @@ def _check_options(args: argparse.Namespace) -> None:
         )
 
 
-def _interrupted(
-    args: argparse.Namespace,
-    spec: Spec,
-    results: list[ModelResult],
-    chosen: list[TlcModel],
-    left_out: list[str],
-) -> NoReturn:
+def _interrupted(args: argparse.Namespace, scope: _Scope, results: list[ModelResult]) -> NoReturn:
     """Show or record the results so far: they may have taken hours."""
-    ended = {result.model.name for result in results}
-    report = _report(results, [], ExitCode.INTERRUPTED) | {"left_out": left_out}
-    report["not_checked"] = [model.name for model in chosen if model.name not in ended]
     if results and args.record:
-        _record(spec, results)
+        _record(scope, results)
     elif results:
-        _show(args, results, [], report)
+        _show(args, replace(scope, finds_dead_actions=False), results, [], ExitCode.INTERRUPTED)
     raise KeyboardInterrupt
 
 
 def _show(
     args: argparse.Namespace,
+    scope: _Scope,
     results: list[ModelResult],
     dead: list[tuple[str, str]],
-    report: dict[str, Any],
+    code: int,
 ) -> None:
+    report = _report(scope, results, dead, code)
     if args.reports:
         _write(reports_dir(args.reports) / "check.json", report)
     if args.json:
         print_json(report)
-    else:
-        _print(results, dead, args.reports)
-        if names := report["left_out"]:
-            print(f"left out: {', '.join(names)}")
-        if names := report["not_checked"]:
-            print(f"not checked before the interrupt: {' '.join(names)}")
+        return
+    _print(results, dead, args.reports)
+    print(scope.subject_line)
+    if names := report["not_checked"]:
+        print(f"not checked before the interrupt: {' '.join(names)}")
+    print(scope.left_out_line())
 
 
 def _limits(args: argparse.Namespace, chosen: list[TlcModel]) -> TlcLimits:
-    """The limits that were asked for, else those of the class. Each Java process compiles TLC
-    again, so there are few of them."""
+    """Return the limits that were asked for, or else those of the largest class."""
     largest = max((model.time_class for model in chosen), key=manifests.CLASSES.index)
     return TlcLimits(
-        args.jobs or max(1, default_jobs(largest) // 2),
+        args.jobs or default_jobs(largest),
         args.memory or ("1g" if largest == "quick" else "2g"),
         args.timeout or _TIMEOUT_S[largest],
-        cached=not args.plain,
     )
 
 
@@ -208,12 +232,18 @@ def _exit_code(results: list[ModelResult], dead: list[tuple[str, str]]) -> int:
     return ExitCode.OK
 
 
-def _report(results: list[ModelResult], dead: list[tuple[str, str]], code: int) -> dict[str, Any]:
+def _report(
+    scope: _Scope, results: list[ModelResult], dead: list[tuple[str, str]], code: int
+) -> dict[str, Any]:
+    ended = {result.model.name for result in results}
     return {
         "schema": "lychgate-check-1",
         "exit_code": int(code),
+        **scope.tools.subject(scope.spec.root),
         "models": [_result_json(result) for result in results],
-        "not_checked": [],
+        "not_checked": [model.name for model in scope.chosen if model.name not in ended],
+        "left_out": [model.name for model in scope.left_out],
+        "searched_for_dead_actions": scope.finds_dead_actions,
         "actions": [
             {"module": module, "action": action, "generated": steps}
             for (module, action), steps in merged_coverage(results).items()
@@ -260,7 +290,7 @@ def _print(results: list[ModelResult], dead: list[tuple[str, str]], reports: str
         print(colour(f"{module}.{action}: no quick model ever takes this action", "bad"))
     wrong = sum(bool(result.problems) for result in results) + len(dead)
     states = sum(result.verdict.distinct or 0 for result in results)
-    summary = f"{len(results)} models, {states:,} distinct states: "
+    summary = f"{_models(len(results))}, {states:,} distinct states: "
     print(summary + (colour("all as expected", "good") if not wrong else f"{wrong} fell short"))
     if reports:
         print(f"report: {Path(reports) / 'check.json'}")
@@ -276,17 +306,18 @@ def _list(models: list[TlcModel], as_json: bool) -> int:
     return ExitCode.OK
 
 
-def _print_trace(result: ModelResult, as_json: bool) -> int:
+def _print_trace(scope: _Scope, result: ModelResult, as_json: bool) -> int:
+    verdict = result.verdict
     if as_json:
-        print_json(trace_text.as_json(result.verdict))
+        print_json({**trace_text.as_json(verdict), **scope.tools.subject(scope.spec.root)})
         return result.code
-    if not result.verdict.trace:
-        detail = f" ({result.verdict.detail})" if result.verdict.detail else ""
-        print(f"{result.model.name}: {result.verdict.said}{detail}; no counter-example")
-        return result.code
-    print(f"{result.model.name}: {result.verdict.said}, {len(result.verdict.trace)} states")
-    for line in trace_text.lines(result.verdict):
-        print(line)
+    if verdict.trace:
+        print(f"{result.model.name}: {verdict.said}, {len(verdict.trace)} states")
+        print(*trace_text.lines(verdict), sep="\n")
+    else:
+        detail = f" ({verdict.detail})" if verdict.detail else ""
+        print(f"{result.model.name}: {verdict.said}{detail}; no counterexample")
+    print(scope.subject_line)
     return result.code
 
 
@@ -296,12 +327,13 @@ def _write_page(spec: Spec, result: ModelResult, path: str) -> None:
     output.write(from_tlc.document(spec, result.model, result.verdict), Path(path))
 
 
-def _record(spec: Spec, results: list[ModelResult]) -> int:
+def _record(scope: _Scope, results: list[ModelResult]) -> int:
     """Write the numbers of every model whose verdict is the expected one; complain of the rest."""
     good = [result for result in results if result.verdict.said == result.model.expect]
     numbers = {result.model.name: measurements(result.model, result.verdict) for result in good}
-    manifests.record(spec, numbers)
-    print(f"recorded {len(good)} of {len(results)} models in {spec.root}")
+    manifests.record(scope.spec, numbers)
+    print(f"recorded {len(good)} of {len(results)} models")
+    print(scope.subject_line)
     for result in results:
         if result not in good:
             print(colour(f"{result.model.name}: not recorded: {result.problems[0]}", "bad"))

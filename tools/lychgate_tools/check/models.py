@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import os
-import re
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -31,7 +30,6 @@ class TlcLimits:
     jobs: int
     memory: str
     timeout_s: float | None
-    cached: bool = False  # whether TLC may leave out evaluations that it has made before
 
 
 @dataclass(frozen=True)
@@ -54,7 +52,7 @@ class ModelResult:
 
 _SMALL_MAX = 50_000
 _START_IN_STATES = 3_000  # TLC visits about so many states in the time that it needs to start
-_SIDE_EFFECT = re.compile(r"\b(TLCGet|TLCSet|JavaTime|PrintT?|RandomElement|Randomization)\b")
+_COUNT_STEPS = ("-coverage", "10000")  # minutes between two tables, so TLC prints only the last
 _ERROR_CODES = {
     "memory": ExitCode.FAULT,
     "killed": ExitCode.FAULT,
@@ -82,7 +80,7 @@ def task_of(spec: Spec, modules: dict[str, str], model: TlcModel, limits: TlcLim
         config=config,
         liveness=model.liveness,
         deadlock=model.deadlock,
-        small=model.time_class == "quick" and (model.distinct or 0) < _SMALL_MAX,
+        small=(model.distinct or 0) < _SMALL_MAX,
         memory=limits.memory,
         timeout_s=limits.timeout_s,
     )
@@ -95,29 +93,51 @@ def run_models(
     runner: Runner,
     limits: TlcLimits,
     progress: Progress,
+    count_steps: bool = False,
 ) -> list[ModelResult]:
     """Run all models and return the results in the manifest's order. After an interrupt, return
-    those that have ended."""
+    those that have ended. With `count_steps`, the results can be given to `dead_actions`."""
     source = Source(modules)
     tasks = {model.name: task_of(spec, modules, model, limits) for model in models}
     states = _StateCount(models, progress)
-    cached = limits.cached and not any(map(_SIDE_EFFECT.search, modules.values()))
     results: list[ModelResult] = []
 
     def one(model: TlcModel) -> None:
         task = tasks[model.name]
-        task = replace(task, cached=cached)
+        if count_steps and _needs_counting(model, tasks, list(results)):
+            task = replace(task, extra=_COUNT_STEPS)
         run = runner.run(task, lambda found: states.partly(model, found))
         states.done(model, run.verdict.distinct)
         verdict = _named(run.verdict, source, model.module, cfg.parse(task.config).properties)
         if not runner.is_stopped:
-            problems = tuple(compare(model, verdict, runner.tools.pinned))
+            problems = tuple(compare(model, verdict))
             results.append(ModelResult(model, verdict, run.seconds, problems))
 
-    longest_first = sorted(models, key=_work, reverse=True)
+    # The largest models go first, so that no processor is idle at the end. But steps are
+    # cheaper to count in small models, so those go first when steps are counted.
+    ordered = sorted(models, key=_work, reverse=not count_steps)
     with suppress(KeyboardInterrupt):
-        in_parallel(one, longest_first, limits.jobs, runner, states.show)
+        in_parallel(one, ordered, limits.jobs, runner, states.show)
     return sorted(results, key=lambda result: models.index(result.model))
+
+
+def _needs_counting(
+    model: TlcModel, tasks: Mapping[str, TlcTask], earlier: Sequence[ModelResult]
+) -> bool:
+    """Return True if the steps of this model may show that one more action is taken.
+
+    Counting slows TLC down by more than half. It therefore ends for a module and its SPECIFICATION
+    once earlier models have taken all of their actions.
+    """
+    if not (model.positive and model.coverage):
+        return False
+
+    def behaviour(of: TlcModel) -> tuple[str, str]:
+        return of.module, cfg.parse(tasks[of.name].config).behaviour
+
+    alike = (result for result in earlier if behaviour(result.model) == behaviour(model))
+    actions = {action for result in alike for action in result.verdict.coverage}
+    return not actions or not actions.isdisjoint(dead_actions(earlier))
 
 
 def _work(model: TlcModel) -> int:
@@ -159,12 +179,12 @@ def _named(verdict: TlcVerdict, source: Source, root: str, properties: Sequence[
     return TlcVerdict(**{**vars(verdict), "violated": name})
 
 
-def compare(model: TlcModel, verdict: TlcVerdict, is_pinned: bool = True) -> list[str]:
-    """What differs from the manifest, one line each. `is_pinned`: by the TLC that recorded it."""
+def compare(model: TlcModel, verdict: TlcVerdict) -> list[str]:
+    """What differs from the manifest, one line each."""
     if verdict.said != model.expect:
         detail = f" ({verdict.detail})" if verdict.detail else ""
         return [f"expected {model.expect}, got {verdict.said}{detail}"]
-    if verdict.loop_to is not None and not is_pinned:
+    if verdict.loop_to is not None:
         return []  # TLC does not look for the shortest loop, and each version finds another one
     problems: list[str] = []
     measured = measurements(model, verdict)

@@ -87,8 +87,9 @@ def run(args: argparse.Namespace, spec: Spec, models: list[TlcModel]) -> int:
     started = time.monotonic()
     path = reports / "spec-mutants.json"
     campaigns: list[_Campaign] = []
+    tools = toolchain.find()
     try:
-        with Runner(toolchain.find()) as runner, Progress("mutants", unit="runs") as progress:
+        with Runner(tools) as runner, Progress("mutants", unit="runs") as progress:
             campaigns += [
                 _Campaign(spec, model, runner, limits, matrix, keys[model.name])
                 for model in ordered
@@ -104,12 +105,13 @@ def run(args: argparse.Namespace, spec: Spec, models: list[TlcModel]) -> int:
             if args.all or matrix.open_in(keys[campaign.model.name])
         )
         matrix.unfinished = {key for it in campaigns if it.left for key in it.keys}
-        report = _report(matrix, time.monotonic() - started)
+        report = _report(matrix, time.monotonic() - started) | tools.subject(spec.root)
         path.write_text(json.dumps(report, indent=1) + "\n", encoding="utf-8")
     if args.json:
         print_json(report)
     else:
         _print(matrix, path, time.monotonic() - started)
+        print(tools.subject_line(spec.root))
     return int(report["exit_code"])
 
 

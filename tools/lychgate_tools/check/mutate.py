@@ -34,6 +34,7 @@ from __future__ import annotations
 import argparse
 import json
 import re
+import sys
 import time
 import tomllib
 from collections.abc import Iterator, Sequence
@@ -48,7 +49,7 @@ from lychgate_tools.check.models import TlcLimits, default_jobs, in_parallel
 from lychgate_tools.check.mutants import Mutation, mutants, text_at
 from lychgate_tools.check.options import duration, memory, positive
 from lychgate_tools.check.spec_dir import read, read_modules
-from lychgate_tools.tlc import cfg, sany, toolchain
+from lychgate_tools.tlc import cfg, helper, sany, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, seconds, table
 
@@ -60,6 +61,10 @@ _PATIENCE, _PATIENCE_MIN_S = 5.0, 30.0  # a mutant may take so many times as lon
 _ALIKE = ("same", "unreached")
 _GLANCE = 100  # states of its own, after which the written reason of a mutant is believed
 _SHOWN = 90  # columns of a mutant's name
+_NO_HELPER = (
+    "the helper that tries many mutants at once cannot be compiled with this Java and this TLC, "
+    "so TLC runs once for each mutant. A JDK (on Debian: default-jdk-headless) is much faster."
+)
 
 
 @dataclass(frozen=True)
@@ -158,7 +163,11 @@ def run(args: argparse.Namespace) -> int:
     models = _models(path, words)
     earlier = _noticed_in(Path(args.resume)) if args.resume else {}
     started = time.monotonic()
-    with Runner(toolchain.find()) as runner, Progress("mutants", unit="mutants") as progress:
+    tools = toolchain.find()
+    classes = helper.compiled(tools)
+    if classes is None:
+        print(f"lychgate: {_NO_HELPER}", file=sys.stderr)
+    with Runner(tools) as runner, Progress("mutants", unit="mutants") as progress:
         parsed = {root: sany.parse(runner.tools, modules, root) for root in dict(models)}
         configs = [config for root, config in models if root == path.stem]
         behaviours = tuple(config.behaviour for config in configs)
@@ -181,12 +190,12 @@ def run(args: argparse.Namespace) -> int:
         ]
         tried = _untried(found, modules, notes, earlier)
         for one in passes:  # those with liveness last, since they cost most
-            Passes(runner, tried, args.states, started + args.budget, progress).run(one)
-    report = _report(list(tried.values()), time.monotonic() - started)
+            Passes(runner, classes, tried, args.states, started + args.budget, progress).run(one)
+    report = _report(list(tried.values()), time.monotonic() - started) | tools.subject(path.parent)
     if args.json:
         print_json(report)
     else:
-        _print(list(tried.values()), report)
+        _print(list(tried.values()), report, tools.subject_line(path.parent))
     return int(report["exit_code"])
 
 
@@ -215,6 +224,7 @@ class Passes:
     """Passes one after another, each with the mutants that nothing has noticed or explained yet."""
 
     runner: Runner
+    helper: Path | None  # the compiled classes of LychgateSwitch.java
     tried: dict[Mutation, Tried]
     states: int  # that a mutant may have and the specification has not
     deadline: float
@@ -251,7 +261,11 @@ class Passes:
     def _safety(self, one: Pass, mine: Sequence[Mutation]) -> Iterator[tuple[Mutation, str, str]]:
         task = one.task(self.deadline - time.monotonic())
         states = {it: _GLANCE if self.tried[it].reason else self.states for it in mine}
-        with closing(switches.outcomes(self.runner, task, states)) as results:
+        if self.helper is None:
+            results = switches.outcomes_by_tlc(self.runner, task, states)
+        else:
+            results = switches.outcomes(self.runner, self.helper, task, states)
+        with closing(results):
             if next(results, None) == (None, "same", ""):
                 yield from ((mutant, outcome, by) for mutant, outcome, by in results if mutant)
             elif time.monotonic() < self.deadline:
@@ -359,7 +373,7 @@ def _report(tried: Sequence[Tried], took_s: float) -> dict[str, Any]:
     }
 
 
-def _print(tried: Sequence[Tried], report: dict[str, Any]) -> None:
+def _print(tried: Sequence[Tried], report: dict[str, Any], subject: str) -> None:
     """The survivors first: they are what the command is for."""
     for said, head in ("survived", "no property notices"), ("undecided", "the search did not end"):
         shown = [one for one in tried if one.said == said and not one.late]
@@ -368,6 +382,7 @@ def _print(tried: Sequence[Tried], report: dict[str, Any]) -> None:
     kinds = ("noticed", "equivalent", "explained", "survived", "undecided")
     counts = {kind: sum(one.said == kind for one in tried) for kind in kinds}
     told = ", ".join(f"{count} {kind}" for kind, count in counts.items() if count)
+    print(subject)
     print(f"{len(tried)} mutants in {seconds(report['seconds'])}: {told}")
     if report["not_tried"]:
         late = report["not_tried"]

@@ -8,43 +8,121 @@ evaluation that never asked for switch 7 has the same result when the switch is 
 mutant 7 repeats only the other evaluations, and those in states that the control does not have.
 
 This covers invariants, action properties, refinement and deadlock. Liveness is left to TLC.
+Where the helper cannot be compiled, `outcomes_by_tlc` finds the same with one run for each mutant.
 """
 
 from __future__ import annotations
 
+import math
 import re
+import tempfile
+import time
 from collections import defaultdict
 from collections.abc import Generator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
+from pathlib import Path
 
 from lychgate_tools.check.mutants import EXTENDS, HEADER, Mutation, text_at
-from lychgate_tools.tlc.runner import Runner, TlcTask
+from lychgate_tools.tlc.runner import Runner, TlcRun, TlcTask
 from lychgate_tools.tlc.sany import TextSpan
 
 _NAME = "LychgateSwitch"
 _ROOT = "LychgateRoot"
 _MODULE = f"---- MODULE {_NAME} ----\nLychgateOn(number) == FALSE\n====\n"
 _RESULT = re.compile(r"@!@!@MUTANT (\d+) (\w+) ?(.*)")
+_EDGE = re.compile(r'(-?\d+) -> (-?\d+) \[label="(\w*)')
+_STATE = re.compile(r"(-?\d+) \[label=")
+_REACHED = "LychgateReached"
+# ENABLED makes LychgateFew depend on the state. Otherwise TLC would evaluate it only once.
+_SWITCHED_ON = """---- MODULE {name} ----
+LOCAL INSTANCE TLC
+LOCAL INSTANCE Naturals
+LychgateOn(number) == PrintT("{reached}")
+LychgateFew == TLCGet("distinct") <= {states} /\\ ENABLED TRUE
+====
+"""
 
 
 def outcomes(
-    runner: Runner, task: TlcTask, mutants: Mapping[Mutation, int]
+    runner: Runner, helper: Path, task: TlcTask, mutants: Mapping[Mutation, int]
 ) -> Generator[tuple[Mutation | None, str, str], None, None]:
     """Mutant (None is the control), outcome, and what has noticed it. Ends early if Java does.
 
     Outcomes: `noticed`; the state graph is the `same` or `differs`; `unreached`, if TLC never
     evaluates the place; `endless`, if the mutant has more states of its own than `mutants` allows.
     """
-    # TLC searches a root module for PlusCal, which takes seconds where lines have many blanks.
-    # And it calls Java for LychgateOn only if the root module sees that operator.
-    root = {_ROOT: f"---- MODULE {_ROOT} ----\nEXTENDS {task.root}, {_NAME}\n====\n"}
-    task = replace(task, modules=switched(task.modules, list(mutants)) | root)
+    task = replace(task, modules=switched(task.modules, list(mutants)) | _root(task))
     command = (_NAME, _ROOT, str(task.deadlock), *map(str, mutants.values()))
     numbered = [None, *mutants]
-    with closing(runner.lines(task, command)) as lines:
+    with closing(runner.lines(task, helper, command)) as lines:
         for result in filter(None, map(_RESULT.match, lines)):
             yield numbered[int(result[1])], result[2], result[3]
+
+
+def outcomes_by_tlc(
+    runner: Runner, task: TlcTask, mutants: Mapping[Mutation, int]
+) -> Generator[tuple[Mutation | None, str, str], None, None]:
+    """Yield what `outcomes` yields, from one run of TLC for each mutant.
+
+    The switch is always on, and prints a line to show that TLC has reached it. TLC's dump of the
+    state graph shows whether the graph is that of the control.
+    """
+    deadline = time.monotonic() + (task.timeout_s or math.inf)
+    control, control_graph = _with_graph(runner, task)
+    if control.verdict.outcome != "ok":
+        return
+    yield None, "same", ""
+    for mutant, own_states in mutants.items():
+        states = (control.verdict.distinct or 0) + own_states
+        switch = _SWITCHED_ON.format(name=_NAME, reached=_REACHED, states=states)
+        mutated = replace(
+            task,
+            modules=switched(task.modules, [mutant]) | _root(task) | {_NAME: switch},
+            root=_ROOT,
+            config=f"{task.config}\nCONSTRAINT LychgateFew\n",
+            timeout_s=task.timeout_s and deadline - time.monotonic(),
+        )
+        run, graph = _with_graph(runner, mutated)
+        verdict = run.verdict
+        if verdict.outcome == "violates" or verdict.kind == "evaluation":
+            yield mutant, "noticed", verdict.violated or verdict.kind
+        elif verdict.outcome != "ok":
+            return  # The time or the memory is used up, so the others count as not tried.
+        elif (verdict.distinct or 0) > states:
+            yield mutant, "endless", ""
+        elif not any(_REACHED in line for line in run.output.loose):
+            yield mutant, "unreached", ""
+        else:
+            yield mutant, "same" if graph == control_graph else "differs", ""
+
+
+def _with_graph(runner: Runner, task: TlcTask) -> tuple[TlcRun, set[tuple[str, ...]]]:
+    """Run TLC, and return the states and the labelled edges by their fingerprints.
+
+    Steps that change nothing are left out, because they do not tell two graphs apart.
+    """
+    graph: set[tuple[str, ...]] = set()
+    with tempfile.TemporaryDirectory(prefix="lychgate-graph-") as place:
+        dump = Path(place) / "graph.dot"
+        run = runner.run(replace(task, extra=("-dump", "dot,actionlabels", str(dump))))
+        if run.verdict.outcome == "ok":
+            with dump.open(encoding="utf-8") as lines:
+                for line in lines:
+                    if state := _STATE.match(line):
+                        graph.add(state.groups())
+                    elif (edge := _EDGE.match(line)) and edge[1] != edge[2]:
+                        graph.add(edge.groups())
+    return run, graph
+
+
+def _root(task: TlcTask) -> dict[str, str]:
+    """Return a root module that sees the switch, because only then does TLC call Java for it.
+
+    It is also short. TLC searches a root module for PlusCal, which takes seconds where lines have
+    many blanks.
+    """
+    return {_ROOT: f"---- MODULE {_ROOT} ----\nEXTENDS {task.root}, {_NAME}\n====\n"}
 
 
 def switched(modules: Mapping[str, str], mutants: Sequence[Mutation]) -> dict[str, str]:

@@ -14,11 +14,9 @@ import util.SimpleFilenameToStream;
  * Checks the safety properties of many mutants with TLC's evaluator; check/switches.py says how.
  * Arguments: root module, whether a deadlock is an error, and for each mutant how many states of
  * its own it may have. Prints one line for the control (mutant 0) and one for each mutant.
- * Compiled and compared like Series.java.
+ * helper.py compiles this file on first use. FastTool is TLC's own class, unchanged.
  */
 public final class LychgateSwitch {
-  public static final String SOURCE = "7a79accc438f15d932cfb5d141c667a0";
-
   private static final BitSet asked = new BitSet(); // switches, since an evaluation began
   private static final Map<BitSet, BitSet> interned = new HashMap<>();
   private static final Map<Long, Node> known = new HashMap<>(); // the states of the control

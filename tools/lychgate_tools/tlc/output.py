@@ -29,7 +29,7 @@ _STATS = re.compile(
     r"([\d,]+) states generated[^,]*(?:, | \([^)]*\), )([\d,]+) distinct states found"
     r"(?: \([^)]*\))?, ([\d,]+) states left on queue"
 )
-_TAKEN = re.compile(r"@!@!@ACTION (\S+) (\S+) (\d+)")  # printed by Series.java
+_TAKEN = re.compile(r"<(\S+) line .* of module (\w+).*>: \d+:(\d+)")  # a row of -coverage
 _STEP = re.compile(r"\d+: <?(Initial predicate|\S+)(?:.* of module (\S+?)>)?")
 
 _ERROR, _BUG = 1, 2  # severities of TLC's message codes
@@ -57,7 +57,6 @@ class Output:
 
     messages: list[Message] = field(default_factory=list)
     loose: list[str] = field(default_factory=list)  # lines outside of any message
-    taken: Counter[tuple[str, str]] = field(default_factory=Counter)  # module, action -> steps
     on_progress: Callable[[int], None] | None = None  # called with the distinct states so far
     _open: list[tuple[int, int, list[str]]] = field(default_factory=list)
 
@@ -82,8 +81,6 @@ class Output:
     def _keep(self, text: str) -> None:
         if self._open:
             self._open[-1][2].append(text)
-        elif count := _TAKEN.match(text):  # one line for each value of the action's arguments
-            self.taken[count[1], count[2]] += int(count[3])
         elif text.strip():
             self.loose.append(text)
 
@@ -220,8 +217,19 @@ def _measure(output: Output) -> TlcVerdict:
         depth=int(level[1]) if level else None,
         trace=trace,
         loop_to=loop_to,
-        coverage=output.taken,
+        coverage=_coverage(output),
     )
+
+
+def _coverage(output: Output) -> Counter[tuple[str, str]]:
+    """Return the steps of each action, from the last table that `-coverage` has printed."""
+    taken: Counter[tuple[str, str]] = Counter()
+    for message in output.messages:
+        if message.code == 2201:  # a new table begins
+            taken.clear()
+        elif message.code == 2772 and (row := _TAKEN.match(message.text)):
+            taken[row[2], row[1]] += int(row[3])
+    return taken
 
 
 def _trace(output: Output) -> tuple[tuple[TraceState, ...], int | None]:
