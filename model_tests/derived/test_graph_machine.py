@@ -14,8 +14,8 @@ from dev.walk import bindings
 from dev.walk import graph as graphs
 from dev.walk.compare import EngineBinding, Mismatch
 from dev.walk.graph import Graph
-from lychgate.core import lock
-from lychgate.core.steps import OwnCheck, OwnTry
+from lychgate.delivery.programs import lock
+from lychgate.delivery.programs.steps import OwnCheck, OwnTry
 from lychgate.disk import dead_tasks, wal
 from lychgate.disk.wal_file import WalFile
 from lychgate_tools.check.manifest import config_of

@@ -16,8 +16,8 @@ from dev.trace.dead_tasks_observer import DeadTasksRecorder
 from dev.trace.explain import explain
 from dev.trace.format import Trace
 from dev.trace.simulated import DeadTasksRun
-from lychgate.core.io import append_all
-from lychgate.core.steps import AppendRecord, ReadTail, StatData
+from lychgate.delivery.programs.io import append_all
+from lychgate.delivery.programs.steps import AppendRecord, ReadTail, StatData
 from lychgate.disk import dead_tasks
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.tlc import toolchain

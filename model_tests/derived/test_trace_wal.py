@@ -17,7 +17,7 @@ from dev.trace.format import Event, Trace
 from dev.trace.simulated import WalRun
 from dev.trace.wal_coarse_steps import idle_fsyncs, joined
 from dev.trace.wal_observer import WalRecorder
-from lychgate.core.steps import OwnCheck, OwnTry
+from lychgate.delivery.programs.steps import OwnCheck, OwnTry
 from lychgate.disk import wal
 from lychgate.disk.wal_file import WalFile
 from lychgate_tools.check.spec_dir import locate

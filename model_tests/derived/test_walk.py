@@ -19,9 +19,9 @@ from dev.walk.compare import EngineBinding, Mismatch
 from dev.walk.dead_tasks_cells import CELL, Cells, ids_in, line_of
 from dev.walk.graph import Graph
 from dev.walk.tour import walk
-from lychgate.core import lock
-from lychgate.core.op import Program
-from lychgate.core.steps import RenameStaging
+from lychgate.delivery.programs import lock
+from lychgate.delivery.programs.op import Program
+from lychgate.delivery.programs.steps import RenameStaging
 from lychgate.disk import dead_tasks
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.tlc import toolchain

@@ -17,13 +17,13 @@ from dev.walk import delivery_cells as cells
 from dev.walk import graph as graphs
 from dev.walk.graph import Graph
 from dev.walk.tour import walk
-from lychgate.core.stats import Stats
 from lychgate.delivery import compaction, operations
 from lychgate.delivery.format import Manifest, encode_manifest
 from lychgate.delivery.lock import InstanceLock
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.segments import MANIFEST, Log, replace_meta
 from lychgate.delivery.state import ItemIndex, LiveItem
+from lychgate.stats import Stats
 from lychgate_tools.check.manifest import config_of
 from lychgate_tools.check.spec_dir import locate
 

@@ -16,7 +16,7 @@ from dev.walk import graph as graphs
 from dev.walk.graph import Graph
 from dev.walk.tour import walk
 from lychgate.backend import add_dead_task, add_task, remove_task
-from lychgate.core.ids import TaskIds
+from lychgate.ids import TaskIds
 from lychgate.queue import lifecycle, requeue, run_loop
 from lychgate.queue.job import Item, Job, attempts_of, name_of, to_json
 from lychgate.queue.scheduler import Core

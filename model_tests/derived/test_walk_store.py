@@ -16,7 +16,7 @@ from dev.walk import graph as graphs
 from dev.walk.graph import Graph
 from dev.walk.tour import walk
 from lychgate.backend import add_dead_task, remove_task
-from lychgate.core import lock
+from lychgate.delivery.programs import lock
 from lychgate.disk import backend
 from lychgate.queue import lifecycle, requeue
 from lychgate.queue.job import attempts_of, name_of

@@ -17,9 +17,9 @@ from dev.walk.dead_tasks_cells import Cells
 from dev.walk.graph import Graph
 from dev.walk.tour import walk
 from dev.walk.wal_cells import TORN, line_of
-from lychgate.core.io import append_all
-from lychgate.core.op import Program, StepError
-from lychgate.core.steps import FsyncWal, UnlinkWal
+from lychgate.delivery.programs.io import append_all
+from lychgate.delivery.programs.op import Program, StepError
+from lychgate.delivery.programs.steps import FsyncWal, UnlinkWal
 from lychgate.disk import wal as disk_wal
 from lychgate.disk.wal import Wal
 from lychgate.disk.wal_file import Own, Replay, WalFile, close_wal

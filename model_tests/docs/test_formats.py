@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from lychgate.core.lock import UNFINISHED_MARK, clean_mark
-from lychgate.core.steps import ReadMark
+from lychgate.delivery.programs.lock import UNFINISHED_MARK, clean_mark
+from lychgate.delivery.programs.steps import ReadMark
 from lychgate.disk.format import (
     WalAdd,
     dead_line,

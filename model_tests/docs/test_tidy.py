@@ -19,7 +19,7 @@ ROOTS = ("reference", "conformance", "tools")
 OUTSIDE = {"os", "time", "random", "socket", "subprocess", "tempfile", "shutil", "fcntl", "secrets"}
 """What a decision of the engine may not depend on: the world comes in through the port."""
 OUTSIDE_ALLOWED = {
-    "core/os_fs.py": "the port on the real system",
+    "delivery/programs/os_fs.py": "the port on the real system",
     "aio/threads.py": "hears of forks, and lets its threads run",
     "queue/clock.py": "the queue's clock and chance, behind an interface of their own",
     "sql/sqlite_files.py": "names of files, beside what SQLite itself does with them",
@@ -48,7 +48,7 @@ def _sources(*directories: str) -> list[Path]:
 
 
 def _inside(path: Path) -> str:
-    """A path as seen from its package: `core/lock.py`."""
+    """A path as seen from its package: `delivery/programs/lock.py`."""
     return "/".join(path.relative_to(ROOT).parts[2:])
 
 
@@ -151,7 +151,7 @@ def test_each_op_makes_one_call_on_the_port() -> None:
     engine = ROOT / "reference" / "lychgate"
     nodes = [
         (path, node)
-        for path in (engine / "core/steps.py", engine / "delivery/steps.py")
+        for path in (engine / "delivery/programs/steps.py", engine / "delivery/steps.py")
         for node in ast.walk(_tree(path))
     ]
 

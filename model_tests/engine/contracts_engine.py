@@ -9,10 +9,10 @@ functions have no constant that a longer input could reach.
 
 from __future__ import annotations
 
-from lychgate.core.ids import next_stamp
 from lychgate.disk.format import quote_id, unquote_id  # noqa: F401  # A contract names it.
 from lychgate.disk.lines import Line, LineScanner, end_of_last_line, seal, windows_backward
 from lychgate.disk.names import dead_data_name, dead_lock_name, is_wal_name, staging_name
+from lychgate.ids import next_stamp
 
 
 def tail_scan(data: bytes, window: int) -> int:

@@ -11,11 +11,11 @@ from typing import Any, TypeVar
 
 from engine.delivery_damage import COMPACTED, WIDE, made
 from engine.delivery_simulator import LIMITS, PATH
-from lychgate.core.driver import run
-from lychgate.core.op import Program
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryLocked, DeliveryPoisoned, Result
 from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DeliveryPrograms
+from lychgate.delivery.programs.driver import run
+from lychgate.delivery.programs.op import Program
 from lychgate.delivery.results import Claim, Enqueued
 from lychgate.delivery.segments import segment_name
 from lychgate.errors import ClosedError, StorageError

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from engine.delivery_simulator import LIMITS, PATH, FoundItems, look
-from lychgate.core.driver import run
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryError
 from lychgate.delivery.format import (
     Kind,
@@ -23,6 +22,7 @@ from lychgate.delivery.format import (
 )
 from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DeliveryPrograms
+from lychgate.delivery.programs.driver import run
 from lychgate.delivery.segments import segment_name
 from lychgate_conformance.crash.state import cached_state, crash_state_of
 from lychgate_tools.simulator.fs import SimFs

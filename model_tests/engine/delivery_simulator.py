@@ -18,11 +18,11 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from lychgate.core.driver import run as drive_now
-from lychgate.core.op import Op, Program
 from lychgate.delivery.errors import DeliveryError, Result
 from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DeliveryPrograms
+from lychgate.delivery.programs.driver import run as drive_now
+from lychgate.delivery.programs.op import Op, Program
 from lychgate.delivery.results import Claimed, Enqueued
 from lychgate.delivery.segments import parse_segment_name
 from lychgate.errors import LychgateError, StorageError

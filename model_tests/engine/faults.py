@@ -19,11 +19,12 @@ from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
 from lychgate.aio.driver import drive
-from lychgate.core.driver import Execution, run
-from lychgate.core.fs import Fs, OpenMode, Status
-from lychgate.core.mutex import Bell
-from lychgate.core.op import Op, Program
-from lychgate.core.os_fs import OsFs
+from lychgate.core.fs import OpenMode, Status
+from lychgate.delivery.programs.driver import Execution, run
+from lychgate.delivery.programs.fs import Fs
+from lychgate.delivery.programs.mutex import Bell
+from lychgate.delivery.programs.op import Op, Program
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.disk.backend import DiskPrograms
 from lychgate.records import JSON, Codec
 

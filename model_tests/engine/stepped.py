@@ -25,9 +25,9 @@ from pathlib import Path
 from typing import Any
 
 from lychgate import DeadTasksLockTimeout
-from lychgate.core import lock
-from lychgate.core.os_fs import OsFs
-from lychgate.core.steps import Sleep
+from lychgate.delivery.programs import lock
+from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.delivery.programs.steps import Sleep
 from lychgate.disk import wal
 from lychgate.disk.backend import DiskPrograms
 from lychgate.records import JSON

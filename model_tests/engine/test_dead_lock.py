@@ -15,10 +15,10 @@ import pytest
 
 from engine.faults import Fault, Store, is_free, no_leak
 from lychgate import ClosedError, DeadTasksLockTimeout, Disk, StorageError, aio
-from lychgate.core import lock
-from lychgate.core.driver import run
 from lychgate.core.fs import OpenMode
-from lychgate.core.os_fs import OsFs
+from lychgate.delivery.programs import lock
+from lychgate.delivery.programs.driver import run
+from lychgate.delivery.programs.os_fs import OsFs
 
 
 @pytest.fixture

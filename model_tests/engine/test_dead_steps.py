@@ -15,9 +15,9 @@ from hypothesis import strategies as st
 
 from engine.faults import Fault, Store
 from lychgate import Disk
-from lychgate.core.driver import Execution
-from lychgate.core.lock import clean_mark
-from lychgate.core.op import Op
+from lychgate.delivery.programs.driver import Execution
+from lychgate.delivery.programs.lock import clean_mark
+from lychgate.delivery.programs.op import Op
 from lychgate.disk import dead_tasks
 from lychgate.disk.lines import seal
 

@@ -27,7 +27,6 @@ from lychgate import (
     StorageError,
     aio,
 )
-from lychgate.core.op import Op
 from lychgate.delivery.format import (
     CLAIM_BYTES,
     ITEM_BYTES,
@@ -35,6 +34,7 @@ from lychgate.delivery.format import (
     Manifest,
     encode_manifest,
 )
+from lychgate.delivery.programs.op import Op
 
 FORMATS = (Path(__file__).parents[2] / "docs" / "formats.md").read_text(encoding="utf-8")
 

@@ -23,10 +23,10 @@ import pytest
 from engine.faults import Fault, FaultyFs, Store, is_free
 from lychgate import StorageError
 from lychgate.aio.driver import drive
-from lychgate.core.driver import run
 from lychgate.core.fs import OpenMode
-from lychgate.core.op import Op, Program, StepError, with_release, with_undo
-from lychgate.core.steps import FsyncDir, MakeDir, Sleep, UnlinkWal
+from lychgate.delivery.programs.driver import run
+from lychgate.delivery.programs.op import Op, Program, StepError, with_release, with_undo
+from lychgate.delivery.programs.steps import FsyncDir, MakeDir, Sleep, UnlinkWal
 
 
 def test_steps_are_observed_in_order_with_results_and_errors(tmp_path: Path) -> None:

@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from lychgate import Disk
-from lychgate.core.ids import TaskIds, next_stamp
-from lychgate.core.os_fs import OsFs
+from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.ids import TaskIds, next_stamp
 
 
 class Clock(OsFs):

@@ -21,9 +21,9 @@ import pytest
 
 from engine.faults import is_free, no_leak
 from lychgate import DeliveryQueue, Disk, StorageError
-from lychgate.core import os_fs
 from lychgate.core.fs import OpenMode
-from lychgate.core.os_fs import OsFs
+from lychgate.delivery.programs import os_fs
+from lychgate.delivery.programs.os_fs import OsFs
 
 
 @pytest.fixture
@@ -305,7 +305,7 @@ def test_no_descriptor_stands_for_a_standard_stream(tmp_path: Path) -> None:
     program = f"""
 import os
 from lychgate.core.fs import OpenMode
-from lychgate.core.os_fs import OsFs
+from lychgate.delivery.programs.os_fs import OsFs
 os.close(0); os.close(1); os.close(2)
 fs = OsFs()
 fds = [fs.open({str(tmp_path)!r} + "/" + str(n), OpenMode.CREATE_NEW) for n in range(4)]

@@ -15,8 +15,8 @@ import pytest
 from engine.faults import is_free, no_leak, run_through
 from lychgate import Disk
 from lychgate.core.fs import OpenMode
-from lychgate.core.op import Program
-from lychgate.core.os_fs import OsFs
+from lychgate.delivery.programs.op import Program
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.disk.backend import DiskPrograms
 from lychgate.disk.turns import Turn
 from lychgate.records import JSON

@@ -22,7 +22,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from engine.queue_doubles import Broken, FakeClock, MemoryStore
 from engine.queue_rig import quiet
 from lychgate.backend import Call, ClaimLost, probe
-from lychgate.core.driver import Execution
+from lychgate.delivery.programs.driver import Execution
 from lychgate.queue import lifecycle, requeue, run_loop
 from lychgate.queue.clock import Wakeups
 from lychgate.queue.driver import Effect, Program, Run

@@ -27,7 +27,7 @@ from hypothesis.stateful import RuleBasedStateMachine, rule, run_state_machine_a
 from engine.stepped import LIFE_S, NoSync
 from lychgate import Disk, Limits, Queue, Registry, current
 from lychgate.backend import remove_task
-from lychgate.core.os_fs import OsFs
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.queue import lifecycle
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")

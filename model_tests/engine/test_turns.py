@@ -18,9 +18,9 @@ import pytest
 from engine.faults import FaultyFs
 from lychgate import DeadTasksLockTimeout, Disk, StorageError, aio
 from lychgate.aio.driver import drive
-from lychgate.core.driver import Execution, run
-from lychgate.core.op import Op, Program
-from lychgate.core.steps import AppendRecord, FsyncData, Sleep
+from lychgate.delivery.programs.driver import Execution, run
+from lychgate.delivery.programs.op import Op, Program
+from lychgate.delivery.programs.steps import AppendRecord, FsyncData, Sleep
 from lychgate.disk import turns as turns_module
 from lychgate.disk.lines import seal
 from lychgate.disk.turns import Turns

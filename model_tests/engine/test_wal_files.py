@@ -16,7 +16,7 @@ from engine.faults import Fault, Store, is_free
 from engine.wal_runs import CREATE
 from lychgate import Disk, StorageError
 from lychgate.core.fs import OpenMode
-from lychgate.core.os_fs import OsFs
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.disk import wal, wal_file
 from lychgate.disk.lines import LineScanner, seal
 from lychgate.disk.wal_file import Replay, replay_wal

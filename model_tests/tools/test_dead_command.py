@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from lychgate import Disk, Undecodable
-from lychgate.core import lock as core_lock
+from lychgate.delivery.programs import lock as core_lock
 from lychgate_tools.cli import main
 from lychgate_tools.ui import ExitCode
 from tools import dead_stores

@@ -11,8 +11,9 @@ from typing import Any
 import hypothesis.strategies as st
 from hypothesis import given, settings
 
-from lychgate.core.fs import Fs, OpenMode
-from lychgate.core.os_fs import OsFs
+from lychgate.core.fs import OpenMode
+from lychgate.delivery.programs.fs import Fs
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate_conformance.crash.state import (
     DIRECTORY,
     Content,

@@ -18,9 +18,9 @@ import pytest
 
 from dev.simulator.throughput import measure
 from lychgate import Disk
-from lychgate.core import steps
-from lychgate.core.fs import Fs
-from lychgate.core.op import Op
+from lychgate.delivery.programs import steps
+from lychgate.delivery.programs.fs import Fs
+from lychgate.delivery.programs.op import Op
 from lychgate_conformance.crash.enumerate import crash_states_after
 from lychgate_conformance.crash.models import MODELS, NUL, PORTABLE, find_model
 from lychgate_conformance.crash.state import CrashState

@@ -22,9 +22,9 @@ from urllib.parse import quote, urlsplit
 
 from lychgate import Sql
 from lychgate.backend import PendingTask
-from lychgate.core.directory import make_directory
-from lychgate.core.driver import run
-from lychgate.core.os_fs import OsFs
+from lychgate.delivery.programs.directory import make_directory
+from lychgate.delivery.programs.driver import run
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.disk.names import check_prefix
 from lychgate.records import check_id, checked_time, decode_value
 from lychgate.sql.driver import Connection

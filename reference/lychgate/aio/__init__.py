@@ -25,9 +25,9 @@ from lychgate.aio.queue import Queue
 from lychgate.aio.sql import Sql
 from lychgate.backend import Depth, PendingTask
 from lychgate.config import checked
-from lychgate.core.driver import Observer
-from lychgate.core.op import Program
-from lychgate.core.os_fs import OsFs
+from lychgate.delivery.programs.driver import Observer
+from lychgate.delivery.programs.op import Program
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.disk.backend import FSYNC_FREQUENCY_S, PATH, PREFIX, DiskPrograms
 from lychgate.disk.tasks import ADOPT_INTERVAL_S
 from lychgate.nil import AioNil as Nil

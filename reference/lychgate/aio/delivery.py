@@ -7,12 +7,12 @@ from pathlib import PurePath
 from typing import Self, TypeVar
 
 from lychgate.aio.driver import drive
-from lychgate.core.driver import Observer
-from lychgate.core.op import Program
-from lychgate.core.os_fs import OsFs
 from lychgate.delivery.errors import Result
 from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DELAY_MS, LEASE_MS, DeliveryPrograms
+from lychgate.delivery.programs.driver import Observer
+from lychgate.delivery.programs.op import Program
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.delivery.queue import Delivery
 from lychgate.delivery.recovery import Truncation
 from lychgate.delivery.results import Claimed, Enqueued, ItemView, Payload

@@ -1,4 +1,5 @@
-"""The drivers for asyncio: of steps (see `core/driver.py`), and of the queue (`queue/driver.py`).
+"""The drivers for asyncio: of steps (see `programs/driver.py`), and of the queue
+(`queue/driver.py`).
 
 Rules of this file
   * Cancellation enters a program only while it sleeps or waits for the disk. A call that a thread
@@ -19,10 +20,10 @@ from contextvars import copy_context
 from typing import TypeVar
 
 from lychgate.aio.threads import in_thread
-from lychgate.core.driver import Execution, Observer, run
-from lychgate.core.fs import Fs
-from lychgate.core.op import Op, Program
-from lychgate.core.steps import Sleep
+from lychgate.delivery.programs.driver import Execution, Observer, run
+from lychgate.delivery.programs.fs import Fs
+from lychgate.delivery.programs.op import Op, Program
+from lychgate.delivery.programs.steps import Sleep
 from lychgate.errors import LychgateError
 from lychgate.queue.driver import Effect, run_here
 from lychgate.queue.driver import Program as QueueProgram

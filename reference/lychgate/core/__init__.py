@@ -1,1 +1,14 @@
-"""The disk backend and the delivery queue make each system call here, as one named step."""
+"""The five protocols as straight-line code. This is the code that runs in production.
+
+The files have the sections and the names of spec/DeadLetter.tla. Read them in this order:
+
+    fs             the port through which the core makes every system call
+    lines          the checksummed lines of which both kinds of file consist
+    lock           1. the lock, and the dirty flag in its file
+    dead_letters   2. tail repair, 3. append, and 4. compaction by rename
+    handoff        5. the handoff from the write-ahead log to the dead letters
+    wal            the write-ahead log of waiting tasks (spec/wal/Wal.tla)
+
+A comment that is only a name, such as `FsyncDir`, gives the TLA+ action of its line.
+The core imports nothing else of lychgate. Features such as group commit wrap it, in `disk/`.
+"""

@@ -1,36 +1,29 @@
-"""The `Fs` port: every call that the engine makes on the outside world, and nothing else.
+"""The port through which the core makes every system call.
 
-Rules of this file
-  * A method is one call: it happens or it raises `OSError`; no method retries or loops.
-  * Descriptors are small integers bound to inodes, never to paths. An advisory lock (`try_lock`)
-    belongs to the open file description, as `flock(2)` has it.
-  * The methods of `Facts` are not steps: they change nothing, and a trace does not show them.
-    Everything else is a step and has exactly one `Op` class in `steps.py`.
-
-Two implementations: `os_fs.OsFs` on the real system, and the simulated file system of the
-simulator. Source of the semantics: POSIX.1-2024 and the Linux manual pages of the calls named
-below.
+Production passes in the real file system. Tests pass in a simulated one, which can stop the calling
+thread before any call, make the call fail, or cut the power.
 """
 
 from __future__ import annotations
 
 import enum
+import errno
+from collections.abc import Callable
+from contextlib import suppress
 from typing import NamedTuple, Protocol
-
-from lychgate.core.mutex import Bell
 
 
 class OpenMode(enum.Enum):
-    """How `Fs.open` opens. Nothing is ever truncated by opening it (D12, D29)."""
+    """How a file is opened. Opening never truncates a file, and a new file has mode 0600."""
 
-    READ = "read"  # an existing file, reading only
-    APPEND = "append"  # an existing file, reading, writes go to the end
-    CREATE_NEW = "create-new"  # a new inode (O_EXCL), reading, writes go to the end; mode 0600
-    LOCK = "lock"  # created if missing, reading and writing in place; mode 0600
+    READ = "read"  # The file must exist.
+    APPEND = "append"  # The file must exist. It can be read, and writes go to its end.
+    CREATE_NEW = "create-new"  # This is like APPEND, but the file must not exist (O_EXCL).
+    LOCK = "lock"  # The file is created if it is missing, and is written in place.
 
 
 class Status(NamedTuple):
-    """What `fstat` says of an open file: size in bytes, permission bits, numeric owner, group."""
+    """The size of a file in bytes, its permission bits, and its numeric owner and group."""
 
     size: int
     mode: int
@@ -38,91 +31,127 @@ class Status(NamedTuple):
     gid: int
 
 
-class Facts(Protocol):
-    """What a program may know of the world without taking a step."""
+class Fs(Protocol):
+    """Each method is one call of POSIX or Linux, and raises `OSError` if that call fails.
 
-    def resolve(self, path: str) -> str:
-        """The absolute path with every symlink followed, existing or not (D27, W14)."""
-
-    def is_resized(self, fd: int) -> bool:
-        """Whether somebody else has changed the size of an open file (D37)."""
-
-    def now(self) -> float:
-        """Wall-clock time."""
-
-    def elapsed(self) -> float:
-        """Seconds since some moment of this machine; never goes back (U11)."""
-
-    def random(self, size: int) -> bytes:
-        """`size` unpredictable bytes."""
-
-    def pid(self) -> int:
-        """The process id; a change tells an object that it was carried through a fork (D23)."""
-
-    def boot(self) -> str:
-        """An id that is new after every host crash, at most 48 ASCII characters."""
-
-
-class Fs(Facts, Protocol):
-    """One method, one call. Sizes and offsets are bytes, times are seconds since the Unix epoch."""
+    Sizes and offsets are in bytes, and times are in seconds.
+    """
 
     def open(self, path: str, mode: OpenMode) -> int:
-        """`open(2)` with O_CLOEXEC; only regular files (others raise `OSError`)."""
+        """Open a regular file, and return its descriptor."""
 
     def close(self, fd: int) -> None:
-        """`close(2)`; closing the last descriptor of a description frees its lock."""
+        """Close a descriptor. Its lock is free afterwards, even if the call has failed."""
 
     def read(self, fd: int, offset: int, size: int) -> bytes:
-        """`pread(2)`: up to `size` bytes, `b""` at the end of the file."""
+        """Return at most `size` bytes. Only an empty result means that the file has ended."""
 
     def append(self, fd: int, data: bytes) -> int:
-        """`write(2)` at the end of the file; may write fewer bytes than given. Bytes written."""
+        """Write at the end of the file, and return how many of the bytes were written."""
 
     def overwrite(self, fd: int, offset: int, data: bytes) -> int:
-        """`pwrite(2)`: in place; may write fewer bytes than given. Bytes written."""
+        """Write in place, and return how many of the bytes were written."""
 
     def truncate(self, fd: int, size: int) -> None:
-        """`ftruncate(2)`. ESTALE if the file `is_resized`, which the call would hide."""
+        """Cut the file to `size` bytes."""
 
     def fsync(self, fd: int) -> None:
-        """`fsync(2)`, F_FULLFSYNC on macOS (F1).
+        """Make the content of the file durable, but not its name.
 
-        ESTALE when the path by which the file was opened no longer leads to it: such an fsync would
-        protect nothing that the next start finds (D37). The same if the file `is_resized`.
+        The call fails with ESTALE if another program has deleted, replaced or resized the file,
+        because a worker that starts would then not find what we have written.
         """
 
     def status(self, fd: int) -> Status:
-        """`fstat(2)`."""
+        """Return what `fstat` says."""
 
     def set_owner(self, fd: int, mode: int, uid: int, gid: int) -> None:
-        """`fchmod(2)`, and `fchown(2)` where permitted (D27)."""
+        """Set the permission bits, and the owner and the group as far as this user may."""
 
     def is_named(self, fd: int, path: str) -> bool:
-        """Whether `path` (not followed) names the inode behind `fd`: `lstat(2)`, `fstat(2)`."""
+        """Return True if `path` still leads to the open file."""
 
     def try_lock(self, fd: int) -> bool:
-        """`flock(LOCK_EX | LOCK_NB)`: False when another description holds the lock."""
+        """Take an exclusive `flock`. Return False at once if another descriptor holds it."""
 
     def unlock(self, fd: int) -> None:
-        """`flock(LOCK_UN)`."""
+        """Free the `flock`."""
 
     def fsync_dir(self, path: str) -> None:
-        """Open the directory, `fsync(2)` it, close it."""
+        """Make the names in a directory durable."""
 
     def rename(self, old: str, new: str) -> None:
-        """`rename(2)` inside one directory; atomic (F1)."""
+        """Give a file another name in its directory, and atomically replace what had that name."""
 
     def unlink(self, path: str) -> None:
-        """`unlink(2)`."""
+        """Delete the name of a file."""
 
     def make_dir(self, path: str) -> None:
-        """`mkdir(2)`, mode 0700."""
+        """Create one directory with mode 0700."""
 
     def list_dir(self, path: str) -> list[str]:
-        """The names in a directory, sorted."""
+        """Return the sorted names in a directory."""
 
-    def sleep(self, seconds: float, bell: Bell | None = None) -> None:
-        """Let `seconds` pass, or less if the bell rings.
+    def sleep(self, seconds: float) -> None:
+        """Let time pass."""
 
-        The only call that waits for something other than the disk (D14).
-        """
+    def now(self) -> float:
+        """Return the time since the Unix epoch. An operator can set this clock back."""
+
+    def elapsed(self) -> float:
+        """Return the time of a clock that never goes back."""
+
+    def random(self, size: int) -> bytes:
+        """Return unpredictable bytes."""
+
+    def pid(self) -> int:
+        """Return the id of this process."""
+
+    def boot(self) -> str:
+        """Return an id of at most 48 ASCII characters that changes when the host restarts."""
+
+
+class Releasing:
+    """A `with` block at whose end a descriptor is closed or unlocked.
+
+    An error of that last call is ignored, because only an fsync ever confirms a write.
+    """
+
+    def __init__(self, release: Callable[[int], None], fd: int) -> None:
+        self._release = release
+        self._fd = fd
+
+    def __enter__(self) -> int:
+        return self._fd
+
+    def __exit__(self, *raised: object) -> None:
+        with suppress(OSError):
+            self._release(self._fd)
+
+
+def closing(fs: Fs, fd: int) -> Releasing:
+    """Return a context manager that gives `fd`, and closes it at the end."""
+    return Releasing(fs.close, fd)
+
+
+def write_all(fs: Fs, fd: int, data: bytes) -> None:
+    """Append all of `data`, although one write may take only a part."""
+    while data:
+        written = fs.append(fd, data)
+        if written == 0:
+            raise OSError(errno.EIO, "the file takes no more bytes")
+        data = data[written:]
+
+
+def read_exactly(fs: Fs, fd: int, offset: int, size: int) -> bytes:
+    """Return `size` bytes, although one read may give fewer.
+
+    A short read must never pass for the end of the file, or tail repair would cut off a record.
+    """
+    data = b""
+    while len(data) < size:
+        part = fs.read(fd, offset + len(data), size - len(data))
+        if not part:
+            raise OSError(errno.ESTALE, "another program has truncated the file")
+        data += part
+    return data

@@ -17,9 +17,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from lychgate.core.io import append_all, is_missing
-from lychgate.core.op import StepError, with_undo
-from lychgate.core.stats import Stats
 from lychgate.delivery.format import (
     ItemBody,
     Kind,
@@ -30,6 +27,8 @@ from lychgate.delivery.format import (
     item_body,
 )
 from lychgate.delivery.limits import EMPTY, Capacity, put
+from lychgate.delivery.programs.io import append_all, is_missing
+from lychgate.delivery.programs.op import StepError, with_undo
 from lychgate.delivery.segments import (
     BATCH_BYTES,
     MANIFEST,
@@ -46,6 +45,7 @@ from lychgate.delivery.steps import (
     FsyncSegment,
     UnlinkSegment,
 )
+from lychgate.stats import Stats
 
 Moves = list[tuple[int, Place, int]]
 """Where each item stands in a new generation: its number, its place, the size of its record."""

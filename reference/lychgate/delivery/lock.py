@@ -1,18 +1,19 @@
 """The lock that excludes a second instance (L3), with a dirty flag that records a clean end.
 
-The same steps and the same dirty flag as the dead-task store's (`core/lock.py`), held for the life
-of an instance. One attempt, no waiting: the second process is told. The lock excludes processes,
-and instances of one process; it is no thread lock (L13).
+The same steps and the same dirty flag as the dead-task store's (`programs/lock.py`), held for
+the life of an instance. One attempt, no waiting: the second process is told. The lock excludes
+processes, and instances of one process; it is no thread lock (L13).
 """
 
 from __future__ import annotations
 
 import errno
 
-from lychgate.core.fs import Facts
-from lychgate.core.lock import UNFINISHED_MARK, clean_mark
-from lychgate.core.op import StepError, with_undo
-from lychgate.core.steps import (
+from lychgate.delivery.errors import DeliveryLocked
+from lychgate.delivery.programs.fs import Facts
+from lychgate.delivery.programs.lock import UNFINISHED_MARK, clean_mark
+from lychgate.delivery.programs.op import StepError, with_undo
+from lychgate.delivery.programs.steps import (
     CheckLock,
     ClearMark,
     CloseLock,
@@ -21,7 +22,6 @@ from lychgate.core.steps import (
     ReadMark,
     SetMark,
 )
-from lychgate.delivery.errors import DeliveryLocked
 
 _ATTEMPTS_MAX = 100  # somebody replaces the lock file again and again
 

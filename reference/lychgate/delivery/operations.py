@@ -17,12 +17,6 @@ from collections.abc import Callable
 from pathlib import PurePath
 from typing import TypeVar
 
-from lychgate.core.directory import make_directory
-from lychgate.core.fs import Facts
-from lychgate.core.io import append_all, is_displaced
-from lychgate.core.mutex import Flag
-from lychgate.core.op import Program, StepError, with_release, with_undo
-from lychgate.core.stats import Stats
 from lychgate.delivery.compaction import publish, record_end, retire
 from lychgate.delivery.errors import (
     DeliveryBusy,
@@ -55,6 +49,11 @@ from lychgate.delivery.limits import (
     worst_size,
 )
 from lychgate.delivery.lock import InstanceLock
+from lychgate.delivery.programs.directory import make_directory
+from lychgate.delivery.programs.fs import Facts
+from lychgate.delivery.programs.io import append_all, is_displaced
+from lychgate.delivery.programs.mutex import Flag
+from lychgate.delivery.programs.op import Program, StepError, with_release, with_undo
 from lychgate.delivery.recovery import Truncation, read_queue, repair
 from lychgate.delivery.results import (
     Claim,
@@ -73,6 +72,7 @@ from lychgate.delivery.state import ItemIndex, control_size
 from lychgate.delivery.steps import AppendEvent, CreateSegment, FsyncQueueDir, FsyncSegment
 from lychgate.disk.backend import _check_path
 from lychgate.errors import ClosedError, StorageError
+from lychgate.stats import Stats
 
 R = TypeVar("R")
 

@@ -6,12 +6,12 @@ from collections.abc import Callable, Iterator
 from pathlib import PurePath
 from typing import NamedTuple, Self, TypeVar
 
-from lychgate.core.driver import Observer, run
-from lychgate.core.op import Program
-from lychgate.core.os_fs import OsFs
 from lychgate.delivery.errors import Result
 from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DELAY_MS, LEASE_MS, DeliveryPrograms
+from lychgate.delivery.programs.driver import Observer, run
+from lychgate.delivery.programs.op import Program
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.delivery.recovery import Truncation
 from lychgate.delivery.results import Claim, Claimed, Enqueued, ItemView, Payload
 

@@ -18,9 +18,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from lychgate.core.io import is_missing
-from lychgate.core.op import StepError, with_undo
-from lychgate.core.stats import Stats
 from lychgate.delivery.compaction import publish, retire, select
 from lychgate.delivery.errors import DeliveryCorrupt
 from lychgate.delivery.format import (
@@ -33,6 +30,8 @@ from lychgate.delivery.format import (
     records,
 )
 from lychgate.delivery.limits import Capacity
+from lychgate.delivery.programs.io import is_missing
+from lychgate.delivery.programs.op import StepError, with_undo
 from lychgate.delivery.segments import (
     FORMAT,
     MANIFEST,
@@ -49,6 +48,7 @@ from lychgate.delivery.steps import (
     ListQueue,
     OpenSegment,
 )
+from lychgate.stats import Stats
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,11 +7,11 @@ import re
 from dataclasses import dataclass, field
 from functools import partial
 
-from lychgate.core.io import append_all, is_missing, read_all
-from lychgate.core.op import StepError, with_release, with_undo
 from lychgate.delivery.errors import DeliveryCorrupt
 from lychgate.delivery.format import Bad, Place, Record, decode, parse_item
 from lychgate.delivery.limits import EMPTY, Capacity, Fill
+from lychgate.delivery.programs.io import append_all, is_missing, read_all
+from lychgate.delivery.programs.op import StepError, with_release, with_undo
 from lychgate.delivery.state import LiveItem
 from lychgate.delivery.steps import (
     CloseMeta,

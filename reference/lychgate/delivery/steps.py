@@ -1,15 +1,17 @@
 """The steps of the delivery queue that the stores have not got (spec/delivery/Delivery.tla).
 
-Rules as in `core/steps.py`: one class, one action of the spec, one call on the port. The lock and
-its dirty flag have the same steps as those of the dead-task store. *Meta* stands for the two small
-files, the manifest and the format marker, which are only ever replaced by a rename.
+Rules as in `programs/steps.py`: one class, one action of the spec, one call on the port. The
+lock and its dirty flag have the same steps as those of the dead-task store. *Meta* stands for
+the two small files, the manifest and the format marker, which are only ever replaced by a
+rename.
 """
 
 from __future__ import annotations
 
-from lychgate.core.fs import Fs, OpenMode
-from lychgate.core.op import Op, step
-from lychgate.core.steps import (
+from lychgate.core.fs import OpenMode
+from lychgate.delivery.programs.fs import Fs
+from lychgate.delivery.programs.op import Op, step
+from lychgate.delivery.programs.steps import (
     _Append,
     _Close,
     _Fsync,

@@ -13,13 +13,11 @@ from pathlib import PurePath
 from typing import Self, TypeVar
 
 from lychgate.backend import Depth, PendingTask
-from lychgate.core.directory import make_directory
-from lychgate.core.driver import Observer, run
-from lychgate.core.fs import Facts
-from lychgate.core.ids import TaskIds
-from lychgate.core.op import Program, StepError, with_release
-from lychgate.core.os_fs import OsFs
-from lychgate.core.stats import Stats
+from lychgate.delivery.programs.directory import make_directory
+from lychgate.delivery.programs.driver import Observer, run
+from lychgate.delivery.programs.fs import Facts
+from lychgate.delivery.programs.op import Program, StepError, with_release
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.disk.dead_tasks import DeadStore
 from lychgate.disk.format import dead_line, failed_at, id_field, parse_dead, record_id
 from lychgate.disk.names import check_prefix
@@ -27,6 +25,7 @@ from lychgate.disk.tasks import ADOPT_INTERVAL_S, Tasks
 from lychgate.disk.turns import NAPS_MAX, Turns
 from lychgate.disk.wal import Wal
 from lychgate.errors import ClosedError, ConfigError, DeadTasksLockTimeout, Refused, StorageError
+from lychgate.ids import TaskIds
 from lychgate.records import (
     JSON,
     Codec,
@@ -40,6 +39,7 @@ from lychgate.records import (
 )
 from lychgate.records import enqueued_at as when_enqueued
 from lychgate.retention import Sweeps, check_period
+from lychgate.stats import Stats
 
 R = TypeVar("R")
 

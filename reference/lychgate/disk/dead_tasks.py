@@ -2,7 +2,7 @@
 
     {prefix}dead_tasks-0        live: lines, opened by path under the lock only (D13)
     {prefix}dead_tasks-0.tmp    staging: always a new inode, renamed over live or unlinked
-    {prefix}dead_tasks.lock     lock and dirty flag (core/lock.py)
+    {prefix}dead_tasks.lock     lock and dirty flag (delivery/programs/lock.py)
 
 Rules of this file
   * Every change stands between SetMark and ClearMark. A dirty flag is answered by `_republish`:
@@ -25,12 +25,11 @@ from functools import partial
 from operator import call
 from typing import TypeVar
 
-from lychgate.core.fs import Facts
-from lychgate.core.io import append_all, is_missing, read_all, read_some
-from lychgate.core.lock import Held, StoreLock
-from lychgate.core.op import Program, StepError, with_release, with_undo
-from lychgate.core.stats import Stats
-from lychgate.core.steps import (
+from lychgate.delivery.programs.fs import Facts
+from lychgate.delivery.programs.io import append_all, is_missing, read_all, read_some
+from lychgate.delivery.programs.lock import Held, StoreLock
+from lychgate.delivery.programs.op import Program, StepError, with_release, with_undo
+from lychgate.delivery.programs.steps import (
     AppendRecord,
     CloseData,
     CloseStaging,
@@ -59,6 +58,7 @@ from lychgate.disk.lines import (
 )
 from lychgate.disk.names import dead_data_name, dead_lock_name, staging_name
 from lychgate.errors import StorageError
+from lychgate.stats import Stats
 
 R = TypeVar("R")
 

@@ -20,9 +20,8 @@ import math
 from collections.abc import Callable, Collection
 
 from lychgate.backend import UNREAD, Depth, PendingTask
-from lychgate.core.fs import Facts
-from lychgate.core.op import Program
-from lychgate.core.stats import Stats
+from lychgate.delivery.programs.fs import Facts
+from lychgate.delivery.programs.op import Program
 from lychgate.disk.format import WalAdd, decode_payload, parse_wal, wal_add_line
 from lychgate.disk.lines import unseal
 from lychgate.disk.turns import Turns
@@ -30,6 +29,7 @@ from lychgate.disk.wal import Change, Wal
 from lychgate.disk.wal_file import Visit
 from lychgate.errors import StorageError
 from lychgate.records import Codec
+from lychgate.stats import Stats
 
 HAND_OVER_S = 0.5
 """Seconds from the first task in a producer's file to the moment when workers may have it."""

@@ -31,10 +31,10 @@ from copy import copy
 from threading import get_ident
 from typing import Generic, TypeVar
 
-from lychgate.core.fs import Facts
-from lychgate.core.mutex import Bell
-from lychgate.core.op import Program
-from lychgate.core.steps import Sleep
+from lychgate.delivery.programs.fs import Facts
+from lychgate.delivery.programs.mutex import Bell
+from lychgate.delivery.programs.op import Program
+from lychgate.delivery.programs.steps import Sleep
 from lychgate.errors import DeadTasksLockTimeout, LychgateError, StorageError
 
 T = TypeVar("T")

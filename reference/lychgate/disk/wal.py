@@ -23,12 +23,10 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 
-from lychgate.core.fs import Facts
-from lychgate.core.ids import TaskIds
-from lychgate.core.io import is_displaced, is_missing
-from lychgate.core.op import StepError, with_release, with_undo
-from lychgate.core.stats import Stats
-from lychgate.core.steps import (
+from lychgate.delivery.programs.fs import Facts
+from lychgate.delivery.programs.io import is_displaced, is_missing
+from lychgate.delivery.programs.op import StepError, with_release, with_undo
+from lychgate.delivery.programs.steps import (
     AppendWal,
     CopyWal,
     CreateWal,
@@ -56,6 +54,8 @@ from lychgate.disk.wal_file import (
     write_wal,
 )
 from lychgate.errors import ClosedError, StorageError
+from lychgate.ids import TaskIds
+from lychgate.stats import Stats
 
 Change = tuple[str, bytes | None]
 """A task's id, and the line that adds it; None removes it."""

@@ -13,11 +13,9 @@ from functools import partial
 from itertools import accumulate, pairwise
 from operator import itemgetter
 
-from lychgate.core.ids import added_at, newest_id
-from lychgate.core.io import append_all, is_missing, read_all
-from lychgate.core.op import StepError, with_release, with_undo
-from lychgate.core.stats import Stats
-from lychgate.core.steps import (
+from lychgate.delivery.programs.io import append_all, is_missing, read_all
+from lychgate.delivery.programs.op import StepError, with_release, with_undo
+from lychgate.delivery.programs.steps import (
     AppendWal,
     ClaimCheck,
     ClaimOpen,
@@ -31,6 +29,8 @@ from lychgate.core.steps import (
 from lychgate.disk.format import WalAdd, parse_wal
 from lychgate.disk.lines import Line, LineScanner
 from lychgate.errors import StorageError
+from lychgate.ids import added_at, newest_id
+from lychgate.stats import Stats
 
 BATCH_BYTES = 256 * 1024
 """What one ReadWal reads and one CopyWal writes."""

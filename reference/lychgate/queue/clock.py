@@ -1,7 +1,7 @@
 """The queue's clock: time, chance, the process id, and waiting. A driver module.
 
 Rules of this file
-  * With `core/os_fs.py` the only module of the engine that imports `os`, `time` or `random`.
+  * With `programs/os_fs.py` the only module of the engine that imports `os`, `time` or `random`.
     Everything else takes a `Clock`, so a test decides what time it is and no test waits for it to
     pass.
   * `now` is wall-clock time, because due times outlive the process. `elapsed` never goes back, and

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from lychgate.backend import Call
-from lychgate.core.driver import Execution
+from lychgate.delivery.programs.driver import Execution
 from lychgate.queue.job import Item, arguments
 from lychgate.queue.task import Current, running
 

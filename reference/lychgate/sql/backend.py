@@ -15,10 +15,9 @@ from collections.abc import Callable, Iterable
 from typing import Any, Self, TypeVar
 
 from lychgate.backend import Depth, PendingTask
-from lychgate.core.ids import TaskIds
-from lychgate.core.os_fs import OsFs
-from lychgate.core.stats import Stats
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.errors import ClosedError, Refused
+from lychgate.ids import TaskIds
 from lychgate.records import (
     JSON,
     Codec,
@@ -39,6 +38,7 @@ from lychgate.sql.schema import check, version_of
 from lychgate.sql.statements import Statements, Token
 from lychgate.sql.statements_mysql import SplitStatements
 from lychgate.sql.worker import Worker
+from lychgate.stats import Stats
 
 R = TypeVar("R")
 

@@ -29,8 +29,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from lychgate.backend import ClaimLost
-from lychgate.core.os_fs import OsFs
-from lychgate.core.stats import Stats
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.records import Codec
 from lychgate.sql.driver import Connection
 from lychgate.sql.errors import SchemaError, SqlError
@@ -38,6 +37,7 @@ from lychgate.sql.options import SqlOptions
 from lychgate.sql.pool import Pool
 from lychgate.sql.rows import shown, unreadable, worn_out
 from lychgate.sql.statements import Statements, TaskRow, Token
+from lychgate.stats import Stats
 
 R = TypeVar("R")
 

@@ -19,8 +19,6 @@ from dev.bench.child import SEGMENTS_MAX
 from dev.bench.measure import Figure, Side, compare, in_child, timed
 from dev.bench.store import Plan, read_files, scratch
 from lychgate import DeliveryQueue
-from lychgate.core.lock import clean_mark
-from lychgate.core.os_fs import OsFs
 from lychgate.delivery.format import (
     FORMAT_MARKER,
     ItemBody,
@@ -34,6 +32,8 @@ from lychgate.delivery.format import (
     item_body,
 )
 from lychgate.delivery.limits import Capacity
+from lychgate.delivery.programs.lock import clean_mark
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, parse_segment_name, segment_name
 
 PAYLOAD = b"x" * 100

@@ -20,8 +20,8 @@ from pathlib import Path
 
 from dev.bench.measure import Figure, Side, compare, timed, together
 from dev.bench.store import Plan, read_files, scratch, write_dead
-from lychgate.core.lock import LOCK_SLEEP_S, sleeps
-from lychgate.core.os_fs import OsFs
+from lychgate.delivery.programs.lock import LOCK_SLEEP_S, sleeps
+from lychgate.delivery.programs.os_fs import OsFs
 
 _LINE = b"x" * 299 + b"\n"
 _ROUNDS = 3

@@ -23,7 +23,7 @@ from pathlib import Path
 from dev.bench.child import PAGE
 from dev.bench.measure import Comparison, Figure, Side, compare, in_child, timed
 from lychgate import DeadTask, DeadTasksLockTimeout, Disk
-from lychgate.core.lock import LOCK_WAIT_S
+from lychgate.delivery.programs.lock import LOCK_WAIT_S
 from lychgate.disk.format import dead_line
 from lychgate.disk.lines import seal
 from lychgate.disk.names import dead_data_name, wal_name

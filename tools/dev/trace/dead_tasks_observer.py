@@ -13,9 +13,9 @@ from typing import Any
 from dev.trace.format import Seen
 from dev.trace.recorder import TRIES, TraceRecorder
 from dev.walk.dead_tasks_cells import FILES, dead_cells, store_cells
-from lychgate.core import steps
-from lychgate.core.lock import clean_mark
-from lychgate.core.op import Op, Program
+from lychgate.delivery.programs import steps
+from lychgate.delivery.programs.lock import clean_mark
+from lychgate.delivery.programs.op import Op, Program
 from lychgate.disk import turns
 from lychgate.disk.backend import DiskPrograms
 

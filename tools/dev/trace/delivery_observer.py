@@ -27,13 +27,13 @@ from dev.walk.delivery_cells import (
     segment_bytes,
 )
 from dev.walk.delivery_worker import UnlimitedQueue
-from lychgate.core.fs import Fs
-from lychgate.core.lock import clean_mark
-from lychgate.core.op import Op
-from lychgate.core.steps import ReadMark
 from lychgate.delivery import steps
 from lychgate.delivery.format import State
 from lychgate.delivery.limits import Capacity
+from lychgate.delivery.programs.fs import Fs
+from lychgate.delivery.programs.lock import clean_mark
+from lychgate.delivery.programs.op import Op
+from lychgate.delivery.programs.steps import ReadMark
 from lychgate.delivery.segments import LOCK, parse_segment_name
 
 ROOM = 2

@@ -20,10 +20,10 @@ from typing import Any, TextIO
 
 from dev.trace.recorder import SLEEP_S, TraceRecorder, outcome_of
 from lychgate.aio.driver import drive
-from lychgate.core.driver import Observer
-from lychgate.core.op import Op
-from lychgate.core.os_fs import OsFs
-from lychgate.core.steps import Sleep
+from lychgate.delivery.programs.driver import Observer
+from lychgate.delivery.programs.op import Op
+from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.delivery.programs.steps import Sleep
 from lychgate.disk import turns
 
 _WORKER = "w1"

@@ -24,9 +24,9 @@ from random import Random
 from typing import Any, TextIO, cast
 
 from dev.trace.recorder import TraceRecorder, outcome_of, settings
-from lychgate.core.driver import run
-from lychgate.core.fs import Fs
-from lychgate.core.os_fs import OsFs
+from lychgate.delivery.programs.driver import run
+from lychgate.delivery.programs.fs import Fs
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate_tools.ui import UserError
 
 _KILL_SHARE = 0.01

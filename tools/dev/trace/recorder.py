@@ -1,9 +1,10 @@
 """From the driver's observer to events: one recorder per trace.
 
-A recorder is told of every step by an `Observer` (reference/lychgate/core/driver.py), of calls and
-returns by their callers, and of kills, restarts and crashes by the code that causes them. It looks
-at the files after each of them. The order of its events is the order of the steps: code that
-records several fibers or processes must make sure of that, and each source says how it does.
+A recorder is told of every step by an `Observer` (reference/lychgate/programs/driver.py), of
+calls and returns by their callers, and of kills, restarts and crashes by the code that causes
+them. It looks at the files after each of them. The order of its events is the order of the
+steps: code that records several fibers or processes must make sure of that, and each source says
+how it does.
 """
 
 from __future__ import annotations
@@ -21,10 +22,10 @@ from unittest import mock
 
 from dev.trace.format import Event, Seen, TraceWriter
 from lychgate import DeadTasksLockTimeout, StorageError
-from lychgate.core import lock
-from lychgate.core.fs import Fs
-from lychgate.core.op import Op, Program
-from lychgate.core.os_fs import OsFs
+from lychgate.delivery.programs import lock
+from lychgate.delivery.programs.fs import Fs
+from lychgate.delivery.programs.op import Op, Program
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.disk import turns
 from lychgate.disk.backend import DiskPrograms
 from lychgate.records import JSON

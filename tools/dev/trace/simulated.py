@@ -22,10 +22,10 @@ from dev.trace.wal_observer import WalRecorder
 from dev.walk.dead_tasks_cells import CELL, FILES, Cells, line_of
 from dev.walk.dead_tasks_worker import program_of
 from dev.walk.delivery_cells import FOOTER_BYTES, SegmentWriter
-from lychgate.core import steps
-from lychgate.core.lock import UNFINISHED_MARK, clean_mark
-from lychgate.core.op import Program
 from lychgate.delivery import steps as delivery
+from lychgate.delivery.programs import steps
+from lychgate.delivery.programs.lock import UNFINISHED_MARK, clean_mark
+from lychgate.delivery.programs.op import Program
 from lychgate_conformance.crash.enumerate import crash_states_after
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_tools.simulator.faults import Loss, SimulatedFault

@@ -15,8 +15,8 @@ from dev.trace.format import Seen
 from dev.trace.recorder import TraceRecorder
 from dev.walk.dead_tasks_cells import UNKNOWN
 from dev.walk.wal_cells import wal_cells
-from lychgate.core import steps
-from lychgate.core.op import Op, Program
+from lychgate.delivery.programs import steps
+from lychgate.delivery.programs.op import Op, Program
 from lychgate.disk.backend import DiskPrograms
 from lychgate.disk.names import is_wal_name
 from lychgate_tools.simulator.starts import PREFIX

@@ -23,9 +23,9 @@ from typing import Any
 from dev.walk.compare import EngineBinding, Mismatch, changed
 from dev.walk.dead_tasks_cells import CELL, FILES, Cells, store_cells
 from dev.walk.dead_tasks_worker import DeadTasksWorker, check_outcome, program_of
-from lychgate.core.lock import UNFINISHED_MARK, clean_mark
-from lychgate.core.op import Op
-from lychgate.core.steps import (
+from lychgate.delivery.programs.lock import UNFINISHED_MARK, clean_mark
+from lychgate.delivery.programs.op import Op
+from lychgate.delivery.programs.steps import (
     AppendRecord,
     CloseData,
     CloseLock,

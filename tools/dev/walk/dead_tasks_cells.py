@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 
-from lychgate.core.lock import clean_mark
+from lychgate.delivery.programs.lock import clean_mark
 from lychgate.disk.format import record_id
 from lychgate.disk.lines import LineScanner, seal, unseal
 from lychgate.disk.names import dead_data_name, dead_lock_name, staging_name

@@ -9,11 +9,11 @@ from typing import Any
 from dev.walk.compare import Mismatch
 from dev.walk.dead_tasks_cells import Cells, ids_in, line_of
 from lychgate import DeadTasksLockTimeout
-from lychgate.core.op import Program
-from lychgate.core.stats import Stats
-from lychgate.core.steps import CloseLock
+from lychgate.delivery.programs.op import Program
+from lychgate.delivery.programs.steps import CloseLock
 from lychgate.disk.dead_tasks import Attempt, DeadStore
 from lychgate.disk.format import record_id
+from lychgate.stats import Stats
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.starts import PATH, PREFIX
 from lychgate_tools.simulator.stepped import SteppedCall, kill

@@ -40,10 +40,17 @@ from dev.walk.delivery_worker import (
     result_of,
 )
 from lychgate import StorageError
-from lychgate.core.op import Op
-from lychgate.core.steps import CheckLock, CloseLock, FsyncParent, LockTry, MakeDir, OpenLock
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryPoisoned, Result
 from lychgate.delivery.limits import Capacity
+from lychgate.delivery.programs.op import Op
+from lychgate.delivery.programs.steps import (
+    CheckLock,
+    CloseLock,
+    FsyncParent,
+    LockTry,
+    MakeDir,
+    OpenLock,
+)
 from lychgate.delivery.segments import LOCK
 from lychgate.delivery.steps import (
     AppendEvent,

@@ -18,9 +18,6 @@ from typing import Any
 from dev.walk.compare import EngineBinding, Mismatch, compare_views
 from dev.walk.delivery_cells import STANDINGS
 from dev.walk.graph import Graph
-from lychgate.core.driver import run
-from lychgate.core.lock import clean_mark
-from lychgate.core.op import Program
 from lychgate.delivery.errors import DeliveryPoisoned, Result
 from lychgate.delivery.format import (
     FORMAT_MARKER,
@@ -34,6 +31,9 @@ from lychgate.delivery.format import (
 )
 from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DeliveryPrograms
+from lychgate.delivery.programs.driver import run
+from lychgate.delivery.programs.lock import clean_mark
+from lychgate.delivery.programs.op import Program
 from lychgate.delivery.results import Claim, Claimed, Enqueued
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, segment_name
 from lychgate_tools.simulator.fs import SimFs

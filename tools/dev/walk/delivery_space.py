@@ -17,12 +17,12 @@ from unittest import mock
 from dev.walk.compare import EngineBinding, Mismatch, View, compare_views
 from dev.walk.delivery_cells import STANDINGS
 from dev.walk.graph import Graph
-from lychgate.core.driver import run
-from lychgate.core.op import Program
 from lychgate.delivery.errors import Result
 from lychgate.delivery.format import CLAIM_BYTES, ITEM_BYTES, OVERHEAD_BYTES, retry_body
 from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DeliveryPrograms
+from lychgate.delivery.programs.driver import run
+from lychgate.delivery.programs.op import Program
 from lychgate.delivery.results import Claimed, Enqueued
 from lychgate.delivery.segments import segment_name
 from lychgate.delivery.state import ItemIndex, LiveItem

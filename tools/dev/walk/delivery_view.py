@@ -22,9 +22,9 @@ from dev.walk.delivery_cells import (
     whole,
 )
 from dev.walk.graph import Graph
-from lychgate.core.lock import UNFINISHED_MARK, clean_mark
-from lychgate.core.op import Op
 from lychgate.delivery.format import Manifest
+from lychgate.delivery.programs.lock import UNFINISHED_MARK, clean_mark
+from lychgate.delivery.programs.op import Op
 from lychgate.delivery.segments import FORMAT, LOCK, Log
 from lychgate.delivery.state import ItemIndex
 from lychgate.delivery.steps import (

@@ -7,11 +7,11 @@ from typing import Any
 from unittest import mock
 
 from dev.walk.delivery_cells import payload_of
-from lychgate.core.op import Program
 from lychgate.delivery.errors import Result
 from lychgate.delivery.format import State
 from lychgate.delivery.limits import EMPTY, Capacity, Fill
 from lychgate.delivery.operations import DeliveryPrograms
+from lychgate.delivery.programs.op import Program
 from lychgate.delivery.results import Claimed, Enqueued
 from lychgate.delivery.state import ItemIndex
 from lychgate_tools.simulator.fs import SimFs

@@ -12,15 +12,15 @@ from asyncio import CancelledError
 from typing import Any
 
 from dev.walk.compare import EngineBinding, Mismatch, compare_views
-from lychgate.core.driver import Execution
-from lychgate.core.op import Op
-from lychgate.core.stats import Stats
-from lychgate.core.steps import AppendRecord, Sleep
+from lychgate.delivery.programs.driver import Execution
+from lychgate.delivery.programs.op import Op
+from lychgate.delivery.programs.steps import AppendRecord, Sleep
 from lychgate.disk.dead_tasks import DeadStore
 from lychgate.disk.lines import seal
 from lychgate.disk.names import dead_data_name
 from lychgate.disk.turns import NAPS_MAX, Turn, Turns
 from lychgate.errors import LychgateError
+from lychgate.stats import Stats
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.starts import PATH, PREFIX, files_on, machine_with
 

@@ -16,14 +16,14 @@ import copy
 from typing import Any
 
 from dev.walk.compare import EngineBinding, Mismatch, changed, compare_views
-from lychgate.core.driver import run
-from lychgate.core.ids import TaskIds
-from lychgate.core.stats import Stats
+from lychgate.delivery.programs.driver import run
 from lychgate.disk.format import parse_wal, wal_add_line
 from lychgate.disk.lines import LineScanner
 from lychgate.disk.names import wal_name
 from lychgate.disk.wal import Wal
+from lychgate.ids import TaskIds
 from lychgate.records import JSON
+from lychgate.stats import Stats
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.starts import PATH, PREFIX, files_on, machine_with
 

@@ -37,7 +37,7 @@ from dev.walk.queue_worker import (
     stored_job,
 )
 from dev.walk.store_worker import ComposedWorker, QueueThread
-from lychgate.core.lock import UNFINISHED_MARK, clean_mark
+from lychgate.delivery.programs.lock import UNFINISHED_MARK, clean_mark
 from lychgate.disk.format import dead_line, wal_add_line
 from lychgate.disk.lines import LineScanner
 from lychgate.disk.names import is_wal_name, wal_name

@@ -12,7 +12,7 @@ from typing import Any
 
 from dev.walk.queue_worker import ABILITIES, StillClock
 from lychgate.backend import CHANGES, Call, sync
-from lychgate.core.driver import run
+from lychgate.delivery.programs.driver import run
 from lychgate.disk.backend import DiskPrograms
 from lychgate.queue import requeue, run_loop
 from lychgate.queue.driver import Effect, Program

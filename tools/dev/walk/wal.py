@@ -36,8 +36,8 @@ from dev.walk.compare import Mismatch, changed, compare_views
 from dev.walk.wal_cells import TORN, line_of
 from dev.walk.wal_view import BETWEEN_CALLS, REPEATED, WalModel
 from dev.walk.wal_worker import WalCall, WalWorker
-from lychgate.core.op import Op
-from lychgate.core.steps import (
+from lychgate.delivery.programs.op import Op
+from lychgate.delivery.programs.steps import (
     AppendWal,
     ClaimOpen,
     CloseWal,

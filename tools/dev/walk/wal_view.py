@@ -11,7 +11,7 @@ from dev.walk.dead_tasks_cells import Cells
 from dev.walk.graph import Graph
 from dev.walk.wal_cells import TORN, line_of
 from dev.walk.wal_worker import WalCall, WalWorker
-from lychgate.core.steps import AppendWal, CloseWal, CreateWal
+from lychgate.delivery.programs.steps import AppendWal, CloseWal, CreateWal
 from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.starts import PATH
 from lychgate_tools.tlc.cfg import constant

@@ -20,13 +20,13 @@ from collections.abc import Callable
 from typing import Any
 
 from dev.walk.wal_cells import line_of
-from lychgate.core.driver import run
-from lychgate.core.ids import TaskIds
-from lychgate.core.op import Op, Program
-from lychgate.core.stats import Stats
-from lychgate.core.steps import UnlinkWal
+from lychgate.delivery.programs.driver import run
+from lychgate.delivery.programs.op import Op, Program
+from lychgate.delivery.programs.steps import UnlinkWal
 from lychgate.disk.wal import Wal
 from lychgate.disk.wal_file import Own, WalFile
+from lychgate.ids import TaskIds
+from lychgate.stats import Stats
 from lychgate_conformance.crash.micro_ops import Node
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Description

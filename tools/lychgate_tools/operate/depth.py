@@ -10,8 +10,8 @@ import argparse
 import os
 
 from lychgate import ConfigError, LychgateError, Sql
-from lychgate.core.driver import run as drive
-from lychgate.core.os_fs import OsFs
+from lychgate.delivery.programs.driver import run as drive
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.disk.backend import FSYNC_FREQUENCY_S, PREFIX, DiskPrograms
 from lychgate.records import JSON
 from lychgate_tools.ui import ExitCode, UserError, plain, print_json

@@ -18,7 +18,6 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from lychgate.core.lock import UNFINISHED_MARK
 from lychgate.delivery.format import (
     FORMAT_MARKER,
     MAGIC,
@@ -35,6 +34,7 @@ from lychgate.delivery.format import (
     parse_manifest,
     parse_retry,
 )
+from lychgate.delivery.programs.lock import UNFINISHED_MARK
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, parse_segment_name
 from lychgate.disk.format import WalAdd, parse_wal, record_id
 from lychgate.disk.lines import LineScanner

@@ -8,9 +8,9 @@ import inspect
 from typing import Any, cast
 from unittest import mock
 
-from lychgate.core import steps as core_steps
-from lychgate.core.op import Op
 from lychgate.delivery import steps as delivery_steps
+from lychgate.delivery.programs import steps as core_steps
+from lychgate.delivery.programs.op import Op
 
 _PORT = {
     "open": ("open", "open(2)"),

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
-from lychgate.core.op import Op
+from lychgate.delivery.programs.op import Op
 from lychgate_conformance.crash.state import CrashState, cached_state
 from lychgate_tools.page.calls import call_of, kind_of
 from lychgate_tools.page.disk import DiskObserver

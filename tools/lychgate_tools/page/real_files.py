@@ -20,10 +20,11 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any, cast
 
-from lychgate.core.fs import Fs, OpenMode, Status
-from lychgate.core.mutex import Bell
-from lychgate.core.op import Op
-from lychgate.core.os_fs import OsFs
+from lychgate.core.fs import OpenMode, Status
+from lychgate.delivery.programs.fs import Fs
+from lychgate.delivery.programs.mutex import Bell
+from lychgate.delivery.programs.op import Op
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate_conformance.crash.state import cached_state
 from lychgate_tools.litmus.on_disk import RealDirectory
 from lychgate_tools.litmus.program import Litmus

@@ -101,7 +101,7 @@ def place_of(program: Any) -> tuple[str, int] | None:
         if frame is not None:
             path = Path(frame.f_code.co_filename)
             name = path.relative_to(_ENGINE).as_posix() if _ENGINE in path.parents else ""
-            if name and name not in ("core/op.py", "core/io.py"):
+            if name and name not in ("delivery/programs/op.py", "delivery/programs/io.py"):
                 found = name, min(frame.f_lineno, len(_engine_lines(name)))
         program = getattr(program, "cr_await", None)
     return found

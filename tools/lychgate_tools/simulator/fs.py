@@ -18,7 +18,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from lychgate.core.fs import OpenMode, Status
-from lychgate.core.mutex import Bell
+from lychgate.delivery.programs.mutex import Bell
 from lychgate_conformance.crash.enumerate import read_free
 from lychgate_conformance.crash.file_states import assemble
 from lychgate_conformance.crash.micro_ops import Node, OpKind, Scope

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from lychgate.core.driver import Execution
-from lychgate.core.mutex import Bell
-from lychgate.core.op import Op
+from lychgate.delivery.programs.driver import Execution
+from lychgate.delivery.programs.mutex import Bell
+from lychgate.delivery.programs.op import Op
 from lychgate.disk.backend import DiskPrograms
 from lychgate.queue.scheduler import Core
 from lychgate_tools.simulator.calls import Calls, FacadeCall, calls_of

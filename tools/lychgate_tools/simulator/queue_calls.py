@@ -24,7 +24,7 @@ from typing import Any
 
 from lychgate.backend import Abilities
 from lychgate.backend import Call as Effect
-from lychgate.core.driver import Execution
+from lychgate.delivery.programs.driver import Execution
 from lychgate.errors import LychgateError
 from lychgate.queue import lifecycle, requeue, run_loop
 from lychgate.queue.clock import SystemClock, Wakeups

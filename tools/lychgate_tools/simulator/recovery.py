@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from functools import lru_cache, partial
 from itertools import product
 
-from lychgate.core.driver import run
+from lychgate.delivery.programs.driver import run
 from lychgate.errors import LychgateError
 from lychgate_conformance.crash.state import Content, CrashState, cached_state
 from lychgate_conformance.crash.state_sets import Family

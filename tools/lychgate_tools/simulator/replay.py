@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cache, partial
 
-from lychgate.core.op import Op
+from lychgate.delivery.programs.op import Op
 from lychgate_conformance.crash.enumerate import Enumerator
 from lychgate_conformance.crash.models import find_model
 from lychgate_conformance.crash.state import CrashState, cached_state

@@ -17,8 +17,8 @@ from asyncio import CancelledError
 from collections.abc import Sequence
 from copy import deepcopy
 
-from lychgate.core.driver import Execution
-from lychgate.core.steps import Sleep
+from lychgate.delivery.programs.driver import Execution
+from lychgate.delivery.programs.steps import Sleep
 from lychgate.errors import LychgateError, StorageError
 from lychgate.records import JSON
 from lychgate_conformance.crash.micro_ops import history_of

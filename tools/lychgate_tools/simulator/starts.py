@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import cache
 
-from lychgate.core.driver import run
+from lychgate.delivery.programs.driver import run
 from lychgate.disk.backend import DiskPrograms
 from lychgate.disk.format import wal_add_line, wal_remove_line
 from lychgate.disk.names import dead_data_name, dead_lock_name, is_wal_name, staging_name

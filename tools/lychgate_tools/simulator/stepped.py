@@ -6,9 +6,9 @@ from asyncio import CancelledError
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
-from lychgate.core.driver import Execution, Observer
-from lychgate.core.fs import Fs
-from lychgate.core.op import Op, Program
+from lychgate.delivery.programs.driver import Execution, Observer
+from lychgate.delivery.programs.fs import Fs
+from lychgate.delivery.programs.op import Op, Program
 from lychgate.errors import LychgateError
 from lychgate_tools.simulator.fs import SimFs
 

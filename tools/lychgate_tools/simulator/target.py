@@ -1,7 +1,7 @@
 """The system that a run drives: the engine, or a mutant of it.
 
 A target creates a backend, given the facts of the process that runs it. Its methods are programs
-over ops (`lychgate.core.op`), so that a run can stop between any two steps.
+over ops (`lychgate.delivery.programs.op`), so that a run can stop between any two steps.
 
 The constants that a run needs small (attempts on a lock, the size at which a WAL is rotated) are
 set while `constants` is entered and put back afterwards.
@@ -15,8 +15,8 @@ import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 
-from lychgate.core import lock
-from lychgate.core.fs import Facts
+from lychgate.delivery.programs import lock
+from lychgate.delivery.programs.fs import Facts
 from lychgate.disk import wal
 from lychgate.disk.backend import DiskPrograms
 from lychgate.records import JSON, DeadTask

@@ -19,17 +19,17 @@ import shlex
 from collections.abc import Iterator, Sequence
 
 from lychgate import Codec, DeadTask, StorageError
-from lychgate.core.driver import run
-from lychgate.core.ids import TaskIds
-from lychgate.core.os_fs import OsFs
-from lychgate.core.stats import Stats
+from lychgate.delivery.programs.driver import run
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.disk.backend import PREFIX
 from lychgate.disk.dead_tasks import CHUNK_BYTES, DeadStore, Snapshot
 from lychgate.disk.format import dead_line, parse_dead, wal_add_line
 from lychgate.disk.lines import Line, LineScanner, unseal
 from lychgate.disk.names import check_prefix, dead_data_name, dead_lock_name
 from lychgate.disk.wal import Wal
+from lychgate.ids import TaskIds
 from lychgate.records import checked_time
+from lychgate.stats import Stats
 from lychgate_tools.operate.dead.records import (
     AS_STORED,
     BadRecord,

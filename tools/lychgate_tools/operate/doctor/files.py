@@ -12,7 +12,7 @@ import shlex
 import stat
 from collections import defaultdict
 
-from lychgate.core.lock import UNFINISHED_MARK
+from lychgate.delivery.programs.lock import UNFINISHED_MARK
 from lychgate.disk.names import VERSION
 from lychgate_tools.operate.doctor.check import FAILS, NOTE, OK, WARNING, Check
 

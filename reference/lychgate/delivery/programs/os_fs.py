@@ -27,7 +27,7 @@ from contextlib import suppress
 from io import BytesIO
 
 from lychgate.core.fs import OpenMode, Status
-from lychgate.core.mutex import Bell
+from lychgate.delivery.programs.mutex import Bell
 from lychgate.errors import StorageError, UnsupportedPlatform
 
 try:

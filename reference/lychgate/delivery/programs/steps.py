@@ -12,9 +12,10 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from lychgate.core.fs import Fs, OpenMode, Status
-from lychgate.core.mutex import Bell
-from lychgate.core.op import Op, step
+from lychgate.core.fs import OpenMode, Status
+from lychgate.delivery.programs.fs import Fs
+from lychgate.delivery.programs.mutex import Bell
+from lychgate.delivery.programs.op import Op, step
 
 # --- generic shapes ---------------------------------------------------------------------------
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 
-from lychgate.core.fs import Facts
+from lychgate.delivery.programs.fs import Facts
 
 _FORM = re.compile(r"([0-9]{20})-[0-9a-f]{16}", re.ASCII)
 

@@ -20,7 +20,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, ClassVar, Generic, TypeVar, dataclass_transform, final
 
-from lychgate.core.fs import Fs
+from lychgate.delivery.programs.fs import Fs
 
 R_co = TypeVar("R_co", covariant=True)
 R = TypeVar("R")

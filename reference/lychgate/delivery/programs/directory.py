@@ -5,9 +5,9 @@ from __future__ import annotations
 import errno
 from posixpath import dirname
 
-from lychgate.core.io import is_missing
-from lychgate.core.op import StepError
-from lychgate.core.steps import FsyncParent, MakeDir
+from lychgate.delivery.programs.io import is_missing
+from lychgate.delivery.programs.op import StepError
+from lychgate.delivery.programs.steps import FsyncParent, MakeDir
 
 _NOT_OURS = (errno.EACCES, errno.EPERM, errno.EROFS, errno.EINVAL, errno.ENOTSUP)
 """Errors by which a directory that we have not made cannot be synced, and need not be: it is

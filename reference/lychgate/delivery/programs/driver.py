@@ -16,8 +16,8 @@ import inspect
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, TypeVar
 
-from lychgate.core.fs import Fs
-from lychgate.core.op import Op, Program
+from lychgate.delivery.programs.fs import Fs
+from lychgate.delivery.programs.op import Op, Program
 
 S = TypeVar("S")
 R = TypeVar("R")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import errno
 from typing import TypeGuard
 
-from lychgate.core.op import StepError
-from lychgate.core.steps import _Append, _Read
+from lychgate.delivery.programs.op import StepError
+from lychgate.delivery.programs.steps import _Append, _Read
 
 
 async def append_all(step: type[_Append], fd: int, data: bytes) -> None:

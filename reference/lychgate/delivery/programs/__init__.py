@@ -1,0 +1,1 @@
+"""Programs are coroutines that yield one step for each system call, and drivers run them."""
