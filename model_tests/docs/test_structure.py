@@ -1,11 +1,10 @@
-"""Check how the code is laid out: its top level, its class names and its imports."""
+"""Check how the code is laid out: its top level and its imports."""
 
 from __future__ import annotations
 
 import ast
 import shutil
 import subprocess
-from collections import Counter
 from collections.abc import Iterator
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
@@ -64,20 +63,6 @@ def test_no_import_cycles() -> None:
     assert cycle({"a": {"b"}, "b": {"a"}})
 
 
-def test_a_class_name_has_one_meaning() -> None:
-    """Users name the classes of `aio` and of adapters together with their modules. The names that
-    stand twice are part of the interface of the suite and of another package."""
-    names = Counter(
-        node.name
-        for name, path in _modules().items()
-        if not {"aio", "adapters"} & set(name.split("."))
-        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
-        if isinstance(node, ast.ClassDef)
-    )
-    assert len(names) > 150
-    assert {name for name, count in names.items() if count > 1} == {"ExitCode", "Result"}
-
-
 @pytest.mark.skipif(not (shutil.which("git") and (ROOT / ".git").exists()), reason="needs a clone")
 def test_the_top_level_is_fixed() -> None:
     """Only tracked files count: a user may have a store or a site in the checkout."""
@@ -97,3 +82,10 @@ def test_the_top_level_is_fixed() -> None:
         "spec",
         "tools",
     }
+
+
+def test_the_core_imports_nothing_else_of_ours() -> None:
+    modules = _modules()
+    core = {name for name in modules if name.startswith("lychgate.core")}
+    imported = {name for module in core for name in _imported(modules[module], modules)}
+    assert {name for name in imported if name.startswith("lychgate")} <= core

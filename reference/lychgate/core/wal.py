@@ -18,9 +18,9 @@ A worker never appends to a file that it did not create, so the log needs no tai
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Collection
 from contextlib import suppress
+from datetime import UTC, datetime
 from itertools import islice
 from typing import NamedTuple
 
@@ -158,7 +158,7 @@ class Wal:
     def _create(self) -> LogFile:
         """Create and lock a file with a new name, which becomes our newest file."""
         while True:
-            date = time.strftime("%Y%m%d", time.gmtime(self._fs.now()))
+            date = datetime.fromtimestamp(self._fs.now(), UTC).strftime("%Y%m%d")
             name = f"{self._prefix}0-{date}-{self._fs.pid()}-{self._fs.random(8).hex()}"
             path = f"{self._directory}/{name}"
             fd = self._fs.open(path, OpenMode.CREATE_NEW)  # Create
