@@ -53,6 +53,15 @@ _WITHOUT_ENGINE = {
     "FileSystemExamples": "examples of what we assume of a disk",
 }
 
+_ANY_SHARE = "it lets a worker that starts take any share of the tasks, and the engine takes all"
+_NOT_WALKED = {
+    "LockSymmetric": "symmetry merges its states, and the model Lock has its whole graph",
+    "QueuePiecemeal": _ANY_SHARE,
+    "StorePiecemeal": _ANY_SHARE,
+    "QueueTwoPeople": "it retries one dead task twice, and the test can name only one new id",
+    "QueueTwoThreads": "it runs two tasks of a dead worker at once, and the engine runs only one",
+}
+
 
 def possible(models: tuple[TlcModel, ...]) -> list[TlcModel]:
     """The quick models that must hold: those that a test is asked for."""
@@ -65,6 +74,8 @@ def excluded(model: TlcModel) -> str:
         return "it must fail, and the engine must not"
     if model.module.endswith("Broken"):
         return "a design that was rejected: no engine is built so"
+    if model.name in _NOT_WALKED:
+        return _NOT_WALKED[model.name]
     if plain(model.module, "")[0] in SIDES:
         return ""
     return _WITHOUT_ENGINE.get(model.module, f"module {model.module} has no side of the engine")
