@@ -78,7 +78,6 @@ def _readers_of_history(root: str, steps: str) -> set[str]:
         ("Journal", "JNext", set()),
         ("Queue", "Next", set()),
         ("Sql", "Next", {"CallerMayUse"}),
-        ("Store", "Next", set()),
         ("Wal", "Next", {"CallerMayWrite", "CallerNeedsFile", "CallerReuses"}),
         ("WalIds", "Next", set()),
     ],

@@ -46,7 +46,7 @@ _GRACE_S = 1.2  # what children get for their clean-up after Ctrl-C
 _MARK = "LYCHGATE_RUN"
 
 # The mutants of these modules take minutes. `./test --all` tries those of the other modules.
-MANY_MUTANTS = ("Wal", "Sql", "Delivery", "MCDeadTasks", "MCLock", "Queue", "Store")
+MANY_MUTANTS = ("Wal", "Sql", "Delivery", "MCDeadTasks", "MCLock", "Queue")
 _GRAPH_STATES = 2_000  # Without --all, the engine is tested on state graphs up to this size.
 _MODULES = {"lychgate": "lychgate_tools.cli", "./dev": "dev.cli"}
 _NO_STRACE = (

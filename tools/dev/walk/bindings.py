@@ -21,7 +21,6 @@ from dev.walk import (
     sql_graph,
     wal,
 )
-from dev.walk import store as walk_store
 from dev.walk.compare import EngineBinding
 from dev.walk.graph import Graph
 from lychgate.disk.wal import ROTATE_BYTES
@@ -36,7 +35,6 @@ SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
     "Wal": wal.WalBinding,
     "WalIds": ids.IdsBinding,
     "Queue": queue.QueueBinding,
-    "Store": walk_store.StoreBinding,
     "Sql": sql.SqlBinding,
     "Delivery": delivery.DeliveryBinding,
     "DeliverySpace": delivery_space.DeliverySpaceBinding,
@@ -47,7 +45,7 @@ SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
 _TRIES = 2  # attempts on a lock where the model does not count them
 
 _WITHOUT_ENGINE = {
-    "BackendSpec": "a guarantee without steps of its own: Queue and Store refine it",
+    "BackendSpec": "a guarantee without steps of its own: Queue and Sql refine it",
     "Journal": "a design that was not taken: no engine is built so",
     "AtomicReplace": "an example for other people's specifications",
     "FileSystemExamples": "examples of what we assume of a disk",

@@ -19,7 +19,7 @@ from lychgate_tools.check.spec_text import read_module
 
 _AROUND = 7
 _LINES_MAX = 40
-_HOMES = ("Lock", "DeadTasks", "Wal", "Journal", "Queue", "Store", "Delivery", "FileSystem")
+_HOMES = ("Lock", "DeadTasks", "Wal", "Journal", "Queue", "Delivery", "FileSystem")
 _ENGINE = Path(lychgate.__file__).parent
 
 
