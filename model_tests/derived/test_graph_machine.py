@@ -160,5 +160,8 @@ def test_an_injected_difference_is_found_in_a_large_model(monkeypatch: pytest.Mo
         return await OwnTry(file.fd) and await OwnCheck(file.fd, file.path)
 
     monkeypatch.setattr(wal.Wal, "_lock_new", lock_new)
-    with side_of("wal") as (found, side), pytest.raises(Mismatch):
+    with (
+        side_of("wal") as (found, side),
+        pytest.raises(Mismatch, match='model  next step of w.: "FsyncWalDir"'),
+    ):
         run(found.graph, side, found.expanded, shrinks=False)

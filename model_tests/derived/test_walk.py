@@ -13,12 +13,13 @@ from unittest import mock
 
 import pytest
 
+from derived.mismatch import mismatch_of
 from dev.walk import dead_tasks as walk_dead_tasks
 from dev.walk import graph as graphs
 from dev.walk.compare import EngineBinding, Mismatch
 from dev.walk.dead_tasks_cells import CELL, Cells, ids_in, line_of
 from dev.walk.graph import Graph
-from dev.walk.tour import walk
+from dev.walk.tour import TourResult, walk
 from lychgate.delivery.programs import lock
 from lychgate.delivery.programs.op import Program
 from lychgate.delivery.programs.steps import RenameStaging
@@ -175,6 +176,12 @@ def test_an_engine_that_breaks_ends_the_walk_with_its_path() -> None:
     assert "AssertionError in step" in done.failure[1] and "a rule of the engine" in done.failure[1]
 
 
+def test_a_broken_stub_does_not_count_as_a_mismatch() -> None:
+    error = TypeError("takes 7 positional arguments but 8 were given")
+    with pytest.raises(TypeError, match="7 positional arguments"):
+        mismatch_of(TourResult(edges=1, failure=([], str(error)), error=error))
+
+
 def test_cells_and_bytes_are_the_same_pieces() -> None:
     """A record is two cells; each cell of each record is another one."""
     cells = Cells(["a", "b"])
@@ -221,8 +228,7 @@ def outcome(graph: Graph) -> str:
     with mock.patch.object(lock, "LOCK_ATTEMPTS_MAX", 2):
         side = walk_dead_tasks.DeadTasksBinding(graph, SMALL)
         done = walk(graph, side)
-    assert (done.failure is None) == done.complete
-    return "" if done.failure is None else done.failure[1]
+    return mismatch_of(done)
 
 
 def test_the_engine_takes_every_step_of_the_small_model(small: Graph) -> None:
@@ -241,10 +247,10 @@ async def _no_staging_check(self: dead_tasks.DeadStore) -> None:
 @pytest.mark.parametrize(
     ("owner", "name", "broken", "said"),
     [
-        (lock.StoreLock, "set_mark", _nothing, "in the model"),
-        (lock.StoreLock, "clear_mark", _nothing, "in the model"),
-        (dead_tasks.DeadStore, "_publish", _no_staging_check, "in the model"),
-        (dead_tasks, "append_all", _nothing, "in the model"),
+        (lock.StoreLock, "set_mark", _nothing, "in the model {'f1': 'SetMark'}"),
+        (lock.StoreLock, "clear_mark", _nothing, "in the model {'f1': 'ClearMark'}"),
+        (dead_tasks.DeadStore, "_publish", _no_staging_check, "in the model {'f1': 'FsyncDir'}"),
+        (dead_tasks, "append_all", _nothing, "in the model {'f1': 'AppendRecord'}"),
     ],
     ids=["mark never set", "mark never cleared", "directory never synced", "nothing written"],
 )

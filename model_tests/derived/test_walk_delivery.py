@@ -12,6 +12,7 @@ from unittest import mock
 
 import pytest
 
+from derived.mismatch import mismatch_of
 from dev.walk import bindings
 from dev.walk import delivery_cells as cells
 from dev.walk import graph as graphs
@@ -42,8 +43,7 @@ class Small:
     def outcome(self) -> str:
         """What the walk of the engine ends with, empty for full coverage."""
         done = walk(self.graph, bindings.SIDES[self.root](self.graph, self.config))
-        assert (done.failure is None) == done.complete
-        return "" if done.failure is None else done.failure[1]
+        return mismatch_of(done)
 
 
 @pytest.fixture(scope="module")
@@ -131,7 +131,7 @@ FILES: list[tuple[object, str, Callable[..., Any], str]] = [
     (compaction, "select", _select_unsynced, "FsyncQueueDir"),
     (operations, "retire", _retire_or_fail, "compact ends with"),
     (DeliveryPrograms, "_compact", _compact_unpoisoned, "says that nothing happened"),
-    (InstanceLock, "take", _always_trusted, "model"),
+    (InstanceLock, "take", _always_trusted, 'model  next step: <<"FsyncQueueDir">>'),
 ]
 
 

@@ -7,6 +7,7 @@ from unittest import mock
 
 import pytest
 
+from derived.mismatch import mismatch_of
 from dev.walk import bindings
 from dev.walk import graph as graphs
 from dev.walk.group_commit import GroupCommitBinding
@@ -51,5 +52,4 @@ def test_a_changed_engine_is_noticed(
 ) -> None:
     """D41, D14."""
     with mock.patch.object(owner, name, broken):
-        failure = _walk().failure
-    assert failure is not None and said in failure[1]
+        assert said in mismatch_of(_walk())

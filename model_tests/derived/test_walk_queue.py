@@ -11,6 +11,7 @@ from unittest import mock
 
 import pytest
 
+from derived.mismatch import mismatch_of
 from dev.walk import bindings, ids, queue
 from dev.walk import graph as graphs
 from dev.walk.graph import Graph
@@ -57,14 +58,12 @@ def of_queue(graph: Graph) -> str:
     """What the walk ends with, empty for full coverage."""
     with bindings.constants(QUEUE):
         done = walk(graph, queue.QueueBinding(graph, QUEUE))
-    assert (done.failure is None) == done.complete
-    return "" if done.failure is None else done.failure[1]
+    return mismatch_of(done)
 
 
 def of_ids(graph: Graph) -> str:
     done = walk(graph, ids.IdsBinding(graph, IDS))
-    assert (done.failure is None) == done.complete
-    return "" if done.failure is None else done.failure[1]
+    return mismatch_of(done)
 
 
 def test_the_queue_takes_every_step(jobs: Graph) -> None:

@@ -11,6 +11,7 @@ from unittest import mock
 
 import pytest
 
+from derived.mismatch import mismatch_of
 from dev.walk import graph as graphs
 from dev.walk import wal
 from dev.walk.dead_tasks_cells import Cells
@@ -83,8 +84,7 @@ def outcome(graph: Graph, config: str) -> str:
     """What the walk of the engine ends with, empty for full coverage."""
     side = wal.WalBinding(graph, config)
     done = walk(graph, side)
-    assert (done.failure is None) == done.complete
-    return "" if done.failure is None else done.failure[1]
+    return mismatch_of(done)
 
 
 def test_the_engine_takes_every_step_of_the_small_models(
@@ -192,7 +192,7 @@ MUTANTS: list[tuple[object, str, Callable[..., Any], str]] = [
     (Wal, "_fsync", _fsync_twice, "FsyncWal"),
     (Wal, "_unlink_retired", _gives_up, "has failed, and sync begins with"),
     (WalFile, "on_disk", _trusted, "ReadWal own"),
-    (WalFile, "appended", _forgetful, "tail"),
+    (WalFile, "appended", _forgetful, "'tail': frozenset({'a'})"),
 ]
 
 

@@ -128,7 +128,8 @@ def test_ids_to_remove_may_come_from_anywhere(store: Store) -> None:
     with pytest.raises(ZeroDivisionError):
         store.do(store.programs.remove_dead_tasks(broken()))
     for ids in ("abc", [1], [""], [None], 3):
-        with pytest.raises((Refused, TypeError)):
+        kind, said = (TypeError, "not iterable") if ids == 3 else (Refused, "id")
+        with pytest.raises(kind, match=said):
             store.do(store.programs.remove_dead_tasks(ids))  # type: ignore[arg-type]  # the test
         assert store.trace == []
     assert store.do(store.programs.remove_dead_tasks(name for name in "ax")) == 1

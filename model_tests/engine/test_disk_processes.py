@@ -25,6 +25,9 @@ from hypothesis.stateful import (
 )
 
 from engine.stepped import TIMED_OUT, Answer, NoSync, SteppedWorker
+from lychgate.core.os_fs import OsFs
+from lychgate.disk.backend import PREFIX
+from lychgate.disk.names import is_wal_name
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 
@@ -290,21 +293,28 @@ class Processes(RuleBasedStateMachine):
 TestProcesses = pytest.mark.slow(Processes.TestCase)
 TestProcesses.settings = settings(max_examples=EXAMPLES, stateful_step_count=60, deadline=None)
 
-FAULTS: dict[str, tuple[type, str, Callable[..., object]]] = {
-    "no-flock": (NoSync, "try_lock", lambda fs, fd: True),
-    "ack-before-write": (NoSync, "append", lambda fs, fd, data: len(data)),
-    "staging-not-published": (NoSync, "rename", lambda fs, old, new: None),
-    "wal-kept": (NoSync, "unlink", lambda fs, path: None),
+
+def unlink_unless_wal(fs: NoSync, path: str) -> None:
+    if not is_wal_name(PREFIX, Path(path).name):
+        OsFs.unlink(fs, path)
+
+
+FAULTS: dict[str, tuple[str, Callable[..., object], str]] = {
+    "no-flock": ("try_lock", lambda fs, fd: True, "^lost: |StorageError.* in [A-Za-z]+Staging"),
+    "ack-before-write": ("append", lambda fs, fd, data: len(data), "^lost: "),
+    "staging-not-published": ("rename", lambda fs, old, new: None, "No such file .* in OpenData"),
+    "wal-kept": ("unlink", unlink_unless_wal, "XXX"),
 }
+"""For each bug: the method of the port, its broken version, and a pattern of the failure."""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", FAULTS)
 def test_an_injected_fault_is_found(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The machine can fail: on locks that do not lock, writes that are not made (W3, D12, D24)."""
-    owner, method, wrong = FAULTS[name]
-    monkeypatch.setattr(owner, method, wrong)
-    with pytest.raises((AssertionError, ExceptionGroup)):
+    method, wrong, said = FAULTS[name]
+    monkeypatch.setattr(NoSync, method, wrong)
+    with pytest.raises(AssertionError, match=said):
         run_state_machine_as_test(
             Processes,
             settings=settings(

@@ -69,7 +69,7 @@ def test_a_batch_is_enqueued_together(
 
     over = Recorder(Disk(tmp_path)) if is_on_disk else backend
     rig = make_rig(over)
-    with pytest.raises(TypeError):
+    with pytest.raises(TypeError, match="too many positional arguments"):
         wrong = TaskCall(work, 2, 3)  # type: ignore[call-overload]  # that is the test
         rig.enqueue_many([TaskCall(work, 1), wrong])
     assert rig.enqueue_many([]) == [] and "add_task" not in over.calls

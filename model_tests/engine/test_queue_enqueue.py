@@ -87,7 +87,7 @@ def test_wrong_enqueues_store_nothing(
     rig = make_rig()
     cycle: list[object] = []
     cycle.append(cycle)
-    with pytest.raises(TypeError):
+    with pytest.raises(TypeError, match="missing a required argument"):
         rig.enqueue(work)
     with pytest.raises(ConfigError, match="@task"):
         rig.enqueue(print, 1)

@@ -202,7 +202,7 @@ def test_an_injected_fault_is_found(
 ) -> None:
     """The machine can fail: on a removal that comes first, on calls that are not made (U3, U4)."""
     monkeypatch.setattr(lifecycle, name, wrong)
-    with pytest.raises((AssertionError, ExceptionGroup)) as found:
+    with pytest.raises(AssertionError, match=said):
         run_state_machine_as_test(
             Queues,
             settings=settings(
@@ -215,4 +215,3 @@ def test_an_injected_fault_is_found(
                 report_multiple_bugs=False,
             ),
         )
-    assert re.search(said, "".join(traceback.format_exception(found.value)))

@@ -135,7 +135,7 @@ def test_a_class_with_its_policy() -> None:
     )
     assert spec.call(4, right=3) == 12
     spec.signature.bind(4, right=3)
-    with pytest.raises(TypeError):
+    with pytest.raises(TypeError, match="missing a required argument"):
         spec.signature.bind()
     with pytest.raises(ConfigError):
         tasks.declared(Base)

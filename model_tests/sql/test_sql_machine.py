@@ -75,5 +75,7 @@ def test_a_fault_is_found(
     """Q4, Q5: a retry that changes nothing; a claim that looks, and does not take."""
     side = side_of(engine, request)
     FAULTS[engine](monkeypatch)
-    with pytest.raises(Mismatch):
+    owners = {"sqlite": ("None", '"w'), "mariadb": ('"w', "None")}[engine]
+    difference = r"model  row \w: <<{}.*\n. engine row \w: <<{}".format(*owners)
+    with pytest.raises(Mismatch, match=difference):
         run(side.graph, side, shrinks=False)

@@ -6,12 +6,15 @@ The larger graphs (Sql, SqlRetry, SqlClocks, SqlPair, SqlBad, SqlLimits) are wal
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from functools import cache
 from typing import Any
+from unittest import mock
 
 import pytest
 
+from derived.mismatch import mismatch_of
 from dev.walk import graph as graphs
 from dev.walk.graph import Graph
 from dev.walk.sql import SqlBinding
@@ -93,34 +96,70 @@ def by_key(self: Worker, key: str, token: Token) -> bool:
 claim = Statements.claim
 
 
-def any_worker(self: Statements, db: Any, me: str, batch: int, suspects: int) -> Any:
-    db.change("UPDATE lychgate_workers SET heartbeat_at = 4e9 WHERE id = :me", {"me": me})
-    return claim(self, db, me, batch, suspects)
+def claims_when_stale(self: Statements, db: Any, me: str, batch: int, suspects: int) -> Any:
+    with mock.patch.object(self, "_stale", 1e9):
+        return claim(self, db, me, batch, suspects)
 
 
-FAULTS: dict[str, tuple[str, Patch]] = {
-    "a finish without a fence": ("SqlLive", statement("finish", unfenced)),
-    "a sweep forgets the tasks": ("SqlLive", statement("sweep", forgets_tasks)),
-    "a sweep keeps the workers": ("SqlLive", statement("sweep", keeps_workers)),
-    "a stop counts as a death": ("SqlLive", statement("stop", counted_stop)),
-    "a stop keeps the tasks": ("SqlLive", statement("stop", silent_stop)),
-    "a dead-lettered task leaves the row": ("SqlBadLive", statement("dead_letter", keeps_row)),
-    "a lost answer is forgotten": ("SqlLossLive", worker("_note", lambda self, error: None)),
-    "an old token keeps a task": ("Sql", worker("_has", by_key)),
-    "a heartbeat is not sent": ("SqlLive", statement("beat", lambda self, db, me: True)),
-    "a stale worker claims": ("SqlLive", statement("claim", any_worker)),
+def no_retry(self: Statements, *arguments: object) -> bool:
+    return True
+
+
+BUGS: dict[str, tuple[str, Patch, str]] = {
+    "a finish without a fence": ("SqlLive", statement("finish", unfenced), "which is not its own"),
+    "a sweep forgets the tasks": (
+        "SqlLive",
+        statement("sweep", forgets_tasks),
+        r'model  row a: <<None, .*\n. engine row a: <<"w',
+    ),
+    "a sweep keeps the workers": (
+        "SqlLive",
+        statement("sweep", keeps_workers),
+        'engine listed: {"w1", "w2"}',
+    ),
+    "a stop counts as a death": (
+        "SqlLive",
+        statement("stop", counted_stop),
+        r"model  row a: <<None, 0, .*\n. engine row a: <<None, 1,",
+    ),
+    "a stop keeps the tasks": (
+        "SqlLive",
+        statement("stop", silent_stop),
+        r'model  row a: <<None, .*\n. engine row a: <<"w',
+    ),
+    "a dead-lettered task leaves the row": (
+        "SqlBadLive",
+        statement("dead_letter", keeps_row),
+        "model  row a: None",
+    ),
+    "a lost answer is forgotten": (
+        "SqlLossLive",
+        worker("_note", lambda self, error: None),
+        "engine w. is unsure: FALSE",
+    ),
+    "an old token keeps a task": (
+        "Sql",
+        worker("_has", by_key),
+        r'model  row a: <<None, 2, .*\n. engine row a: <<"w',
+    ),
+    "a heartbeat is not sent": (
+        "SqlLive",
+        statement("beat", lambda self, db, me: True),
+        "model  age of w.: 0",
+    ),
+    "a stale worker claims": ("SqlLive", statement("claim", claims_when_stale), "XXX"),
     "a retry keeps the task": (
         "SqlRetry",
-        statement("retry", lambda self, db, key, token, data, codec, at: True),
+        statement("retry", no_retry),
+        r'model  row a: <<None, .*\n. engine row a: <<"w',
     ),
 }
+"""For each bug: the model that shows it, the patch, and a pattern of the expected difference."""
 
 
-@pytest.mark.parametrize("fault", FAULTS)
-def test_a_fault_is_found(fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Q4-Q7: each fault makes engine and model part ways on some edge."""
-    name, patch = FAULTS[fault]
-    model(name)
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_bug_is_found(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Q4-Q7: on some edge, each bug makes the engine differ from the model in the expected way."""
+    name, patch, difference = BUGS[bug]
     patch(monkeypatch)
-    done = walked(name)
-    assert done.failure is not None and done.failure[1]
+    assert re.search(difference, mismatch_of(walked(name)))

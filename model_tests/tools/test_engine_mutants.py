@@ -6,6 +6,7 @@ preempted, killed or made to fail. `./dev mutants engine --search 60` gives no s
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -64,7 +65,32 @@ def test_every_mutant_is_killed(mutant: EngineMutant) -> None:
     """D20: an injected fault shows in some crash state, result or lock."""
     kill = led(mutant)
     assert kill.finding is not None, f"{mutant.name} survives {mutant.workload}"
+    assert kill.is_killed, f"expected {mutant.finds}, and found {kill.finding.text}"
     assert kill.tool and kill.runs > 0
+
+
+@pytest.mark.parametrize(
+    ("new", "said"),
+    [
+        ("no_such_name", "NameError"),
+        ("await FsyncData()", "TypeError"),
+        ("await self.no_such_method()", "AttributeError"),
+    ],
+)
+def test_a_broken_patch_kills_nothing(new: str, said: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its exception is a finding, but does not show that the simulator notices a missing fsync."""
+    edit = Edit("disk.dead_tasks:DeadStore._append", "await FsyncData(fd)", new)
+    broken = replace(find_mutant("no-fsync-data"), edits=(edit,))
+    monkeypatch.setattr("lychgate_tools.simulator.target.find_mutant", lambda name: broken)
+    kill = led(broken)
+    assert kill.finding is not None and said in kill.finding.text
+    assert not kill.is_killed and not replace(kill, led=False).is_killed
+
+
+def test_a_finding_of_another_kind_kills_nothing() -> None:
+    kill = led(replace(find_mutant("no-fsync-data"), finds="lock-left-taken"))
+    assert kill.finding is not None and kill.finding.kind == "acknowledged-add-lost"
+    assert not kill.is_killed
 
 
 @pytest.mark.slow
@@ -153,4 +179,4 @@ def test_a_kill_is_shrunk_and_replayed() -> None:
 def test_a_free_hunt_needs_no_hint() -> None:
     """The nightly run: all parts in order, and the first one shows a fault that is easy to see."""
     kill = free(find_mutant("repair-cuts-newline"), 600.0)
-    assert kill.finding is not None and not kill.led and kill.part == "dead"
+    assert kill.is_killed and not kill.led and kill.part == "dead"

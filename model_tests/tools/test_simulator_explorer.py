@@ -215,7 +215,7 @@ def test_a_finding_is_shrunk_and_replayed_by_one_command() -> None:
     assert text.startswith("acknowledged-add-lost")
     assert any("AppendRecord" in entry for entry in said)
     assert any("the host crashes and leaves state" in entry for entry in said)
-    with pytest.raises(LookupError):  # the true engine never leaves that crash state
+    with pytest.raises(LookupError, match="XXX"):  # the engine never leaves that crash state
         replay(small.plan, SimulatedEngine(), said.append)
 
 

@@ -105,7 +105,7 @@ def _try(name: str, search: float, seed: int, quick: bool) -> dict[str, Any]:
         "about": mutant.about,
         "breaks": _REQUIREMENT.findall(mutant.about),
         "like": mutant.like or None,
-        "killed": kill.finding is not None,
+        "killed": kill.is_killed,
         "tool": kill.tool or None,
         "finding": kill.finding and kill.finding.text,
         "part": kill.part,
@@ -142,6 +142,8 @@ def _print(rows: list[dict[str, Any]], left: int) -> None:
             print(colour(f"FALSE ALARM: the engine itself, led like {it['mutant']}: {text}", "bad"))
         if not it["killed"]:
             print(colour(f"SURVIVES: {it['mutant']}: {it['about']}", "bad"))
+            if it["finding"]:
+                print(f"  The run failed for another reason: {it['finding']}")
     killed, states = sum(it["killed"] for it in rows), sum(it["images"] for it in rows)
     print(f"{killed} of {len(rows)} mutants killed, after {states:,} crash states in all")
     if left:

@@ -25,12 +25,16 @@ Edge = tuple[int, str, int]
 
 @dataclass
 class TourResult:
-    """What a state-graph test did. `failure`: the states and actions of a path that failed."""
+    """What a state-graph test did. `failure`: the states and actions of a path that failed.
+
+    `error` is the exception that ended that path.
+    """
 
     edges: int
     walked: int = 0
     steps: int = 0
     failure: tuple[list[Edge], str] | None = None
+    error: Exception | None = None
 
     @property
     def complete(self) -> bool:
@@ -63,7 +67,7 @@ def walk(graph: Graph, side: EngineBinding) -> TourResult:
                 path = []
                 _follow(side, above, state, untried, path, done)
     except Exception as error:
-        done.failure = path, _said(error)
+        done.failure, done.error = (path, _said(error)), error
     return done
 
 

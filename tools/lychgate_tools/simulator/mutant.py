@@ -43,6 +43,8 @@ class EngineMutant:
     focus: tuple[str, ...] = ()
     """The steps before which the run is preempted, killed or made to fail; empty for all."""
     closes_at_fork: bool = True
+    finds: str = ""
+    """How the run of `part` and `workload` must fail. Another failure does not kill the mutant."""
 
 
 def read_mutants(path: Path) -> Iterator[EngineMutant]:
@@ -52,7 +54,8 @@ def read_mutants(path: Path) -> Iterator[EngineMutant]:
         run, _, focus = said["run"].partition(" before ")
         part, _, workload = run.partition(" ")
         like, closes = said.get("model", ""), "children" not in said
-        yield EngineMutant(name, about, edits, part, workload, like, tuple(focus.split()), closes)
+        steps = tuple(focus.split())
+        yield EngineMutant(name, about, edits, part, workload, like, steps, closes, said["finds"])
 
 
 MUTANTS = tuple(read_mutants(Path(__file__).with_name("engine_mutants.txt")))

@@ -3,13 +3,16 @@
     led     a mutant's own part and workload: the run that is known to show it
     free    all parts of the campaign in order, a share of the budget each, without a hint
 
-A kill is any finding of the explorer. A mutant that neither shows is a survivor: either the
-simulator is blind there, or the mutant changes nothing that anybody was promised. The engine
-without a fault must survive the same runs (`control`).
+A led run kills a mutant only with the kind of finding that the mutant names. A free search accepts
+any violated guarantee, but no unexpected exception, because a patch with a wrong name or signature
+raises one as well. A mutant that neither shows is a survivor: either the simulator is blind there,
+or the mutant changes nothing that anybody was promised. The engine without a fault must survive
+the same runs (`control`).
 """
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -39,6 +42,13 @@ class Kill:
     seconds: float
 
     @property
+    def is_killed(self) -> bool:
+        """Whether the finding shows the mutant's bug, and not some other failure."""
+        if self.finding is None or "unexpected-error" in self.finding.text:
+            return False
+        return not self.led or self.finding.kind == self.mutant.finds
+
+    @property
     def tool(self) -> str:
         """Which check of the simulator noticed it."""
         if self.finding is None:
@@ -55,18 +65,18 @@ class Kill:
         return what if plan.fault is None else f"{what}, call failed"
 
 
-def led(mutant: EngineMutant, seconds: float = 60.0, target: str = "") -> Kill:
-    """The run that is known to show a mutant."""
+def led(mutant: EngineMutant, target: str = "") -> Kill:
+    """Explore the run that is known to show a mutant, without a time limit."""
     part, focus = find_part(mutant.part), frozenset(mutant.focus)
     turns = max(part.bounds.preemptions, len(focus))  # one at each step at which the run turns
     bounds = replace(part.bounds, focus=focus, preemptions=turns)
     part = replace(part, bounds=bounds, only=parse_workload(mutant.workload), length_max=1)
-    return _search(mutant, [part], Search(target=target or mutant.name), seconds)
+    return _search(mutant, [part], Search(target=target or mutant.name), math.inf)
 
 
-def control(mutant: EngineMutant, seconds: float = 60.0) -> EngineFinding | None:
+def control(mutant: EngineMutant) -> EngineFinding | None:
     """What the engine without the fault shows in the same run: nothing, if all is well."""
-    return led(mutant, seconds, ENGINE).finding
+    return led(mutant, ENGINE).finding
 
 
 def free(mutant: EngineMutant, seconds: float, seed: int = 1) -> Kill:

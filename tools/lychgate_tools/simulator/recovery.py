@@ -196,7 +196,7 @@ class Recoverer:
         except LychgateError as error:
             return RecoveryOutcome((), (), f"recovery-failed: {error!r}"), fs.seen
         except Exception as error:  # a bug of the target, to be reported like any other violation
-            return RecoveryOutcome((), (), f"recovery-failed: unexpected {error!r}"), fs.seen
+            return RecoveryOutcome((), (), f"unexpected-error: {error!r} out of recovery"), fs.seen
         finally:
             fs.kill()
         outcome = RecoveryOutcome(
