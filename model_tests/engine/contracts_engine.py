@@ -1,6 +1,6 @@
-"""CrossHair contracts of the engine's pure functions (D7, D11, D16, W1, W4).
+"""CrossHair contracts of the engine's pure functions (D11, W4).
 
-    ./dev contracts --per-condition 3
+    ./dev contracts
 
 A contract is a function whose docstring has `pre:` and `post:`; CrossHair looks for arguments that
 break it, by symbolic execution. Sizes are bounded where a loop would be explored for ever: the
@@ -9,9 +9,7 @@ functions have no constant that a longer input could reach.
 
 from __future__ import annotations
 
-from lychgate.disk.format import quote_id, unquote_id  # noqa: F401  # A contract names it.
-from lychgate.disk.lines import Line, LineScanner, end_of_last_line, seal, windows_backward
-from lychgate.disk.names import dead_data_name, dead_lock_name, is_wal_name, staging_name
+from lychgate.disk.lines import end_of_last_line, windows_backward
 from lychgate.ids import next_stamp
 
 
@@ -41,19 +39,6 @@ def windows(size: int, window: int) -> list[tuple[int, int]]:
     return list(windows_backward(size, window))
 
 
-LETTERS = "%:3A\n"
-
-
-def quoted(picks: list[int]) -> bytes:
-    r"""An id's field ends no field and no line, and comes back (W1).
-
-    pre: len(picks) <= 3 and all(0 <= pick < 5 for pick in picks)
-    post: b":" not in __return__ and b"\n" not in __return__
-    post: unquote_id(__return__) == "".join(LETTERS[pick] for pick in picks)
-    """
-    return quote_id("".join(LETTERS[pick] for pick in picks))
-
-
 def stamp(last: int, seconds: int) -> int:
     r"""The next stamp is above the last and not below the clock (W4).
 
@@ -61,45 +46,3 @@ def stamp(last: int, seconds: int) -> int:
     post: __return__ >= seconds * 1_000_000
     """
     return next_stamp(last, seconds)
-
-
-def dead_names(prefix: str, other: str) -> list[str]:
-    r"""No dead-task file is a WAL file of any prefix (D7).
-
-    pre: len(prefix) <= 4 and len(other) <= 4
-    post: not any(is_wal_name(other, name) for name in __return__)
-    """
-    data = dead_data_name(prefix)
-    return [data, staging_name(data), dead_lock_name(prefix)]
-
-
-def wal_owner(prefix: str, other: str) -> bool:
-    r"""A WAL file belongs to one prefix (D7).
-
-    pre: prefix != other and len(prefix) <= 4 and len(other) <= 4
-    post: not __return__
-    """
-    return is_wal_name(other, f"{prefix}0-20260101-1-0123456789abcdef")
-
-
-def scanned(chunks: list[bytes]) -> tuple[list[int], int]:
-    r"""Lines and the torn rest cover the stream, and end where its newlines are (D16).
-
-    pre: len(chunks) <= 3 and all(len(chunk) <= 3 for chunk in chunks)
-    post: sum(__return__[0]) + __return__[1] == len(b"".join(chunks))
-    post: len(__return__[0]) == b"".join(chunks).count(b"\n")
-    """
-    scanner = LineScanner()
-    lines: list[Line] = [line for chunk in chunks for line in scanner.feed(chunk)]
-    return [line.length for line in lines], scanner.torn_bytes
-
-
-def sealed(body: bytes, cut: int) -> list[bytes | None]:
-    r"""A sealed body comes back from its line, wherever the line is cut in two (D16).
-
-    pre: b"\n" not in body and len(body) <= 3
-    pre: 0 <= cut <= 13
-    post: __return__ == [body]
-    """
-    line, scanner = seal(body), LineScanner()
-    return [found.body for chunk in (line[:cut], line[cut:]) for found in scanner.feed(chunk)]

@@ -56,10 +56,11 @@ def test_any_chunking_gives_the_lines_of_the_definition(data: bytes, cuts: list[
     assert scan([data[start:end] for start, end in pairwise(edges)]) == naive(data)
 
 
-@given(bodies)
-def test_a_sealed_body_comes_back(body: bytes) -> None:
-    """D8: one body, one line, the same bytes."""
-    lines, torn = scan([seal(body)])
+@given(bodies, st.integers(0, 50))
+def test_a_sealed_body_comes_back(body: bytes, cut: int) -> None:
+    """D8, D16: one body, one line, the same bytes, wherever the line is cut in two."""
+    sealed = seal(body)
+    lines, torn = scan([sealed[:cut], sealed[cut:]])
     assert [line.body for line in lines] == [body] and torn == 0
 
 

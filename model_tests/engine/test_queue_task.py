@@ -200,3 +200,37 @@ def test_limits_that_make_no_sense(bounds: dict[str, float]) -> None:
     """U5, U7, U9."""
     with pytest.raises(ConfigError):
         Limits(**bounds)  # type: ignore[arg-type]  # wrong values on purpose
+
+
+jobs = st.builds(
+    Job,
+    task=st.text(),
+    args=st.tuples(st.integers()),
+    kwargs=st.dictionaries(st.text(), st.integers()),
+    enqueued_at=st.floats(0, 4e9),
+    attempts=st.integers(min_value=0),
+    crashes=st.integers(min_value=0),
+    running=st.booleans(),
+    retry_of=st.none() | st.text(),
+)
+
+
+@given(jobs)
+def test_a_run_is_counted_before_it_begins(job: Job) -> None:
+    """U7."""
+    assert begun(job).attempts == job.attempts + 1 and begun(job).running
+
+
+@given(jobs)
+def test_a_run_that_is_given_back_does_not_count(job: Job) -> None:
+    """U7: giving a run back and beginning it undo each other."""
+    waiting = job._replace(running=False)
+    running = job._replace(running=True, attempts=job.attempts + 1)
+    assert given_back(begun(waiting)) == waiting
+    assert begun(given_back(running)) == running
+
+
+@given(jobs)
+def test_a_job_that_is_found_running_has_crashed_once_more(job: Job) -> None:
+    """U7."""
+    assert found(job).crashes == job.crashes + job.running and not found(job).running

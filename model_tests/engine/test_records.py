@@ -36,6 +36,7 @@ from lychgate.records import (
     describe_error,
     id_text,
 )
+from lychgate.sql.rows import shown, stored
 
 texts = st.text(st.characters(exclude_categories=()), max_size=12).filter(
     lambda text: not text or is_accepted(text)
@@ -92,12 +93,19 @@ def dead(context: object = None, **changes: object) -> DeadTask:
 # --- ids ----------------------------------------------------------------------------------------
 
 
-@given(ids)
+@given(ids | st.text("%:3A0\n", min_size=1))
 def test_an_id_comes_back_from_its_quoted_form(task_id: str) -> None:
     """W1, D25: `:`, newline, NUL, `%`, lone surrogates."""
     field = quote_id(task_id)
     assert unquote_id(field) == task_id
     assert not set(field) & set(b":\n\r\0\x7f")
+
+
+@given(texts | st.text('\\"u0\0\n'))
+def test_text_comes_back_from_its_form_in_sql(text: str) -> None:
+    """Q2, D25: the stored form is ASCII without NUL, which every database accepts."""
+    assert stored(text).isascii() and "\0" not in stored(text)
+    assert shown(stored(text)) == text
 
 
 @given(ids, ids)

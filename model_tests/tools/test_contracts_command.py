@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import ast
+import json
+from pathlib import Path
 
 import pytest
 
 from dev import contracts
+from dev.cli import main as dev
 from dev.contracts import Contract, explore, find, judge
 
 
@@ -14,7 +17,7 @@ from dev.contracts import Contract, explore, find, judge
     ("stdout", "stderr", "code", "verdict"),
     [
         ("m.py:3: info: Confirmed over all paths.\n", "", 0, "confirmed"),
-        ("m:3: info: Confirmed over all paths.\nm:4: info: Not confirmed.\n", "", 0, "explored"),
+        ("m:3: info: Confirmed over all paths.\nm:4: info: Not confirmed.\n", "", 0, "unconfirmed"),
         ("m.py:3: error: false when calling f(0)\n", "", 1, "refuted"),
         ("m.py:3: info: Unable to meet precondition.\n", "", 0, "unreached"),
         ("", "", 0, "unreached"),
@@ -41,3 +44,32 @@ def test_contracts_are_found_wherever_they_are() -> None:
 def test_async_contracts_are_unreached() -> None:
     """CrossHair says nothing about them, which is not the same as good."""
     assert explore(Contract("m.g", True), 1.0).verdict == "unreached"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("body", "seconds", "verdict", "code"),
+    [
+        ("return n + 1", "60", "confirmed", 0),
+        ("return n if n == 12345 else n + 1", "60", "refuted", 1),
+        ("return len([None for _ in range(n + 1)])", "2", "unconfirmed", 1),
+    ],
+)
+def test_only_a_confirmed_contract_passes(
+    body: str,
+    seconds: str,
+    verdict: str,
+    code: int,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    """The last function is right, but it has one path for every number."""
+    contract = '"""\n    pre: n >= 0\n    post: __return__ > n\n    """'
+    (tmp_path / "area").mkdir()
+    source = f"def above(n: int) -> int:\n    {contract}\n    {body}\n"
+    (tmp_path / "area" / "contracts_small.py").write_text(source)
+    monkeypatch.setattr(contracts, "_tests", lambda: tmp_path)
+    name = "area.contracts_small.above"
+    assert dev(["contracts", name, "--per-condition", seconds, "--json"]) == code
+    assert [found["verdict"] for found in json.loads(capsys.readouterr().out)] == [verdict]

@@ -1,15 +1,17 @@
-"""`./dev contracts`: have CrossHair explore every contract of the plain functions.
+"""`./dev contracts`: have CrossHair confirm every contract of the plain functions.
 
 A contract is a `post:` line in a docstring, in one of our packages or, in a checkout, in a file
 `model_tests/<area>/contracts_*.py`. CrossHair passes over what it cannot reach without a word, so
 each function is asked for alone and with a report of everything:
 
-    confirmed    every path was explored
-    explored     no counter-example within the time given
-    refuted      a counter-example was found: exit code 1
-    unreached    no input met the preconditions, or CrossHair itself failed on it: exit code 1
+    confirmed    CrossHair has explored every path, and the contract holds on each
+    unconfirmed  it has found no counterexample, but could not explore every path
+    refuted      it has found a counterexample
+    unreached    no input met the preconditions, or CrossHair itself failed on it
 
-CrossHair checks nothing inside `async def`; a contract there counts as unreached.
+Every verdict except "confirmed" gives exit code 1. A contract that CrossHair cannot confirm belongs
+in a Hypothesis property. CrossHair checks nothing inside `async def`, so a contract there counts as
+unreached. All limits count processor time, so that a busy machine gives the same verdicts.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ from __future__ import annotations
 import argparse
 import ast
 import importlib.util
+import math
 import os
 import re
 import subprocess
@@ -29,11 +32,21 @@ from pathlib import Path
 from lychgate_tools.check.spec_dir import checkout
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, named, print_json, table
 
-EXAMPLE = "./dev contracts --per-condition 10"
+EXAMPLE = "./dev contracts lychgate.queue.policy.backoff"
 PACKAGES = ("lychgate", "lychgate_conformance", "lychgate_tools")
 _CONTRACT = re.compile(r"^\s*post(?:\[[^\]]*\])?:", re.M)
 _JOBS = 2
-_GRACE_S = 60
+_CONDITIONS_MAX = 10
+
+# CrossHair looks at its limit only between paths, so the kernel ends a solver that never returns.
+_LAUNCHER = """
+import resource, sys
+from crosshair.main import main
+seconds = int(sys.argv[1])
+resource.setrlimit(resource.RLIMIT_CPU, (seconds, seconds))
+main(sys.argv[2:])
+"""
+_START_S = 60
 
 
 @dataclass(frozen=True)
@@ -50,7 +63,7 @@ class ContractResult:
 
     @property
     def bad(self) -> bool:
-        return self.verdict in ("refuted", "unreached")
+        return self.verdict != "confirmed"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -58,9 +71,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--per-condition",
         type=float,
-        default=4.0,
+        default=60.0,
         metavar="SECONDS",
-        help="longest time for one condition (default: 4)",
+        help="most processor time for one condition (default: 60)",
     )
 
 
@@ -90,7 +103,8 @@ def run(args: argparse.Namespace) -> int:
     for finding in findings:
         if finding.bad:
             print(colour(f"{finding.target.name}: {finding.detail}", "bad"))
-    print(f"{len(findings)} functions with contracts, {args.per_condition:g} s per condition")
+    confirmed = sum(not finding.bad for finding in findings)
+    print(f"CrossHair has confirmed the contracts of {confirmed} of {len(findings)} functions.")
     return code
 
 
@@ -127,20 +141,22 @@ def explore(target: Contract, per_condition_s: float) -> ContractResult:
     """Run CrossHair on one function in a process of its own; it patches the interpreter."""
     if target.asynchronous:
         return ContractResult(target, "unreached", "CrossHair checks nothing inside async def")
-    command = [sys.executable, "-m", "crosshair", "check", "--analysis_kind=PEP316", "--report_all"]
-    try:
-        done = subprocess.run(
-            [*command, f"--per_condition_timeout={per_condition_s}", target.name],
-            capture_output=True,
-            text=True,
-            errors="replace",
-            timeout=_GRACE_S + 20 * per_condition_s,
-            check=False,
-            stdin=subprocess.DEVNULL,
-            env={**os.environ, "PYTHONPATH": str(_tests() or "")},
-        )
-    except subprocess.TimeoutExpired:
-        return ContractResult(target, "unreached", "CrossHair did not end in time")
+    limit_s = _START_S + math.ceil(_CONDITIONS_MAX * per_condition_s)
+    options = [
+        "--analysis_kind=PEP316",
+        "--report_all",
+        f"--per_condition_timeout={per_condition_s}",
+        "--per_path_timeout=inf",  # A finite value would give the solver a limit in wall time.
+    ]
+    done = subprocess.run(
+        [sys.executable, "-c", _LAUNCHER, str(limit_s), "check", *options, target.name],
+        capture_output=True,
+        text=True,
+        errors="replace",
+        check=False,
+        stdin=subprocess.DEVNULL,
+        env={**os.environ, "PYTHONPATH": str(_tests() or "")},
+    )
     return ContractResult(target, *judge(done.stdout, done.stderr, done.returncode))
 
 
@@ -152,9 +168,10 @@ def judge(stdout: str, stderr: str, code: int) -> tuple[str, str]:
         return "refuted", wrong[0]
     infos = [text for kind, text in said if kind == "info"]
     if code != 0 or not infos:
-        last = stderr.strip().splitlines()[-1:] or ["it reported nothing"]
+        last = stderr.strip().splitlines()[-1:] or [f"it reported nothing (exit code {code})"]
         return "unreached", f"CrossHair did not explore it: {last[0]}"
     if any("precondition" in text for text in infos):
         return "unreached", "no input met the preconditions"
-    confirmed = all(text.startswith("Confirmed") for text in infos)
-    return ("confirmed" if confirmed else "explored"), ""
+    if all(text.startswith("Confirmed") for text in infos):
+        return "confirmed", ""
+    return "unconfirmed", "CrossHair could not explore every path; write a Hypothesis property"

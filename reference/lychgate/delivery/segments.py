@@ -42,10 +42,7 @@ def segment_name(generation: int, segment: int) -> str:
 
 
 def parse_segment_name(name: str) -> tuple[int, int] | None:
-    """Generation and number, None for any other name.
-
-    post: __return__ is None or segment_name(*__return__) == name
-    """
+    """Generation and number, None for any other name."""
     match = _SEGMENT.fullmatch(name)
     if match is None:
         return None

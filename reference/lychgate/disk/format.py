@@ -40,10 +40,7 @@ _QUOTED = re.compile(rb"%([0-9A-F]{2})")
 
 
 def quote_id(task_id: str) -> bytes:
-    """The id as one field of a WAL line.
-
-    post: b":" not in __return__ and b"\\n" not in __return__
-    """
+    """The id as one field of a WAL line, which contains no colon and no newline."""
     raw = task_id.encode("utf-8", "surrogatepass")
     return _UNSAFE.sub(lambda match: b"%%%02X" % match.group()[0], raw)
 

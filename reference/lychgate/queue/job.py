@@ -69,10 +69,7 @@ class Owed(NamedTuple):
 
 
 def begun(job: Job) -> Job:
-    """Before a run.
-
-    post: __return__.attempts == job.attempts + 1 and __return__.running
-    """
+    """Return the job as it is stored before a run: running, with one more attempt."""
     return job._replace(attempts=job.attempts + 1, running=True)
 
 
@@ -85,20 +82,13 @@ def ended(job: Job) -> Job:
 
 
 def given_back(job: Job) -> Job:
-    """After a run that the queue itself cut short: it does not count.
-
-    pre: job.running and job.attempts > 0
-    post: begun(__return__) == job
-    """
+    """After a run that the queue itself cut short: it does not count."""
     assert job.running and job.attempts > 0, "only a run that began can be given back"
     return job._replace(attempts=job.attempts - 1, running=False)
 
 
 def found(job: Job) -> Job:
-    """As it was read at start: a run that was under way took its worker with it.
-
-    post: __return__.crashes == job.crashes + job.running and not __return__.running
-    """
+    """As it was read at start: a run that was under way took its worker with it."""
     return job._replace(crashes=job.crashes + 1, running=False) if job.running else job
 
 

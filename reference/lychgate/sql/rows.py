@@ -33,10 +33,7 @@ _INT_MAX = 2**63 - 1
 
 
 def stored(text: str) -> str:
-    """Text of any kind as every engine takes it.
-
-    post: shown(__return__) == text
-    """
+    """Text of any kind as every engine takes it."""
     return id_text(text).decode("ascii")
 
 
