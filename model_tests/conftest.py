@@ -7,11 +7,19 @@ import signal
 from pathlib import Path
 
 import pytest
+from hypothesis import HealthCheck, settings
 
 AREAS = [path.name for path in Path(__file__).parent.iterdir() if path.is_dir()]
 
 # Helpers of an area show the values of a failed assertion, as tests do.
 pytest.register_assert_rewrite(*AREAS)
+
+# By default, Hypothesis fails a test if an example takes more than 200 ms, or is slow to generate.
+# That says how busy the machine is, and nothing about the code.
+settings.register_profile(
+    "untimed", settings.default, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+)
+settings.load_profile("untimed")
 
 # A shell that starts `./test &` has us ignore Ctrl-C, and every child would inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:

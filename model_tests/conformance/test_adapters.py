@@ -136,6 +136,7 @@ def test_example_in_python_bears_a_failed_fsync() -> None:
     assert trouble(run(target, Options(case_ids=("L4-SYNC-002",)))) == []
 
 
+@pytest.mark.timed
 def test_example_in_python_opens_while_another_process_writes(tmp_path: Path) -> None:
     """D31: the change to a write-ahead log failed at once with "database is locked"."""
     other = sqlite3.connect(tmp_path / "db", isolation_level=None, check_same_thread=False)

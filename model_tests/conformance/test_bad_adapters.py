@@ -98,6 +98,7 @@ HANGS = {"hangs": "hangs", "silent": "no-greeting"}
 
 
 @pytest.mark.parametrize("fault", HANGS)
+@pytest.mark.timed
 def test_who_hangs_is_ended(fault: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     limit = "--start-limit" if fault == "silent" else "--call-limit"
     assert said_by_smoke(tmp_path, capsys, limit, SHORT_S, "--", *command(fault)) == HANGS[fault]
@@ -177,6 +178,7 @@ def test_an_adapter_that_dies_has_failed_the_case(tmp_path: Path) -> None:
     assert cases("dies", tmp_path, "L0-ADD-001", "L0-REM-002") == [Verdict.PASS, Verdict.FAIL]
 
 
+@pytest.mark.timed
 def test_an_adapter_that_hangs_is_inconclusive(tmp_path: Path) -> None:
     found = cases("hangs", tmp_path, "L0-ADD-001", "L0-PEND-001", call_limit_s=8.0)
     assert found == [Verdict.INCONCLUSIVE, Verdict.PASS]

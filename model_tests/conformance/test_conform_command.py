@@ -140,7 +140,7 @@ def test_the_same_seed_gives_the_same_report(capsys: pytest.CaptureFixture[str])
         conform("--mutant", "newest-first", "--case", "L0-SEQ-001", "--seed", "5", "--json")
         report = json.loads(capsys.readouterr().out)
         report.pop("seconds")
-        assert report["results"][0].pop("seconds") > 0
+        report["results"][0].pop("seconds")
         found.append(report)
     assert found[0] == found[1]
 

@@ -52,6 +52,7 @@ def a_case(function: object, limit_s: float = 30.0) -> Case:
     return Case("L0-TEST-001", 0, "a test of the suite", ("D2",), (), function, limit_s)
 
 
+@pytest.mark.timed
 def test_a_call_that_hangs_is_inconclusive_and_its_process_ends(hangs: str, tmp_path: Path) -> None:
     runner = CaseRunner(load_target(hangs), Options(path=str(tmp_path)))
     result = runner.run_case(a_case(lambda context: context.open().remove_task("t"), limit_s=1.0))
@@ -62,10 +63,13 @@ def test_a_call_that_hangs_is_inconclusive_and_its_process_ends(hangs: str, tmp_
     assert [it.name for it in tmp_path.iterdir() if it.is_dir() and it.name != "__pycache__"] == []
 
 
-def test_a_case_without_a_budget_has_its_own_time_and_no_more() -> None:
+def test_a_case_without_a_budget_has_its_own_time_and_no_more(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """With a budget it has its share, and the time of one call beyond."""
-    assert CaseClock(1.0).left() <= 1.0
-    assert 1.0 < CaseClock(1.0, call_limit_s=30.0, share_s=5.0).left() <= 30.0
+    monkeypatch.setattr(time, "monotonic", lambda: 1000.0)
+    assert CaseClock(1.0).left() == 1.0
+    assert CaseClock(1.0, call_limit_s=30.0, share_s=5.0).left() == 30.0
 
 
 def test_every_process_of_a_case_ends_with_it() -> None:
@@ -93,6 +97,7 @@ def test_every_process_of_a_case_ends_with_it() -> None:
     wait_for_the_end_of_sessions(sessions)
 
 
+@pytest.mark.timed
 def test_a_forked_child_that_hangs_ends_with_its_case(hangs: str) -> None:
     """Even when the process that forked it had to be killed."""
     pids: list[int] = []

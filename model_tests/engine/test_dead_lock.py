@@ -128,16 +128,16 @@ def test_opening_a_store_whose_lock_is_held(store: Store) -> None:
     again.kill()
 
 
-def test_a_lock_that_is_freed_in_time_is_taken(store: Store) -> None:
+def test_a_lock_that_is_freed_in_time_is_taken(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """D14."""
     rival = OsFs()
     fd = rival.open(str(store.lock_file()), OpenMode.LOCK)
     assert rival.try_lock(fd)
-    timer = threading.Timer(0.05, rival.close, [fd])
-    timer.start()
+    monkeypatch.setattr(store.fs, "sleep", lambda seconds, bell: rival.close(fd))
     store.add_dead("a")
-    assert "Sleep" in store.trace
-    timer.join()
+    assert store.trace.count("Sleep") == 1 and store.dead() == ["a"]
 
 
 # --- fibers -------------------------------------------------------------------------------------

@@ -120,6 +120,7 @@ def work(kind: str, path: Path) -> tuple[int, int]:
     return found, peak
 
 
+@pytest.mark.timed
 def test_fifty_processes_and_half_of_them_killed(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:

@@ -340,6 +340,7 @@ def _has_open(pid: int, path: Path) -> bool:
     return False
 
 
+@pytest.mark.timed
 def test_a_held_lock_is_waited_for_across_processes(tmp_path: Path) -> None:
     """D14."""
     Disk(tmp_path).close()

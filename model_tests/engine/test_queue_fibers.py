@@ -98,6 +98,7 @@ def test_stop_wakes_waiting_producers(tasks: Registry) -> None:
     assert "stopping" in str(raised[0]) and woken == [True]
 
 
+@pytest.mark.timed
 def test_an_enqueue_during_the_start_runs_once(backend: Recorder, tasks: Registry) -> None:
     """U1: the start may read a task whose enqueue has not ended yet."""
     seen: list[int] = []

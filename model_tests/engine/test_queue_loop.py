@@ -101,7 +101,7 @@ def test_concurrency_is_bounded_and_used(make_rig: MakeRig, tasks: Registry) -> 
     async def work(number: int) -> None:
         now.add(number)
         most.append(len(now))
-        for _ in range(200):
+        for _ in range(3000):  # Only a queue that runs too few tasks waits to the end.
             if len(now) == 3:
                 gate.set()
             if gate.is_set():

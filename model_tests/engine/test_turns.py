@@ -146,6 +146,7 @@ def test_an_error_is_everybody_s(writes: Writes) -> None:
     assert all(isinstance(error, StorageError) and not error.definite for error in failed)
 
 
+@pytest.mark.timed
 def test_a_caller_gives_up_only_what_nobody_writes(
     writes: Writes, monkeypatch: pytest.MonkeyPatch
 ) -> None:

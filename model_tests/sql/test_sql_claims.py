@@ -83,6 +83,7 @@ def test_a_worker_may_claim_its_own_task_again(make: MakeSql, url: str, end: str
     assert len(quick.pending_tasks()) == (end == "retry")
 
 
+@pytest.mark.timed
 def test_a_claim_waits_for_ends(make: MakeSql, url: str) -> None:
     """Q6, Q10: a worker claims a task anew while a run of it ends with the token of before. Neither
     does the end take the new claim with it, nor is the task given out that has ended."""
@@ -131,16 +132,19 @@ def test_a_heartbeat_revives_what_is_not_swept(make: MakeSql, url: str) -> None:
     assert rows(url)[task_id][0] == one._worker.name
 
 
-def test_the_callers_clock_may_jump(make: MakeSql, url: str) -> None:
+def test_the_callers_clock_may_jump(
+    make: MakeSql, url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Q6: set back or ahead, it makes a heartbeat early, never one that does not come."""
     worker = make()
+    monkeypatch.setattr(worker._facts, "elapsed", lambda: 100.0)
     for now in (5000.0, 1000.0, 9000.0):  # set back, and ahead
         make_stale(url, worker)
         assert worker.tick(now) == now + 30.0
         ((age,),) = ask(url, "SELECT max(heartbeat_at) - min(created_at) FROM lychgate_workers")
         assert age >= 0, "a heartbeat at once"
     worker._worker._beaten -= 20.0  # the monotonic clock has gone on, and the caller's has not
-    assert 9009.0 < (worker.tick(9000.0) or 0.0) <= 9010.0
+    assert worker.tick(9000.0) == 9010.0
     worker._worker._beaten -= 20.0
     assert worker.tick(9000.0) == 9030.0
 

@@ -26,6 +26,7 @@ def _until(condition: Callable[[], bool], seconds: float = 60.0) -> None:
         time.sleep(0.02)
 
 
+@pytest.mark.timed
 def test_a_failover() -> None:
     """Q13, Q10: the primary dies, its standby takes over: the running queue goes on there, and each
     task that was acknowledged runs."""

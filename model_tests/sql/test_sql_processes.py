@@ -42,6 +42,7 @@ def test_killed_at_every_statement(url: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timed
 def test_workers_replaced_under_load(url: str, tmp_path: Path) -> None:
     """Q10, U3, U9: killed at random moments and stopped gracefully, in turn: every task runs or is
     dead once, none is early, and what ran twice has its reason. `./dev soak` does it at length.
@@ -67,6 +68,7 @@ def test_what_a_soak_finds(sqlite_url: str, tmp_path: Path) -> None:
     assert not found.is_well
 
 
+@pytest.mark.timed
 def test_the_command(capsys: pytest.CaptureFixture[str], sqlite_url: str) -> None:
     """Q10: a summary or JSON; a database in use, or none, is told from a promise that is broken."""
     words = ["soak", "--tasks", "100", "--workers", "1", "--replacements", "0"]

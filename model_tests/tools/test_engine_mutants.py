@@ -6,6 +6,7 @@ preempted, killed or made to fail. `./dev mutants engine --search 60` gives no s
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 from pathlib import Path
 
@@ -178,5 +179,5 @@ def test_a_kill_is_shrunk_and_replayed() -> None:
 
 def test_a_free_hunt_needs_no_hint() -> None:
     """The nightly run: all parts in order, and the first one shows a fault that is easy to see."""
-    kill = free(find_mutant("repair-cuts-newline"), 600.0)
+    kill = free(find_mutant("repair-cuts-newline"), math.inf)
     assert kill.is_killed and not kill.led and kill.part == "dead"

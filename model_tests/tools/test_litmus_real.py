@@ -69,6 +69,7 @@ def processes_of(session: int) -> list[str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("system", possible)
+@pytest.mark.timed
 def test_real_states_are_in_their_models(
     system: FileSystem, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -105,6 +105,7 @@ def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[str,
 
 
 @pytest.mark.slow
+@pytest.mark.timed
 def test_every_order_has_its_mail(store: tuple[str, Disk | Sql], tmp_path: Path) -> None:
     """U10, U12, W15: with restarts, kills and a rolling release."""
     if importlib.util.find_spec("gunicorn") is None:

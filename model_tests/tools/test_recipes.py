@@ -60,6 +60,7 @@ def test_a_web_server_and_a_worker(shop: Shop, module: str, needs: str, store: s
     assert shop.said().count("to ada\n") == 1, "once, since nobody was killed"
 
 
+@pytest.mark.timed
 def test_a_periodic_job_does_not_multiply(shop: Shop) -> None:
     """U13: three processes plan the same job, and it runs once in each period."""
     shop.write(("PERIOD_S = 3600", "PERIOD_S = 2"))
