@@ -9,8 +9,9 @@ import pytest
 from engine.delivery_mutants import ALL, detect
 from lychgate_tools.simulator.mutant import EngineMutant, injected
 
-SCRIPTS = {(it.part, it.workload, it.focus): it for it in ALL if it.part in ("crashed", "failing")}
-"""One mutant for each script. The checks of the other mutants are tests of their own."""
+SCRIPTS = {it.workload: it for it in ALL if it.part == "crashed"}
+"""One mutant for each crashed script. Other tests run the engine with failing calls, with damage,
+and through the checks of its behaviour."""
 
 
 @pytest.mark.slow

@@ -294,16 +294,11 @@ TestProcesses = pytest.mark.slow(Processes.TestCase)
 TestProcesses.settings = settings(max_examples=EXAMPLES, stateful_step_count=60, deadline=None)
 
 
-def unlink_unless_wal(fs: NoSync, path: str) -> None:
-    if not is_wal_name(PREFIX, Path(path).name):
-        OsFs.unlink(fs, path)
-
-
 FAULTS: dict[str, tuple[str, Callable[..., object], str]] = {
     "no-flock": ("try_lock", lambda fs, fd: True, "^lost: |StorageError.* in [A-Za-z]+Staging"),
     "ack-before-write": ("append", lambda fs, fd, data: len(data), "^lost: "),
     "staging-not-published": ("rename", lambda fs, old, new: None, "No such file .* in OpenData"),
-    "wal-kept": ("unlink", unlink_unless_wal, "XXX"),
+    "staging-kept": ("unlink", lambda fs, path: None, "File exists in CreateStaging"),
 }
 """For each bug: the method of the port, its broken version, and a pattern of the failure."""
 
@@ -327,3 +322,25 @@ def test_an_injected_fault_is_found(name: str, monkeypatch: pytest.MonkeyPatch) 
                 report_multiple_bugs=False,
             ),
         )
+
+
+def test_a_wal_file_that_is_kept_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """W5: the file that a worker has merged brings a removed task back.
+
+    This test chooses the path itself, because Hypothesis did not find it in 1,000 examples.
+    """
+
+    def unlink_unless_wal(fs: NoSync, path: str) -> None:
+        if not is_wal_name(PREFIX, Path(path).name):
+            OsFs.unlink(fs, path)
+
+    monkeypatch.setattr(NoSync, "unlink", unlink_unless_wal)
+    machine = Processes()
+    for step in (machine.start, machine.add, machine.kill, machine.start):
+        step(0)
+        machine.complete(0)
+    (key,) = machine.own[0]
+    machine.begin(0, "remove_task", [key], key)
+    machine.complete(0)
+    with pytest.raises(AssertionError, match=f"came back: .*{key}"):
+        machine.teardown()

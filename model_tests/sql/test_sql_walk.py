@@ -147,7 +147,11 @@ BUGS: dict[str, tuple[str, Patch, str]] = {
         statement("beat", lambda self, db, me: True),
         "model  age of w.: 0",
     ),
-    "a stale worker claims": ("SqlLive", statement("claim", claims_when_stale), "XXX"),
+    "a stale worker claims": (
+        "SqlLive",
+        statement("claim", claims_when_stale),
+        "w. claims a, and the model has no such step",
+    ),
     "a retry keeps the task": (
         "SqlRetry",
         statement("retry", no_retry),

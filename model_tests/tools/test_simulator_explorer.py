@@ -147,7 +147,8 @@ def test_the_engine_under_every_model(model: str) -> None:
     """F1: the named models, and garbage in blocks that were never written."""
     totals = explored(SimulatedEngine(), "torn-old;0;add:a,remove:p,task:t", model=model).totals
     if model == "posix-min":
-        assert totals.findings  # rename in three steps: F1 assumes that it is one
+        # This model renames in three steps, and F1 assumes that a rename is one.
+        assert "acknowledged-add-lost" in {found.kind for found in totals.findings}
     elif model == "ext4-writeback":
         # blocks of a file that a rename replaced are given to others before the rename is durable
         assert {found.kind for found in totals.findings} == {"acknowledged-add-lost"}
@@ -215,7 +216,9 @@ def test_a_finding_is_shrunk_and_replayed_by_one_command() -> None:
     assert text.startswith("acknowledged-add-lost")
     assert any("AppendRecord" in entry for entry in said)
     assert any("the host crashes and leaves state" in entry for entry in said)
-    with pytest.raises(LookupError, match="XXX"):  # the engine never leaves that crash state
+    with pytest.raises(
+        LookupError, match="no state .* is left by this crash"
+    ):  # the engine never leaves that crash state
         replay(small.plan, SimulatedEngine(), said.append)
 
 
