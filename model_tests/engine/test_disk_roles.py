@@ -26,6 +26,7 @@ def worker(path: Path) -> Disk:
     return disk
 
 
+@pytest.mark.timed
 def test_a_worker_adopts_what_a_producer_adds(tmp_path: Path) -> None:
     """U10, W15: while both live; each task once, and the producer can add more."""
     with producer(tmp_path) as web, worker(tmp_path) as runs:
