@@ -23,9 +23,9 @@ from hypothesis.stateful import (
     rule,
     run_state_machine_as_test,
 )
-from lychgate.core.os_fs import OsFs
 
 from engine.stepped import TIMED_OUT, Answer, NoSync, SteppedWorker
+from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.disk.backend import PREFIX
 from lychgate.disk.names import is_wal_name
 
