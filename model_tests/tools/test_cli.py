@@ -143,7 +143,7 @@ def test_interrupt_leaves_nothing(tmp_path: Path, number: signal.Signals) -> Non
         env={**os.environ, "TMPDIR": str(temporary)},
     )
     deadline = time.monotonic() + 60
-    while not any(temporary.glob("lychgate-tlc-*/meta*")):
+    while not any(temporary.glob("lychgate-tlc-*/spec/states")):
         assert child.poll() is None, child.communicate()
         assert time.monotonic() < deadline
         time.sleep(0.05)

@@ -71,6 +71,9 @@ class WalModel(EngineBinding):
         for variable in ("pc", "me"):
             before, after = self.value(source, variable), self.value(target, variable)
             found.update(changed(before, after))
+        if not found and action == "AppendWal":
+            # Adding a task again that is already in memory changes only the file.
+            found = {w for w, pc in mapping(self.value(source, "pc")).items() if pc == "idle"}
         if len(found) != 1:
             raise Mismatch(f"one worker takes {action}, but {sorted(found)} change")
         return found.pop()
