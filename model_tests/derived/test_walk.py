@@ -74,6 +74,7 @@ def test_a_damaged_cache_costs_another_run_of_tlc(
         runs.append(root)
         return graphs.parse_dump(iter(DOT.splitlines(keepends=True)))
 
+    monkeypatch.setenv("TLA2TOOLS_JAR", str(toolchain.find_jar()))
     monkeypatch.setattr(toolchain, "cache_dir", lambda: tmp_path)
     monkeypatch.setattr(graphs, "_from_tlc", run_tlc)
     modules = {"Top": "EXTENDS Naturals,\n  Low", "Low": "B == INSTANCE Deep", "Deep": "1"}
