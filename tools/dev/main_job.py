@@ -176,7 +176,7 @@ def _conform(backend: str, directory: Path, usual: float, *options: str) -> JobP
 
 
 def _mutate(module: Path) -> JobPart:
-    command = ("lychgate", "mutate", str(module))
+    command = ("lychgate", "mutate", str(module), "--budget", "240m")
     return JobPart(f"mutants of {module.name}", command, f"mutants-{module.stem}.json", 300)
 
 
