@@ -1,8 +1,8 @@
 """The state graph of a model: got from TLC's dump, interned, kept in the user's cache.
 
-TLC 2.15 writes every transition with the name of its action, without arguments; who took a step is
-read off the two states by the caller (`store`, `wal`). Nothing about allowed steps is written
-down a second time: change the spec, and the graph is another.
+TLC 2.15 writes every transition with the name of its action, but without arguments. A caller who
+needs them says from which sets they come, and TLC then prints them for each transition. Nothing
+about allowed steps is written down a second time, so a changed specification gives another graph.
 
 The cache holds the graph as columns: per variable the distinct texts of its values, per state one
 index each. Its name is a digest of the sources and the model file; a damaged file is made again.
@@ -17,19 +17,24 @@ import os
 import re
 import tempfile
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 
 from lychgate_tools.check.spec_dir import in_words
 from lychgate_tools.tlc import cfg, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
-from lychgate_tools.tlc.values import Value, parse
+from lychgate_tools.tlc.values import Value, mapping, parse, render
 from lychgate_tools.ui import ExitCode, UserError
 
+Signatures = Mapping[str, Sequence[str]]
+"""For each action, the TLA+ sets from which its arguments come."""
+
 _FORMAT = 1
-_EDGE = re.compile(r'(-?\d+) -> (-?\d+) \[label="([^"]*)"')
+_LABELLED = "WithArguments"
+_EDGE = re.compile(r'(-?\d+) -> (-?\d+) \[label="(\w*)')
 _STATE = re.compile(r'(-?\d+) \[label="((?:[^"\\]|\\.)*)"(,style = filled)?\]')
 _EXTENDS = re.compile(r"(?:^EXTENDS|\bINSTANCE)((?:\s+\w+\s*,)*\s+\w+)", re.M)
 _ESCAPE = re.compile(r"\\(.)")
@@ -55,9 +60,18 @@ class Graph:
         return parsed[index]
 
 
-def load(modules: Mapping[str, str], root: str, config: str) -> Graph:
-    """The graph of a model, from the cache or from TLC."""
+def load(
+    modules: Mapping[str, str], root: str, config: str, signatures: Signatures | None = None
+) -> Graph:
+    """Return the graph of a model, from the cache or from TLC.
+
+    With `signatures`, the action of an edge is its name, a space, and the tuple of its arguments
+    as a TLA+ value. Raise `UserError` if the graph has an edge that fits no signature.
+    """
     modules = in_words(modules)
+    if signatures:
+        modules[_LABELLED] = _labelling_module(root, signatures)
+        root, config = _LABELLED, f"{config}\nACTION_CONSTRAINT PrintArguments\n"
     path = toolchain.cache_dir() / f"graph-{_digest(modules, root, config)}.json.gz"
     cached = _read(path)
     if cached is not None:
@@ -65,6 +79,30 @@ def load(modules: Mapping[str, str], root: str, config: str) -> Graph:
     graph = _from_tlc(modules, root, config)
     _write(path, graph)
     return graph
+
+
+def _labelling_module(root: str, signatures: Signatures) -> str:
+    """Return a module that prints, for one step, the arguments with which each action allows it."""
+    fields = []
+    for action, sets in signatures.items():
+        names = ", ".join(f"arg_[{number}]" for number in range(1, len(sets) + 1))
+        factors = " \\X ".join(f"({it})" for it in sets)
+        tuples = {0: "{<< >>}", 1: f"{{<<one_>> : one_ \\in {factors}}}"}.get(len(sets), factors)
+        applied = f"{action}({names})" if sets else action
+        fields.append(f"{action} |-> {{arg_ \\in {tuples} : {applied}}}")
+    record = ",\n  ".join(fields)
+    return (
+        f"---- MODULE {_LABELLED} ----\nEXTENDS {root}, TLC\n"
+        f"PrintArguments == PrintT(ToString([{record}]))\n====\n"
+    )
+
+
+def _labels(action: str, printed: str) -> list[str]:
+    """Return the action with each tuple of arguments that TLC has printed for one of its edges."""
+    arguments = mapping(parse(str(parse(printed)))).get(action)
+    if not arguments:
+        raise UserError(f"the graph has a step of {action} that fits no signature", ExitCode.SHORT)
+    return sorted(f"{action} {render(it)}" for it in arguments)
 
 
 def _digest(modules: Mapping[str, str], root: str, config: str) -> str:
@@ -83,21 +121,22 @@ def _digest(modules: Mapping[str, str], root: str, config: str) -> str:
 
 def _from_tlc(modules: Mapping[str, str], root: str, config: str) -> Graph:
     with tempfile.TemporaryDirectory(prefix="lychgate-graph-") as place:
-        dump = Path(place) / "graph"
+        dump, printed = Path(place) / "graph", Path(place) / "printed"
         task = TlcTask(
             modules=modules,
             root=root,
             config=cfg.parse(config).checking(frozenset()),  # `lychgate check` checks properties
             deadlock=False,
             memory="2g",
-            extra=("-dump", "dot,actionlabels", str(dump)),
+            extra=("-dump", "dot,actionlabels", str(dump), "-userFile", str(printed)),
         )
         with Runner(toolchain.find()) as runner:
             run = runner.run(task)
         if run.verdict.outcome != "ok":
             raise UserError(f"no graph of {root}: TLC says {run.verdict.said}", ExitCode.SHORT)
         with dump.with_suffix(".dot").open(encoding="utf-8") as lines:
-            graph = parse_dump(lines)
+            arguments = printed.read_text("utf-8").splitlines() if root == _LABELLED else None
+            graph = parse_dump(lines, arguments)
     if len(graph.states) != run.verdict.distinct:
         raise UserError(
             f"the dump of {root} has {len(graph.states)} states, TLC counted "
@@ -106,8 +145,12 @@ def _from_tlc(modules: Mapping[str, str], root: str, config: str) -> Graph:
     return graph
 
 
-def parse_dump(lines: Iterator[str]) -> Graph:
-    """Read TLC's dot file. Values wrap at 80 columns: `/\\` at a line's start parts variables."""
+def parse_dump(lines: Iterator[str], arguments: Sequence[str] | None = None) -> Graph:
+    """Read TLC's dot file. `arguments` has one line for each edge, in the order of that file.
+
+    Values wrap at 80 columns, so only `/\\` at the start of a line separates two variables.
+    """
+    unused, labels = iter(arguments or ()), cache(_labels)
     numbers: dict[str, int] = defaultdict(lambda: len(numbers))
     texts: dict[str, dict[str, int]] = defaultdict(dict)
     rows: dict[int, tuple[int, ...]] = {}
@@ -115,7 +158,8 @@ def parse_dump(lines: Iterator[str]) -> Graph:
     initial: set[int] = set()
     for line in lines:
         if edge := _EDGE.match(line):
-            edges[numbers[edge[1]]][edge[3], numbers[edge[2]]] = None
+            for action in [edge[3]] if arguments is None else labels(edge[3], next(unused)):
+                edges[numbers[edge[1]]][action, numbers[edge[2]]] = None
         elif state := _STATE.match(line):
             label = _ESCAPE.sub(lambda it: "\n" if it[1] == "n" else it[1], state[2])
             values = sorted(it.partition(" = ") for it in re.split(r"(?:\A|\n)/\\ ", label) if it)
@@ -123,6 +167,7 @@ def parse_dump(lines: Iterator[str]) -> Graph:
             rows[numbers[state[1]]] = tuple(row)
             if state[3]:
                 initial.add(numbers[state[1]])
+    assert next(unused, None) is None, "TLC prints arguments once for each edge"
     states, out = [rows[it] for it in numbers.values()], [[*edges[it]] for it in numbers.values()]
     return Graph(tuple(texts), {it: list(texts[it]) for it in texts}, states, sorted(initial), out)
 

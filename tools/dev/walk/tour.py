@@ -53,7 +53,7 @@ def walk(graph: Graph, side: EngineBinding) -> TourResult:
         rebuilt.update((target, action) for action, target in edges if action in side.rebuilds)
         done.edges += len(edges)
         done.walked += len(edges) - len(untried[-1])
-    above = _tree(graph, side.starts())
+    above = shortest_ways(graph, side.starts())
     assert all(above[state] is None for state in rebuilt), "what a crash leaves can be built"
     path: list[Edge] = []
     try:
@@ -108,7 +108,7 @@ def _follow(
             done.steps += 1
 
 
-def _tree(graph: Graph, starts: list[int]) -> dict[int, Edge | None]:
+def shortest_ways(graph: Graph, starts: list[int]) -> dict[int, Edge | None]:
     """Breadth-first from the starts: the edge by which each state is first reached."""
     above: dict[int, Edge | None] = dict.fromkeys(starts)
     for state in (order := list(starts)):

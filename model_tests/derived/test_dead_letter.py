@@ -1,0 +1,226 @@
+"""The twin of spec/DeadLetter.tla: a rule for each action, and an invariant for each guarantee.
+
+TLC's state graph says which steps are allowed, and which state follows. A rule takes the same step
+in the real core, on a simulated file system, and the core must then be in that state. Nothing here
+models the protocols again. harness.py explains `@action`.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable
+
+import pytest
+from hypothesis.stateful import invariant
+
+from derived.dead_letter_system import Caller, File, System
+from derived.harness import Model, Twin, action, run_examples, walk_every_edge
+from lychgate.core import handoff
+from lychgate.core.lock import LockTimeout
+
+MODELS = ["DeadLetter", "DeadLetterThreads", "DeadLetterTasks"]
+
+
+class DeadLetter(Twin):
+    sets = {
+        "caller": "Callers",
+        "worker": "Workers",
+        "task": "Tasks",
+        "tasks": "SUBSET Tasks",
+        "survivor": "File",
+    }
+
+    def __init__(self, model: Model) -> None:
+        super().__init__(model)
+        self.system = System()
+
+    def teardown(self) -> None:
+        self.system.close()
+
+    # THE CALLS. Each begins a call of the core, which stops before its first step.
+
+    @action
+    def start(self, caller: Caller) -> None:
+        self.system.start(caller)
+
+    @action
+    def give_up(self, caller: Caller, task: str) -> None:
+        self.system.call(caller, lambda store: handoff.give_up(store, task, None, None, "Task", 1))
+
+    @action
+    def delete(self, caller: Caller, task: str) -> None:
+        self.system.call(caller, lambda store: store.remove_dead_tasks([task]))
+
+    # 1. THE LOCK. Here and below, `step` lets the core run until its next step begins.
+
+    @action
+    def lock(self, caller: Caller) -> None:
+        self.system.step(caller)
+
+    @action
+    def time_out(self, caller: Caller) -> None:
+        self.system.step(caller, raises=LockTimeout)
+
+    @action
+    def unlock(self, caller: Caller) -> None:
+        self.system.step(caller)
+
+    @action
+    def read_flag(self, caller: Caller) -> None:
+        self.system.step(caller)
+
+    @action
+    def set_flag(self, caller: Caller) -> None:
+        self.system.step(caller)
+
+    @action
+    def clear_flag(self, caller: Caller) -> None:
+        self.system.step(caller)
+
+    # 2. TAIL REPAIR.
+
+    @action
+    def repair(self, caller: Caller) -> None:
+        self.system.step(caller)
+
+    # 3. APPEND.
+
+    @action
+    def write(self, caller: Caller) -> None:
+        self.system.step(caller)
+
+    @action
+    def fsync(self, caller: Caller) -> None:
+        self.system.step(caller)
+
+    # 4. COMPACTION BY RENAME.
+
+    @action
+    def copy(self, caller: Caller) -> None:
+        self.system.step(caller)
+
+    @action
+    def fsync_copy(self, caller: Caller) -> None:
+        self.system.step(caller)
+
+    @action
+    def rename(self, caller: Caller) -> None:
+        self.system.step(caller)
+
+    @action
+    def fsync_dir(self, caller: Caller) -> None:
+        self.system.step(caller)
+
+    # 5. THE HANDOFF.
+
+    @action
+    def enqueue(self, worker: str, task: str) -> None:
+        self.system.enqueue(worker, task)
+
+    @action
+    def release(self, caller: Caller) -> None:
+        self.system.step(caller)
+
+    @action
+    def take_over(self, caller: Caller) -> None:
+        self.system.step(caller)
+
+    @action
+    def adopt(self, worker: str, tasks: frozenset[str]) -> None:
+        self.system.workers[worker].adopt_orphans()  # The models with two workers have one task.
+
+    # THE FAULTS.
+
+    @action
+    def kill(self, worker: str) -> None:
+        self.system.kill(worker)
+
+    @action
+    def kill_in_write(self, caller: Caller) -> None:
+        self.system.write_half(caller)
+        self.system.kill(worker=caller[0])
+
+    @action
+    def power_cut(self, survivor: File) -> None:
+        self.system.power_cut(survivor)
+
+    @action
+    def write_fails(self, caller: Caller) -> None:
+        self.system.write_half(caller)
+        self.system.step(caller, OSError(errno.ENOSPC, "the disk is full"), raises=OSError)
+
+    @action
+    def fsync_fails(self, caller: Caller) -> None:
+        self.system.spoil_next_fsync(caller)
+        self.system.step(caller, raises=OSError)
+
+    @action
+    def call_fails(self, caller: Caller) -> None:
+        is_ignored = self.before["todo"][caller][0] == "ClearFlag"
+        error = OSError(errno.EIO, "the call has failed")
+        self.system.step(caller, error, raises=None if is_ignored else OSError)
+
+    # THE CORE IS IN THE STATE OF THE SPECIFICATION.
+
+    @invariant()
+    def callers_are_at_their_steps(self) -> None:
+        real = {caller: call.next_step for caller, call in self.system.calls.items()}
+        specified = {caller: steps[0] for caller, steps in self.state["todo"].items() if steps}
+        assert real == specified, f"the core is at {real}, and not at {specified}"
+        assert not self.system.leaked_files(), "a call has left a file open"
+
+    @invariant()
+    def files_match_the_variables(self) -> None:
+        for name, value in self.system.variables().items():
+            assert value == self.state[name], f"{name} is {value}, and not {self.state[name]}"
+        for task, place in self.state["wal"].items():
+            assert self.system.wal(task) == place, f"wal[{task}] is not {place}"
+        holder = next((worker for worker, _ in self.state["flock"]), None)
+        assert self.system.lock_holder() == holder, f"the holder of flock is not {holder}"
+        unforeseen = self.system.after_power_cut() - self.state["disk"] - self.state["old"]
+        assert not unforeseen, f"a power cut may also leave {set(unforeseen)}"
+
+    @invariant()
+    def readers_wait_or_see_the_live_file(self) -> None:
+        if self.state["flock"]:
+            with pytest.raises(LockTimeout):
+                self.system.read()
+        else:
+            assert self.system.read() == self.state["live"], "a reader sees another file"
+
+    # THE GUARANTEES. They look at the core, and take from the graph only what was asked of it.
+
+    @invariant()
+    def one_at_a_time(self) -> None:
+        steps = [call.next_step for call in self.system.calls.values()]
+        inside = [step for step in steps if step not in ("Lock", "Release", "TakeOver")]
+        assert len(inside) <= 1, "OneAtATime is violated"
+
+    @invariant()
+    def no_loss(self) -> None:
+        for task in self.state["wal"].keys() - self.state["deleted"]:
+            if self.system.wal(task) == "released":
+                for file in self.system.after_power_cut():
+                    assert task in file["recs"], "NoLoss is violated"
+
+    @invariant()
+    def removal_stays(self) -> None:
+        for caller, call in self.system.calls.items():
+            if call.next_step == "Unlock":
+                for file in self.system.after_power_cut():
+                    dropped = self.state["job"][caller]["drop"]
+                    assert not dropped & file["recs"], "RemovalStays is violated"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("model", MODELS)
+def test_random_behaviours(model: str, record_property: Callable[[str, object], None]) -> None:
+    share = run_examples(DeadLetter, model, examples=200)
+    record_property("edges", share._asdict())
+    print(share)
+
+
+@pytest.mark.slow
+def test_every_edge() -> None:
+    """Walk the smallest graph. `./dev walk` walks the larger ones as well."""
+    print(walk_every_edge(DeadLetter, "DeadLetterThreads"))

@@ -1,0 +1,45 @@
+---------------------------------- MODULE DeadLetterBroken ----------------------------------
+(* Other designs.  Each configuration puts one of them in the place of the real design.    *)
+EXTENDS DeadLetter
+
+Except(steps, names) == SelectSeq(steps, LAMBDA step : step \notin names)
+Omit(names) == [open |-> Except(Open, names), add |-> Except(Add, names),
+                remove |-> Except(Remove, names)]
+AddIs(steps) == [open |-> Open, add |-> steps, remove |-> Remove]
+AppendSteps == From(Add, {"Repair"})
+
+\* THE ORIGINAL DESIGN, which is the dead-task store of the Ruby framework Rage.  It has no flag
+\* and never heals.  A worker that starts only fsyncs the directory.
+FlagSteps == {"ReadFlag", "SetFlag", "ClearFlag"}
+Original == [open   |-> <<"FsyncDir", "TakeOver">>,
+             add    |-> <<"Lock">> \o Except(AppendSteps, FlagSteps),
+             remove |-> Except(Remove, FlagSteps)]
+NeverDirty == FALSE
+NeverFails(p) == FALSE
+
+\* Each of these designs lacks one step.
+WithoutLock      == Omit({"Lock"})
+WithoutRepair    == Omit({"Repair"})
+WithoutWrite     == Omit({"Write"})
+WithoutFsync     == Omit({"Fsync"})
+WithoutCopy      == Omit({"Copy"})
+WithoutFsyncCopy == Omit({"FsyncCopy"})
+WithoutRename    == Omit({"Rename"})
+WithoutFsyncDir  == Omit({"FsyncDir"})
+WithoutUnlock    == AddIs(Except(Add, {"Unlock"}))
+WithoutRelease   == Omit({"Release"})
+
+\* The flag is set in two places, and both are needed.
+WithoutFlagForFsync  == AddIs(<<"Lock", "ReadFlag">> \o Compact \o Except(AppendSteps, {"SetFlag"}))
+WithoutFlagForRename == [Omit({"SetFlag"}) EXCEPT !.add = Add]
+
+\* An fsync of the directory mends what a kill leaves, but not what a failed fsync leaves.
+HealByFsyncDir == AddIs(<<"Lock", "ReadFlag", "FsyncDir">> \o AppendSteps)
+ReleaseFirst   == AddIs(<<"Release">> \o Except(Add, {"Release"}))
+
+\* If the threads of a worker share one descriptor, flock admits them all.  The original design
+\* adds a flag in memory, which is set while a thread of this worker is inside.
+SharedDescriptor(p) == \A q \in flock : WorkerOf(q) = WorkerOf(p)
+LocalFlagIsSet(w)   == \E q \in flock : WorkerOf(q) = w
+SharedDescriptorAndLocalFlag(p) == SharedDescriptor(p) /\ ~LocalFlagIsSet(WorkerOf(p))
+=============================================================================================
