@@ -174,7 +174,9 @@ class System:
         return {
             "live": as_file(_data(live)),
             "spoiled": self._has_happened(SyncFailed, live),
-            "copy": Fn([("file", as_file(_data(copy))), ("synced", self._has_happened(Sync, copy))]),
+            "copy": Fn(
+                [("file", as_file(_data(copy))), ("synced", self._has_happened(Sync, copy))]
+            ),
             "dirty": _data(self._file(LOCK)).split() != [b"clean", self._host.boot.encode()],
             "up": self._up,
         }

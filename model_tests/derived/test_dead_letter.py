@@ -223,4 +223,4 @@ def test_random_behaviours(model: str, record_property: Callable[[str, object], 
 @pytest.mark.slow
 def test_every_edge() -> None:
     """Walk the smallest graph. `./dev walk` walks the larger ones as well."""
-    print(walk_every_edge(DeadLetter, "DeadLetterThreads"))
+    print(walk_every_edge(DeadLetter, "DeadLetterAlone"))

@@ -177,7 +177,6 @@ def test_reader_that_goes_away(tmp_path: Path) -> None:
     [
         ("mutants engine --quick a b", "names", ["a", "b"]),
         ("check A --json B", "models", ["A", "B"]),
-        ("trace check a --json b", "files", ["a", "b"]),
         ("sql status --json sqlite:///a", "url", "sqlite:///a"),
     ],
 )

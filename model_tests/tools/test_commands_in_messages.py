@@ -68,7 +68,7 @@ def test_command_lines_in_messages_exist() -> None:
     for text in found:
         program, name, *words = shlex.split(text.partition(" -- ")[0].rstrip(": ."))
         if all(word.isalpha() for word in words):
-            continue  # a name in prose, such as `./dev trace record`
+            continue  # a name in prose, such as `lychgate dead show`
         try:
             parse([program, name, *words])
         except UserError as error:

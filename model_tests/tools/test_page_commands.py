@@ -186,21 +186,6 @@ def test_a_run_on_real_files_is_told(tmp_path: Path, capsys: pytest.CaptureFixtu
     assert code == ExitCode.USAGE and "not empty" in err
 
 
-def test_a_trace_of_the_engine_becomes_a_page(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """What `./dev trace record` wrote: every event is a step, with what could be seen."""
-    assert main(["trace", "record", "simulator-faults", "--out", str(tmp_path)]) == ExitCode.OK
-    (path,) = tmp_path.glob("*.jsonl")
-    capsys.readouterr()
-    code, out, _ = said(["page", str(path), "--json"], capsys)
-    document = json.loads(out)
-    events = path.read_text().splitlines()[1:]
-    assert code == ExitCode.OK and len(document["steps"]) == len(events) + 1
-    changed = sum('"seen"' in it for it in events)
-    assert changed and sum("changes" in it for it in document["steps"][1:]) == changed
-
-
 @pytest.mark.slow
 def test_a_failed_case_becomes_a_page(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """D12: a foreign backend that renames what it has not synced; its recorded calls, the words

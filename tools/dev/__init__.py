@@ -4,7 +4,6 @@
     main_job     is what `./run` starts
     simulator/   crashes the engine and its mutants at every step on a simulated disk
     walk/        takes every edge of TLC's state graphs on the engine
-    trace/       lets TLC check recorded runs of the engine
     litmus/      compares real file systems with the file-system models
     bench/, soak/   measure the engine, and test a database under load
     results/, site/, diagram, page   generate pages

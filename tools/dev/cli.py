@@ -15,9 +15,6 @@ DEV = Program(
         "check the engine against the specification": {
             "run": Subcommand("main_job", "run the checks of ./run"),
             "walk": Subcommand("walk.command", "test the engine along TLC's state graphs"),
-            "trace": Subcommand(
-                "trace.command", "record traces of the engine and check them by TLC"
-            ),
             "explore": Subcommand("simulator.command", "crash the engine on a simulated disk"),
             "contracts": Subcommand("contracts", "confirm the contracts of the plain functions"),
             "mutants": Subcommand(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from dev.trace import as_page
 from lychgate_tools.page import output
 from lychgate_tools.page.document import read
 
@@ -19,14 +18,9 @@ exit codes:
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "trace",
-        metavar="TRACE",
-        help="a file of the format lychgate-steps, or a *.jsonl of `./dev trace record`",
-    )
+    parser.add_argument("trace", metavar="TRACE", help="a file of the format lychgate-steps")
     output.add_options(parser)
 
 
 def run(args: argparse.Namespace) -> int:
-    path = Path(args.trace)
-    return output.give(args, as_page.document(path) if path.suffix == ".jsonl" else read(path))
+    return output.give(args, read(Path(args.trace)))

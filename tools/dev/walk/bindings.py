@@ -6,8 +6,14 @@ Every quick model that must hold is tested, or named here: `./dev walk` prints b
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager
+from importlib import import_module
+from pathlib import Path
+from pkgutil import resolve_name
+from types import ModuleType
+from typing import Any
 
 from dev.walk import (
     dead_tasks,
@@ -42,6 +48,11 @@ SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
 }
 """The engine's side, by root module; called with the graph and the text of the model file."""
 
+MACHINES = {
+    "DeadLetter": "derived.test_dead_letter:DeadLetter",
+}
+"""The modules that have a twin in model_tests/derived/, whose rules then take the steps."""
+
 _TRIES = 2  # attempts on a lock where the model does not count them
 
 _WITHOUT_ENGINE = {
@@ -53,6 +64,7 @@ _WITHOUT_ENGINE = {
 
 _ANY_SHARE = "it lets a worker that starts take any share of the tasks, and the engine takes all"
 _NOT_WALKED = {
+    "DeadLetterProgress": "it has the same graph as DeadLetterThreads",
     "LockSymmetric": "symmetry merges its states, and the model Lock has its whole graph",
     "QueuePiecemeal": _ANY_SHARE,
     "StorePiecemeal": _ANY_SHARE,
@@ -74,9 +86,17 @@ def excluded(model: TlcModel) -> str:
         return "a design that was rejected: no engine is built so"
     if model.name in _NOT_WALKED:
         return _NOT_WALKED[model.name]
-    if plain(model.module, "")[0] in SIDES:
+    if plain(model.module, "")[0] in SIDES or model.module in MACHINES:
         return ""
     return _WITHOUT_ENGINE.get(model.module, f"module {model.module} has no side of the engine")
+
+
+def machine(module: str) -> tuple[ModuleType, Any]:
+    """Import the harness and the twin of a module, which need pytest and Hypothesis."""
+    tests = str(Path(__file__).parents[3] / "model_tests")
+    if tests not in sys.path:
+        sys.path.append(tests)
+    return import_module("derived.harness"), resolve_name(MACHINES[module])
 
 
 def walked(root: str, graph: Graph) -> Graph:

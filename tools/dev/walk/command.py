@@ -10,11 +10,13 @@ from __future__ import annotations
 import argparse
 import gc
 import time
+from contextlib import nullcontext
 from functools import partial
 from typing import Any
 
 from dev.parallel import each
 from dev.walk import bindings, graph
+from dev.walk.compare import EngineBinding
 from dev.walk.tour import walk
 from lychgate_tools.check import manifest as manifests
 from lychgate_tools.check.manifest import TlcModel
@@ -24,7 +26,7 @@ from lychgate_tools.tlc import toolchain
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, seconds, table
 
 EXAMPLE = """./dev walk
-  ./dev walk Lock --json"""
+  ./dev walk DeadLetterAlone --json"""
 _COUNTS = ("model", "states", "edges", "walked", "steps")
 
 
@@ -102,18 +104,11 @@ def _chosen(
 def _test(spec: Spec, model: TlcModel) -> dict[str, Any]:
     """Test one model to its end, or to the first edge on which engine and model part ways."""
     begun = time.monotonic()
-    root, config = bindings.plain(model.module, spec.config(model.config))
-    found = graph.load(spec.modules(), root, config)
-    if model.distinct not in (None, len(found.states)):
-        raise UserError(
-            f"the graph of {model.name} has {len(found.states)} states and the manifest says "
-            f"{model.distinct}: run `lychgate check {model.name}`",
-            ExitCode.SHORT,
-        )
-    found = bindings.walked(root, found)
+    side = _side(spec, model)
+    found = side.graph
     gc.freeze()  # the graph is never garbage: looking through it again costs a third of the test
-    side = bindings.SIDES[root](found, config)
-    with bindings.constants(config):
+    has_machine = model.module in bindings.MACHINES
+    with nullcontext() if has_machine else bindings.constants(spec.config(model.config)):
         done = walk(found, side)
     failure = done.failure
     return {
@@ -126,6 +121,28 @@ def _test(spec: Spec, model: TlcModel) -> dict[str, Any]:
         "seconds": round(time.monotonic() - begun, 1),
         "failure": failure and {"message": failure[1], "path": _explain(found, failure[0])},
     }
+
+
+def _side(spec: Spec, model: TlcModel) -> EngineBinding:
+    """Return the graph of a model, together with the code that takes its steps."""
+    if model.module in bindings.MACHINES:
+        harness, machine = bindings.machine(model.module)
+        side: EngineBinding = harness.Model(machine, spec, model.name)
+        _require_recorded_size(model, side.graph)
+        return side
+    root, config = bindings.plain(model.module, spec.config(model.config))
+    found = graph.load(spec.modules(), root, config)
+    _require_recorded_size(model, found)
+    return bindings.SIDES[root](bindings.walked(root, found), config)
+
+
+def _require_recorded_size(model: TlcModel, found: graph.Graph) -> None:
+    if model.distinct not in (None, len(found.states)):
+        raise UserError(
+            f"the graph of {model.name} has {len(found.states)} states and the manifest says "
+            f"{model.distinct}: run `lychgate check {model.name}`",
+            ExitCode.SHORT,
+        )
 
 
 def _explain(found: graph.Graph, path: list[tuple[int, str, int]]) -> tuple[str, ...]:

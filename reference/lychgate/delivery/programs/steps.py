@@ -1,4 +1,4 @@
-"""The steps of the engine: the table that spec, engine, traces and docs share.
+"""The steps of the engine: the table that spec, engine and docs share.
 
 Rules of this file
   * One class, one action of the spec (`spec/*.tla`), one call on the port. `lychgate check` and the
