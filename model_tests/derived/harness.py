@@ -164,8 +164,8 @@ def action(method: Rule) -> Rule:
         method(self, **arguments)
 
     vars(follow_edge)["parameters"] = parameters
-    rule = stateful.rule(**strategies)(follow_edge)
-    return cast(Rule, stateful.precondition(lambda self: bool(edges(self)))(rule))
+    as_rule: Callable[[Rule], Rule] = stateful.rule(**strategies)
+    return stateful.precondition(lambda self: bool(edges(self)))(as_rule(follow_edge))
 
 
 @st.composite
@@ -249,8 +249,8 @@ def run_examples(machine: type[Twin], name: str, examples: int, **options: Any) 
         twin.taken = taken
         return twin
 
-    stateful.run_state_machine_as_test(  # type: ignore[no-untyped-call]
-        new_machine,
+    stateful.run_state_machine_as_test(
+        cast(type[Twin], new_machine),  # Hypothesis takes any function that makes a machine.
         settings=settings(
             max_examples=examples,
             stateful_step_count=10,
