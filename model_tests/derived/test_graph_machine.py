@@ -15,9 +15,7 @@ from dev.walk import graph as graphs
 from dev.walk.compare import EngineBinding, Mismatch
 from dev.walk.graph import Graph
 from lychgate.delivery.programs import lock
-from lychgate.delivery.programs.steps import OwnCheck, OwnTry
-from lychgate.disk import dead_tasks, wal
-from lychgate.disk.wal_file import WalFile
+from lychgate.disk import dead_tasks
 from lychgate_tools.check.manifest import config_of
 from lychgate_tools.check.spec_dir import in_words, locate
 from lychgate_tools.tlc import cfg
@@ -38,15 +36,6 @@ LONG_DEAD = {
     "KillFailCrash": "LongBudget",
     "TwoLockFds": "ThreeLockFds",
 }
-LONG_WAL = {
-    '{"a"}': '{"a", "b", "c"}',
-    "StartMax = 3": "StartMax = 6",
-    "RotationMax = 0": "RotationMax = 2",
-    "ForkMax = 0": "ForkMax = 1",
-    "KillMax = 1": "KillMax = 2",
-    "FailMax = 0": "FailMax = 3",
-    "AgainMax = 0": "AgainMax = 1",
-}
 
 
 def changed(config: str, changes: dict[str, str]) -> str:
@@ -62,14 +51,11 @@ def model(name: str) -> tuple[dict[str, str], str, str]:
     """Modules, root and model file of a model that TLC could search for days."""
     spec = locate()
     modules = in_words(spec.modules())
-    if name == "dead":
-        config = changed(config_of(spec, "DeadTasksFull"), LONG_DEAD)
-        return {**modules, "MC_Long": LONG}, "MC_Long", config
-    config = changed(config_of(spec, "WalPairFull"), LONG_WAL)
-    return modules, *bindings.plain("WalRefines", config)
+    config = changed(config_of(spec, "DeadTasksFull"), LONG_DEAD)
+    return {**modules, "MC_Long": LONG}, "MC_Long", config
 
 
-SIDES = {"dead": "MCDeadTasks", "wal": "Wal"}
+SIDES = {"dead": "MCDeadTasks"}
 
 
 @cache
@@ -88,7 +74,7 @@ def side_of(name: str) -> Iterator[tuple[sample.Sample, EngineBinding]]:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(SIDES))
 def test_paths_of_models_too_large_to_tour(name: str) -> None:
-    """D10-D32, W2-W12: whatever path Hypothesis takes, engine and model stay together."""
+    """D10-D32: whatever path Hypothesis takes, engine and model stay together."""
     with side_of(name) as (found, side):
         paths = run(found.graph, side, found.expanded)
     assert len(paths.edges) > 300
@@ -150,18 +136,3 @@ def test_an_injected_difference_is_found_and_shrunk(
     steps = iter(paths.last)
     assert all(step in steps for step in shortest.split()), "in this order"
     assert len(paths.last) <= len(shortest.split()) + 5, "the other fiber's call and its sleeps"
-
-
-@pytest.mark.slow
-def test_an_injected_difference_is_found_in_a_large_model(monkeypatch: pytest.MonkeyPatch) -> None:
-    """W2, W11: a new file whose name is not made durable, in a model that nobody can tour."""
-
-    async def lock_new(self: wal.Wal, file: WalFile) -> bool:
-        return await OwnTry(file.fd) and await OwnCheck(file.fd, file.path)
-
-    monkeypatch.setattr(wal.Wal, "_lock_new", lock_new)
-    with (
-        side_of("wal") as (found, side),
-        pytest.raises(Mismatch, match='model  next step of w.: "FsyncWalDir"'),
-    ):
-        run(found.graph, side, found.expanded, shrinks=False)

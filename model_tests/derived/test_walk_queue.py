@@ -1,4 +1,4 @@
-"""The walk of the queue and of task ids: full coverage, and what a changed engine is told.
+"""The walk of the queue: full coverage, and what a changed engine is told.
 
 Small models of TLC; the quick ones are walked by `./dev walk`.
 """
@@ -12,12 +12,11 @@ from unittest import mock
 import pytest
 
 from derived.mismatch import mismatch_of
-from dev.walk import bindings, ids, queue
+from dev.walk import bindings, queue
 from dev.walk import graph as graphs
 from dev.walk.graph import Graph
 from dev.walk.tour import walk
 from lychgate.backend import add_dead_task, add_task, remove_task
-from lychgate.ids import TaskIds
 from lychgate.queue import lifecycle, requeue, run_loop
 from lychgate.queue.job import Item, Job, attempts_of, name_of, to_json
 from lychgate.queue.scheduler import Core
@@ -39,19 +38,12 @@ CONSTANTS
   CrashMax = 0
   TimeoutMax = 1
 """
-IDS = "SPECIFICATION Spec\nCONSTANTS\n  Workers = {w1, w2}\n  MaxClock = 1\n  MaxIds = 2\n"
 
 
 @pytest.fixture(scope="module")
 def jobs() -> Graph:
     """One worker, one job: retry, give-up, retry of the dead task, a kill, a time-out."""
     return graphs.load(locate().modules(), "Queue", QUEUE)
-
-
-@pytest.fixture(scope="module")
-def stamps() -> Graph:
-    """Two workers make two ids."""
-    return graphs.load(locate().modules(), "WalIds", IDS)
 
 
 def of_queue(graph: Graph) -> str:
@@ -61,19 +53,9 @@ def of_queue(graph: Graph) -> str:
     return mismatch_of(done)
 
 
-def of_ids(graph: Graph) -> str:
-    done = walk(graph, ids.IdsBinding(graph, IDS))
-    return mismatch_of(done)
-
-
 def test_the_queue_takes_every_step(jobs: Graph) -> None:
     """Control of the mutants below (U1, U2, U3, U4, U7, U8)."""
     assert of_queue(jobs) == ""
-
-
-def test_task_ids_take_every_step(stamps: Graph) -> None:
-    """W4."""
-    assert of_ids(stamps) == ""
 
 
 # --- mutants ------------------------------------------------------------------------------------
@@ -139,20 +121,3 @@ def test_another_order_of_calls_ends_the_walk(
     with mock.patch.object(owner, name, broken):
         message = of_queue(jobs)
     assert said in message
-
-
-def test_ids_that_ask_the_clock_alone_end_the_walk(stamps: Graph) -> None:
-    """W4: the stamp is above every id that was met."""
-    with mock.patch.object(TaskIds, "observe", lambda self, task_id: None):
-        assert "last of w" in of_ids(stamps)
-
-
-def test_ids_without_a_random_part_end_the_walk(stamps: Graph) -> None:
-    """W4: two workers may have the same clock and the same files."""
-
-    def next_id(self: TaskIds) -> str:
-        self._last = max(self._last + 1, int(self._facts.now() * 1_000_000))
-        return f"{self._last:020d}-{0:016x}"
-
-    with mock.patch.object(TaskIds, "next", next_id):
-        assert "a second time" in of_ids(stamps)

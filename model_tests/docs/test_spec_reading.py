@@ -78,8 +78,7 @@ def _readers_of_history(root: str, steps: str) -> set[str]:
         ("Journal", "JNext", set()),
         ("Queue", "Next", set()),
         ("Sql", "Next", {"CallerMayUse"}),
-        ("Wal", "Next", {"CallerMayWrite", "CallerNeedsFile", "CallerReuses"}),
-        ("WalIds", "Next", set()),
+        ("Wal", "Next", {"Add"}),
     ],
 )
 def test_no_store_reads_the_observer(root: str, steps: str, outsiders: set[str]) -> None:

@@ -51,11 +51,14 @@ NOT_HERE = {
     "QueueStopCounts": "the simulator stops no worker so: a mutant of the state-graph test (U7)",
     "QueueStopParked": "the same",
     "QueueNoRestart": "liveness: TLC's business",
-    "WalForgetfulLoss": "forgetful: the same fault, another property",
-    "WalStickyDir": "an assumption gone (F1, W9)",
+    "WalNoFsync": "a step of core/wal.py, which derived/test_wal.py compares with the model",
+    "WalNoCopy": "the same",
+    "WalNoUnlink": "the same",
+    "WalNoMerge": "the same",
+    "WalNoFsyncMerge": "the same",
+    "WalNoLock": "the same",
+    "WalNeverAdopted": "liveness: TLC's business",
     "WalTwins": "no fault of the engine: a limit (W12)",
-    "WalRefinesUnsyncedName": "unsynced-name, against the abstract WAL",
-    "WalRefinesBuffered": "ack-before-write, against the abstract WAL",
 }
 """Negative models of the stores that no mutant of the list embodies, and why."""
 
@@ -118,7 +121,7 @@ def test_every_negative_model_of_store_and_queue_has_its_mutant() -> None:
     }
     embodied = {mutant.like for mutant in MUTANTS if mutant.like}
     assert embodied <= set(broken)
-    stores = ("LockBroken", "DeadTasksBroken", "WalBroken", "WalRefinesBroken", "QueueBroken")
+    stores = ("LockBroken", "DeadTasksBroken", "WalBroken", "QueueBroken")
     wanted = {name for name, module in broken.items() if module in stores}
     assert wanted - embodied == set(NOT_HERE)
 

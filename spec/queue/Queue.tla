@@ -5,7 +5,7 @@
 (* Requirements U1-U4, U7-U10, W15.                                        *)
 (*                                                                         *)
 (* A worker is a process, a fiber p is <<worker, k>>.  The backend is the  *)
-(* abstract one: the WAL at the level of WalSpec (what the kernel shows,   *)
+(* abstract one: the WAL as its callers see it (what the kernel shows,     *)
 (* what a host crash may make of it, who holds it) and the dead-task store *)
 (* at the level of DeadTasksSpec (durable when acknowledged, or not known  *)
 (* when failed).  TLC checks that what the queue makes of them is a        *)

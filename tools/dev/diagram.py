@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from dev.walk import bindings, graph
+from dev.walk import graph
 from lychgate_tools.check import manifest as manifests
 from lychgate_tools.check.spec_dir import Spec, locate
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, unknown, wrapped
@@ -93,6 +93,10 @@ def _workers(at: State) -> Places:
     return {worker: str(step) for worker, step in at("pc").items()}
 
 
+def _log_steps(at: State) -> Places:
+    return {worker: me["todo"][0] if me["todo"] else "idle" for worker, me in at("me").items()}
+
+
 def _queue_tasks(at: State) -> Places:
     """What became of each task: in which stores it is, and whether a fiber has it in hand."""
     in_hand = set(at("cur").values())
@@ -128,7 +132,9 @@ DIAGRAMS: dict[str, Diagram] = {
     "dead-remove": Diagram(f"a removal{_WELL}", "DeadTasksNew", _calls("remove"), _FAILS),
     "dead-list": Diagram(f"a list{_WELL}", "DeadTasksNew", _calls("list"), _FAILS),
     "journal": Diagram("the next step of the rejected journal", "Journal", _one),
-    "wal": Diagram("the next step of a worker and its WAL", "WalKill", _workers),
+    "wal": Diagram(
+        f"the next step of a worker in its WAL{_WELL}", "Wal", _log_steps, ("Fail", "Meddle")
+    ),
     "queue-fiber": Diagram("the next step of a thread of the queue", "Queue", _workers),
     "queue-task": Diagram("what becomes of a task on disk", "Queue", _queue_tasks),
     "sql-task": Diagram("what the committed rows say of a task", "Sql", _sql_tasks),
@@ -145,8 +151,7 @@ def draw(name: str, spec: Spec) -> Drawn:
     diagram = DIAGRAMS[name]
     models = manifests.load(spec).models
     model = next(it for it in models if it.name == diagram.model)
-    root, config = bindings.plain(model.module, spec.config(model.config))
-    found = graph.load(spec.modules(), root, config)
+    found = graph.load(spec.modules(), model.module, spec.config(model.config))
     places = [_projected(found, state, diagram) for state in range(len(found.states))]
     initial = {place for state in found.initial for place in places[state].values()}
     arrows: dict[tuple[str, str], set[str]] = {}

@@ -64,12 +64,17 @@ class Wal:
         self.needs_rewrite = True
         """Whether our files may differ from `waiting`. It is set before each step that can fail."""
 
+    @property
+    def own_path(self) -> str | None:
+        """The path of the file that takes our appends, if we have one."""
+        return self._files[-1].path if self._files else None
+
     def append(self, lines: Collection[bytes]) -> None:
         """Append sealed lines. They now survive a kill, and after `sync` also a power cut."""
         if self.needs_rewrite or self._room < 0:
             self._rewrite()
         self.needs_rewrite = True
-        self._room -= self._write(lines)  # Append
+        self._room -= self._write(lines)  # Write
         for line in lines:
             apply_line(self.waiting, line)
         self.needs_rewrite = False
@@ -98,8 +103,8 @@ class Wal:
             if self.needs_rewrite:
                 self._rewrite()
             self.needs_rewrite = True
-            self._write(orphan.tasks.values())  # Copy
-            self._fs.fsync(self._files[-1].fd)  # FsyncCopy
+            self._write(orphan.tasks.values())  # Merge
+            self._fs.fsync(self._files[-1].fd)  # FsyncMerge
             self.waiting |= orphan.tasks
         except BaseException:
             with closing(self._fs, fd):  # The file is an orphan again, and has all its tasks.
@@ -116,13 +121,13 @@ class Wal:
             self.sync()
             if self._files and not self.waiting:
                 with suppress(OSError):  # A log without tasks does no harm.
-                    self._delete(self._files[-1])
+                    self._delete(self._files[-1])  # Discard
         finally:
             self.needs_rewrite = True
             self.waiting = {}
             while self._files:
                 with suppress(OSError):
-                    self._fs.close(self._files.pop().fd)  # Close
+                    self._fs.close(self._files.pop().fd)
 
     def paths(self) -> list[str]:
         """Return the paths of the logs of all workers, ours and the orphans included."""
@@ -140,7 +145,7 @@ class Wal:
             self._fs.fsync_dir(self._directory)  # FsyncName
         except OSError:
             with suppress(OSError):  # Half a copy would use space that the next attempt needs.
-                self._delete(new)
+                self._delete(new)  # Discard
             raise
         if len(self._files) > 1:
             self._delete_old_files()
@@ -180,17 +185,18 @@ class Wal:
 
     def _delete_old_files(self) -> None:
         """Delete all our files but the newest durably, or a crash could revive finished tasks."""
-        for file in self._files[:-1]:
-            self._delete(file)
+        # The oldest goes last. If it cannot be deleted, each attempt would otherwise add a copy.
+        for file in reversed(self._files[:-1]):
+            self._delete(file)  # Unlink
         self._fs.fsync_dir(self._directory)  # FsyncDeletion
 
     def _delete(self, file: LogFile) -> None:
         """Unlink a file before closing it, because another worker could otherwise adopt it."""
         with suppress(FileNotFoundError):
-            self._fs.unlink(file.path)  # Unlink
+            self._fs.unlink(file.path)
         self._files.remove(file)
         with suppress(OSError):
-            self._fs.close(file.fd)  # Close
+            self._fs.close(file.fd)
 
 
 def apply_line(tasks: Tasks, line: bytes) -> bool:

@@ -5,7 +5,6 @@ Every quick model that must hold is tested, or named here: `./dev walk` prints b
 
 from __future__ import annotations
 
-import re
 import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager
@@ -21,11 +20,9 @@ from dev.walk import (
     delivery_leases,
     delivery_space,
     group_commit,
-    ids,
     queue,
     sql,
     sql_graph,
-    wal,
 )
 from dev.walk.compare import EngineBinding
 from dev.walk.graph import Graph
@@ -38,8 +35,6 @@ SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
     "MCLock": dead_tasks.DeadTasksBinding,
     "MCDeadTasks": dead_tasks.DeadTasksBinding,
     "GroupCommit": group_commit.GroupCommitBinding,
-    "Wal": wal.WalBinding,
-    "WalIds": ids.IdsBinding,
     "Queue": queue.QueueBinding,
     "Sql": sql.SqlBinding,
     "Delivery": delivery.DeliveryBinding,
@@ -50,6 +45,7 @@ SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
 
 MACHINES = {
     "DeadLetter": "derived.test_dead_letter:DeadLetter",
+    "Wal": "derived.test_wal:Wal",
 }
 """The modules that have a twin in model_tests/derived/, whose rules then take the steps."""
 
@@ -57,6 +53,7 @@ _TRIES = 2  # attempts on a lock where the model does not count them
 
 _WITHOUT_ENGINE = {
     "BackendSpec": "a guarantee without steps of its own: Queue and Sql refine it",
+    "WalRefinement": "it only adds a derived variable to Wal, whose own graphs are walked",
     "Journal": "a design that was not taken: no engine is built so",
     "AtomicReplace": "an example for other people's specifications",
     "FileSystemExamples": "examples of what we assume of a disk",
@@ -86,7 +83,7 @@ def excluded(model: TlcModel) -> str:
         return "a design that was rejected: no engine is built so"
     if model.name in _NOT_WALKED:
         return _NOT_WALKED[model.name]
-    if plain(model.module, "")[0] in SIDES or model.module in MACHINES:
+    if model.module in SIDES or model.module in MACHINES:
         return ""
     return _WITHOUT_ENGINE.get(model.module, f"module {model.module} has no side of the engine")
 
@@ -102,19 +99,6 @@ def machine(module: str) -> tuple[ModuleType, Any]:
 def walked(root: str, graph: Graph) -> Graph:
     """The part of a graph that the engine's side can take: of Sql, what one writer leaves."""
     return sql_graph.atomic(graph) if root == "Sql" else graph
-
-
-def plain(root: str, config: str) -> tuple[str, str]:
-    """Root module and model file of the graph to test.
-
-    WalRefines computes two more variables out of the others in each step, and TLC does not name the
-    actions inside. The same model without them has the same states and steps, and names.
-    """
-    if root != "WalRefines":
-        return root, config
-    for refined, name in (("RefSpec", "WalSystem"), ("RefLeftSpec", "LeftSystem")):
-        config = re.sub(rf"SPECIFICATION {refined}\b", f"SPECIFICATION {name}", config)
-    return "Wal", config
 
 
 def constants(config: str) -> AbstractContextManager[None]:

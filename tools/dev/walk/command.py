@@ -130,7 +130,7 @@ def _side(spec: Spec, model: TlcModel) -> EngineBinding:
         side: EngineBinding = harness.Model(machine, spec, model.name)
         _require_recorded_size(model, side.graph)
         return side
-    root, config = bindings.plain(model.module, spec.config(model.config))
+    root, config = model.module, spec.config(model.config)
     found = graph.load(spec.modules(), root, config)
     _require_recorded_size(model, found)
     return bindings.SIDES[root](bindings.walked(root, found), config)

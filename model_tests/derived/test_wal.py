@@ -1,0 +1,296 @@
+"""The twin of spec/wal/Wal.tla: a rule for each action, and an invariant for each guarantee.
+
+TLC's state graph says which steps are allowed, and which state follows. A rule takes the same step
+in core/wal.py, on a simulated file system, and the core must then be in that state. Nothing here
+models the protocol again. harness.py explains `@action`.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+from itertools import combinations
+from typing import Any
+
+import pytest
+from hypothesis.stateful import invariant
+
+from derived import wal_system
+from derived.harness import Model, Twin, action, run_examples, walk_every_edge
+from derived.wal_system import FIRST_CALL, Members, System
+from lychgate.core import wal
+
+MODELS = ["Wal", "WalRace", "WalTasks"]
+
+
+class Wal(Twin):
+    sets = {
+        "worker": "Workers",
+        "task": "Tasks",
+        "file": "Files",
+        "is_full": "BOOLEAN",
+        "names": "SUBSET Files",
+        "left": "SUBSET (Files \\X Tasks)",
+    }
+
+    def __init__(self, model: Model) -> None:
+        super().__init__(model)
+        self.system = System(self.state["me"])
+
+    def teardown(self) -> None:
+        self.system.close()
+
+    # THE CALLS. Each begins a call of the core, which stops before its first step.
+
+    @action
+    def add(self, worker: str, task: str, is_full: bool) -> None:
+        self.system.workers[worker].append(f"add:{task}:payload", is_full)
+
+    @action
+    def remove(self, worker: str, task: str, is_full: bool) -> None:
+        self.system.workers[worker].append(f"rem:{task}", is_full)
+
+    @action
+    def sync(self, worker: str) -> None:
+        caller = self.system.workers[worker]
+        caller.begin(caller.wal.sync)
+
+    @action
+    def close(self, worker: str) -> None:
+        caller = self.system.workers[worker]
+        caller.begin(caller.wal.close)
+
+    @action
+    def adopt(self, worker: str, file: int) -> None:
+        caller = self.system.workers[worker]
+        caller.begin(lambda: caller.wal.adopt(self.system.path(file)))
+
+    # 1. APPEND. Here and below, `step` lets the core run until its next step begins.
+
+    @action
+    def write(self, worker: str) -> None:
+        self.system.workers[worker].step()
+
+    @action
+    def fsync(self, worker: str) -> None:
+        self.system.workers[worker].step()
+
+    # 2. THE REWRITE.
+
+    @action
+    def create(self, worker: str) -> None:
+        self.system.workers[worker].step()
+        self.system.number_new_file(self.state["me"][worker]["new"])
+
+    @action
+    def own(self, worker: str) -> None:
+        self.system.workers[worker].step()
+
+    @action
+    def copy(self, worker: str) -> None:
+        self.system.workers[worker].step()
+
+    @action
+    def fsync_copy(self, worker: str) -> None:
+        self.system.workers[worker].step()
+
+    @action
+    def fsync_name(self, worker: str) -> None:
+        self.system.workers[worker].step()
+
+    # 3. DELETION.
+
+    @action
+    def unlink(self, worker: str) -> None:
+        self.system.workers[worker].step()
+
+    @action
+    def fsync_deletion(self, worker: str) -> None:
+        self.system.workers[worker].step()
+
+    @action
+    def discard(self, worker: str) -> None:
+        self.system.workers[worker].step()
+
+    # 4. ADOPTION.
+
+    @action
+    def claim(self, worker: str) -> None:
+        if orphan := self.state["me"][worker]["job"]["orphan"]:
+            self.system.workers[worker].must_adopt = self._specified(orphan).now
+        self.system.workers[worker].step()
+
+    @action
+    def merge(self, worker: str) -> None:
+        self.system.workers[worker].step()
+
+    @action
+    def fsync_merge(self, worker: str) -> None:
+        self.system.workers[worker].step()
+
+    # THE FAULTS.
+
+    @action
+    def fail(self, worker: str) -> None:
+        caller, me = self.system.workers[worker], self.before["me"][worker]
+        # A call that has done its work, and only cannot delete a file, does not raise.
+        has_adopted = me["job"]["call"] == "adopt" and not me["job"]["orphan"]
+        caller.must_raise |= not has_adopted and me["todo"][0] != "Discard"
+        caller.fail(is_injected=self.state["faults"] > self.before["faults"])
+
+    @action
+    def kill(self, worker: str) -> None:
+        self.system.kill(worker)
+
+    @action
+    def power_cut(self, names: frozenset[int], left: frozenset[tuple[int, str]]) -> None:
+        self.system.power_cut({name: {task for f, task in left if f == name} for name in names})
+
+    @action
+    def meddle(self, worker: str) -> None:
+        self.system.delete(self.state["me"][worker]["held"][-1])
+
+    # THE CORE IS IN THE STATE OF THE SPECIFICATION.
+
+    @invariant()
+    def workers_match_their_memory(self) -> None:
+        for name, worker in self.system.workers.items():
+            me = self.state["me"][name]
+            step = me["todo"][0] if me["todo"] else None
+            call = worker.next_call and worker.next_call.name
+            assert call == FIRST_CALL.get(step or ""), f"{name} calls {call} in place of {step}"
+            assert worker.waiting() == me["waiting"], f"{name} has the tasks {worker.waiting()}"
+            if step is None:
+                assert worker.wal.needs_rewrite == me["stale"], f"stale of {name} differs"
+            opened = {*me["held"], me["job"]["orphan"], me["new"]} - {0}
+            unlocked = {me["new"], me["job"]["orphan"] if step == "Claim" else 0}
+            assert self.system.locked_by(name) == opened - unlocked, f"the locks of {name} differ"
+            assert self.system.opened_by(name) == opened, f"the open files of {name} differ"
+
+    @invariant()
+    def files_match_the_variables(self) -> None:
+        disk = self.system.disk()
+        assert _fits(disk.dir, Members(**self.state["dir"])), f"dir is {disk.dir}"
+        for file, tasks in disk.file.items():
+            assert _fits(tasks, self._specified(file)), f"file[{file}] is {tasks}"
+        for worker in self.system.workers.values():
+            paths = {self.system.path(file) for file in disk.dir.now}
+            assert set(worker.wal.paths()) == paths, "a worker lists other logs"
+
+    # THE GUARANTEES. They look at the core, and take from the graph only what callers were told.
+
+    @invariant()
+    def added_survives_kill(self) -> None:
+        assert self._told("added", "synced") <= self._tasks("now"), "AddedSurvivesKill is violated"
+
+    @invariant()
+    def synced_survives_power_cut(self) -> None:
+        assert self._told("synced") <= self._tasks("least"), "SyncedSurvivesPowerCut is violated"
+
+    @invariant()
+    def removed_stays_away(self) -> None:
+        back = self._told("removed") & self._tasks("now") | self._told("gone") & self._tasks("most")
+        assert back <= self.state["twins"], "RemovedStaysAway is violated"
+
+    @invariant()
+    def one_owner(self) -> None:
+        for one, other in combinations(self.system.workers.values(), 2):
+            assert one.waiting() & other.waiting() <= self.state["twins"], "OneOwner is violated"
+            files = [{file.path for file in it.wal._files} for it in (one, other)]
+            assert not files[0] & files[1], "OneOwner is violated"
+
+    @invariant()
+    def log_matches_memory(self) -> None:
+        disk = self.system.disk()
+        for name, worker in self.system.workers.items():
+            if worker.call is None and not worker.wal.needs_rewrite:
+                logs = self.system.locked_by(name)
+                assert len(logs) == 1, "LogMatchesMemory is violated"
+                for log in logs & disk.dir.now:
+                    assert disk.file[log].now == worker.waiting(), "LogMatchesMemory is violated"
+
+    def _specified(self, file: int) -> Members:
+        return Members(**self.state["file"][file - 1])
+
+    def _told(self, *words: str) -> set[str]:
+        return {task for task, word in self.state["told"].items() if word in words}
+
+    def _tasks(self, when: str) -> set[str]:
+        """Return the tasks in all logs: `now`, or after a power cut at `least` or at `most`."""
+        disk = self.system.disk()
+        return {task for file in getattr(disk.dir, when) for task in getattr(disk.file[file], when)}
+
+
+def _fits(real: Members, specified: Members) -> bool:
+    """Return True if programs see the same, and a power cut can leave nothing unforeseen."""
+    return (
+        real.now == specified.now and specified.least <= real.least <= real.most <= specified.most
+    )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("model", MODELS)
+def test_random_behaviours(model: str, record_property: Callable[[str, object], None]) -> None:
+    share = run_examples(Wal, model, examples=100)
+    record_property("edges", share._asdict())
+    print(share)
+
+
+@pytest.mark.slow
+def test_every_edge() -> None:
+    """Walk the main graph. `./dev walk` walks the others as well."""
+    print(walk_every_edge(Wal, "Wal"))
+
+
+BUGS = {
+    "the old log is deleted too early": (
+        "Wal",
+        "self._fs.fsync(new.fd)",
+        "[self._delete(old) for old in self._files[:-1]]; self._fs.fsync(new.fd)",
+        "calls unlink in place of FsyncCopy",
+    ),
+    "the fsync of a rewrite goes to the old log": (
+        "Wal",
+        "self._fs.fsync(new.fd)",
+        "self._fs.fsync(self._files[0].fd)",
+        r"file\[\d\] is .* least=frozenset\(\)",
+    ),
+    "a second fsync is believed": (
+        "Wal",
+        "self.needs_rewrite = True  # After a failed fsync",
+        "#",
+        "stale of w1 differs",
+    ),
+    "a file is unlocked before it is unlinked": (
+        "Wal",
+        "self._fs.unlink(file.path)",
+        "self._fs.unlock(file.fd); self._fs.unlink(file.path)",
+        "the locks of w1 differ",
+    ),
+    "a removal is not replayed": (
+        "Wal",
+        "is_valid(line) and apply_line",
+        "is_valid(line) and b':rem:' not in line and apply_line",
+        "calls append in place of FsyncMerge",
+    ),
+    "a lock counts although the file is deleted": (
+        "WalRace",
+        " and self._fs.is_named(fd, path)",
+        "",
+        r"w\d calls \w+ in place of (Create|None)",
+    ),
+}
+"""For each deliberate bug: a model, a piece of core/wal.py, its replacement, and the failure."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bug", BUGS)
+def test_the_walk_catches_a_deliberate_bug(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    model, old, new, failure = BUGS[bug]
+    source = inspect.getsource(wal)
+    assert source.count(old) == 1
+    module: dict[str, Any] = {"__name__": wal.__name__}
+    exec(source.replace(old, new), module)
+    monkeypatch.setattr(wal_system, "Wal", module["Wal"])
+    with pytest.raises(AssertionError, match=failure):
+        walk_every_edge(Wal, model)

@@ -1,0 +1,255 @@
+"""Workers that run the real log on one simulated host, and their state in the terms of Wal.tla.
+
+Each call runs on a thread of its own, which stops before the first system call of each step. The
+lines are decoded without the core, so that a bug in it cannot hide behind the same bug here.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import Any, NamedTuple, cast
+
+from derived.dead_letter_system import HALF_LINE_BYTES, AwkwardFs, waiting_tasks
+from lychgate.core.fs import Fs, OpenMode
+from lychgate.core.lines import seal
+from lychgate.core.wal import Wal
+from lychgate_conformance.crash import file_states
+from lychgate_conformance.crash.enumerate import read_free
+from lychgate_conformance.crash.micro_ops import Node
+from lychgate_conformance.crash.models import PORTABLE
+from lychgate_conformance.crash.state import DIRECTORY, crash_state_of
+from lychgate_tools.simulator.faults import SimulatedFault
+from lychgate_tools.simulator.machine import Machine
+from lychgate_tools.simulator.stepping import SteppedThread, SteppingFs, SystemCall
+
+STORE, PREFIX, FOREIGN_FILE = "/store", "log-", "log-notes"
+
+FIRST_CALL = {
+    "Write": "append",
+    "Fsync": "fsync",
+    "Create": "open",
+    "Own": "try_lock",
+    "Copy": "append",
+    "FsyncCopy": "fsync",
+    "FsyncName": "fsync_dir",
+    "Unlink": "unlink",
+    "FsyncDeletion": "fsync_dir",
+    "Discard": "unlink",
+    "Claim": "try_lock",
+    "Merge": "append",
+    "FsyncMerge": "fsync",
+}
+"""The system call with which each step of Wal.tla begins."""
+
+
+class Members(NamedTuple):
+    """The files of a directory or the tasks of a file, now and after a power cut."""
+
+    now: frozenset[Any]
+    least: frozenset[Any]
+    most: frozenset[Any]
+
+    @staticmethod
+    def of(now: Iterable[Any], outcomes: Collection[frozenset[Any]]) -> Members:
+        most = frozenset[Any]().union(*outcomes)
+        return Members(frozenset(now), most.intersection(*outcomes), most)
+
+
+class Disk(NamedTuple):
+    """The variables `dir` and `file`. The second has only the files that a power cut may leave."""
+
+    dir: Members
+    file: Mapping[int, Members]
+
+
+class Process(AwkwardFs):
+    """A process whose reads and appends are short, and for which every close reports an error."""
+
+    def close(self, fd: int) -> None:
+        super().close(fd)
+        raise OSError(errno.EIO, "injected error")
+
+
+class Worker:
+    """A process with its log. `call` is the call that it is in, and `must_raise` is about that."""
+
+    def __init__(self, host: Machine) -> None:
+        self.process = Process(host)
+        self.wal = Wal(cast(Fs, SteppingFs(self.process)), STORE, PREFIX)
+        self.call: SteppedThread | None = None
+        self.must_raise = False
+        self.must_adopt: frozenset[str] | None = None
+        self._last_call = ""
+
+    @property
+    def next_call(self) -> SystemCall | None:
+        return self.call.next_call if self.call else None
+
+    def begin(self, function: Callable[[], object]) -> None:
+        self.must_raise, self.must_adopt, self._last_call = False, None, ""
+        self.call = SteppedThread(function, self._begins_step)
+        self._check_result()
+
+    def append(self, body: str, is_full: bool) -> None:
+        if is_full:
+            self.wal._room = -1
+        self.begin(lambda: self.wal.append([seal(body.encode())]))
+
+    def step(self, error: OSError | None = None) -> None:
+        """Let the call run until its next step begins. `error` replaces its next system call."""
+        assert self.call is not None
+        self.call.step(error)
+        self._check_result()
+
+    def fail(self, is_injected: bool) -> None:
+        """Take a step that fails. A write leaves half a line, and an fsync forgets its pages."""
+        call = self.next_call
+        assert call is not None
+        if call.name == "fsync":
+            if is_injected:
+                self.process.inject(SimulatedFault(at=self.process.calls + 1, code=errno.EIO))
+            self.step()
+            return
+        if call.name == "append":
+            fd, data = call.arguments
+            self.process.append(fd, data[:HALF_LINE_BYTES])
+        self.step(OSError(errno.ENOSPC, "injected error"))
+
+    def kill(self) -> None:
+        if self.call is not None:
+            self.call.kill()
+        self.process.kill()
+
+    def waiting(self) -> frozenset[str]:
+        return frozenset(key.decode() for key in self.wal.waiting)
+
+    def _begins_step(self, call: SystemCall) -> bool:
+        last, self._last_call = self._last_call, call.name
+        if call.name == "open":
+            return call.arguments[1] is OpenMode.CREATE_NEW
+        return call.name in FIRST_CALL.values() and not call.name == last == "append"
+
+    def _check_result(self) -> None:
+        if self.call is None or self.call.next_call is not None:
+            return
+        call, self.call = self.call, None
+        if self.must_raise:
+            assert isinstance(call.error, OSError), "the call has hidden an error"
+        elif call.error is not None:
+            raise call.error
+        elif self.must_adopt is None:
+            assert call.result is None, "the call has adopted a file that is no orphan"
+        else:
+            tasks = {key.decode() for key in cast(Any, call.result).tasks}
+            assert tasks == self.must_adopt, f"the call has adopted {tasks}"
+
+
+class System:
+    """A host with a directory of logs, which are known by their numbers in the specification."""
+
+    def __init__(self, workers: Iterable[str]) -> None:
+        self._names: dict[int, str] = {}
+        self._boots = 0
+        self._boot(workers, {})
+
+    def close(self) -> None:
+        for worker in self.workers.values():
+            worker.kill()
+
+    def path(self, file: int) -> str:
+        return f"{STORE}/{self._names.get(file, 'never-created')}"
+
+    def number_new_file(self, file: int) -> None:
+        [name] = self._directory.entries.keys() - {FOREIGN_FILE, *self._names.values()}
+        self._names[file] = name
+        self._nodes[file] = self._host.disk.nodes[self._directory.entries[name]]
+
+    # THE FAULTS.
+
+    def kill(self, name: str) -> None:
+        self.workers[name].kill()
+        self.workers[name] = Worker(self._host)
+
+    def delete(self, file: int) -> None:
+        self._host.unlink(self.path(file))
+
+    def power_cut(self, survivors: Mapping[int, Collection[str]]) -> None:
+        """Restart the host with these files, and damage the lines that would give other tasks."""
+        self.close()
+        files = {}
+        for file, tasks in survivors.items():
+            lines = bytes(self._nodes[file].data).splitlines(keepends=True)
+            kept = (line if _agrees(line, tasks) else b"\0" + line[1:] for line in lines)
+            files[self._names[file]] = seal(b"new:a line of a later version") + b"".join(kept)
+        self._boot(list(self.workers), files)
+
+    def _boot(self, workers: Iterable[str], logs: Mapping[str, bytes]) -> None:
+        self._boots += 1
+        files = {f"store/{name}": data for name, data in {**logs, FOREIGN_FILE: b""}.items()}
+        state = crash_state_of({"store": DIRECTORY, **files})
+        self._host = Machine(state, boot=f"boot-{self._boots}")
+        self._directory = self._host.directory(STORE)
+        self._nodes: dict[int, Node] = {
+            file: self._host.disk.nodes[self._directory.entries[name]]
+            for file, name in self._names.items()
+            if name in logs
+        }
+        self._disk: tuple[int, Disk] | None = None
+        self.workers = {name: Worker(self._host) for name in workers}
+
+    # THE STATE.
+
+    def disk(self) -> Disk:
+        """Return the logs, and what a power cut may leave of them on any POSIX file system."""
+        recorder, directory = self._host.disk, self._directory.number
+        if self._disk is None or self._disk[0] != len(recorder.log):
+            pending = read_free(recorder, len(recorder.log), PORTABLE)
+            bindings, _ = file_states.free_bindings(pending.dirs[directory], directory, PORTABLE)
+            names = [self._numbers(binding.values()) for binding in bindings]
+            logs = Members.of(self._numbers(self._directory.entries.values()), names)
+            content = {
+                file: Members.of(
+                    waiting_tasks(bytes(self._nodes[file].data)),
+                    _outcomes(pending.files[self._nodes[file].number], recorder.unit),
+                )
+                for file in logs.most
+            }
+            self._disk = len(recorder.log), Disk(logs, content)
+        return self._disk[1]
+
+    def opened_by(self, name: str) -> frozenset[int]:
+        descriptors = self.workers[name].process.descriptors().values()
+        return self._numbers(description.node.number for description in descriptors)
+
+    def locked_by(self, name: str) -> frozenset[int]:
+        process = self.workers[name].process
+        return self._numbers(inode for inode, it in self._host.locks.items() if process.has(it))
+
+    def _numbers(self, inodes: Iterable[int]) -> frozenset[int]:
+        numbers = {node.number: file for file, node in self._nodes.items()}
+        logs = set(inodes) - {self._directory.entries[FOREIGN_FILE]}
+        assert logs <= numbers.keys(), "a file that the specification has forgotten is still there"
+        return frozenset(numbers[inode] for inode in logs)
+
+
+def _agrees(line: bytes, tasks: Collection[str]) -> bool:
+    """Return False if a line adds a task that must be lost, or removes one that must survive."""
+    match line.decode().rstrip().split(":"):
+        case [_, "add", task, _]:
+            return task in tasks
+        case [_, "rem", task]:
+            return task not in tasks
+    return True
+
+
+_known_outcomes: dict[object, set[frozenset[str]]] = {}
+
+
+def _outcomes(file: file_states.FileState, unit: int) -> set[frozenset[str]]:
+    """Return the sets of tasks that a power cut may leave in one inode."""
+    key = file.key()
+    if key not in _known_outcomes:
+        variants = file_states.free_variants(file, unit, PORTABLE, torn_max=64)
+        _known_outcomes[key] = {waiting_tasks(it) for it in [*variants.whole, *variants.torn]}
+    return _known_outcomes[key]
