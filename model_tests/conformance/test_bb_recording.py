@@ -23,9 +23,10 @@ from lychgate_conformance.blackbox.recording import (
     record,
     snapshot,
 )
-from lychgate_conformance.blackbox.strace import parse
+from lychgate_conformance.blackbox.strace import RecordingError, parse
 from lychgate_conformance.crash.micro_ops import EntryAdd, Scope, Sync, UnitWrite
 from lychgate_conformance.crash.models import find_model
+from lychgate_conformance.crash.replay import Cut, Replay
 from lychgate_conformance.crash.state import Symlink, crash_state_of
 
 pytestmark = pytest.mark.skipif(
@@ -157,21 +158,75 @@ for call in (lambda: os.rename("no", "b"), lambda: os.unlink("no"), lambda: os.f
             "mmap",
         ),
         (
-            's = os.open("/etc/passwd", os.O_RDONLY); t = os.open("a", os.O_CREAT | os.O_WRONLY)\n'
-            "os.sendfile(t, s, 0, 10)",
-            "sendfile",
-        ),
-        ('os.mkfifo("q")', "mknod"),
-        (
             'r, w = os.pipe(); os.write(w, b"abc"); t = os.open("a", os.O_CREAT | os.O_WRONLY)\n'
             "os.splice(r, t, 3)",
             "splice",
         ),
-        ('os.symlink("/etc/hostname", "a")', "symlink"),
     ],
 )
 def test_what_cannot_be_followed_is_named(tmp_path: Path, program: str, call: str) -> None:
     with pytest.raises(NotUnderstood, match=call):
+        recorded(tmp_path, program)
+
+
+OUTSIDE = """
+import ctypes, shutil, socket, subprocess
+libc = ctypes.CDLL(None)
+def put(path, data=b"new"):
+    with open(path, "wb") as file:
+        file.write(data)
+put("a", b"old")
+"""
+
+
+@pytest.mark.parametrize(
+    "program",
+    [
+        "shutil.copyfile('../template', 'a')",
+        "subprocess.run('cp -a ../tree .; cat < ../template > b', shell=True)",
+        "put('../t'); shutil.copyfile('../t', 'a'); os.unlink('../t')",
+        "put('../t'); os.rename('../t', 'a')",
+        "f = os.open('../t', os.O_CREAT | os.O_RDWR); os.rename('../t', 'a'); os.write(f, b'1')",
+        "os.rename('../template', 'b'); os.rename('b', 'a')",
+        "os.link('../template', 'b')",
+        "os.rename('../tree', 'tree')",
+        "shutil.copytree('../tree', '../t'); os.rename('../t', '../u'); os.rename('../u', 'u')",
+        "os.rename('a', '../away'); os.rename('../away', 'b')",
+        "f = os.open('.', os.O_TMPFILE | os.O_RDWR); os.write(f, b'1')\n"
+        "assert libc.linkat(-100, b'/proc/self/fd/%d' % f, -100, b'b', 0x400) == 0",
+        "put('b'); assert libc.renameat2(-100, b'a', -100, b'b', 2) == 0",
+        "os.mkdir('d'); put('d/b'); assert libc.renameat2(-100, b'a', -100, b'd/b', 2) == 0",
+        "socket.socket(socket.AF_UNIX).bind('s'); os.chmod('s', 0o600); os.rename('s', 't')",
+        "os.mkfifo('q'); os.write(os.open('q', os.O_RDWR | os.O_CREAT), b'1'); os.unlink('q')",
+        "os.symlink(os.path.abspath('a'), 'b'); put('b')",
+        "os.symlink('world', '../way'); put('../way/b'); os.rename('../way/b', '../way/a')",
+        "os.symlink('..', 'up'); put('up/elsewhere')",
+        "os.umask(0o027); put('b'); os.mkdir('d'); os.chmod('a', 0o755)",
+        "f = os.open('a', os.O_WRONLY); os.pwritev(f, [b'1'], 0, os.RWF_DSYNC)",
+        "assert libc.syscall(425, 8, ctypes.create_string_buffer(120)) < 0  # io_uring_setup",
+    ],
+)
+def test_what_everyday_programs_do_is_followed(program: str, tmp_path: Path) -> None:
+    """The one replay gives the real files, with their permissions."""
+    (tmp_path / "template").write_text("template")
+    (tmp_path / "tree/below").mkdir(parents=True)
+    (tmp_path / "tree/below/leaf").write_text("leaf")
+    (tmp_path / "tree/link").symlink_to("below/leaf")
+    disk = recorded(tmp_path, OUTSIDE + program).disk
+    disk.ack("the end")
+    ours, real = Replay(disk).files(Cut(len(disk.log))), snapshot(tmp_path / "world")
+    assert ours == real and ours.modes == real.modes
+
+
+def test_syncfs_of_a_parent_directory_is_a_sync(tmp_path: Path) -> None:
+    log = recorded(tmp_path, OUTSIDE + "libc.syncfs(os.open('..', os.O_RDONLY))").disk.log
+    assert [it.scope for it in log if isinstance(it, Sync)] == [Scope.ALL]
+
+
+def test_a_file_whose_past_is_unknown_is_not_guessed(tmp_path: Path) -> None:
+    (tmp_path / "template").write_text("template")
+    program = "os.rename('../template', 'a'); os.write(os.open('a', os.O_WRONLY), b'T')"
+    with pytest.raises(RecordingError, match="its past is unknown"):
         recorded(tmp_path, program)
 
 
@@ -228,8 +283,7 @@ def test_nothing_is_read_through_what_an_adapter_leaves(tmp_path: Path) -> None:
     (world / "link").symlink_to(tmp_path / "outside")
     assert snapshot(world) == crash_state_of({"link": Symlink(str(tmp_path / "outside"))})
     os.mkfifo(world / "pipe")
-    with pytest.raises(Unexplained, match="pipe is no regular file"):
-        snapshot(world)
+    assert snapshot(world).paths == ("link",) and snapshot(world).special == ("pipe",)
 
 
 @pytest.mark.parametrize(

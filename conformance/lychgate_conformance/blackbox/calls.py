@@ -4,22 +4,26 @@ Rules of this file
   * A call that failed has no effect, but for the fsync of a file: what it was to make durable is
     lost until it is written anew, and the cache shows it as clean (F2). A failed fsync of a
     directory makes nothing durable, and the next one that works does: see `_lose`.
-  * Whatever changes a file of the world and is not listed here, or is listed and cannot be followed
-    (bytes that strace does not show, a writable shared mapping), raises `NotUnderstood` with the
-    name of the call. SQLite's `-shm` is excepted: it is rebuilt on opening.
+  * Whatever changes a file of the world and is not listed here, or is listed and cannot be
+    followed, raises `NotUnderstood` with the name of the call.
+  * A writable shared mapping can be followed only with the help of `mapped`. SQLite's `-shm` needs
+    no help, because it is rebuilt on opening.
 """
 
 from __future__ import annotations
 
+import errno
 import os
+import re
 from collections.abc import Callable
 
 from lychgate_conformance.blackbox import data_calls
 from lychgate_conformance.blackbox.descriptors import MAKERS
 from lychgate_conformance.blackbox.effects import Effects, NotUnderstood
+from lychgate_conformance.blackbox.outside import File
 from lychgate_conformance.blackbox.strace import Syscall, TraceError, descriptor_of, path_of
 from lychgate_conformance.crash.micro_ops import Ack, EntryAdd, OpKind, Rename, Scope, Sync
-from lychgate_conformance.crash.paths import dirty_units
+from lychgate_conformance.crash.paths import dirty_units, failure
 
 
 def apply(effects: Effects, call: Syscall) -> None:
@@ -29,6 +33,8 @@ def apply(effects: Effects, call: Syscall) -> None:
             _lose(effects, call)
         return
     handler = _HANDLERS.get(call.name)
+    if handler is None and call.name.startswith("syscall_"):
+        return  # It is newer than strace. The comparison at the end shows if it changed a file.
     if handler is None:
         raise NotUnderstood(call, "an unknown call")
     try:
@@ -43,67 +49,121 @@ def apply(effects: Effects, call: Syscall) -> None:
 # --- names ------------------------------------------------------------------------------------
 
 
-def _rename_or_link(effects: Effects, call: Syscall) -> None:
+def _rename(effects: Effects, call: Syscall) -> None:
     old, new = effects.paths(call)
-    if old is None and new is None:
-        return
-    if old is None or new is None:
-        raise NotUnderstood(call, "a name moves across the border of the store's directory")
-    if call.name == "renameat2" and call.args[4] not in ("0", "RENAME_NOREPLACE"):
-        raise NotUnderstood(call, f"the flags {call.args[4]}")
-    if call.name.startswith("rename"):
-        effects.machine.rename(old, new)
-        return
-    node = effects.machine.look_up(old)
-    assert node is not None, "the call worked"
-    effects.disk.link(*effects.machine.parent_of(new), node.number)
+    flags = call.args[4] if call.name == "renameat2" else "0"
+    leaves, arrives = effects.inside(new) is None, effects.inside(old) is None
+    disk, outside = effects.disk, effects.outside
+    if any(f"{effects.world}/".startswith(f"{it}/") for it in (old, new)):
+        raise NotUnderstood(call, "it moves the recorded directory itself: record its parent")
+    if old in effects.special:
+        effects.special ^= {old} | ({new} - effects.special)
+    elif flags == "RENAME_EXCHANGE" and not leaves and not arrives:
+        disk.exchange(*effects.entry(old), *effects.entry(new))
+    elif leaves and arrives:
+        outside.rename(old, new)
+    elif flags not in ("0", "RENAME_NOREPLACE"):
+        raise NotUnderstood(call, f"the flags {flags}")
+    elif leaves:
+        outside.add(new, File(_existing(effects, old)))
+        disk.unlink(*effects.entry(old))
+    elif arrives:
+        inode = outside.bring_in(outside.files.get(old), old, new)
+        outside.forget(old)
+        disk.move_in(inode, *effects.entry(new))
+    else:
+        _existing(effects, old)
+        disk.rename(*effects.entry(old), *effects.entry(new))
+
+
+def _existing(effects: Effects, path: str) -> int:
+    node = effects.node(path)
+    if node is None:
+        raise failure(errno.ENOENT, path)
+    return node.number
+
+
+def _link(effects: Effects, call: Syscall) -> None:
+    flags = call.args[4] if call.name == "linkat" else ""
+    old, new = effects.paths(call, follow="AT_SYMLINK_FOLLOW" in flags)
+    file = effects.file_at(call, old)
+    if "AT_EMPTY_PATH" in flags and (opened := effects.description(call, call.args[0])):
+        file = opened.file
+    if effects.inside(new) is None:
+        effects.outside.add(new, file or File())
+    elif old in effects.special:
+        effects.special.add(new)
+    else:
+        effects.disk.link(*effects.entry(new), effects.outside.bring_in(file, old, new))
 
 
 def _unlink(effects: Effects, call: Syscall) -> None:
     (path,) = effects.paths(call)
-    if path is None:
-        return
-    if call.name == "rmdir" or (call.name == "unlinkat" and "AT_REMOVEDIR" in call.args[2]):
-        effects.disk.unlink(*effects.machine.parent_of(path))
-        effects.machine.forget_paths()
+    if path in effects.special:
+        effects.special.remove(path)
+    elif path == effects.world:
+        raise NotUnderstood(call, "it removes the recorded directory itself: record its parent")
+    elif effects.inside(path) is None:
+        effects.outside.files.pop(path, None)
     else:
-        effects.machine.unlink(path)
+        _existing(effects, path)
+        effects.disk.unlink(*effects.entry(path))
 
 
 def _mkdir(effects: Effects, call: Syscall) -> None:
     (path,) = effects.paths(call)
-    if path is not None:
-        effects.machine.make_dir(path)
+    effects.create(call, path, OpKind.DIR, data_calls.mode_of(call))
 
 
 def _symlink(effects: Effects, call: Syscall) -> None:
     (path,) = effects.paths(call)
-    if path is None:
-        return
-    target = path_of(call.args[0])
-    if os.path.isabs(target):
-        raise NotUnderstood(call, "a symlink to an absolute path")
-    parent, last = effects.machine.parent_of(path)
-    effects.disk.create(parent, last, OpKind.LINK, target)
+    effects.create(call, path, OpKind.LINK, 0o777, path_of(call.args[0]))
 
 
 def _mknod(effects: Effects, call: Syscall) -> None:
     (path,) = effects.paths(call)
-    if path is not None:
-        raise NotUnderstood(call, "a special file")
+    if any(re.search("S_IF(?!REG)", it) for it in call.args):
+        effects.special.add(path)
+    else:
+        effects.create(call, path, OpKind.FILE, data_calls.mode_of(call))
+
+
+def _bind(effects: Effects, call: Syscall) -> None:
+    if (name := re.search(r'sun_path=("[^"]+")', call.args[1])) is not None:
+        directory = effects.processes.thread(call.pid).place.directory
+        effects.special.add(effects.resolve(os.path.join(directory, path_of(name[1])), False))
+
+
+def _chmod(effects: Effects, call: Syscall) -> None:
+    if call.name == "fchmod":
+        opened = effects.description(call, call.args[0])
+        file = None if opened is None else opened.file
+    else:
+        file = effects.file_at(call, *effects.paths(call, follow=True))
+    if file is not None and file.inode is not None:
+        effects.disk.set_mode(file.inode, data_calls.mode_of(call))
+    elif file is not None:
+        file.mode = data_calls.mode_of(call)
+
+
+def _umask(effects: Effects, call: Syscall) -> None:
+    effects.processes.thread(call.pid).place.umask = int(call.args[0], 8)
 
 
 # --- syncs, mappings, processes ---------------------------------------------------------------
 
 
 def _fsync(effects: Effects, call: Syscall) -> None:
-    opened = effects.opened(call, call.args[0])
+    opened = effects.description(call, call.args[0])
     if opened is None:
         return
-    if effects.disk.nodes[opened.inode].kind is OpKind.DIR:
-        effects.disk.sync(Scope.DIR, opened.inode, _is_hollow(effects, opened.inode))
-        return
-    effects.disk.sync(Scope.DATA if call.name == "fdatasync" else Scope.FILE, opened.inode)
+    inode = opened.file.inode
+    if inode is None:
+        opened.file.sync()
+    elif effects.disk.nodes[inode].kind is OpKind.DIR:
+        effects.disk.sync(Scope.DIR, inode, _is_hollow(effects, inode))
+    else:
+        effects.disk.sync(Scope.DATA if call.name == "fdatasync" else Scope.FILE, inode)
 
 
 def _is_hollow(effects: Effects, directory: int) -> bool:
@@ -132,36 +192,54 @@ def _lose(effects: Effects, call: Syscall) -> None:
     On Linux 7.3, ext4, xfs and btrfs allow no change after the failed fsync of a directory, and on
     the first two every later fsync fails. A run that goes on is a state of none of them: no blame.
     """
-    opened = effects.opened(call, call.args[0])
-    if opened is None:
+    inode = effects.inode(call, call.args[0])
+    if inode is None:
         return
-    if effects.disk.nodes[opened.inode].kind is OpKind.DIR:
-        effects.failed[opened.inode] = len(effects.disk.log)
+    if effects.disk.nodes[inode].kind is OpKind.DIR:
+        effects.failed[inode] = len(effects.disk.log)
         return
-    units = frozenset(dirty_units(effects.disk, opened.inode))
-    effects.disk.sync_failed(opened.inode, lost_units=units)
+    effects.disk.sync_failed(inode, lost_units=frozenset(dirty_units(effects.disk, inode)))
 
 
 def _sync(effects: Effects, call: Syscall) -> None:
-    if call.name == "sync" or effects.opened(call, call.args[0]) is not None:
-        effects.disk.sync(Scope.ALL)
+    """Follow sync, and syncfs of any file on the file system of the world."""
+    if call.name == "syncfs" and effects.inode(call, call.args[0]) is None:
+        if _device(descriptor_of(call.args[0]).path) != _device(effects.world):
+            return
+    effects.disk.sync(Scope.ALL)
+    for file in effects.outside.files.values():
+        file.sync()
+
+
+def _device(path: str) -> int | None:
+    """Return the device of a path, which may be gone by now."""
+    while path and not os.path.exists(path):
+        path = os.path.dirname(path)
+    return os.stat(path).st_dev if path else None
 
 
 def _mmap(effects: Effects, call: Syscall) -> None:
     if "PROT_WRITE" not in call.args[2] or "MAP_SHARED" not in call.args[3]:
         return
     where = descriptor_of(call.args[4])
-    opened = None if where.number < 0 else effects.opened(call, call.args[4])
-    if opened is not None and not where.path.endswith(effects.rebuilt):
+    opened = None if where.number < 0 else effects.description(call, call.args[4])
+    if opened is None or where.path.endswith(effects.rebuilt):
+        return
+    if opened.file.inode is None:
+        opened.file.data = None
+        opened.file.write(0, b"")
+    elif not effects.follows_maps:
         raise NotUnderstood(call, f"a writable shared mapping of {where.path}")
 
 
 def _ioctl(effects: Effects, call: Syscall) -> None:
-    if len(call.args) > 1 and call.args[1] in ("FIOCLEX", "FIONCLEX"):
-        effects.close_on_exec(call, call.args[1] == "FIOCLEX")
-    elif len(call.args) > 1 and call.args[1] in ("FICLONE", "FICLONERANGE", "FIDEDUPERANGE"):
-        if effects.opened(call, call.args[0]) is not None:
-            raise NotUnderstood(call, f"{call.args[1]} into the store")
+    request = call.args[1].rpartition(" or ")[2] if len(call.args) > 1 else ""
+    if request in ("FIOCLEX", "FIONCLEX"):
+        effects.close_on_exec(call, request == "FIOCLEX")
+    elif request == "FICLONE":
+        data_calls.clone(effects, call)
+    elif request == "FICLONERANGE" and effects.inode(call, call.args[0]) is not None:
+        raise NotUnderstood(call, f"{request} into the recorded directory")
 
 
 def _chdir(effects: Effects, call: Syscall) -> None:
@@ -169,12 +247,11 @@ def _chdir(effects: Effects, call: Syscall) -> None:
     if call.name == "fchdir":
         place.directory = descriptor_of(call.args[0]).path
     else:
-        place.directory = os.path.normpath(os.path.join(place.directory, path_of(call.args[0])))
+        path = os.path.join(place.directory, path_of(call.args[0]))
+        place.directory = effects.resolve(path, follow=True)
 
 
 def _ring(effects: Effects, call: Syscall) -> None:
-    if call.name == "io_uring_setup" and "IORING_SETUP_SQPOLL" not in " ".join(call.args):
-        return  # made by many runtimes and used by few; io_uring_enter is what counts
     raise NotUnderstood(call, "writes that no call shows")
 
 
@@ -203,11 +280,15 @@ _HANDLERS: dict[str, Callable[[Effects, Syscall], None]] = {
     "pwritev2": data_calls.write,
     "sendfile": data_calls.copy,
     "copy_file_range": data_calls.copy,
-    "splice": data_calls.splice,
+    "splice": data_calls.copy,
     "ftruncate": data_calls.ftruncate,
     "truncate": data_calls.truncate,
     "fallocate": data_calls.fallocate,
-    **dict.fromkeys(("rename", "renameat", "renameat2", "link", "linkat"), _rename_or_link),
+    **dict.fromkeys(("rename", "renameat", "renameat2"), _rename),
+    **dict.fromkeys(("link", "linkat"), _link),
+    **dict.fromkeys(("chmod", "fchmod", "fchmodat"), _chmod),
+    "umask": _umask,
+    "bind": _bind,
     "unlink": _unlink,
     "unlinkat": _unlink,
     "rmdir": _unlink,
@@ -222,6 +303,7 @@ _HANDLERS: dict[str, Callable[[Effects, Syscall], None]] = {
     "sync": _sync,
     "syncfs": _sync,
     "mmap": _mmap,
+    "msync": lambda effects, call: None,  # Only `mapped` knows which file an address belongs to.
     "ioctl": _ioctl,
     "chdir": _chdir,
     "fchdir": _chdir,

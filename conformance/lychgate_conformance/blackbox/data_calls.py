@@ -2,15 +2,28 @@
 
 Rules of this file
   * A write has as much effect as it returned. Appends go to the end, whatever offset they name.
-  * Bytes that strace does not show are known only where they come from the world itself.
+  * strace does not show the bytes that the kernel copies, so they are taken from their source.
 """
 
 from __future__ import annotations
 
+import re
+from contextlib import suppress
+from dataclasses import replace
+
 from lychgate_conformance.blackbox.descriptors import Opened
 from lychgate_conformance.blackbox.effects import Effects, NotUnderstood
+from lychgate_conformance.blackbox.outside import File
 from lychgate_conformance.blackbox.strace import Syscall, data_of, descriptor_of, number_of
 from lychgate_conformance.crash.micro_ops import OpKind
+
+_OCTAL = re.compile(r"\b0[0-7]+\b")
+
+
+def mode_of(call: Syscall) -> int:
+    """Return the permissions that a call names. strace prints them in octal, after the path."""
+    found = _OCTAL.search(" ".join(it for it in call.args if "\\x" not in it))
+    return 0o666 if found is None else int(found[0], 8) & 0o7777
 
 
 def _flags(call: Syscall) -> frozenset[str]:
@@ -23,32 +36,41 @@ def _flags(call: Syscall) -> frozenset[str]:
 
 
 def open_(effects: Effects, call: Syscall) -> None:
-    (path,), flags = effects.paths(call), _flags(call)
-    real = effects.inside(descriptor_of(call.answer).path)
-    thread = effects.processes.thread(call.pid)
+    (path,), flags = effects.paths(call, follow=True), _flags(call)
     assert call.result is not None
-    thread.table.pop(call.result, None)
-    if "O_TMPFILE" in flags and (path is not None or real is not None):
-        raise NotUnderstood(call, "a file without a name")
-    if path is None:
-        if real is not None:
-            raise NotUnderstood(call, f"a way into the store's directory from outside: {real}")
+    effects.processes.thread(call.pid).table.pop(call.result, None)
+    if path in effects.special:
         return
-    machine = effects.machine
-    node = machine.look_up(path)
-    if node is not None and node.kind is OpKind.LINK:
-        path = machine.resolve(path)
-        node = machine.look_up(path)
-    if node is None:
-        if "O_CREAT" not in flags:
-            raise NotUnderstood(call, f"nothing known has the name {path}")
-        parent, last = machine.parent_of(path)
-        node = machine.disk.create(parent, last)
-    if "O_TRUNC" in flags and node.data:
-        machine.disk.truncate(node.number, 0)
-    synchronous = bool(flags & {"O_SYNC", "O_DSYNC"})
-    opened = Opened(node.number, "O_APPEND" in flags, synchronous)
+    file = _opened_file(effects, call, path, flags)
+    if "O_TRUNC" in flags:
+        effects.truncate(file, 0)
+    if file.inode is not None and "O_WRONLY" not in flags:
+        effects.first_read.setdefault(file.inode, len(effects.disk.log))
+    if file.inode is not None and "O_APPEND" in flags:
+        effects.appended.add(file.inode)
+    opened = Opened(file, "O_APPEND" in flags, bool(flags & {"O_SYNC", "O_DSYNC"}), path)
     effects.open_as(call, opened, "O_CLOEXEC" in flags)
+
+
+def _opened_file(effects: Effects, call: Syscall, path: str, flags: frozenset[str]) -> File:
+    is_inside = effects.inside(path) is not None
+    if "O_TMPFILE" in flags:
+        mode = mode_of(call) & ~effects.processes.thread(call.pid).place.umask
+        if not is_inside:
+            return File(data=bytearray(), mode=mode)
+        node = effects.disk.new_node(OpKind.FILE, "(a file without a name)")
+        effects.disk.set_mode(node.number, mode)
+        return File(node.number)
+    if (known := effects.file_at(call, path)) is not None:
+        return known
+    real = descriptor_of(call.answer).path
+    if not is_inside and (reached := effects.node(real)) is not None:
+        return File(reached.number)  # The way led through /proc, or through a link that is gone.
+    if "O_CREAT" in flags:
+        return effects.create(call, path, OpKind.FILE, mode_of(call))
+    if is_inside and "O_PATH" not in flags:
+        raise NotUnderstood(call, f"nothing known has the name {path}")
+    return File() if "O_RDONLY" in flags else effects.outside.files.setdefault(path, File())
 
 
 def close(effects: Effects, call: Syscall) -> None:
@@ -67,7 +89,7 @@ def close_range(effects: Effects, call: Syscall) -> None:
 
 
 def dup(effects: Effects, call: Syscall) -> None:
-    opened = effects.opened(call, call.args[0])
+    opened = effects.description(call, call.args[0])
     assert call.result is not None
     effects.processes.thread(call.pid).table.pop(call.result, None)
     if opened is not None:
@@ -78,7 +100,7 @@ def fcntl(effects: Effects, call: Syscall) -> None:
     command = call.args[1]
     if command not in ("F_DUPFD", "F_DUPFD_CLOEXEC", "F_SETFL", "F_SETFD"):
         return
-    opened = effects.opened(call, call.args[0])
+    opened = effects.description(call, call.args[0])
     if opened is None:
         return
     if command == "F_SETFL":
@@ -98,37 +120,65 @@ def read(effects: Effects, call: Syscall) -> None:
 
 
 def lseek(effects: Effects, call: Syscall) -> None:
-    opened = effects.opened(call, call.args[0])
+    opened = effects.description(call, call.args[0])
     if opened is not None and call.result is not None:
         opened.position = call.result
 
 
 def write(effects: Effects, call: Syscall) -> None:
-    opened = effects.opened(call, call.args[0])
-    if opened is None:
+    opened = effects.description(call, call.args[0])
+    if opened is None or _is_device(opened, call.args[0]):
         return
-    if call.name == "pwritev2" and call.args[4] != "0":
-        raise NotUnderstood(call, f"the flags {call.args[4]}")
     offset = number_of(call.args[3]) if call.name.startswith("pwrite") else -1
-    effects.write(opened, data_of(call)[: call.result], None if offset < 0 else offset)
+    flags = call.args[4] if call.name == "pwritev2" else ""
+    once = replace(opened) if flags else opened
+    once.synchronous |= "SYNC" in flags
+    once.appends = (once.appends or "RWF_APPEND" in flags) and "RWF_NOAPPEND" not in flags
+    effects.write(once, data_of(call)[: call.result], None if offset < 0 else offset)
+    opened.position = once.position
+
+
+def _is_device(opened: Opened, arg: str) -> bool:
+    """Return True for targets such as /dev/null, whose bytes nobody needs to keep."""
+    path = descriptor_of(arg).path
+    is_file = path.startswith("/dev/shm/") or not path.startswith(("/dev/", "pipe:"))
+    return opened.file.inode is None and not is_file
 
 
 def copy(effects: Effects, call: Syscall) -> None:
-    """sendfile(out, in, offset, count), copy_file_range(in, offset, out, offset, count, flags)."""
+    """Follow sendfile(out, in, offset), and copy_file_range or splice(in, offset, out, offset)."""
     out, source = (call.args[0], call.args[1]) if call.name == "sendfile" else call.args[2::-2]
-    target = effects.opened(call, out)
+    read_at, write_at = (call.args[2], "NULL") if call.name == "sendfile" else call.args[1:4:2]
+    origin, target = effects.description(call, source), effects.description(call, out)
+    start, count = _offset(read_at), call.result or 0
+    if start is None and origin is not None:
+        start = origin.position
+        origin.position += count
+    if target is None or not count or _is_device(target, out):
+        return
+    data = b""
+    if origin is not None and start is not None:
+        with suppress(OSError):
+            data = effects.outside.read(origin.file, descriptor_of(source).path, start, count)
+    if len(data) < count and target.file.inode is not None:
+        where = descriptor_of(source).path
+        raise NotUnderstood(call, f"the bytes that the kernel has copied from {where} are gone")
+    if len(data) < count:
+        target.file.data = None
+    effects.write(target, data, _offset(write_at))
+
+
+def clone(effects: Effects, call: Syscall) -> None:
+    """Follow ioctl(out, FICLONE, in), with which `cp` shares blocks on Btrfs and XFS."""
+    target = effects.description(call, call.args[0])
     if target is None:
         return
-    origin = effects.opened(call, source)
-    if origin is None or call.result is None:
-        raise NotUnderstood(call, "bytes that come from outside the store's directory")
-    read_at, write_at = (call.args[2], "NULL") if call.name == "sendfile" else call.args[1:4:2]
-    start = _offset(read_at)
-    if start is None:
-        start = origin.position
-        origin.position += call.result
-    data = bytes(effects.disk.nodes[origin.inode].data[start : start + call.result])
-    effects.write(target, data, _offset(write_at))
+    number = number_of(call.args[2].partition("<")[0])
+    origin = effects.processes.thread(call.pid).table.get(number)
+    if origin is None:
+        raise NotUnderstood(call, "the source of the copy is unknown")
+    data = effects.outside.read(origin[0].file, origin[0].path, 0, None)
+    effects.write(Opened(target.file, False, False), data, 0)
 
 
 def _offset(arg: str) -> int | None:
@@ -136,36 +186,29 @@ def _offset(arg: str) -> int | None:
     return None if arg == "NULL" else number_of(arg.partition("]")[0].lstrip("["))
 
 
-def splice(effects: Effects, call: Syscall) -> None:
-    if effects.opened(call, call.args[2]) is not None:
-        raise NotUnderstood(call, "bytes that strace does not show")
-
-
 def ftruncate(effects: Effects, call: Syscall) -> None:
-    opened = effects.opened(call, call.args[0])
+    opened = effects.description(call, call.args[0])
     if opened is not None:
-        effects.disk.truncate(opened.inode, number_of(call.args[1]))
+        effects.truncate(opened.file, number_of(call.args[1]))
 
 
 def truncate(effects: Effects, call: Syscall) -> None:
-    (path,) = effects.paths(call)
-    if path is not None:
-        node = effects.machine.look_up(effects.machine.resolve(path))
-        assert node is not None, "the call worked"
-        effects.disk.truncate(node.number, number_of(call.args[1]))
+    (path,) = effects.paths(call, follow=True)
+    file = effects.file_at(call, path) or effects.outside.files.setdefault(path, File())
+    effects.truncate(file, number_of(call.args[1]))
 
 
 def fallocate(effects: Effects, call: Syscall) -> None:
-    opened = effects.opened(call, call.args[0])
+    opened = effects.description(call, call.args[0])
     if opened is None:
         return
-    mode, start, length = call.args[1], number_of(call.args[2]), number_of(call.args[3])
-    node = effects.disk.nodes[opened.inode]
-    if mode == "0":
-        if start + length > len(node.data):
-            effects.disk.truncate(node.number, start + length)
-    elif frozenset(mode.split("|")) == {"FALLOC_FL_KEEP_SIZE", "FALLOC_FL_PUNCH_HOLE"}:
-        end = min(start + length, len(node.data))
-        effects.disk.write(node.number, start, bytes(max(0, end - start)))
-    elif mode != "FALLOC_FL_KEEP_SIZE":
-        raise NotUnderstood(call, f"the mode {mode}")
+    file, flags = opened.file, set(call.args[1].split("|"))
+    start, length = number_of(call.args[2]), number_of(call.args[3])
+    size = len((file.data or b"") if file.inode is None else effects.disk.nodes[file.inode].data)
+    zeroing = {"FALLOC_FL_PUNCH_HOLE", "FALLOC_FL_ZERO_RANGE"}
+    if file.inode is not None and flags - zeroing - {"0", "FALLOC_FL_KEEP_SIZE"}:
+        raise NotUnderstood(call, f"the mode {call.args[1]}")
+    if flags & zeroing and start < size:
+        effects.write(Opened(file, False, False), bytes(min(length, size - start)), start)
+    if "FALLOC_FL_KEEP_SIZE" not in flags and start + length > size:
+        effects.truncate(file, start + length)

@@ -1,8 +1,7 @@
-"""Descriptors and working directories of each recorded process, if they concern the store.
+"""The descriptors and the working directory of each recorded process.
 
 Rules of this file
-  * Only descriptors of files inside the world (the directory that is recorded) are known; any
-    other number means "not ours".
+  * Only descriptors that were opened by a path are known. Any other is a pipe or a socket.
   * Threads share a table, a fork copies it, an exec drops what is close-on-exec. A descriptor is
     bound to an open description, and that to an inode: position and append mode are the
     description's, shared by all that duplicated or inherited it.
@@ -12,9 +11,14 @@ Rules of this file
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import NamedTuple
 
+from lychgate_conformance.blackbox.outside import File
 from lychgate_conformance.blackbox.strace import Event, Syscall
 
 MAKERS = frozenset(("clone", "clone3", "fork", "vfork"))
@@ -22,19 +26,21 @@ MAKERS = frozenset(("clone", "clone3", "fork", "vfork"))
 
 @dataclass(slots=True)
 class Opened:
-    """An open file description on an inode of the world."""
+    """An open file description."""
 
-    inode: int
+    file: File
     appends: bool
     synchronous: bool
+    path: str = ""
     position: int = 0
 
 
 @dataclass(slots=True)
 class WorkingDirectory:
-    """The working directory of one process."""
+    """The working directory of one process, and its umask, which threads share in the same way."""
 
     directory: str
+    umask: int
 
 
 @dataclass(slots=True)
@@ -46,11 +52,51 @@ class Thread:
     place: WorkingDirectory
 
 
+class OpenDescriptor(NamedTuple):
+    number: int
+    path: str
+    flags: int
+    position: int
+
+
+@dataclass(frozen=True, slots=True)
+class Inherited:
+    """What a process had before the recording began."""
+
+    threads: tuple[int, ...]
+    place: WorkingDirectory
+    descriptors: tuple[OpenDescriptor, ...]
+
+
+def inherited_by(pid: int) -> Inherited:
+    """Look at a running process. Raises OSError if it has ended."""
+    found = []
+    for number in os.listdir(f"/proc/{pid}/fd"):
+        with suppress(FileNotFoundError):  # The descriptor of this very listing is gone.
+            path = os.readlink(f"/proc/{pid}/fd/{number}")
+            info = _fields(f"/proc/{pid}/fdinfo/{number}")
+            if os.path.isfile(path) or os.path.isdir(path):
+                flags, position = int(info["flags"], 8), int(info["pos"])
+                found.append(OpenDescriptor(int(number), path, flags, position))
+    threads = tuple(map(int, os.listdir(f"/proc/{pid}/task")))
+    place = WorkingDirectory(os.readlink(f"/proc/{pid}/cwd"), _umask(pid))
+    return Inherited(threads, place, tuple(found))
+
+
+def _umask(pid: int) -> int:
+    return int(_fields(f"/proc/{pid}/status").get("Umask", "22"), 8)
+
+
+def _fields(path: str) -> dict[str, str]:
+    lines = Path(path).read_text("utf-8", "replace").splitlines()
+    return {name: value for name, _, value in (line.partition(":") for line in lines)}
+
+
 class Processes:
     """Every thread of a trace."""
 
     def __init__(self, events: Iterable[Event], directory: str) -> None:
-        self._directory = directory
+        self._place = WorkingDirectory(directory, _umask(os.getpid()))
         self._threads: dict[int, Thread] = {}
         self._makers: dict[int, Syscall] = {}
         for event in events:
@@ -64,11 +110,17 @@ class Processes:
         if found is None:
             maker = self._makers.get(pid)
             if maker is None or maker.pid == pid:
-                found = Thread({}, WorkingDirectory(self._directory))
+                found = Thread({}, replace(self._place))
             else:
                 found = _child(self.thread(maker.pid), " ".join(maker.args))
             self._threads[pid] = found
         return found
+
+    def began_with(self, process: Inherited) -> Thread:
+        """Return the thread that stands for all threads of a process that ran already."""
+        thread = Thread({}, replace(process.place))
+        self._threads |= dict.fromkeys(process.threads, thread)
+        return thread
 
     def made(self, call: Syscall) -> None:
         """A call that makes threads has returned: the child's table is that of this moment."""
@@ -79,7 +131,7 @@ class Processes:
         """The program of a process was replaced."""
         thread = self.thread(pid)
         kept = {fd: it for fd, it in thread.table.items() if not it[1]}
-        self._threads[pid] = Thread(kept, WorkingDirectory(thread.place.directory))
+        self._threads[pid] = Thread(kept, replace(thread.place))
 
     def gone(self, pid: int) -> None:
         self._threads.pop(pid, None)
@@ -89,5 +141,5 @@ def _child(parent: Thread, flags: str) -> Thread:
     shares_files, shares_place = "CLONE_FILES" in flags, "CLONE_FS" in flags
     return Thread(
         parent.table if shares_files else dict(parent.table),
-        parent.place if shares_place else WorkingDirectory(parent.place.directory),
+        parent.place if shares_place else replace(parent.place),
     )

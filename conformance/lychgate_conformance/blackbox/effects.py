@@ -1,20 +1,26 @@
 """The world of a recording: its files on a simulated disk, and the processes that change them.
 
-Rules of this file
-  * A call is ours when its path or descriptor lies in the world; all others are ignored.
-  * What cannot be followed raises `NotUnderstood`, with the name of the call.
+Paths are resolved as the kernel did it: inside the world on the simulated disk, and outside on the
+real one. A call that cannot be followed raises `NotUnderstood`.
 """
 
 from __future__ import annotations
 
+import errno
+import functools
 import os
+import re
 
-from lychgate_conformance.blackbox.descriptors import Opened, Processes
+from lychgate_conformance.blackbox.descriptors import Inherited, Opened, Processes
+from lychgate_conformance.blackbox.outside import File, Outside
 from lychgate_conformance.blackbox.strace import RecordingError, Syscall, descriptor_of, path_of
 from lychgate_conformance.blackbox.syscalls import files_of
 from lychgate_conformance.claims import REBUILT
-from lychgate_conformance.crash.micro_ops import Scope
-from lychgate_conformance.crash.paths import MountedDisk
+from lychgate_conformance.crash.micro_ops import ROOT, Node, OpKind, Recorder, Scope
+from lychgate_conformance.crash.paths import failure
+
+_LINKS_MAX = 40
+_OWN_DESCRIPTOR = re.compile(r"/(?:proc/(?:self|thread-self|\d+)|dev)/fd/(\d+)")
 
 
 class NotUnderstood(RecordingError):
@@ -25,75 +31,184 @@ class NotUnderstood(RecordingError):
 
 
 class Effects:
-    """A machine, who has which descriptor, and what the calls of `calls` need of both."""
+    """A disk, who has which descriptor, and what the handlers of `calls` need of both."""
 
-    def __init__(self, machine: MountedDisk, world: str, processes: Processes) -> None:
+    def __init__(self, disk: Recorder, world: str, processes: Processes) -> None:
         assert os.path.isabs(world) and world == os.path.normpath(world)
-        self.machine = machine
-        self.disk = machine.disk
+        self.disk = disk
         self.world = world
         self.processes = processes
+        self.outside = Outside(self.disk)
         self.rebuilt: tuple[str, ...] = REBUILT
         """Ends of the names of files that the store rebuilds, and may map."""
+        self.follows_maps = False
         self.failed: dict[int, int] = {}
         """Directories whose fsync has failed, and the length of the log then."""
+        self.special: set[str] = set()
+        """The paths of sockets and FIFOs in the world. No crash state contains them."""
+        self.first_read: dict[int, int] = {}
+        """Files that were opened for reading, and the length of the log then."""
+        self.appended: set[int] = set()
+        """Files that were opened with O_APPEND."""
+        self._real_link = functools.cache(_real_link)
 
     # --- paths --------------------------------------------------------------------------------
 
     def inside(self, path: str) -> str | None:
-        """The path below the world, beginning with `/`; None when it is outside."""
+        """Return the path below the world, beginning with `/`, or None if it is outside."""
         if path == self.world:
             return "/"
         return path[len(self.world) :] if path.startswith(f"{self.world}/") else None
 
-    def paths(self, call: Syscall) -> list[str | None]:
-        """The paths of a call below the world, `.` and `..` and symlinks on the way followed."""
-        return [self._path(call, it, at) for at, it in files_of(call.name) if it is not None]
-
-    def _path(self, call: Syscall, arg: int, at: int | None) -> str | None:
-        name = path_of(call.args[arg])
-        if not os.path.isabs(name):
-            base = self.processes.thread(call.pid).place.directory
+    def paths(self, call: Syscall, follow: bool = False) -> list[str]:
+        """Return the absolute paths of a call. With `follow`, a link at the end is followed too."""
+        found = []
+        place = self.processes.thread(call.pid).place
+        for at, arg in files_of(call.name):
+            if arg is None:
+                continue
+            base = place.directory
             if at is not None:
                 where = descriptor_of(call.args[at])
-                base = where.path if where.number >= 0 else base
-            name = f"{base}/{name}" if name else base
-        found = self.inside(os.path.normpath(name))
-        if found is None or found == "/":
-            return found
-        head, _, last = found.rpartition("/")
-        return f"{self.machine.resolve(head or '/').rstrip('/')}/{last}"
+                base = where.path or base
+                if where.number < 0:  # strace knows it also if somebody has renamed it.
+                    place.directory = base
+            found.append(self.resolve(os.path.join(base, path_of(call.args[arg])), follow))
+        return found
 
-    def opened(self, call: Syscall, arg: str) -> Opened | None:
-        """Our description behind a descriptor; None when it leads outside."""
+    def resolve(self, path: str, follow: bool) -> str:
+        """Return an absolute path without `.`, `..` and symbolic links."""
+        todo = [it for it in reversed(path.split("/")) if it not in ("", ".")]
+        found, links = "", 0
+        while todo:
+            name = todo.pop()
+            if name == "..":
+                found = found.rpartition("/")[0]
+                continue
+            target = self._target(f"{found}/{name}") if todo or follow else None
+            if target is None:
+                found += f"/{name}"
+                continue
+            links += 1
+            if links > _LINKS_MAX:
+                raise failure(errno.ELOOP, path)
+            found = "" if target.startswith("/") else found
+            todo += [it for it in reversed(target.split("/")) if it not in ("", ".")]
+        return found or "/"
+
+    def _target(self, path: str) -> str | None:
+        if self.inside(path) is not None:
+            node = self.node(path)
+            return node.target if node is not None and node.kind is OpKind.LINK else None
+        made = self.outside.files.get(path)
+        if made is None or made.data is None:
+            return self._real_link(path)
+        return os.fsdecode(bytes(made.data)) if made.kind is OpKind.LINK else None
+
+    def node(self, path: str) -> Node | None:
+        """Return what a resolved path names in the world, or None."""
+        below = self.inside(path)
+        inode = None if below is None else ROOT
+        for name in filter(None, (below or "").split("/")):
+            inode = None if inode is None else self.disk.nodes[inode].entries.get(name)
+        return None if inode is None else self.disk.nodes[inode]
+
+    def entry(self, path: str) -> tuple[int, str]:
+        """Return the directory and the name of a resolved path in the world."""
+        directory, name = os.path.split(path)
+        node = self.node(directory)
+        if node is None:
+            raise failure(errno.ENOENT, directory)
+        return node.number, name
+
+    def file_at(self, call: Syscall, path: str) -> File | None:
+        """Return what a resolved path leads to, or None if nothing is known of it."""
+        if (own := _OWN_DESCRIPTOR.fullmatch(path)) is not None:
+            entry = self.processes.thread(call.pid).table.get(int(own[1]))
+            return None if entry is None else entry[0].file
+        node = self.node(path)
+        return self.outside.files.get(path) if node is None else File(node.number)
+
+    # --- descriptors --------------------------------------------------------------------------
+
+    def description(self, call: Syscall, arg: str) -> Opened | None:
+        """Return the open file behind a descriptor, also outside the world."""
         where = descriptor_of(arg)
         entry = self.processes.thread(call.pid).table.get(where.number)
         if entry is not None:
             return entry[0]
-        if self.inside(where.path) is not None and not where.deleted:
-            raise NotUnderstood(call, f"descriptor {where.number} was opened nowhere: {where.path}")
-        return None
+        if self.inside(where.path) is None or where.deleted or where.path in self.special:
+            return None
+        raise NotUnderstood(call, f"descriptor {where.number} was opened nowhere: {where.path}")
+
+    def inode(self, call: Syscall, arg: str) -> int | None:
+        """Return the inode behind a descriptor, or None if it leads outside the world."""
+        opened = self.description(call, arg)
+        return None if opened is None else opened.file.inode
 
     def open_as(self, call: Syscall, opened: Opened, cloexec: bool) -> None:
         assert call.result is not None
         self.processes.thread(call.pid).table[call.result] = opened, cloexec
 
     def close_on_exec(self, call: Syscall, closes: bool) -> None:
-        """Sets that flag of the call's descriptor."""
-        if (opened := self.opened(call, call.args[0])) is not None:
+        """Set that flag of the call's descriptor."""
+        if (opened := self.description(call, call.args[0])) is not None:
             table = self.processes.thread(call.pid).table
             table[descriptor_of(call.args[0]).number] = opened, closes
+
+    def inherit(self, process: Inherited) -> None:
+        """Take over the descriptors that a process had before the recording began."""
+        thread = self.processes.began_with(process)
+        for it in process.descriptors:
+            node = self.node(it.path)
+            file = File(None if node is None else node.number)
+            opened = Opened(file, bool(it.flags & os.O_APPEND), bool(it.flags & os.O_DSYNC))
+            opened.position = it.position
+            thread.table[it.number] = opened, bool(it.flags & os.O_CLOEXEC)
 
     # --- bytes --------------------------------------------------------------------------------
 
     def write(self, opened: Opened, data: bytes, offset: int | None) -> None:
-        """Bytes at an offset, or at the position or the end."""
-        node = self.disk.nodes[opened.inode]
+        """Write bytes at an offset, or at the position or the end."""
+        file = opened.file
         at = opened.position if offset is None else offset
         if opened.appends:
-            at = len(node.data)
-        self.disk.write(node.number, at, data)
+            at = len((file.data or b"") if file.inode is None else self.disk.nodes[file.inode].data)
         if offset is None:
             opened.position = at + len(data)
-        if opened.synchronous:
-            self.disk.sync(Scope.DATA, node.number)
+        if file.inode is None:
+            file.write(at, data)
+            if opened.synchronous and file.durable == at:
+                file.sync()
+            return
+        self.disk.write(file.inode, at, data)
+        if opened.synchronous and data:
+            self.disk.sync(Scope.DATA, file.inode, span=range(at, at + len(data)))
+
+    def truncate(self, file: File, size: int) -> None:
+        if file.inode is None:
+            file.truncate(size)
+        elif size or self.disk.nodes[file.inode].data:
+            self.disk.truncate(file.inode, size)
+
+    def create(self, call: Syscall, path: str, kind: OpKind, mode: int, target: str = "") -> File:
+        """Make a new file, directory or link. `mode` is given without the umask."""
+        mode &= ~self.processes.thread(call.pid).place.umask
+        if self.inside(path) is None:
+            file = File(kind=kind, data=bytearray(os.fsencode(target)), mode=mode)
+            return self.outside.add(path, file)
+        parent, name = self.entry(path)
+        if name in self.disk.nodes[parent].entries:
+            raise failure(errno.EEXIST, path)
+        node = self.disk.new_node(kind, name)
+        node.target = target
+        self.disk.set_mode(node.number, mode)
+        self.disk.link(parent, name, node.number)
+        return File(node.number)
+
+
+def _real_link(path: str) -> str | None:
+    """Return the target of a real link. Those in /proc would lead to our own process."""
+    if path.startswith(("/proc/", "/dev/fd", "/dev/std")) or not os.path.islink(path):
+        return None
+    return os.readlink(path)

@@ -15,32 +15,23 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import fcntl
 import os
 import select
 import signal
 import socket
-import struct
-import sys
 import threading
 import time
-import uuid
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from lychgate_conformance.blackbox import syscalls
+from lychgate_conformance.blackbox.listener import AS_USUAL, Held, Listener
 from lychgate_conformance.blackbox.ptrace import on_connection, paths, taken
 from lychgate_conformance.blackbox.strace import Event, Syscall
 from lychgate_conformance.verdict import NotMeasured
 
-_PROGRAM = Path(__file__).with_name("seccomp.py")
-_RECEIVE, _SEND = 0xC0502100, 0xC0182101
-_ASKED = struct.Struct("QIIiIQ6Q")
-_ANSWER = struct.Struct("QqiI")
-_AS_USUAL = (0, 0, 1)
-"""An answer has a result, an error, and a flag that lets the kernel make the call."""
 _SERVER_S = 0.5
 _CHUNK_BYTES = 1 << 16
 
@@ -76,10 +67,6 @@ class Injector:
         """`names`: the calls that may be struck; each of them takes a little longer."""
         numbers = syscalls.numbers(failing=True)
         self._calls = {number: it for number, it in numbers.items() if it[0] in names}
-        self._name = f"lychgate-{uuid.uuid4()}"
-        self._server = socket.socket(socket.AF_UNIX)
-        self._server.bind(f"\0{self._name}")
-        self._server.listen(1)
         self._lock = threading.Lock()
         self._store: Path | None = None
         self._armed: Collection[str] = ()
@@ -90,16 +77,14 @@ class Injector:
         """Called before each call that follows a strike."""
         self.counted: list[Counted] = []
         self.struck: list[Counted] = []
-        self.problem = ""
-        """Why no call can be seen here."""
-        self._thread = threading.Thread(target=self._serve, name=self._name, daemon=True)
-        self._thread.start()
+        self._listener = Listener(self._calls, self._answer)
+        self.words = self._listener.words
+        """What stands in front of the adapter's command."""
 
     @property
-    def words(self) -> list[str]:
-        """What stands in front of the adapter's command."""
-        numbers = ",".join(map(str, self._calls))
-        return [sys.executable, "-S", "-E", str(_PROGRAM), self._name, numbers]
+    def problem(self) -> str:
+        """Why no call can be seen here."""
+        return self._listener.problem
 
     def arm(
         self, store: Path | None, strikes: Iterable[Strike], place: Callable[[], int] = int
@@ -123,54 +108,22 @@ class Injector:
 
     def end(self) -> None:
         """After the end of the adapter: nothing is left."""
-        self._server.shutdown(socket.SHUT_RDWR)  # wakes the thread that waits for the adapter
-        self._server.close()
-        self._thread.join()
+        self._listener.end()
 
     # --- the thread -----------------------------------------------------------------------------
 
-    def _serve(self) -> None:
-        try:
-            channel, _ = self._server.accept()
-        except OSError:  # the adapter was never started
-            return
-        with channel:
-            said, fds, _, _ = socket.recv_fds(channel, 1000, 1)
-        if not fds:
-            self.problem = said.decode() or "the adapter did not start"
-            return
-        poll = select.poll()
-        poll.register(fds[0], select.POLLIN)
-        try:
-            while poll.poll()[0][1] & select.POLLIN:  # else all of its processes have ended
-                self._answer(fds[0])
-        finally:
-            os.close(fds[0])
-
-    def _answer(self, listener: int) -> None:
-        """Receive one call, and say how it goes on."""
-        asked = bytearray(_ASKED.size)
-        try:
-            fcntl.ioctl(listener, _RECEIVE, asked)
-        except OSError as error:
-            if error.errno in (errno.ENOENT, errno.EINTR):  # its thread has ended meanwhile
-                return
-            raise
-        number, tid, _, call, _, _, *args = _ASKED.unpack(asked)
-        name, files = self._calls[call]
+    def _answer(self, held: Held) -> None:
+        """Say how one call goes on."""
+        tid, args = held.tid, held.args
+        name, files = self._calls[held.number]
         with self._lock:
             if self.struck and self.after_strike is not None:
                 self.after_strike()
             counts = name in self._armed and self._is_about_store(tid, name, files, args)
-            answer = self._count(tid, name, args[0]) if counts else _AS_USUAL
-            try:
-                fcntl.ioctl(listener, _SEND, _ANSWER.pack(number, *answer))
-            except OSError as error:
-                if error.errno != errno.ENOENT:
-                    raise
-                if counts:  # a signal came first: the call is made anew, or never
-                    self._counts[name] -= 1
-                    self.counted.pop()
+            answer = self._count(tid, name, args[0]) if counts else AS_USUAL
+            if not held.answer(answer) and counts:  # The call is made anew, or never.
+                self._counts[name] -= 1
+                self.counted.pop()
 
     def _is_about_store(self, tid: int, name: str, files: syscalls.Files, args: list[int]) -> bool:
         try:
@@ -186,7 +139,7 @@ class Injector:
         self.counted.append(Counted(tid, time.time_ns(), self._place()))
         strike, count = self._strikes.get(name), self._counts[name]
         if strike is None or count < strike.when or (count > strike.when and not strike.stays):
-            return _AS_USUAL
+            return AS_USUAL
         self.struck.append(self.counted[-1])
         if strike.kills:
             os.kill(tid, signal.SIGKILL)
@@ -195,7 +148,7 @@ class Injector:
             disconnect(tid, fd, name in syscalls.RECEIVES)
         if strike.error:
             return 0, -getattr(errno, strike.error), 0
-        return _AS_USUAL if strike.result is None else (strike.result, 0, 0)
+        return AS_USUAL if strike.result is None else (strike.result, 0, 0)
 
 
 def disconnect(tid: int, fd: int, receives: bool) -> None:

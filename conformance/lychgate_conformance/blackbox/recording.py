@@ -15,13 +15,16 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Sequence
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from lychgate_conformance.blackbox.calls import MUTATING, apply
-from lychgate_conformance.blackbox.descriptors import Processes
+from lychgate_conformance.blackbox.calls import apply
+from lychgate_conformance.blackbox.descriptors import Inherited, Processes
 from lychgate_conformance.blackbox.effects import Effects
+from lychgate_conformance.blackbox.mapped import MappedEvent, apply_mapped
 from lychgate_conformance.blackbox.strace import (
     Event,
     Gone,
@@ -36,7 +39,6 @@ from lychgate_conformance.blackbox.strace import (
 )
 from lychgate_conformance.claims import REBUILT
 from lychgate_conformance.crash.micro_ops import Recorder
-from lychgate_conformance.crash.paths import MountedDisk
 from lychgate_conformance.crash.state import (
     DIRECTORY,
     Content,
@@ -80,10 +82,21 @@ class Recording:
     spoken: list[OutputLine] = field(default_factory=list)
     rebuilt: tuple[str, ...] = REBUILT
     """Ends of the names of files that the store rebuilds."""
+    elsewhere: list[str] = field(default_factory=list)
+    """The files outside the world that the run has changed."""
+    first_read: dict[int, int] = field(default_factory=dict)
+    """Files that were opened for reading, and the length of the log then."""
+    appended: set[int] = field(default_factory=set)
+    """Files that were opened with O_APPEND."""
 
     def step_of(self, index: int) -> Step | None:
-        """The call that a micro-op came from."""
-        return next((it for it in self.steps if it.begin <= index < it.end), None)
+        """Return the call that a micro-op came from."""
+        number = self.steps_before(index + 1)
+        return self.steps[number - 1] if number and index < self.steps[number - 1].end else None
+
+    def steps_before(self, at: int) -> int:
+        """Return the number of calls that had begun by a moment."""
+        return bisect_left(self.steps, at, key=lambda it: it.begin)
 
 
 def read_trace(path: Path) -> list[Event]:
@@ -101,55 +114,95 @@ def record(
     *,
     is_there: bool = True,
     rebuilt: tuple[str, ...] = REBUILT,
+    inherited: Sequence[Inherited] = (),
+    mapped: Sequence[MappedEvent] | None = None,
+    is_ignored: Callable[[str], bool] = lambda _path: False,
+    is_report: Callable[[bytes], bool] = lambda _line: True,
 ) -> Recording:
     """Apply a trace to the crash state that the world had at first.
 
     `stdouts` are the adapters' standard outputs as strace names them (`pipe:[123]`), `directory`
     is where they were started. Without `is_there`, the world is gone by now: nothing is compared
-    with it. `rebuilt`: ends of the names of files that the store rebuilds. RecordingError when it
-    cannot be done.
+    with it. `rebuilt`: ends of the names of files that the store rebuilds. `mapped` holds what
+    was written through shared maps, if somebody has watched them. Other processes may change the
+    paths that `is_ignored` accepts. Raises RecordingError if the trace cannot be followed.
     """
-    processes = Processes(events, directory)
-    effects = Effects(MountedDisk(start.mount()), str(world), processes)
-    effects.rebuilt = rebuilt
+    effects = Effects(start.mount(), str(world), Processes(events, directory))
+    effects.rebuilt, effects.follows_maps = rebuilt, mapped is not None
+    effects.special = {f"{world}/{path}" for path in start.special}
+    for process in inherited:
+        effects.inherit(process)
     found = Recording(effects.disk, rebuilt=rebuilt)
     rests = [b""] * len(stdouts)
-    for event in _in_order(events):
-        if isinstance(event, Gone):
-            processes.gone(event.pid)
-            continue
-        is_write = event.name in ("write", "writev") and event.worked
-        if is_write and descriptor_of(event.args[0]).path in stdouts:
-            adapter = stdouts.index(descriptor_of(event.args[0]).path)
-            _said(found, adapter, rests, event)
-            continue
+    for event in _in_order(events, mapped or ()):
         begin = len(effects.disk.log)
-        failed = event.injected and bool(event.error)
-        shown = failed or (event.name in MUTATING and event.worked)
-        text = _text(event, effects) if shown else ""
-        apply(effects, event)
-        end = len(effects.disk.log)
-        if end > begin or failed:
-            found.steps.append(Step(event, begin, end, text))
+        if isinstance(event, Gone):
+            effects.processes.gone(event.pid)
+        elif isinstance(event, MappedEvent):
+            apply_mapped(effects, event)
+            if len(effects.disk.log) > begin:
+                call = event.as_call(effects.inside(event.path) or event.path)
+                text = f"{call.name}({call.args[0]})"
+                found.steps.append(Step(call, begin, len(effects.disk.log), text))
+        elif (adapter := _speaker(event, stdouts)) is not None:
+            said = rests[adapter] + data_of(event)[: event.result]
+            *lines, rests[adapter] = said.split(b"\n")
+            for line in filter(is_report, lines):
+                found.spoken.append(OutputLine(adapter, line, len(found.disk.log)))
+                found.disk.ack((adapter, len(found.spoken) - 1))
+        else:
+            apply(effects, event)
+            end = len(effects.disk.log)
+            if end > begin or (event.injected and event.error):
+                found.steps.append(Step(event, begin, end, _text(event, effects)))
+    effects.outside.finish(str(world))
+    found.elsewhere = effects.outside.changed()
+    found.first_read, found.appended = effects.first_read, effects.appended
     if is_there:
-        _compare(effects, world)
+        _compare(effects, world, is_ignored)
     return found
 
 
-def _said(found: Recording, adapter: int, rests: list[bytes], call: Syscall) -> None:
-    *lines, rests[adapter] = (rests[adapter] + data_of(call)[: call.result]).split(b"\n")
-    for line in lines:
-        found.spoken.append(OutputLine(adapter, line, len(found.disk.log)))
-        found.disk.ack((adapter, len(found.spoken) - 1))
+def _speaker(call: Syscall, stdouts: Sequence[str]) -> int | None:
+    """Return the number of the standard output to which a call has written, if it has."""
+    if call.name not in ("write", "writev") or not call.worked:
+        return None
+    path = descriptor_of(call.args[0]).path
+    return stdouts.index(path) if path in stdouts else None
 
 
-def _in_order(events: Sequence[Event]) -> list[Event]:
-    """Events by their beginning, which strace notes before the call can do anything.
+def _in_order(events: Sequence[Event], mapped: Sequence[MappedEvent]) -> list[Event | MappedEvent]:
+    """Return events by their beginning, which strace notes before the call can do anything.
 
     The end may be noted late: on a busy machine another process, traced by another strace, has
     known of the result and gone on by then. And a sync covers what was written before it began.
+    But an `open` may get the number of a descriptor that another thread closed while it ran.
     """
-    return sorted(events, key=lambda it: it.entered if isinstance(it, Syscall) else it.left)
+    closes: defaultdict[int, list[int]] = defaultdict(list)
+    begins: defaultdict[tuple[int, str], list[Syscall]] = defaultdict(list)
+    for call in events:
+        if isinstance(call, Syscall):
+            begins[call.pid, call.name].append(call)
+            if call.name == "close" and call.worked:
+                closes[descriptor_of(call.args[0]).number].append(call.entered)
+    for times in closes.values():
+        times.sort()
+
+    def place(event: Event | MappedEvent) -> tuple[int, int]:
+        if isinstance(event, Gone):
+            return event.left, 0
+        if isinstance(event, MappedEvent):  # It was seen while a call was held, and comes first.
+            calls = begins[event.tid, event.held]
+            number = bisect_right(calls, event.time_ns, key=lambda it: it.entered)
+            return calls[number - 1].entered if number else event.time_ns, -1
+        if event.name.startswith(("open", "creat")) and event.result is not None:
+            times = closes[event.result]
+            if number := bisect_left(times, event.left):
+                return max((event.entered, 0), (times[number - 1], 1))
+        return event.entered, 0
+
+    everything: list[Event | MappedEvent] = [*events, *mapped]
+    return sorted(everything, key=place)
 
 
 def _text(call: Syscall, effects: Effects) -> str:
@@ -179,30 +232,40 @@ def _text(call: Syscall, effects: Effects) -> str:
 
 
 def snapshot(world: Path) -> CrashState:
-    """The crash state of a real directory: files, directories, and symlinks, which are not
-    followed.
+    """Return the crash state of a real directory. Symbolic links are not followed.
 
-    Unexplained when there is anything else: whatever opens a pipe waits for its other end.
+    Sockets, FIFOs and devices hold no data, so only their names are noted. Nothing opens them,
+    since whatever opens a FIFO waits for its other end.
     """
     contents: dict[str, Content] = {}
     inodes: dict[str, tuple[int, int]] = {}
+    modes, special = {}, []
+    for path, status in _walk(world):
+        if stat.S_ISLNK(status.st_mode):
+            contents[path] = Symlink(os.readlink(world / path))
+        elif stat.S_ISDIR(status.st_mode):
+            contents[path] = DIRECTORY
+        elif stat.S_ISREG(status.st_mode):
+            contents[path] = _bytes_of(f"{world}/{path}")
+        else:
+            special.append(path)
+            continue
+        inodes[path] = status.st_dev, status.st_ino
+        modes[path] = stat.S_IMODE(status.st_mode)
+    found = crash_state_of(contents)
+    groups = groups_of(inodes[it] for it in found.paths)
+    return replace(found, groups=groups, modes=modes, special=tuple(special))
+
+
+def _walk(world: Path) -> Iterator[tuple[str, os.stat_result]]:
     todo = [""]
     while todo:
         prefix = todo.pop()
         with os.scandir(world / prefix) as entries:
             for entry in entries:
-                path = f"{prefix}{entry.name}"
-                if entry.is_symlink():
-                    contents[path] = Symlink(os.readlink(entry.path))
-                elif entry.is_dir():
-                    contents[path] = DIRECTORY
-                    todo.append(f"{path}/")
-                else:
-                    status = entry.stat(follow_symlinks=False)
-                    contents[path] = _bytes_of(entry.path)
-                    inodes[path] = status.st_dev, status.st_ino
-    crash_state = crash_state_of(contents)
-    return replace(crash_state, groups=groups_of(inodes.get(it, it) for it in crash_state.paths))
+                yield prefix + entry.name, entry.stat(follow_symlinks=False)
+                if entry.is_dir(follow_symlinks=False):
+                    todo.append(f"{prefix}{entry.name}/")
 
 
 def _bytes_of(path: str) -> bytes:
@@ -219,19 +282,19 @@ def without_memory(crash_state: CrashState, rebuilt: tuple[str, ...] = REBUILT) 
     if not any(path.endswith(rebuilt) for path in crash_state.paths):
         return crash_state
     kept = {path: it for path, it in crash_state.by_path().items() if not path.endswith(rebuilt)}
-    return crash_state_of(kept)
+    return replace(crash_state_of(kept), modes=crash_state.modes)
 
 
-def _compare(effects: Effects, world: Path) -> None:
-    both = cached_state(effects.disk), snapshot(world)
-    predicted, real = (without_memory(it, effects.rebuilt) for it in both)
-    if predicted == real:
-        return
-    for path in sorted({*predicted.paths, *real.paths}):
-        ours, theirs = predicted.get(path), real.get(path)
-        if ours != theirs:
-            raise Unexplained(f"{path}: {_shown(theirs)}, and by its calls {_shown(ours)}")
-    raise Unexplained("hard links are not as the calls have made them")
+def _compare(effects: Effects, world: Path, is_ignored: Callable[[str], bool]) -> None:
+    predicted, real = cached_state(effects.disk), snapshot(world)
+    ours, theirs = predicted.by_path(), real.by_path()
+    for path in sorted({*ours, *theirs}):
+        if ours.get(path) != theirs.get(path):
+            if not path.endswith(effects.rebuilt) and not is_ignored(path):
+                there, expected = _shown(theirs.get(path)), _shown(ours.get(path))
+                raise Unexplained(f"{path}: {there}, and by its calls {expected}")
+    if predicted.paths == real.paths and predicted.groups != real.groups:
+        raise Unexplained("hard links are not as the calls have made them")
 
 
 def _shown(content: Content | None) -> str:

@@ -69,6 +69,7 @@ def main(name: str, numbers: str, *command: str) -> None:
     except (OSError, KeyError) as error:
         made.put((str(error), []))
     sender.join()
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and exec would keep that.
     signal.signal(signal.SIGXFSZ, signal.SIG_IGN)  # a full disk raises no signal, either
     os.execvp(command[0], command)
 

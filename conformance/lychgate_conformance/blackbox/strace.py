@@ -64,6 +64,9 @@ def options(
         "-e",
         f"trace={wanted}",
     ]
+    if "?io_uring_setup" in wanted:
+        # No call shows what a ring does. Runtimes that cannot get one use ordinary calls.
+        found.append("--inject=?io_uring_setup:error=ENOSYS")
     if quick:
         found.append("--seccomp-bpf")
     if raw:
@@ -175,7 +178,7 @@ def _call(pid: int, name: str, text: str, entered: int, line: int, left: int | N
     answer = rest[1:].strip() if rest.startswith("=") else ""  # else it was never left
     number, failed = _NUMBER.match(answer), _ERROR.match(answer)
     result, error = int(number[0], 0) if number else None, failed[1] if failed else ""
-    injected = "(INJECTED)" in answer
+    injected = "(INJECTED)" in answer and name != "io_uring_setup"
     return Syscall(pid, name, args, result, error, entered, left or entered, line, answer, injected)
 
 

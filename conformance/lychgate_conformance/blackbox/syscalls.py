@@ -122,4 +122,4 @@ def numbers(machine: str = "", *, failing: bool = False) -> dict[int, tuple[str,
 
 def files_of(name: str) -> Files:
     """Which arguments of a call name its files."""
-    return _TABLE[name.replace("mknod", "mkdir")][0]
+    return (_TABLE.get(name.replace("mknod", "mkdir")) or _ALSO_FAILING[name])[0]

@@ -100,7 +100,7 @@ class Listing:
                 return
             if is_new:
                 seen.add(identity)
-                yield cut, self._replay.files_of(tree, cut.at)
+                yield cut, self._replay.files_of(tree)
 
 
 class Identities:
@@ -111,10 +111,10 @@ class Identities:
         self._digests: dict[Image, bytes] = {}
 
     def of(self, tree: dict[str, Image]) -> bytes:
-        """Return the digest of names, contents and hard links."""
+        """Return the digest of names, contents, permissions and hard links."""
         first_names: dict[int, str] = {}
         parts = [
-            (path, first_names.setdefault(image.inode, path), self._digest(image))
+            (path, first_names.setdefault(image.inode, path), image.mode, self._digest(image))
             for path, image in tree.items()
         ]
         return hashlib.sha256(repr(parts).encode()).digest()

@@ -210,7 +210,7 @@ class Node:
     base_size: int = 0
     base_entries: dict[str, int] = field(default_factory=dict)
     recorded_modes: tuple[tuple[int, int], ...] = ()
-    """The permissions of a real file, each with the length of the log from which on it had them."""
+    """The permissions of a real file, each with the length of the log when it got them."""
 
     @property
     def first_name(self) -> str:
@@ -219,6 +219,9 @@ class Node:
 
 ROOT = 1
 """The inode of the root directory."""
+
+NO_NAME = ""
+"""The old name of an inode that a rename has brought from elsewhere."""
 
 
 class Recorder:
@@ -292,6 +295,16 @@ class Recorder:
         self.log.append(
             Rename(len(self.log), call, parent, name, to_parent, to_name, inode, replaced)
         )
+
+    def move_in(self, inode: int, parent: int, name: str) -> None:
+        """Rename an inode from a directory that is not on this disk."""
+        entries = self.nodes[parent].entries
+        replaced, entries[name] = entries.get(name), inode
+        self.nodes[inode].links += 1
+        if replaced is not None:
+            self.nodes[replaced].links -= 1
+        index, call = len(self.log), self._call()
+        self.log.append(Rename(index, call, parent, NO_NAME, parent, name, inode, replaced))
 
     def exchange(self, parent: int, name: str, to_parent: int, to_name: str) -> None:
         """Swap the inodes of two names."""

@@ -14,6 +14,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from lychgate_conformance.crash.micro_ops import (
+    NO_NAME,
     ROOT,
     Ack,
     Change,
@@ -30,9 +31,6 @@ from lychgate_conformance.crash.micro_ops import (
 from lychgate_conformance.crash.models import NUL
 from lychgate_conformance.crash.rewrite import calls
 from lychgate_conformance.crash.state import Content, CrashState, content_of, groups_of
-
-NOWHERE = 0
-"""The source directory of the half of a rename that only adds the new name."""
 
 Entry = tuple[int, str]
 """A directory and a name in it."""
@@ -62,6 +60,7 @@ class Image(NamedTuple):
     length: int = 0
     lost: frozenset[int] = frozenset()
     tear: Tear | None = None
+    mode: int | None = None
 
 
 class Replay:
@@ -159,7 +158,10 @@ class Replay:
         last = own[length - 1] if length else -1
         holes = frozenset(it for it in lost if it < last and isinstance(self.changes[it], DataOp))
         is_torn = cut.tear is not None and self.disk.writes[cut.tear.call].inode == inode
-        return Image(inode, length, holes, cut.tear if is_torn else None)
+        mode = None
+        for since, recorded in self.disk.nodes[inode].recorded_modes:
+            mode = recorded if mode is None or since < cut.at else mode
+        return Image(inode, length, holes, cut.tear if is_torn else None, mode)
 
     def _last_kept(self, numbers: list[int], image: Image) -> Change | None:
         end = self.of_file[image.inode][image.length - 1] + 1 if image.length else 0
@@ -212,18 +214,17 @@ class Replay:
 
     def files(self, cut: Cut) -> CrashState:
         """Return all files as a crash leaves them."""
-        return self.files_of(self.tree(cut), cut.at)
+        return self.files_of(self.tree(cut))
 
-    def files_of(self, tree: dict[str, Image], at: int) -> CrashState:
-        """Return the files of a tree, with the permissions that they had at a moment."""
+    def files_of(self, tree: dict[str, Image]) -> CrashState:
+        """Return the files of a tree."""
         contents, hidden = [], {}
-        modes: dict[str, int] = {}
+        modes = {path: it.mode for path, it in tree.items() if it.mode is not None}
         for path, image in tree.items():
             node = self.disk.nodes[image.inode]
             contents.append(self.content(image))
             if node.kind is OpKind.FILE and (tail := self._bytes(image)[1]):
                 hidden[path] = tail
-            modes.update((path, mode) for since, mode in node.recorded_modes if since <= at)
         groups = groups_of(it.inode for it in tree.values())
         return CrashState(tuple(tree), tuple(contents), groups, hidden, modes)
 
@@ -232,7 +233,7 @@ def entries(op: Change) -> list[Entry]:
     """Return the directory entries that a change adds or removes."""
     if isinstance(op, DataOp):
         return []
-    found = [(op.parent, op.name)] if op.parent != NOWHERE else []
+    found = [(op.parent, op.name)] if op.name != NO_NAME else []
     return [*found, (op.to_parent, op.to_name)] if isinstance(op, Rename) else found
 
 
@@ -249,7 +250,7 @@ def _halves(op: Change) -> list[Change]:
     """Split a rename between directories, because each directory may be durable alone."""
     if not isinstance(op, Rename) or op.parent == op.to_parent:
         return [op]
-    added = replace(op, parent=NOWHERE, exchanges=False)
+    added = replace(op, name=NO_NAME, exchanges=False)
     if op.exchanges and op.replaced is not None:
         return [added, EntryAdd(op.index, op.call, op.parent, op.name, op.replaced)]
     return [added, EntryDrop(op.index, op.call, op.parent, op.name, op.inode)]

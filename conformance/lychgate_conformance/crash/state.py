@@ -47,6 +47,8 @@ class CrashState:
     hidden: Mapping[str, bytes] = field(default_factory=dict, compare=False, hash=False)
     modes: Mapping[str, int] = field(default_factory=dict, compare=False, hash=False)
     """The permissions of paths, where they are known."""
+    special: tuple[str, ...] = field(default=(), compare=False, hash=False)
+    """The sockets and FIFOs of a real directory, which are not among `paths`."""
 
     def __post_init__(self) -> None:
         assert len(self.paths) == len(self.contents), "one content per path"
@@ -97,7 +99,7 @@ class CrashState:
                 node.target = content.target
             else:
                 node = disk.new_node(OpKind.DIR, name)
-            if path in self.modes:
+            if path in self.modes and path not in links:
                 disk.set_mode(node.number, self.modes[path])
             disk.place(inodes[parent], name, node)
             inodes[path] = node.number

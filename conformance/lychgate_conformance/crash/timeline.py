@@ -36,7 +36,7 @@ from lychgate_conformance.crash.micro_ops import (
     touched,
 )
 from lychgate_conformance.crash.models import Model, Order
-from lychgate_conformance.crash.replay import NOWHERE, Cut, Replay, entries
+from lychgate_conformance.crash.replay import Cut, Replay, entries
 
 NEVER = sys.maxsize
 
@@ -204,9 +204,9 @@ def _metadata_rules(timeline: Timeline, floating: set[int]) -> Iterator[tuple[in
         follows, joins = _chains(op, number in floating, model)
         yield from ((number, earlier) for earlier in {last[it] for it in follows if it in last})
         last.update(dict.fromkeys(joins, number))
-        if isinstance(op, Rename) and op.parent == NOWHERE and not model.split_cross_rename:
-            if number + 1 in included:  # That is the other half of this rename.
-                yield from ((number, number + 1), (number + 1, number))
+        is_half = number + 1 in included and changes[number + 1].index == op.index
+        if is_half and not model.split_cross_rename:
+            yield from ((number, number + 1), (number + 1, number))
 
 
 def _chains(op: Change, floats: bool, model: Model) -> tuple[list[object], list[object]]:

@@ -1,0 +1,97 @@
+"""Holds chosen system calls of a program until a function of ours has answered them.
+
+`seccomp` installs the filter in the program. This is the other side (seccomp_unotify(2)).
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import select
+import socket
+import struct
+import sys
+import threading
+import uuid
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+_PROGRAM = Path(__file__).with_name("seccomp.py")
+_RECEIVE, _SEND = 0xC0502100, 0xC0182101
+_ASKED = struct.Struct("QIIiIQ6Q")
+_ANSWER = struct.Struct("QqiI")
+AS_USUAL = (0, 0, 1)
+"""An answer has a result, an error, and a flag that lets the kernel make the call."""
+
+
+@dataclass(frozen=True, slots=True)
+class Held:
+    """A call that waits for its answer."""
+
+    tid: int
+    number: int
+    args: list[int]
+    listener: int
+    request: int
+
+    def answer(self, answer: tuple[int, int, int] = AS_USUAL) -> bool:
+        """Let the thread go on. Return False if a signal has interrupted the call before."""
+        try:
+            fcntl.ioctl(self.listener, _SEND, _ANSWER.pack(self.request, *answer))
+        except FileNotFoundError:
+            return False
+        return True
+
+
+class Listener:
+    """Gives each call with one of some numbers to `handle`, in a thread of its own."""
+
+    def __init__(self, numbers: Iterable[int], handle: Callable[[Held], None]) -> None:
+        name = f"lychgate-{uuid.uuid4()}"
+        self.words = [sys.executable, "-S", "-E", str(_PROGRAM), name, ",".join(map(str, numbers))]
+        """These words must stand in front of the program's command."""
+        self.problem = ""
+        """Says why no call can be seen here."""
+        self._handle = handle
+        self._server = socket.socket(socket.AF_UNIX)
+        self._server.bind(f"\0{name}")
+        self._server.listen(1)
+        self._thread = threading.Thread(target=self._serve, name=name, daemon=True)
+        self._thread.start()
+
+    def end(self) -> None:
+        """Wait until all processes of the program have ended."""
+        self._server.shutdown(socket.SHUT_RDWR)  # This wakes a thread that waits for the program.
+        self._server.close()
+        self._thread.join()
+
+    def _serve(self) -> None:
+        try:
+            channel, _ = self._server.accept()
+        except OSError:  # The program was never started.
+            return
+        with channel:
+            said, fds, _, _ = socket.recv_fds(channel, 1000, 1)
+        if not fds:
+            self.problem = said.decode() or "the adapter did not start"
+            return
+        poll = select.poll()
+        poll.register(fds[0], select.POLLIN)
+        try:
+            while poll.poll()[0][1] & select.POLLIN:  # Otherwise all its processes have ended.
+                self._receive(fds[0])
+        finally:
+            os.close(fds[0])
+
+    def _receive(self, listener: int) -> None:
+        asked = bytearray(_ASKED.size)
+        try:
+            fcntl.ioctl(listener, _RECEIVE, asked)
+        except OSError as error:
+            if error.errno in (errno.ENOENT, errno.EINTR):  # Its thread has ended meanwhile.
+                return
+            raise
+        request, tid, _, number, _, _, *args = _ASKED.unpack(asked)
+        self._handle(Held(tid, number, args, listener, request))
