@@ -13,7 +13,7 @@ Rules
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -69,11 +69,34 @@ def pytest_configure(config: Any) -> None:
         config.pluginmanager.register(pytest_items.Items(), "lychgate-items")
 
 
+_CRASH_STATES = pytest.StashKey[list[Any]]()
+
+
 @pytest.fixture
-def crash_states(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Iterator[Path]]:
-    """`crash_states(action)` calls `action` in an empty current directory, and yields every
-    state in which a power cut may leave it. See `lychgate_conformance.program.states`."""
+def crash_states(
+    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Callable[..., Iterator[Path]]]:
+    """`crash_states(action)` calls `action` in an empty current directory, and iterates over the
+    states in which a power cut may leave it. See `lychgate_conformance.program.states`."""
     from lychgate_conformance.program import states
 
     monkeypatch.chdir(tmp_path)
-    return states.crash_states
+    made: list[states.CrashStates] = request.node.stash.setdefault(_CRASH_STATES, [])
+
+    def record(*args: Any, **options: Any) -> Iterator[Path]:
+        made.append(states.crash_states(*args, **options))
+        return made[-1]
+
+    yield record
+    for it in made:
+        it.close()
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+    """Explain the crash state that a test was looking at when it failed."""
+    report = (yield).get_result()
+    if report.when == "call" and report.failed:
+        for states in item.stash.get(_CRASH_STATES, []):
+            if text := states.explain():
+                report.sections.append(("lychgate: the crash state", text))

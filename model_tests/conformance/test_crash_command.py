@@ -7,6 +7,7 @@ import os
 import re
 import shlex
 import shutil
+import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
@@ -57,12 +58,13 @@ def test_a_finding_names_the_calls_and_the_cure(
     kept = place.parent / "kept"
     assert main(["crash", "--page", str(page), "--keep", str(kept), "--", *_program()]) == 1
     out, err = capfd.readouterr()
-    assert out.startswith("f   may be EMPTY") and "xfs, any POSIX file system" in out
-    assert "rename f.tmp -> f   the new name may reach the disk before the data" in out
-    assert "cure: fsync(f.tmp) before call 3, and fsync of the directory after call 3" in out
-    assert "saved" in err
-    assert (kept / "2" / "f").read_text() == "old"
-    assert "may be EMPTY" in page.read_text("utf-8")
+    assert out.startswith("f may be OLD after a power cut.\n  This can happen on ext4, xfs and")
+    assert "f may be EMPTY, CUT OFF or DAMAGED after a power cut.\n  This can happen on ext4" in out
+    assert "Add fsync of the directory '.' before the report 'saved'." in out
+    assert "Add fsync(f.tmp) before call 3." in out and "3  rename f.tmp -> f" in out
+    assert err.index("changes the real files") < err.index("saved")
+    assert (kept / "1" / "f").read_text() == "old"
+    assert "f is OLD" in page.read_text("utf-8")
 
 
 def test_a_finding_can_be_replayed_without_the_program(
@@ -70,11 +72,11 @@ def test_a_finding_can_be_replayed_without_the_program(
 ) -> None:
     """The files have changed since then; the finding is the same."""
     assert main(["crash", "--", *_program()]) == 1
-    first, second = re.findall(r"(?m)^f   may.*$", shown := capfd.readouterr().out)
-    _, *words = shlex.split(shown.partition("replay: ")[2].partition("\n")[0])
+    first, second = re.findall(r"(?m)^f may.*$", shown := capfd.readouterr().out)
+    _, *words = shlex.split(shown.rpartition("replay: ")[2].partition("\n")[0])
     assert main(words) == 1
     again = capfd.readouterr().out
-    assert first in again and second not in again
+    assert second in again and first not in again
     for checker, code in (("test -s f", 1), ("test -e f", 0)):
         assert main([*words, "--check", checker]) == code
     shutil.rmtree(Path(words[-1]).parent)
@@ -82,10 +84,10 @@ def test_a_finding_can_be_replayed_without_the_program(
     assert "is no finding that `lychgate crash` has kept" in capfd.readouterr().err
 
 
-def test_the_cure_that_it_names_cures(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
+def test_the_suggested_fix_helps(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
     assert main(["crash", "--json", "--", *_program(SYNC, SYNC_DIRECTORY)]) == 0
     found = json.loads(capfd.readouterr().out)
-    assert found["files"] == [] and found["files_checked"] == 1 and found["crash_states"] > 4
+    assert found["findings"] == [] and found["files_judged"] == 1 and found["crash_states"] > 4
 
 
 def test_a_checker_judges_the_reports(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
@@ -98,7 +100,7 @@ def test_a_checker_judges_the_reports(place: Path, capfd: pytest.CaptureFixture[
     page = place.parent / "page.html"
     assert main([*words[:-1], "--page", str(page), "--", *_program(SYNC)]) == 1
     assert "The checker says: lost" in page.read_text("utf-8")
-    assert "lost\n  a power cut after 'saved'" in capfd.readouterr().out
+    assert "Power is cut after the report 'saved'" in capfd.readouterr().out
     (place / "f").write_text("old")
     assert main([*words, *_program(SYNC, SYNC_DIRECTORY)]) == 0
 
@@ -138,7 +140,8 @@ def test_sqlite_raises_no_false_alarm(place: Path, capfd: pytest.CaptureFixture[
         "    base.commit()\n"
         "    print(order, flush=True)\n"
     )
-    assert main(["crash", "--", sys.executable, "-c", program]) == 0
+    assert main(["crash", "--", sys.executable, "-c", program]) == 2
+    assert "NOT JUDGED: The program changes shop.db in place" in capfd.readouterr().out
 
 
 @pytest.mark.parametrize(
@@ -147,7 +150,8 @@ def test_sqlite_raises_no_false_alarm(place: Path, capfd: pytest.CaptureFixture[
         (["crash"], 4, "name the program after `--`"),
         (["crash", "--", "no-such-program"], 4, "there is no program"),
         (["crash", "--files", "nowhere", "--", "true"], 4, "no directory"),
-        (["crash", "--", "true"], 2, "changed no file"),
+        (["crash", "--reports", "(", "--", "true"], 4, "no regular expression"),
+        (["crash", "--check", "no-such-checker", "--", "true"], 4, "there is no checker"),
     ],
 )
 def test_a_wrong_call_is_told_in_one_line(
@@ -156,6 +160,88 @@ def test_a_wrong_call_is_told_in_one_line(
     assert main(words) == code
     err = capfd.readouterr().err
     assert says in err and err.count("\n") == 1
+
+
+GOOD_SAVE = "echo new > t; sync t; mv t f; sync .; "
+
+
+@pytest.mark.parametrize(
+    ("script", "options", "code", "says"),
+    [
+        ("true", [], 2, "left no changed file"),
+        (GOOD_SAVE + "exit 3", [], 2, "failed with exit code 3"),
+        (GOOD_SAVE + "echo x > ../keys", [], 2, "keys outside the directory"),
+        (GOOD_SAVE + "echo x > ../keys", ["--ignore", "../keys"], 0, "No damage"),
+        (GOOD_SAVE + "echo x > ../scratch; rm ../scratch", [], 0, "No damage"),
+        (GOOD_SAVE + "mkdir logs; echo x > logs/a", [], 1, "logs/a may be"),
+        (GOOD_SAVE + "mkdir logs; echo x > logs/a", ["--ignore", "logs"], 0, "were ignored"),
+        ("echo new > t; sync t; mv t f; echo nearly; sync .", [], 1, "'nearly'"),
+        ("echo new > t; sync t; mv t f; echo nearly; sync .", ["--reports", "^ok"], 0, "No damage"),
+        ("echo new > ../t; sync ../t; mv ../t f; sync .", [], 0, "No damage"),
+        ("echo new > ../t; mv ../t f; sync .", [], 1, "f may be EMPTY"),
+        ("cp f g; rm f; sync g .", [], 1, "f may be LOST"),
+        ("cp f g; sync g .; rm f", [], 0, "No damage"),
+        ("cp f g; : > f; sync f g .", [], 1, "f may be LOST"),
+        ("mkdir d; sync .; mv f d; sync . d", [], 0, "No damage"),
+        ("mv f f.1; echo new >> f; sync f .", [], 0, "No damage"),
+        ("echo new > t; sync t; mv f f.1; mv t f; sync .", [], 1, "f may be MISSING"),
+        ("for n in $(seq 60); do echo $n > g$n; done", [], 1, "with 1 cause"),
+        ("echo new > t; sync -f ..; mv t f; sync -f ..", [], 0, "No damage"),
+        (GOOD_SAVE, ["--check", "true"], 2, "accepts even an empty directory"),
+        (GOOD_SAVE, ["--check", "test -s f", "--states", "2"], 2, "before every moment"),
+        (GOOD_SAVE + "chmod +x f", ["--check", "sh -c 'grep old f || test -x f'"], 1, "checker"),
+    ],
+)
+def test_the_exit_code_is_true(
+    script: str,
+    options: list[str],
+    code: int,
+    says: str,
+    place: Path,
+    capfd: pytest.CaptureFixture[str],
+) -> None:
+    assert main(["crash", *options, "--", "sh", "-c", script]) == code
+    assert says in capfd.readouterr().out
+
+
+def test_a_checker_that_reads_a_real_file_is_not_believed(
+    place: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    check = f"sh -c 'test -e f && grep -q . {place}/f'"
+    assert main(["crash", "--check", check, "--", *_program()]) == 2
+    assert "the checker opens the real f" in capfd.readouterr().err
+
+
+def test_an_error_of_the_tool_is_no_finding(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("lychgate_tools.crash.judge", lambda *_: 1 // 0)
+    assert main(["crash", "--", *_program()]) == 3
+
+
+def test_our_own_output_may_go_to_a_file_in_the_directory(place: Path) -> None:
+    words = [sys.executable, "-m", "lychgate_tools.cli", "crash", "--", "sh", "-c"]
+    with open("out", "w") as out:
+        script = GOOD_SAVE + "echo saved; echo warning >&2"
+        assert subprocess.run([*words, script], stdout=out, stderr=out).returncode == 0
+
+
+@pytest.mark.parametrize(
+    ("stores", "code"),
+    [
+        ("m[4096] = m[0] = 1; m.flush()", 1),
+        ("m[4096] = 1; m.flush(0, 4096); m[0] = 1; m.flush()", 1),
+        ("m[4096] = 1; m.flush(4096, 4096); m[0] = 1", 0),
+    ],
+)
+def test_an_msync_orders_only_the_pages_that_it_names(
+    stores: str, code: int, place: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    """The first page may be set only if the second is."""
+    (place / "db").write_bytes(bytes(8192))
+    program = "import mmap; f = open('db', 'r+b'); m = mmap.mmap(f.fileno(), 0); " + stores
+    test = "d = open('db', 'rb').read(); assert d[0] <= d[4096]"
+    check = shlex.join([sys.executable, "-S", "-c", test])
+    assert main(["crash", "--check", check, "--", sys.executable, "-c", program]) == code
+    assert "between two of these calls was not seen" in capfd.readouterr().out
 
 
 def _save(name: str, text: str, sync: bool) -> None:
@@ -185,3 +271,31 @@ def test_states_after_the_return(crash_states: CrashStates) -> None:
 def test_what_the_function_raises_is_raised(crash_states: CrashStates) -> None:
     with pytest.raises(ZeroDivisionError):
         next(crash_states(lambda: 1 // 0))
+
+
+def test_the_fixture_follows_a_file_that_was_open_before(crash_states: CrashStates) -> None:
+    with open("log", "wb", 0) as log:
+        log.write(b"a")
+        found = {(state / "log").read_bytes() for state in crash_states(lambda: log.write(b"b"))}
+    assert found == {b"a", b"a\0", b"ab"}
+
+
+def test_the_fixture_warns_if_it_leaves_a_moment_out(crash_states: CrashStates) -> None:
+    with pytest.warns(RuntimeWarning, match="has not shown every moment"):
+        list(crash_states(lambda: _save("f", "new", True), most=2))
+
+
+def test_a_failing_test_shows_the_calls_the_file_systems_and_the_fix(tmp_path: Path) -> None:
+    (tmp_path / "test_it.py").write_text(
+        "import os, pathlib\n"
+        "def save():\n"
+        "    pathlib.Path('t').write_text('new'); os.rename('t', 'f')\n"
+        "def test_it(crash_states):\n"
+        "    pathlib.Path('f').write_text('old')\n"
+        "    for state in crash_states(save):\n"
+        "        assert (state / 'f').read_text()\n"
+    )
+    words = [sys.executable, "-m", "pytest", "-p", "no:hypothesispytest", "--basetemp=base"]
+    out = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True).stdout
+    assert "rename t -> f" in out and "This can happen on xfs." in out
+    assert "suggested fix: Add fsync(t) before call 3." in out

@@ -68,8 +68,8 @@ def test_a_recovery_that_must_not_run_twice(place: Path, capfd: pytest.CaptureFi
     Path("counter").write_text("10")
     assert main(_crash(place, ADD.format(journal=5), ADDS)) == 1
     out = capfd.readouterr().out
-    assert out.startswith("the counter is 20\n  a power cut after 'added'")
-    assert "another one during the recovery, behind its call 6: unlink journal" in out
+    assert out.startswith("The checker says: the counter is 20\n")
+    assert "Then the checker begins to recover" in out and "Power is cut again after call" in out
     for options in (["--recoveries", "0"], []):  # without the second power cut, without the fault
         Path("counter").write_text("10")
         Path("journal").unlink()
@@ -77,7 +77,7 @@ def test_a_recovery_that_must_not_run_twice(place: Path, capfd: pytest.CaptureFi
         program = ADD.format(journal=5 if options else 15)
         assert main(_crash(place, program, checker, "--json", *options)) == 0
         found = json.loads(capfd.readouterr().out)
-        assert found["bad"] == 0 and (found["during_recovery"] > 5) == (not options)
+        assert found["findings"] == [] and (found["during_recovery"] > 5) == (not options)
 
 
 SQLITE = """
@@ -110,18 +110,20 @@ def test_the_rollback_of_sqlite(place: Path, capfd: pytest.CaptureFixture[str]) 
     assert main(_crash(place, SQLITE, ROWS, "--json", "--stays", "--states", "400")) == 0
     found = json.loads(capfd.readouterr().out)
     assert found["crash_states"] > 100 and found["during_recovery"] > 10
-    assert "not measured" not in found["partial"]
+    assert found["notes"] == []
 
 
 def test_a_recovery_that_cannot_be_recorded(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
     checker = """
-import mmap
-with open("f", "r+b") as file:
-    mmap.mmap(file.fileno(), 1)[:1] = b"X"
+import os
+assert open("f").read() == "old"
+reading, writing = os.pipe()
+os.write(writing, b"X")
+os.splice(reading, os.open("f", os.O_WRONLY), 1)
 """
     Path("f").write_text("old")
     assert main(_crash(place, ADD.format(journal=5), checker)) == 0
-    assert "not measured: a power cut during the recovery" in capfd.readouterr().out
+    assert "A power cut during a recovery was not tried" in capfd.readouterr().out
 
 
 def test_a_checker_that_always_rejects(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
@@ -141,9 +143,9 @@ def test_a_checker_that_does_not_flush(
 
 
 def test_a_checker_in_the_same_directory(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    """`./check` is no part of the crash state that it judges."""
-    Path("check").write_text("#!/bin/sh\ntest ! -e tmp || echo 'left behind'\n")
+    """The checker is found from every crash state, in which it is still executable."""
+    Path("check").write_text("#!/bin/sh\ntest -x check\n")
     Path("check").chmod(0o700)
     program = [sys.executable, "-S", "-c", ADD.format(journal=5)]
     assert main(["crash", "--check", "./check", "--", *program]) == 0
-    assert "crash states are good" in capfd.readouterr().out
+    assert "No damage was found" in capfd.readouterr().out

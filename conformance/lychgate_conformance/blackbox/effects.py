@@ -193,7 +193,8 @@ class Effects:
 
     def create(self, call: Syscall, path: str, kind: OpKind, mode: int, target: str = "") -> File:
         """Make a new file, directory or link. `mode` is given without the umask."""
-        mode &= ~self.processes.thread(call.pid).place.umask
+        if kind is not OpKind.LINK:
+            mode &= ~self.processes.thread(call.pid).place.umask
         if self.inside(path) is None:
             file = File(kind=kind, data=bytearray(os.fsencode(target)), mode=mode)
             return self.outside.add(path, file)

@@ -47,6 +47,7 @@ from lychgate_conformance.crash.state import (
     cached_state,
     crash_state_of,
     groups_of,
+    inodes_of,
 )
 
 
@@ -295,6 +296,12 @@ def _compare(effects: Effects, world: Path, is_ignored: Callable[[str], bool]) -
                 raise Unexplained(f"{path}: {there}, and by its calls {expected}")
     if predicted.paths == real.paths and predicted.groups != real.groups:
         raise Unexplained("hard links are not as the calls have made them")
+    for path, inode in inodes_of(effects.disk).items():
+        # An access control list sets permissions too, through calls that are not recorded.
+        node = effects.disk.nodes[inode]
+        if node.recorded_modes and path in real.modes:
+            *earlier, (since, _) = node.recorded_modes
+            node.recorded_modes = (*earlier, (since, real.modes[path]))
 
 
 def _shown(content: Content | None) -> str:

@@ -177,7 +177,8 @@ def _call(pid: int, name: str, text: str, entered: int, line: int, left: int | N
     rest = text[end:].strip()
     answer = rest[1:].strip() if rest.startswith("=") else ""  # else it was never left
     number, failed = _NUMBER.match(answer), _ERROR.match(answer)
-    result, error = int(number[0], 0) if number else None, failed[1] if failed else ""
+    base = 16 if answer.startswith("0x") else 8 if answer.startswith("0") else 10
+    result, error = int(number[0], base) if number else None, failed[1] if failed else ""
     injected = "(INJECTED)" in answer and name != "io_uring_setup"
     return Syscall(pid, name, args, result, error, entered, left or entered, line, answer, injected)
 

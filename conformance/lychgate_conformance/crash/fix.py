@@ -42,6 +42,8 @@ class Fix:
 
     syncs: tuple[Missing, ...]
     left: Cut | None
+    is_cut_short: bool = False
+    """Whether more syncs would help, and the search has only reached its limit."""
 
 
 def blame(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Blame:
@@ -134,7 +136,7 @@ def suggest(
         while is_bad(cut := _within(fixed, cut, cut.at)):
             found = blame(fixed, cut, is_bad)
             if found.sync is None or len(syncs) == syncs_max:
-                return Fix(tuple(syncs), found.cut)
+                return Fix(tuple(syncs), found.cut, found.sync is not None)
             syncs.append(found.sync)
             fixed = fixed.with_syncs([found.sync])
     return Fix(tuple(syncs), None)

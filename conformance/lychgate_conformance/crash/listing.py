@@ -34,10 +34,10 @@ _REPEATS_MAX = 10
 class Stage(enum.Enum):
     """The kinds of crash states, in the order in which they are tried."""
 
-    PREFIX = "the prefixes of the calls"
-    DURABLE = "the moments with only what is durable"
+    PREFIX = "prefixes of the calls"
+    DURABLE = "states with only what is durable"
     ONE = "states that lack one call or page"
-    SEVERAL = "states that lack several changes, or have a torn write"
+    SEVERAL = "states that lack several changes or have a torn write"
 
 
 EVERY_MOMENT = (Stage.PREFIX, Stage.DURABLE)
@@ -59,7 +59,7 @@ class Coverage:
         return self.sampled.isdisjoint(EVERY_MOMENT)
 
     def __str__(self) -> str:
-        return "; ".join(it.value for it in Stage if it in self.sampled)
+        return ", and of the ".join(it.value for it in Stage if it in self.sampled)
 
 
 class Listing:
@@ -83,14 +83,21 @@ class Listing:
         self._most = most
         self._free = EVERY_MOMENT if every_moment else ()
         self.coverage = Coverage()
+        self.identities = Identities(self._replay)
+        self.stage = Stage.PREFIX
+        """The stage of the state that was given last."""
 
     def __iter__(self) -> Iterator[tuple[Cut, CrashState]]:
-        identities = Identities(self._replay)
+        return ((cut, self._replay.files_of(tree)) for cut, _, tree in self.trees())
+
+    def trees(self) -> Iterator[tuple[Cut, tuple[int, bytes], dict[str, Image]]]:
+        """Yield each state with its number of reports and its digest, before it is built."""
         seen: set[tuple[int, bytes]] = set()
         given = repeats = 0
         for stage, cut in self._cuts:
+            self.stage = stage
             tree = self._replay.tree(cut)
-            identity = self._replay.reported(cut.at), identities.of(tree)
+            identity = self._replay.reported(cut.at), self.identities.of(tree)
             is_new = identity not in seen
             if stage not in self._free:
                 given += is_new
@@ -100,7 +107,18 @@ class Listing:
                 return
             if is_new:
                 seen.add(identity)
-                yield cut, self._replay.files_of(tree)
+                yield cut, identity, tree
+
+
+def moments_of(timeline: Timeline) -> list[int]:
+    """Return the moments at which one of a timeline's changes is made, or becomes durable, and the
+    first report after each of these. Other moments have the same crash states."""
+    replay, last = timeline.replay, timeline.replay.moments[-1]
+    found = {0, last, *map(replay.end_of, timeline.numbers)}
+    found |= {at for at in timeline.settled_at.values() if at < last}
+    reports = {replay.reported(at) for at in found}
+    found |= {replay.reports[it] for it in reports if it < len(replay.reports)}
+    return sorted({replay.moments[bisect_left(replay.moments, at)] for at in found})
 
 
 class Identities:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -78,7 +78,10 @@ class Replay:
         self._indexes = [op.index for op in self.changes]
         self._sizes: defaultdict[int, list[int]] = defaultdict(list)
         self._pages: defaultdict[int, dict[int, list[int]]] = defaultdict(dict)
-        self._names = {n: set(it.base_entries) for n, it in disk.nodes.items()}
+        self.names = {n: set(it.base_entries) for n, it in disk.nodes.items()}
+        """Every name that a directory has ever had."""
+        self.bytes_built = 0
+        """A measure of the work that was done, for callers with a budget."""
         self._built: dict[Image, tuple[bytes, bytes]] = {}
         self._built_bytes = 0
         for number, op in enumerate(self.changes):
@@ -90,7 +93,7 @@ class Replay:
                 self._pages[op.inode].setdefault(op.unit, []).append(number)
             for directory, name in entries(op):
                 self.of_entry[directory, name].append(number)
-                self._names[directory].add(name)
+                self.names[directory].add(name)
 
     def issued(self, at: int) -> int:
         """Return the number of changes that the program had made by a moment."""
@@ -139,7 +142,7 @@ class Replay:
         todo: list[tuple[str, tuple[int, ...]]] = [("", (ROOT,))]
         while todo:
             prefix, way = todo.pop()
-            for name in self._names[way[-1]]:
+            for name in self.names[way[-1]]:
                 inode = self._inode_of((way[-1], name), cut)
                 if inode is None or inode in way:  # Half a rename may put a directory in itself.
                     continue
@@ -190,6 +193,7 @@ class Replay:
         found = self._built.pop(image, None)
         if found is None:
             found = self._build(image)
+            self.bytes_built += len(found[0])
             self._built_bytes += sum(map(len, found)) + self.disk.unit
         while self._built and self._built_bytes > _CACHE_BYTES:
             oldest = self._built.pop(next(iter(self._built)))
@@ -227,6 +231,21 @@ class Replay:
                 hidden[path] = tail
         groups = groups_of(it.inode for it in tree.values())
         return CrashState(tuple(tree), tuple(contents), groups, hidden, modes)
+
+    def disk_at(self, at: int, inodes: Collection[int] | None = None) -> Recorder:
+        """Return the disk as all processes saw it at a moment, or only some of its inodes."""
+        disk, cut = Recorder(self.disk.unit), Cut(at)
+        disk.log, disk.writes, disk.nodes = self.disk.log[:at], self.disk.writes, {}
+        shown = self.disk.nodes if inodes is None else inodes
+        for number in sorted(shown):
+            named = ((it, self._inode_of((number, it), cut)) for it in sorted(self.names[number]))
+            content = self.content(self._image(number, cut, set()))
+            disk.nodes[number] = replace(
+                self.disk.nodes[number],
+                data=bytearray(content if isinstance(content, bytes) else b""),
+                entries={name: it for name, it in named if it is not None and it in shown},
+            )
+        return disk
 
 
 def entries(op: Change) -> list[Entry]:

@@ -1,202 +1,261 @@
-"""A command that judges crash states, and the power cut during its own recovery.
+"""Shows crash states to a command of the user's, which says whether they are good.
 
-Rules of this file
-  * The command is started in each state: exit code 0 means that the state is good, and what it
-    prints last says what is wrong. With `stays`, it is started once for each of two threads, reads
-    one JSON object a line (`path`, `reported`), and answers each with a line: `ok`, or what is
-    wrong.
-  * A checker that opens a database repairs it. Some of these recoveries are recorded, and their own
-    crash states are judged in the same way: what was reported before the first power cut must
-    survive the second.
+The command is started in each state. Its exit code 0 means that the state is good, and what it
+prints last says what is wrong. With `stays`, it is started once for each of two threads, reads one
+JSON object a line (`path`, `reported`), and answers each with a line: `ok`, or what is wrong.
 """
 
 from __future__ import annotations
 
+import errno
+import itertools
 import json
 import os
 import shutil
+import signal
 import subprocess
+import tempfile
 import threading
-from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import replace
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import IO, NamedTuple, TypeVar
 
 from lychgate_conformance.blackbox.checker import memory_directory
-from lychgate_conformance.blackbox.crash_states import Partial, spread
-from lychgate_conformance.blackbox.recording import Recording, Unexplained, snapshot, without_memory
-from lychgate_conformance.crash.models import PORTABLE, Model
-from lychgate_conformance.program.record import run_recovery
-from lychgate_conformance.program.states import PowerCut, RecordedRecovery, states
+from lychgate_conformance.blackbox.recording import Unexplained, record, snapshot, without_memory
+from lychgate_conformance.blackbox.strace import Syscall, descriptor_of
+from lychgate_conformance.crash.state import CrashState, Symlink
+from lychgate_conformance.program.record import Ignored, ProgramRun, trace_checker
 from lychgate_conformance.verdict import NotMeasured
 
+_T = TypeVar("_T")
+
 LIMIT_S = 30.0
-_AHEAD = 8
-_ALIKE_MAX = 3
+_AHEAD = 4
+
+
+class Question(NamedTuple):
+    """A crash state, and what the program had reported before it."""
+
+    files: CrashState
+    reports: tuple[str, ...]
+
+
+class Answer(NamedTuple):
+    problem: str
+    """What is wrong. It is empty if the state is good."""
+    repaired: tuple[str, ...] = ()
+    """The paths that the checker has changed in a good state."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Staying:
+    process: subprocess.Popen[bytes]
+    errors: IO[bytes]
 
 
 class CommandChecker:
-    """Shows crash states to a command. Use it as a context manager.
+    """Use it as a context manager. `files` is the directory that the program was run on.
 
-    `files` is the directory that the program was run on. A word of the command that names a file
-    outside it is found from everywhere; all others are left alone.
+    A word of the command that names a file outside that directory is found from everywhere.
     """
 
     def __init__(self, words: Sequence[str], files: Path, stays: bool = False) -> None:
         program = shutil.which(words[0])
+        self._real = files.resolve()
         self._words = [
             os.path.abspath(program) if program else words[0],
-            *(_from_everywhere(word, files.resolve()) for word in words[1:]),
+            *(_from_everywhere(word, self._real) for word in words[1:]),
         ]
         self._stays = stays
         self._base = memory_directory("lychgate-states-")
+        self._numbers = itertools.count()
+        self._pool = ThreadPoolExecutor(max_workers=2)
         self._own = threading.local()
-        self._started: list[subprocess.Popen[str]] = []
-        self._repaired: list[tuple[int, tuple[str, ...], PowerCut]] = []
-        """The states that the command has changed: their numbers, and the paths that it changed."""
+        self._staying: list[_Staying] = []
+        self._running: set[subprocess.Popen[bytes]] = set()
+        self._is_ending = False
 
     def __enter__(self) -> CommandChecker:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._kill()
-        for process in self._started:
-            process.communicate()
+        self._is_ending = True
+        self._pool.shutdown(wait=False, cancel_futures=True)
+        for process in list(self._running):
+            _kill(process)
+        self._pool.shutdown()
+        for it in self._staying:
+            it.process.communicate()
+            it.errors.close()
         shutil.rmtree(self._base, ignore_errors=True)
 
-    def _kill(self) -> None:
-        for process in self._started:
-            process.kill()
+    def answers(self, asked: Iterable[tuple[_T, Question]]) -> Iterator[tuple[_T, Answer]]:
+        """Answer questions in their order. Each comes with a value that is handed back."""
+        ahead: deque[tuple[_T, Future[Answer]]] = deque()
+        for value, question in asked:
+            ahead.append((value, self._pool.submit(self._answer, question)))
+            if len(ahead) > _AHEAD:
+                yield self._first(ahead)
+        while ahead:
+            yield self._first(ahead)
 
-    def problems(self, found: Iterator[PowerCut]) -> Iterator[tuple[PowerCut, str]]:
-        """Each state with what is wrong with it; empty when it is good."""
-        limit_s = LIMIT_S if self._stays else None  # without it, each process has its own
-        with ThreadPoolExecutor(max_workers=2) as pool:
-            ahead: list[tuple[PowerCut, Future[str]]] = []
-            try:
-                for number, state in enumerate(found):
-                    ahead.append((state, pool.submit(self._problem, state, str(number))))
-                    if len(ahead) > _AHEAD:
-                        first, answer = ahead.pop(0)
-                        yield first, answer.result(limit_s)
-                for first, answer in ahead:
-                    yield first, answer.result(limit_s)
-            except BaseException as error:
-                self._kill()  # else a thread waits for its answer
-                if isinstance(error, TimeoutError):
-                    raise NotMeasured(
-                        "the checker did not answer: it must write one line for each state, and "
-                        "flush its output"
-                    ) from error
-                raise
+    def problem(self, question: Question) -> str:
+        return next(self.answers([(None, question)]))[1].problem
 
-    def during_recovery(
-        self, count: int, most: int, partial: Partial, model: Model = PORTABLE
-    ) -> Iterator[tuple[PowerCut, str]]:
-        """The same for power cuts while the checker repaired the files: so many recoveries, of
-        different kinds, with at most so many crash states each."""
-        alike: defaultdict[tuple[str, ...], list[PowerCut]] = defaultdict(list)
-        for _, changed, state in sorted(self._repaired, key=lambda it: it[0]):
-            alike[changed].append(state)
-        starts = [(changed, it) for changed, some in alike.items() for it in some[:_ALIKE_MAX]]
-        for number, (_, start) in enumerate(spread(starts, count, lambda it: it[0])):
-            try:
-                recovery = RecordedRecovery(
-                    start, self._record(start, self._base / f"recovery-{number}")
-                )
-            except NotMeasured as error:
-                partial.add(f"not measured: a power cut during the recovery: {error}")
-                continue
-            found = states(recovery.recording, partial, most, model)
-            yield from self.problems(
-                replace(it, reports=start.reports, during=recovery) for it in found
-            )
-
-    def _record(self, start: PowerCut, place: Path) -> Recording:
-        start.files.write_to(place)
+    def _first(self, ahead: deque[tuple[_T, Future[Answer]]]) -> tuple[_T, Answer]:
+        value, answer = ahead.popleft()
         try:
-            return run_recovery(
-                self._words,
-                place,
-                start.files,
-                directory=Path.cwd() if self._stays else place,
-                env=_environment(start),
-                request=_request(start, place) if self._stays else "",
-            )
+            return value, answer.result(LIMIT_S if self._stays else None)
+        except TimeoutError as error:
+            raise NotMeasured(
+                "the checker did not answer: it must write one line for each state, and flush its "
+                "output"
+            ) from error
+
+    @contextmanager
+    def _written(self, files: CrashState) -> Iterator[tuple[Path, CrashState]]:
+        place = self._base / str(next(self._numbers))
+        files = moved(files, self._real, place)
+        try:
+            files.write_to(place)
+            yield place, files
         finally:
             shutil.rmtree(place, ignore_errors=True)
 
-    def _problem(self, state: PowerCut, name: str) -> str:
-        place = self._base / name
-        state.files.write_to(place)
-        try:
-            problem = self._ask(state, place) if self._stays else self._run(state, place)
-            if not problem and state.during is None:
-                self._note_repair(int(name), state, place)
-            return problem
-        finally:
-            shutil.rmtree(place, ignore_errors=True)
+    def _answer(self, question: Question) -> Answer:
+        with self._written(question.files) as (place, files):
+            problem = (self._ask if self._stays else self._run)(question, place)
+            return Answer(
+                problem.replace(f"{place}/", ""), () if problem else _repaired(files, place)
+            )
 
-    def _note_repair(self, number: int, state: PowerCut, place: Path) -> None:
-        """Remember a state whose files the checker has changed."""
+    def _start(
+        self, place: Path | None, env: dict[str, str], errors: IO[bytes]
+    ) -> subprocess.Popen[bytes]:
         try:
-            left = snapshot(place)
-        except (Unexplained, OSError):  # it has left a socket, or still removes files
-            return
-        if left == state.files:
-            return
-        before, after = without_memory(state.files).by_path(), without_memory(left).by_path()
-        changed = [path for path in {**before, **after} if before.get(path) != after.get(path)]
-        if changed:
-            self._repaired.append((number, tuple(changed), state))
-
-    def _run(self, state: PowerCut, place: Path) -> str:
-        try:
-            done = subprocess.run(
+            process = subprocess.Popen(
                 self._words,
                 cwd=place,
-                env=_environment(state),
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
-                timeout=LIMIT_S,
+                env=env,
+                stdin=subprocess.PIPE if self._stays else subprocess.DEVNULL,
+                stdout=subprocess.PIPE if self._stays else errors,
+                stderr=errors,
+                start_new_session=True,
             )
-        except subprocess.TimeoutExpired:
-            return f"the checker did not end within {LIMIT_S:g} s"
-        if done.returncode == 0:
-            return ""
-        said = done.stdout.decode("utf-8", "replace").strip().splitlines()
-        return said[-1] if said else f"the checker's exit code was {done.returncode}"
+        except OSError as error:
+            if error.errno != errno.E2BIG:
+                raise NotMeasured(f"the checker cannot be started: {error}") from error
+            raise NotMeasured(
+                "the program has printed more than LYCHGATE_REPORTED can hold: choose fewer lines "
+                "with --reports, or use a checker that --stays"
+            ) from error
+        self._running.add(process)
+        if self._is_ending:
+            _kill(process)
+        return process
 
-    def _ask(self, state: PowerCut, place: Path) -> str:
-        process: subprocess.Popen[str] | None = getattr(self._own, "process", None)
-        if process is None or process.poll() is not None:
-            process = subprocess.Popen(
-                self._words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
-            )
-            self._own.process = process
-            self._started.append(process)
+    def _run(self, question: Question, place: Path) -> str:
+        with tempfile.TemporaryFile() as output:
+            process = self._start(place, _environment(question, place), output)
+            timer = threading.Timer(LIMIT_S, _kill, [process])
+            timer.start()
+            process.wait()
+            has_timed_out = timer.finished.is_set() or process.returncode == -signal.SIGKILL
+            timer.cancel()
+            _kill(process)  # Its children must not outlive the crash state.
+            self._running.discard(process)
+            if has_timed_out:
+                return f"the checker was killed, or did not end within {LIMIT_S:g} s"
+            return _last_words(process, output) if process.returncode else ""
+
+    def _ask(self, question: Question, place: Path) -> str:
+        own: _Staying | None = getattr(self._own, "staying", None)
+        if own is None or own.process.poll() is not None:
+            errors = tempfile.TemporaryFile()
+            own = self._own.staying = _Staying(self._start(None, dict(os.environ), errors), errors)
+            self._staying.append(own)
+        process = own.process
         assert process.stdin is not None and process.stdout is not None
-        try:
-            process.stdin.write(_request(state, place))
-            process.stdin.flush()
-            answer = process.stdout.readline()
-        except BrokenPipeError:
-            answer = ""
-        if not answer:
-            return f"the checker ended with exit code {process.wait()}"
-        return "" if answer.strip() == "ok" else answer.strip()
+        with suppress(BrokenPipeError):
+            os.write(process.stdin.fileno(), _request(question, place).encode())
+        if answer := process.stdout.readline():
+            said = answer.decode("utf-8", "replace").strip()
+            return "" if said == "ok" else said or "the checker answered with an empty line"
+        process.communicate()
+        _kill(process)
+        self._running.discard(process)
+        self._staying.remove(own)
+        with own.errors:
+            return _last_words(process, own.errors)
+
+    # --- under strace ---------------------------------------------------------------------------
+
+    def recovery(self, question: Question, is_ignored: Ignored) -> ProgramRun:
+        """Record what the checker does to a crash state. What it says is no report."""
+        with self._written(question.files) as (place, files):
+            directory = Path.cwd() if self._stays else place
+            env, request = _environment(question, place), _request(question, place)
+            events, mapped = trace_checker(
+                self._words, place, directory, env, request if self._stays else ""
+            )
+            recording = record(events, place, files, [], str(directory), mapped=mapped)
+        return ProgramRun(recording, place, is_ignored, earlier_reports=question.reports)
+
+    def real_files_opened(self, question: Question) -> set[str]:
+        """Return the paths that the checker opens in the program's own directory."""
+        with self._written(question.files) as (place, _):
+            directory = Path.cwd() if self._stays else place
+            env, request = _environment(question, place), _request(question, place)
+            events, _ = trace_checker(
+                self._words, place, directory, env, request if self._stays else ""
+            )
+        calls = (it for it in events if isinstance(it, Syscall) and it.worked)
+        paths = (Path(descriptor_of(it.answer).path) for it in calls if it.name.startswith("open"))
+        return {str(it.relative_to(self._real)) for it in paths if it.is_relative_to(self._real)}
+
+
+def moved(files: CrashState, old: Path, new: Path) -> CrashState:
+    """Return a crash state whose absolute links lead into itself, and not to the real files."""
+    contents = tuple(
+        Symlink(str(new / Path(it.target).relative_to(old)))
+        if isinstance(it, Symlink) and Path(it.target).is_relative_to(old)
+        else it
+        for it in files.contents
+    )
+    return replace(files, contents=contents)
+
+
+def _repaired(files: CrashState, place: Path) -> tuple[str, ...]:
+    try:
+        before, after = files.by_path(), without_memory(snapshot(place)).by_path()
+    except (Unexplained, OSError):  # A child of the checker still removes files.
+        return ()
+    return tuple(sorted(it for it in {*before, *after} if before.get(it) != after.get(it)))
+
+
+def _kill(process: subprocess.Popen[bytes]) -> None:
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+
+
+def _last_words(process: subprocess.Popen[bytes], output: IO[bytes]) -> str:
+    output.seek(0)
+    lines = output.read().decode("utf-8", "replace").strip().splitlines()
+    return lines[-1] if lines else f"the checker ended with exit code {process.returncode}"
 
 
 def _from_everywhere(word: str, files: Path) -> str:
-    path = Path(word).absolute()
-    return str(path) if path.is_file() and not path.resolve().is_relative_to(files) else word
+    is_elsewhere = os.path.isfile(word) and not Path(word).resolve().is_relative_to(files)
+    return str(Path(word).absolute()) if is_elsewhere else word
 
 
-def _environment(state: PowerCut) -> dict[str, str]:
-    return {**os.environ, "LYCHGATE_REPORTED": "\n".join(state.reports)}
+def _environment(question: Question, place: Path) -> dict[str, str]:
+    return {**os.environ, "PWD": str(place), "LYCHGATE_REPORTED": "\n".join(question.reports)}
 
 
-def _request(state: PowerCut, place: Path) -> str:
-    return json.dumps({"path": str(place), "reported": state.reports}) + "\n"
+def _request(question: Question, place: Path) -> str:
+    return json.dumps({"path": str(place), "reported": question.reports}) + "\n"

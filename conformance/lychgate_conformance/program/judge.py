@@ -1,265 +1,339 @@
 """Judges what a power cut may do to the files of any program, without knowing the program.
 
-Rules of this file
-  * Each file is judged by itself, under `portable`, at every moment between two calls. Its crash
-    states are those of the part of the recording that concerns it.
-  * The first finding of each kind is kept: it has the shortest history.
-  * The named file systems are tried at the same moments, on all files together, since their
-    journals order changes across files.
+There are two kinds of rules. A `FileRule` says that a path holds one of its versions. A `MoveRule`
+says that a file which the program has read and then removed is there, unless what the program made
+of it is. Each rule sees only the crash states of the changes that concern it, so the work grows
+with the number of calls, and not with calls times files.
 """
 
 from __future__ import annotations
 
-import posixpath
-from bisect import bisect_right
+import enum
+from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from functools import cache
+from itertools import groupby
 
-from lychgate_conformance.claims import SHARED_MEMORY
-from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.micro_ops import (
-    ROOT,
-    Ack,
-    EntryAdd,
-    EntryDrop,
-    MicroOp,
-    OpKind,
-    Recorder,
-    Rename,
-    touched,
-)
-from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE
-from lychgate_conformance.crash.rewrite import Part, calls, carry, mounted
-from lychgate_conformance.crash.state import (
-    Content,
-    CrashState,
-    cached_state,
-    crash_state_of,
-    inodes_of,
-)
-from lychgate_conformance.crash.state_sets import CrashStates, SetLimits
-from lychgate_conformance.program.versions import Versions, versions_of
+from lychgate_conformance.crash.fix import Fix, blame, can_happen, suggest
+from lychgate_conformance.crash.listing import EVERY_MOMENT, Coverage, Cuts, Stage, moments_of
+from lychgate_conformance.crash.micro_ops import DataOp, Rename
+from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE, Model
+from lychgate_conformance.crash.replay import Cut, Image, Replay
+from lychgate_conformance.crash.timeline import Missing, Timeline
+from lychgate_conformance.program.findings import Finding, Verdict, listed, some
+from lychgate_conformance.program.record import ProgramRun
+from lychgate_conformance.program.versions import History, How, histories
 
-_LIMITS = SetLimits(states_max=20_000, torn_max=64, sample=60)
-_MODEL_LIMITS = SetLimits(states_max=1_000, torn_max=16, sample=30)
-_MOMENTS_MAX = 400
-_MODEL_MOMENTS_MAX = 3
+STATES = 20_000
+"""All rules together get this budget, besides what each gets for the number of its changes."""
+
+_STATES_FOR_A_CHANGE = 12
+_BAD_MAX = 300
+_WORDS_TRIED = 40
+_PROOF_ROUNDS = 5
+_COPIES_MAX = 4
+_WORDS = ("LOST", "MISSING", "EMPTY", "CUT OFF", "DAMAGED", "OLD")
+_REPLACE = (
+    "Write the new version to a temporary file, fsync it, rename it over the old one, and fsync "
+    "the directory. No fsync alone prevents this."
+)
+
+
+class Cause(enum.Enum):
+    MOVED = "The original goes before what was written from it is durable."
+    REWRITTEN = "The old version is gone before the new one is on the disk."
+    RENAMED = "The new name may reach the disk before the data."
+    REMOVED = "The old version loses its name before the new one gets it."
+    REPORTED = "The program reports success before the change is durable."
+    IN_PLACE = "The file is changed in place."
+
+
+class FileRule:
+    """A path holds the version that was last reported, or a later one."""
+
+    def __init__(self, replay: Replay, history: History) -> None:
+        self._replay, self._history = replay, history
+        self.path, self.changes = history.path, history.changes
+
+    def broken_by(self, cut: Cut) -> Cause | None:
+        history, image = self._history, self._replay.look_up(self.path, cut)
+        if history.allows(image, cut.at, history.promised(cut.at)):
+            return None
+        if image is not None and history.overwritten.get(image.inode, cut.at) < cut.at:
+            return Cause.IN_PLACE
+        if history.allows(image, cut.at, 0):
+            return Cause.REPORTED
+        if image is None:
+            return Cause.REMOVED
+        first = history.versions[next(history.versions_of(image.inode, cut.at)).grown_from].how
+        causes = {How.REWRITTEN: Cause.REWRITTEN, How.RENAMED: Cause.RENAMED}
+        return causes.get(first, Cause.REPORTED)
+
+    def word_for(self, cut: Cut) -> str:
+        return self._history.word_for(self._replay.look_up(self.path, cut), cut.at)
+
+
+class MoveRule:
+    """Once a file is removed or emptied, the files that were written from it are complete."""
+
+    def __init__(self, replay: Replay, source: History, number: int, copies: list[History]) -> None:
+        self._replay, self._copies = replay, copies
+        self._original, self._removal = source.versions[number - 1 : number + 1]
+        self.path = source.path
+        self.changes = source.changes.union(*(it.changes for it in copies))
+
+    def broken_by(self, cut: Cut) -> Cause | None:
+        if cut.at <= self._removal.begin:
+            return None
+        image = self._replay.look_up(self.path, cut)
+        is_gone = image is None or (image.length > 0 and not self._replay.size(image))
+        is_lost = is_gone and not all(self._is_complete(it, cut) for it in self._copies)
+        return Cause.MOVED if is_lost else None
+
+    def _is_complete(self, copy: History, cut: Cut) -> bool:
+        whole = self._replay.look_up(copy.path, Cut(self._removal.begin))
+        image = self._replay.look_up(copy.path, cut)
+        later = copy.current(self._removal.begin) + 1
+        if image is None:
+            return any(it.image is None for it in copy.versions[later : copy.current(cut.at) + 1])
+        is_newer = any(
+            it.begin > self._removal.begin
+            for it in copy.versions_of(image.inode, cut.at)
+            if it.how is not How.APPENDED
+        )
+        return is_newer or whole is None or copy.begins_with(image, whole)
+
+    def word_for(self, cut: Cut) -> str:
+        return "LOST"
+
+
+Rule = FileRule | MoveRule
+
+
+def _move_rules(run: ProgramRun, files: list[History]) -> Iterator[MoveRule]:
+    replay, copies = run.replay, _Copies(run, files)
+    for source in files:
+        last, before = source.versions[-1], source.versions[-2]
+        is_emptied = last.how is How.REWRITTEN and last.image and not replay.size(last.image)
+        if not (last.how is How.REMOVED or is_emptied) or before.image is None:
+            continue
+        was_promised = source.versions[source.promised(last.begin)].image is not None
+        is_renamed = isinstance(replay.disk.log[last.begin], Rename)
+        if was_promised and not is_renamed and replay.size(before.image):
+            found = [it for it in copies.of(before.image, last.begin) if it is not source]
+            if found:
+                yield MoveRule(replay, source, len(source.versions) - 1, found)
+
+
+class _Copies:
+    """Finds the files to which the data of a removed file has most likely gone."""
+
+    def __init__(self, run: ProgramRun, files: list[History]) -> None:
+        self._replay, self._recording = run.replay, run.recording
+        self._named: defaultdict[int, list[History]] = defaultdict(list)
+        for history in files:
+            for inode in {it.image.inode for it in history.versions if it.image is not None}:
+                self._named[inode].append(history)
+        writes = (op for op in run.replay.changes if isinstance(op, DataOp))
+        named = (op for op in writes if op.inode in self._named)
+        self._stretches = [(next(ops).index, it) for it, ops in groupby(named, lambda op: op.inode)]
+        """Each stretch of writes to one inode, with its first position in the log."""
+        self._by_content: defaultdict[int, list[int]] = defaultdict(list)
+        for inode in {inode for _, inode in self._stretches}:
+            self._by_content[hash(bytes(run.replay.disk.nodes[inode].data))].append(inode)
+
+    def of(self, original: Image, removal: int) -> list[History]:
+        """Prefer a new link, then an equal copy, and then the files that were written last since
+        the original was opened. A log counts only if nothing else was written."""
+        links = self._paths([original.inode], removal)
+        opened = self._recording.first_read.get(original.inode)
+        if len(links) > 1 or opened is None:
+            return links
+        equal = self._by_content.get(hash(self._replay.content(original)), [])
+        if found := self._paths(
+            [it for it in equal[:_COPIES_MAX] if it != original.inode], removal
+        ):
+            return found[:1]
+        last = bisect_left(self._stretches, (removal, 0))
+        recent = {it for _, it in self._stretches[max(0, last - _COPIES_MAX) : last]}
+        written = [
+            it for it in sorted(recent - {original.inode}) if self._is_written(it, opened, removal)
+        ]
+        return self._paths(
+            [it for it in written if it not in self._recording.appended] or written, removal
+        )
+
+    def _is_written(self, inode: int, begin: int, end: int) -> bool:
+        own, issued = self._replay.of_file[inode], self._replay.issued
+        return bisect_left(own, issued(begin)) < bisect_left(own, issued(end))
+
+    def _paths(self, inodes: list[int], at: int) -> list[History]:
+        return [
+            history
+            for inode in inodes
+            for history in self._named[inode]
+            if (image := history.versions[history.current(at)].image) and image.inode == inode
+        ]
 
 
 @dataclass(slots=True)
-class FileDamage:
-    """One kind of damage that a power cut may do to one file."""
+class _Search:
+    """The bad states of one rule on one timeline, by their causes."""
 
-    damage: str
-    """MISSING, EMPTY, CUT OFF, DAMAGED or OLD."""
-    is_reported: bool
-    """Whether it is damage only because the program had reported success."""
-    content: Content | None
-    moments: list[int] = field(default_factory=list)
-    """The log lengths at which it is possible, in the part that concerns the file."""
-    file_systems: list[str] = field(default_factory=list)
-    """Those of `FILE_SYSTEMS` on which it may happen. POSIX allows it in any case."""
+    rule: Rule
+    timeline: Timeline
+    bad: dict[Cause, list[Cut]] = field(default_factory=dict)
+    states: int = 0
+    coverage: Coverage = field(default_factory=Coverage)
 
-
-@dataclass(slots=True)
-class Judged:
-    """One file: its findings, and how many crash states were looked at."""
-
-    versions: Versions
-    findings: list[FileDamage]
-    states: int
-    partial: str = ""
-
-
-def judge(disk: Recorder, path: str) -> Judged:
-    """Judge one file in a recording, or in the part that concerns it."""
-    versions = versions_of(disk, path)
-    found: dict[tuple[str, bool], FileDamage] = {}
-    states, partial = 0, ""
-    for at, contents, cut in _states(disk, path, _moments(disk)):
-        states += len(contents)
-        partial = cut or partial
-        for damage, is_reported, content in _damages(versions, contents, at):
-            known = found.setdefault(
-                (damage, is_reported), FileDamage(damage, is_reported, content)
+    def run(self, share: int) -> _Search:
+        """Try every moment, and then other states until the budget is spent. A state costs more
+        if it loses many changes, or if many bytes had to be built for it."""
+        replay = self.timeline.replay
+        budgets = {
+            Stage.ONE: float(share + _STATES_FOR_A_CHANGE * len(self.timeline.numbers)),
+            Stage.SEVERAL: float(share),
+        }
+        seen: set[int] = set()
+        for stage, cut in Cuts(self.timeline, moments_of(self.timeline)):
+            is_enough = Cause.IN_PLACE in self.bad or (
+                stage is not Stage.PREFIX
+                and any(len(it) >= _BAD_MAX for it in self.bad.values())
+                and (stage is not Stage.DURABLE or len(cut.lost) > _BAD_MAX)
             )
-            if known.moments[-1:] != [at]:
-                known.moments.append(at)
-    return Judged(versions, list(found.values()), states, partial)
+            if is_enough or (stage not in EVERY_MOMENT and budgets[stage] <= 0):
+                self.coverage.stop_in(stage)
+                break
+            built = replay.bytes_built
+            if hash(cut) not in seen:
+                seen.add(hash(cut))
+                self.states += 1
+                cause = self.rule.broken_by(cut)
+                if cause is not None and len(self.bad.setdefault(cause, [])) < _BAD_MAX:
+                    self.bad[cause].append(cut)
+            if stage in budgets:
+                budgets[stage] -= 1 + len(cut.lost) / 16 + (replay.bytes_built - built) / 32_768
+        return self
+
+    def is_bad(self, cause: Cause) -> Callable[[Cut], bool]:
+        return lambda cut: self.rule.broken_by(cut) is cause
 
 
-def _damages(
-    versions: Versions, contents: set[Content | None], at: int
-) -> Iterator[tuple[str, bool, Content | None]]:
-    since = versions.reported(at)
-    bad = [content for content in contents if not versions.allows(content, at, since)]
-    for content in sorted(bad, key=_smallest_first):
-        yield versions.damage(content), versions.allows(content, at, 0), content
+@dataclass(slots=True)
+class _Group:
+    """The files that have the same cause of damage and the same kind of fix."""
+
+    example: _Search
+    paths: list[str] = field(default_factory=list)
+    words: set[str] = field(default_factory=set)
+    file_systems: set[str] = field(default_factory=set)
 
 
-def _smallest_first(content: Content | None) -> tuple[int, bytes]:
-    """An order that is the same in every run."""
-    return (len(content), content) if isinstance(content, bytes) else (-1, b"")
-
-
-def _moments(disk: Recorder) -> list[int]:
-    """The log lengths between two calls; evenly chosen ones where there are too many."""
-    found = [0, *(end for _, end in calls(disk.log))]
-    if len(found) <= _MOMENTS_MAX:
-        return found
-    step = len(found) / _MOMENTS_MAX
-    return [*(found[int(n * step)] for n in range(_MOMENTS_MAX)), found[-1]]
-
-
-def _states(
-    disk: Recorder, path: str, moments: list[int]
-) -> Iterator[tuple[int, set[Content | None], str]]:
-    """What a path may hold after a crash at each of these moments, and what was left out."""
-    enumerator = Enumerator(PORTABLE, _LIMITS)
-    found: set[Content | None] = set()
-    cut = f"{_MOMENTS_MAX} moments chosen" if len(moments) > _MOMENTS_MAX else ""
-    for at in moments:
-        if at == 0 or not isinstance(disk.log[at - 1], Ack) or not found:
-            states = enumerator.at(disk, at)
-            cut = states.partial or cut
-            found = _contents(states, path)
-        yield at, found, cut
-
-
-def _contents(states: CrashStates, path: str) -> set[Content | None]:
-    found: set[Content | None] = set()
-    for family in states.families:
-        if path in family.paths:
-            place = family.places[family.paths.index(path)]
-            found.update(family.slots[place].contents)
+def judge(
+    run: ProgramRun,
+    model: Model = PORTABLE,
+    most: int | None = None,
+    progress: Callable[[int], object] = int,
+) -> Verdict:
+    """Judge every file that a run has changed. `progress` is told the number of states so far."""
+    replay, verdict = run.replay, Verdict()
+    changed = histories(replay, run.recording.appended)
+    files = [it for path, it in changed.items() if not run.is_ignored(path)]
+    lasting = [it for it in files if not it.is_temporary]
+    rules: list[Rule] = [*_move_rules(run, files), *(FileRule(replay, it) for it in lasting)]
+    share = min((most or STATES) // max(1, len(rules)), most or STATES // 10)
+    timeline_of = cache(lambda it: Timeline(replay, it))
+    groups: dict[tuple[Cause, bool, object], _Group] = {}
+    in_place = []
+    for rule in rules:
+        search = _Search(rule, timeline_of(model).only(rule.changes)).run(share)
+        verdict.states += search.states
+        progress(verdict.states)
+        if search.bad.pop(Cause.IN_PLACE, None):
+            in_place.append(rule.path)
         else:
-            found.add(None)
-    return found
+            verdict.coverage.sampled |= search.coverage.sampled
+        for cause in search.bad:
+            _add_to_group(groups, search, cause, timeline_of)
+    for (cause, _, _), group in groups.items():
+        verdict.findings.append(_finding(run, cause, group, share))
+    verdict.files = len(lasting) - len(in_place)
+    if in_place:
+        verdict.not_judged.append(
+            f"The program changes {some(in_place)} in place, by rules that only it knows. Give "
+            "the command a checker with --check."
+        )
+    if not lasting:
+        verdict.not_judged.append(f"The program left no changed file in {run.files}.")
+    if temporary := [it.path for it in files if it.is_temporary]:
+        verdict.notes.append(f"Files that came and went count as temporary: {some(temporary)}.")
+    if ignored := [path for path in changed if run.is_ignored(path)]:
+        verdict.notes.append(f"Changes of {some(ignored)} were ignored.")
+    return verdict.complete(run)
 
 
-class FileSystems:
-    """Finds out on which file systems a finding may happen.
-
-    `whole` is the part of the recording that holds every file that the run changed.
-    """
-
-    def __init__(self, whole: Part) -> None:
-        self._whole = whole
-        self._known: dict[tuple[str, int], CrashStates] = {}
-
-    def name(self, judged: Judged, part: Part) -> None:
-        """Complete the findings of one file."""
-        for finding in judged.findings:
-            kind = finding.damage, finding.is_reported
-            for name in FILE_SYSTEMS:
-                for at in _spread(finding.moments):
-                    contents = _contents(self._at(name, part.origin[at]), judged.versions.path)
-                    if kind in {it[:2] for it in _damages(judged.versions, contents, at)}:
-                        finding.file_systems.append(name)
-                        break
-
-    def _at(self, name: str, length: int) -> CrashStates:
-        at = bisect_right(self._whole.origin, length) - 1
-        if (name, at) not in self._known:
-            enumerator = Enumerator(FILE_SYSTEMS[name], _MODEL_LIMITS)
-            self._known[name, at] = enumerator.at(self._whole.disk, at)
-        return self._known[name, at]
+def _add_to_group(
+    groups: dict[tuple[Cause, bool, object], _Group],
+    search: _Search,
+    cause: Cause,
+    timeline_of: Callable[[Model], Timeline],
+) -> None:
+    rule, bad, is_bad = search.rule, search.bad[cause], search.is_bad(cause)
+    fix = suggest(search.timeline, bad[:_WORDS_TRIED], is_bad, syncs_max=4)
+    helps = fix.left is None or fix.is_cut_short
+    # Under one cause, the syncs that are missing differ only in detail from file to file.
+    kind = helps and cause is Cause.REPORTED and frozenset(it.scope for it in fix.syncs)
+    group = groups.setdefault((cause, helps, kind), _Group(search))
+    group.paths.append(rule.path)
+    group.words.update(rule.word_for(cut) for cut in bad[:: len(bad) // _WORDS_TRIED + 1])
+    ats = sorted({cut.at for cut in bad})
+    moments = sorted({*ats[:4], *ats[-4:], *ats[:: len(ats) // 8 + 1]})
+    for name, model in FILE_SYSTEMS.items():
+        if name not in group.file_systems:
+            if can_happen(timeline_of(model).only(rule.changes), moments, is_bad, 300):
+                group.file_systems.add(name)
+                group.example = search
 
 
-def _spread(moments: list[int]) -> list[int]:
-    if len(moments) <= _MODEL_MOMENTS_MAX:
-        return moments
-    last = len(moments) - 1
-    return [moments[n * last // (_MODEL_MOMENTS_MAX - 1)] for n in range(_MODEL_MOMENTS_MAX)]
+def _finding(run: ProgramRun, cause: Cause, group: _Group, share: int) -> Finding:
+    search = group.example
+    rule, is_bad = search.rule, search.is_bad(cause)
+    fix, proof = _proven_fix(search, cause, share)
+    earliest = min(search.bad[cause], key=lambda it: (it.tear is not None, it.at, -len(it.lost)))
+    paths = [rule.path, *sorted(set(group.paths) - {rule.path})]
+    words = listed((it for it in _WORDS if it in group.words), "or")
+    example = f" The example is {rule.path}." if paths[1:] else ""
+
+    def problem_of(cut: Cut) -> str:
+        return f"{rule.path} is {rule.word_for(cut)}" if rule.broken_by(cut) else ""
+
+    return Finding(
+        problem=f"{some(paths)} may be {words} after a power cut.",
+        run=run,
+        timeline=search.timeline,
+        cut=blame(search.timeline, earliest, is_bad).cut,
+        problem_of=problem_of,
+        file_systems=[it for it in FILE_SYSTEMS if it in group.file_systems],
+        fix=fix,
+        proof=proof,
+        cause=cause.value + example,
+        advice=_REPLACE,
+        paths=paths,
+    )
 
 
-def example(whole: Recorder, part: Part, path: str, finding: FileDamage) -> CrashState:
-    """A crash state that shows a finding; all other files are as complete as they may be."""
-    disk = mounted(whole)
-    carry(disk, whole.log[: part.origin[finding.moments[0]]])
-    others = cached_state(disk)
-    contents = others.by_path()
-    shown = _example(part.disk, path, finding)
-    contents |= zip(shown.paths, shown.contents, strict=True)
-    if path not in shown.paths:
-        contents.pop(path, None)
-    return crash_state_of(contents)
-
-
-def _example(disk: Recorder, path: str, finding: FileDamage) -> CrashState:
-    families = Enumerator(PORTABLE, _LIMITS).at(disk, finding.moments[0]).families
-    for family in families:
-        place = family.places[family.paths.index(path)] if path in family.paths else None
-        if place is None and finding.content is None:
-            return family.crash_state(tuple(slot.contents[-1] for slot in family.slots))
-        if place is not None and finding.content in family.slots[place].contents:
-            contents = [slot.contents[-1] for slot in family.slots]
-            contents[place] = finding.content
-            return family.crash_state(tuple(contents))
-    raise AssertionError("the finding came from one of these states")
-
-
-def possible_on(disk: Recorder, state: CrashState, at: int) -> list[str]:
-    """The file systems on which a power cut at this moment may leave exactly this state."""
-    sets = {name: Enumerator(it, _MODEL_LIMITS).at(disk, at) for name, it in FILE_SYSTEMS.items()}
-    return [name for name, found in sets.items() if state in found.states()]
-
-
-# --- which files ----------------------------------------------------------------------------------
-
-
-class _Places:
-    """Where each inode has its names, kept up to date over a log."""
-
-    def __init__(self, disk: Recorder) -> None:
-        self._disk = mounted(disk)
-        self._names: defaultdict[int, set[tuple[int, str]]] = defaultdict(set)
-        for number, node in self._disk.nodes.items():
-            for name, inode in node.entries.items():
-                self._names[inode].add((number, name))
-
-    def carry(self, ops: list[MicroOp]) -> None:
-        carry(self._disk, ops)
-        for op in ops:
-            if isinstance(op, (EntryDrop, Rename)):
-                self._names[op.inode].discard((op.parent, op.name))
-            if isinstance(op, EntryAdd):
-                self._names[op.inode].add((op.parent, op.name))
-            elif isinstance(op, Rename):
-                self._names[op.inode].add((op.to_parent, op.to_name))
-                if op.replaced is not None:
-                    self._names[op.replaced].discard((op.to_parent, op.to_name))
-
-    def paths(self, inode: int) -> Iterator[str]:
-        if inode == ROOT:
-            yield ""
-        for parent, name in self._names[inode]:
-            yield from (posixpath.join(above, name) for above in self.paths(parent))
-
-    def files(self, inode: int) -> Iterator[tuple[str, int]]:
-        """The paths of a file, or of all files below a directory, each with its inode."""
-        node = self._disk.nodes[inode]
-        if node.kind is not OpKind.DIR:
-            yield from ((path, inode) for path in self.paths(inode))
-        for child in node.entries.values():
-            yield from self.files(child)
-
-
-def changed_files(disk: Recorder) -> dict[str, set[int]]:
-    """Every path of a file that the run changed, with all inodes that it ever named. Left out: what
-    was there neither before nor after the run, and shared memory, which is rebuilt."""
-    places = _Places(disk)
-    found: defaultdict[str, set[int]] = defaultdict(set)
-    for begin, end in calls(disk.log):
-        ops = disk.log[begin:end]
-        inodes = {inode for op in ops for inode in touched(op)}
-        before = [it for inode in inodes for it in places.files(inode)]
-        places.carry(ops)
-        after = [it for inode in inodes for it in places.files(inode)]
-        for path, inode in [*before, *after]:
-            found[path].add(inode)
-    ends = [*inodes_of(mounted(disk)).items(), *inodes_of(disk).items()]
-    stays = {path for path, inode in ends if disk.nodes[inode].kind is not OpKind.DIR}
-    stays = {path for path in stays if not path.endswith(SHARED_MEMORY)}
-    return {path: inodes for path, inodes in sorted(found.items()) if path in stays}
+def _proven_fix(search: _Search, cause: Cause, share: int) -> tuple[Fix, int]:
+    """Add syncs until the rule finds no such damage. Also return the states of that last search."""
+    syncs: tuple[Missing, ...] = ()
+    again = search
+    for _ in range(_PROOF_ROUNDS):
+        fix = suggest(again.timeline, again.bad[cause], search.is_bad(cause))
+        syncs += fix.syncs
+        if fix.left is not None:
+            return Fix(syncs, fix.left, fix.is_cut_short), 0
+        again = _Search(search.rule, search.timeline.with_syncs(syncs)).run(share)
+        if cause not in again.bad:
+            return Fix(syncs, None), again.states
+    return Fix(syncs, again.bad[cause][0], is_cut_short=True), 0

@@ -1,27 +1,33 @@
 """Records what a program does to the files of one directory, and when it reports success.
 
-Rules of this file
-  * A command runs under strace; a function runs in this process, to which strace attaches for that
-    time.
-  * A line on standard output is a report, and so is the exit code 0, or the function's return.
-  * What the recorder cannot follow raises `NotMeasured` with the reason, never a verdict.
+A command runs under strace. A function runs in this process, to which strace attaches meanwhile.
+A line on standard output is a report, and so is the exit code 0, or the function's return. What
+the recorder cannot follow raises `NotMeasured` with the reason, and never gives a verdict.
 """
 
 from __future__ import annotations
 
 import ctypes
+import errno
+import glob
 import os
+import re
 import signal
 import subprocess
 import tempfile
+import termios
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from pathlib import Path
+from fnmatch import fnmatchcase
+from functools import cached_property
+from pathlib import Path, PurePosixPath
 from typing import Any
 
 from lychgate_conformance.blackbox import strace
 from lychgate_conformance.blackbox.calls import RAW, RECORDED
+from lychgate_conformance.blackbox.descriptors import Inherited, inherited_by
+from lychgate_conformance.blackbox.mapped import MappedEvent, MapWatcher
 from lychgate_conformance.blackbox.recording import (
     Recording,
     Unexplained,
@@ -29,134 +35,218 @@ from lychgate_conformance.blackbox.recording import (
     record,
     snapshot,
 )
-from lychgate_conformance.blackbox.strace import Event, Syscall, descriptor_of
+from lychgate_conformance.blackbox.strace import Event
 from lychgate_conformance.blackbox.strace_adapter import need_strace
-from lychgate_conformance.blackbox.strace_attach import Attached
+from lychgate_conformance.blackbox.strace_attach import Attached, family
+from lychgate_conformance.claims import SHARED_MEMORY
+from lychgate_conformance.crash.micro_ops import Ack
+from lychgate_conformance.crash.replay import Replay
 from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.verdict import NotMeasured
 
 BYTES_MAX = 256 * 1024 * 1024
-"""The most that the files of a directory may hold: all of them are read before the run."""
+"""The most that the files of a directory may hold, because all of them are read before the run."""
+
+ALWAYS_IGNORED = ("__pycache__", f"*{SHARED_MEMORY}")
+"""Python and SQLite make these anew when they need them."""
+
+EXITED = "exit code 0"
 
 _PR_SET_PTRACER = 0x59616D61
 _ANY = ctypes.c_ulong(-1)
+_TERMINAL_CODES = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f]")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
+class Ignored:
+    """Shell patterns for the files that do not matter.
+
+    A pattern matches a path, a directory on the way to it, or a single name in it. Paths may be
+    absolute, or relative to `files` or to the current directory.
+    """
+
+    files: Path
+    patterns: tuple[str, ...] = ()
+
+    def __call__(self, path: str) -> bool:
+        whole = PurePosixPath(self.files, path)
+        shown = PurePosixPath(path)
+        texts = [*shown.parts, *map(str, [shown, *shown.parents[:-1], whole])]
+        texts += [str(self.files / it) for it in shown.parents[:-1]]
+        return any(fnmatchcase(text, pattern) for text in texts for pattern in self._patterns)
+
+    @cached_property
+    def _patterns(self) -> list[str]:
+        given = [os.path.normpath(it) for it in self.patterns]
+        return [*ALWAYS_IGNORED, *given, *(os.path.abspath(it) for it in given if "/" in it)]
+
+
+@dataclass(frozen=True)
 class ProgramRun:
     """One run of a program."""
 
     recording: Recording
-    start: CrashState
-    words: tuple[str, ...]
-    files: str
+    files: Path
     """The directory whose files are looked at."""
-    directory: str
-    """Where the program was started."""
-    stdout: str = ""
+    is_ignored: Ignored
     exit_code: int = 0
-    elsewhere: tuple[str, ...] = ()
-    """Directories outside in which it wrote files."""
+    has_mapped: bool = False
+    """Whether the program has written through a shared map."""
+    earlier_reports: tuple[str, ...] = ()
+    """For a recovery, these are the reports of the run that the first power cut has ended."""
+
+    @cached_property
+    def replay(self) -> Replay:
+        return Replay(self.recording.disk)
+
+    def reports(self, at: int) -> tuple[str, ...]:
+        """Return what the program had reported by a moment."""
+        return self.earlier_reports + self._reports[: self.replay.reported(at)]
+
+    @cached_property
+    def _reports(self) -> tuple[str, ...]:
+        acks = (op.what for op in self.recording.disk.log if isinstance(op, Ack))
+        spoken = self.recording.spoken
+        return tuple(_text(spoken[it[1]].line) if isinstance(it, tuple) else str(it) for it in acks)
+
+
+def _text(line: bytes) -> str:
+    return _TERMINAL_CODES.sub("", line.decode("utf-8", "replace"))
 
 
 def run_command(
-    words: Sequence[str], files: Path, heard: Callable[[bytes], object], trace: Path | None = None
+    words: Sequence[str],
+    files: Path,
+    heard: Callable[[bytes], object],
+    ignore: Sequence[str] = (),
+    reports: re.Pattern[str] = re.compile(r"\S"),
 ) -> ProgramRun:
-    """Run a command and record what it does below `files`; `heard` is given its output.
+    """Run a command and record what it does below `files`. `heard` is given its output.
 
-    What strace writes is left in `trace`, for `read_run`.
+    Only lines in which `reports` is found count as reports. The command gets a pseudo-terminal,
+    because most programs hold their lines back when they write to a pipe.
     """
     need_strace()
     files = files.resolve()
+    own = inherited_by(os.getpid())
+    # Our own output may go to a file in the directory, and that is none of the program's files.
+    outputs = [glob.escape(it.path) for it in own.descriptors if it.number in (1, 2)]
+    is_ignored = Ignored(files, (*ignore, *outputs))
     start = _before(files)
-    with tempfile.TemporaryDirectory(prefix="lychgate-crash-") as away:
-        trace = trace or Path(away, "trace")
-        stdout, exit_code = _traced(words, heard, trace)
-        return read_run(
-            trace,
+    environment = {**os.environ, "PAGER": "cat", "GIT_PAGER": "cat"}
+    events, mapped, terminal, exit_code = _traced(words, files, heard, env=environment)
+    passed_on = tuple(it for it in own.descriptors if it.number in (0, 2))
+    first = (events[0].pid,) if events else ()
+    try:
+        recording = record(
+            events,
+            files,
             start,
-            words=words,
-            files=str(files),
-            directory=os.getcwd(),
-            stdout=stdout,
-            exit_code=exit_code,
-            is_there=True,
+            [terminal],
+            os.getcwd(),
+            inherited=[Inherited(first, own.place, passed_on)],
+            mapped=mapped,
+            is_ignored=is_ignored,
+            is_report=lambda line: reports.search(_text(line)) is not None,
         )
-
-
-def read_run(
-    trace: Path,
-    start: CrashState,
-    *,
-    words: Sequence[str],
-    files: str,
-    directory: str,
-    stdout: str,
-    exit_code: int,
-    is_there: bool = False,
-) -> ProgramRun:
-    """The run that a trace tells of. With `is_there`, its files are compared with the real ones."""
-    events = read_trace(trace)
-    recording = record(events, Path(files), start, [stdout], directory, is_there=is_there)
+    except Unexplained as error:
+        advice = "If another process writes that file, leave it out with --ignore"
+        raise NotMeasured(f"{error}. {advice}") from error
     if exit_code == 0:
-        recording.disk.ack("exit code 0")
-    elsewhere = _elsewhere(events, files)
-    return ProgramRun(
-        recording, start, tuple(words), files, directory, stdout, exit_code, elsewhere
-    )
+        recording.disk.ack(EXITED)
+    return ProgramRun(recording, files, is_ignored, exit_code, bool(mapped))
 
 
-def run_recovery(
-    words: Sequence[str],
-    files: Path,
-    start: CrashState,
-    *,
-    directory: Path,
-    env: Mapping[str, str],
-    request: str = "",
-) -> Recording:
-    """Record what a command does to the files of a crash state. What it says is no report.
+def trace_checker(
+    words: Sequence[str], files: Path, directory: Path, env: Mapping[str, str], request: str
+) -> tuple[list[Event], list[MappedEvent] | None]:
+    """Return what a checker does to a crash state in `files`.
 
-    It is started in `directory`, and reads `request` from standard input.
+    It is started in `directory`, and reads `request` from its standard input.
     """
-    with (
-        tempfile.TemporaryDirectory(prefix="lychgate-crash-") as away,
-        tempfile.TemporaryFile("w+") as stdin,
-    ):
+    with tempfile.TemporaryFile("w+") as stdin:
         stdin.write(request)
         stdin.seek(0)
-        trace = Path(away, "trace")
-        _traced(words, len, trace, cwd=directory, env=env, stdin=stdin, stderr=subprocess.STDOUT)
-        return record(read_trace(trace), files, start, [], str(directory))
+        events, mapped, _, _ = _traced(
+            words, files, len, cwd=directory, env=env, stdin=stdin, stderr=subprocess.STDOUT
+        )
+    return events, mapped
 
 
 def _traced(
-    words: Sequence[str], heard: Callable[[bytes], object], trace: Path, **popen: Any
-) -> tuple[str, int]:
-    """Run a command under strace: the name of its standard output there, and its exit code."""
-    read, write = os.pipe()
-    name = os.readlink(f"/proc/self/fd/{read}")
-    options = strace.options(trace, RECORDED, raw=RAW)
-    with os.fdopen(read, "rb", 0) as pipe:
+    words: Sequence[str], files: Path, heard: Callable[[bytes], object], **popen: Any
+) -> tuple[list[Event], list[MappedEvent] | None, str, int]:
+    """Run a command. Return its calls, its stores to maps, its terminal and its exit code."""
+    with tempfile.TemporaryDirectory(prefix="lychgate-crash-") as away:
+        trace = Path(away, "trace")
+        # The filter of the watcher would hide calls from a filter of strace's own.
+        options = strace.options(trace, RECORDED, quick=False, raw=RAW)
+        watcher = MapWatcher(files)
         try:
-            process = subprocess.Popen([*options, "--", *words], stdout=write, **popen)
+            terminal, exit_code = _on_terminal(
+                [*options, "--", *watcher.words, *words], heard, popen
+            )
         finally:
-            os.close(write)
+            mapped = watcher.end()
+        return read_trace(trace), mapped, terminal, exit_code
+
+
+def _on_terminal(
+    words: Sequence[str], heard: Callable[[bytes], object], popen: Mapping[str, Any]
+) -> tuple[str, int]:
+    ours, theirs = os.openpty()
+    with open(ours, "rb", 0) as output:
+        with open(theirs, "wb", 0):
+            name = os.ttyname(theirs)
+            settings = termios.tcgetattr(theirs)
+            settings[1] &= ~termios.OPOST  # We want the bytes as the program wrote them.
+            termios.tcsetattr(theirs, termios.TCSANOW, settings)
+            termios.tcsetwinsize(theirs, (50, 200))
+            process = subprocess.Popen(words, stdout=theirs, **popen)
         try:
-            while data := pipe.read(65536):
+            while data := _read_terminal(output.fileno()):
                 heard(data)
             return name, process.wait()
         except BaseException:
-            process.send_signal(signal.SIGTERM)
-            process.wait()
+            _end_traced(process)
             raise
 
 
-def run_function(action: Callable[[], object], files: Path) -> ProgramRun:
+def _read_terminal(fd: int) -> bytes:
+    try:
+        return os.read(fd, 65536)
+    except OSError as error:
+        if error.errno == errno.EIO:  # That is how a terminal says that nobody has it open.
+            return b""
+        raise
+
+
+def _end_traced(process: subprocess.Popen[bytes]) -> None:
+    """End all that strace traces, also daemons. strace itself ignores SIGTERM until then."""
+    for number in (signal.SIGTERM, signal.SIGKILL):
+        for status in Path("/proc").glob("[0-9]*/status"):
+            with suppress(OSError):
+                if f"\nTracerPid:\t{process.pid}\n".encode() in status.read_bytes():
+                    os.kill(int(status.parent.name), number)
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(2)
+            return
+    process.kill()
+    process.wait()
+
+
+def run_function(
+    action: Callable[[], object], files: Path, ignore: Sequence[str] = ()
+) -> ProgramRun:
     """Call a function and record what it does below `files`. What it raises is raised."""
     need_strace()
     files = files.resolve()
+    is_ignored = Ignored(files, tuple(ignore))
     start = _before(files)
+    inherited = []
+    for pid in family(os.getpid()):
+        with suppress(OSError):  # A child may have ended.
+            inherited.append(inherited_by(pid))
     with tempfile.TemporaryDirectory(prefix="lychgate-crash-") as away, _may_be_traced():
         output = Path(away) / "trace"
         tracer = Attached(os.getpid(), output, RECORDED)
@@ -165,9 +255,12 @@ def run_function(action: Callable[[], object], files: Path) -> ProgramRun:
         finally:
             tracer.let_go()
         events = read_trace(output)
-    recording = record(events, files, start, [], os.getcwd())
+    directory = inherited[0].place.directory
+    recording = record(
+        events, files, start, [], directory, inherited=inherited, is_ignored=is_ignored
+    )
     recording.disk.ack("returned")
-    return ProgramRun(recording, start, (), str(files), os.getcwd())
+    return ProgramRun(recording, files, is_ignored)
 
 
 @contextmanager
@@ -183,33 +276,14 @@ def _may_be_traced() -> Iterator[None]:
 
 def _before(files: Path) -> CrashState:
     total = 0
-    for directory, _, names in os.walk(files):
-        for name in names:
-            status = os.lstat(os.path.join(directory, name))
-            total += status.st_size
+    try:
+        for directory, _, names in os.walk(files):
+            total += sum(os.lstat(os.path.join(directory, name)).st_size for name in names)
             if total > BYTES_MAX:
                 raise NotMeasured(
                     f"the files in {files} hold more than {BYTES_MAX >> 20} MiB: "
                     "name a directory that holds little more than the program's own files"
                 )
-    try:
         return snapshot(files)
     except (Unexplained, OSError) as error:
         raise NotMeasured(f"{files} cannot be read as a whole: {error}") from error
-
-
-def _elsewhere(events: list[Event], files: str) -> tuple[str, ...]:
-    """Where else files were opened for writing, for somebody who asked for the wrong directory."""
-    found: dict[str, None] = {}
-    for event in events:
-        if (
-            not isinstance(event, Syscall)
-            or not event.worked
-            or event.name not in ("open", "openat")
-        ):
-            continue
-        if any(flag in " ".join(event.args) for flag in ("O_WRONLY", "O_RDWR")):
-            path = descriptor_of(event.answer).path
-            if not path.startswith((f"{files}/", "/dev/", "/proc/", "/sys/")):
-                found[os.path.dirname(path)] = None
-    return tuple(found)

@@ -1,119 +1,99 @@
-"""Crash states of a recording, in order; and as real directories, for a test's own assertions.
+"""Gives a test the crash states of a function as real directories, for its own assertions.
 
-Rules of this file
-  * States come in the order of the reports before them, so that the first bad one has the shortest
-    history. What a bound leaves out is said in `Partial`.
-  * Each state is written into a directory of its own, in memory where that is possible, and removed
-    when the next one is asked for.
+Each state is written into a directory of its own, in memory where that is possible, and is removed
+when the next one is asked for.
 """
 
 from __future__ import annotations
 
+import logging
 import shutil
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+import warnings
+from collections.abc import Callable, Generator, Iterator, Sequence
 from pathlib import Path
 
 from lychgate_conformance.blackbox.checker import memory_directory
-from lychgate_conformance.blackbox.crash_states import Bounds, Partial, host_crashes
-from lychgate_conformance.blackbox.recording import Recording
-from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.micro_ops import Ack
-from lychgate_conformance.crash.models import PORTABLE, Model
-from lychgate_conformance.crash.rewrite import calls
-from lychgate_conformance.crash.state import CrashState, cached_state
-from lychgate_conformance.crash.state_sets import SetLimits
-from lychgate_conformance.program.record import run_function
+from lychgate_conformance.blackbox.recording import without_memory
+from lychgate_conformance.crash.fix import blame, file_systems, suggest
+from lychgate_conformance.crash.listing import Identities, Listing, moments_of
+from lychgate_conformance.crash.models import VERDICT_MODELS
+from lychgate_conformance.crash.replay import Cut
+from lychgate_conformance.crash.timeline import Timeline
+from lychgate_conformance.program.checked import STATES, changes_that_matter
+from lychgate_conformance.program.checker import moved
+from lychgate_conformance.program.findings import Finding, finding_lines, some
+from lychgate_conformance.program.record import ProgramRun, run_function
+from lychgate_conformance.verdict import NotMeasured
 
-STATES_MAX = 3000
-_LIMITS = SetLimits(states_max=1000, torn_max=16, sample=100)
-
-
-@dataclass(frozen=True, slots=True)
-class RecordedRecovery:
-    """A recovery that was recorded, and what it recovered from."""
-
-    start: PowerCut
-    recording: Recording
+_log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class PowerCut:
-    """What a power cut may leave, and what the program had reported by then."""
+class CrashStates:
+    """An iterator over the crash states of one run, which can explain the current one."""
 
-    files: CrashState
-    at: int
-    """The log's length at the power cut, in the recording of the program or of the recovery."""
-    reports: tuple[str, ...]
-    during: RecordedRecovery | None = None
-    """Where it was the second power cut: the recovery that it interrupted."""
+    def __init__(self, run: ProgramRun, model: str, after_return: bool, most: int | None) -> None:
+        self._run, self._after_return = run, after_return
+        self._timeline = Timeline(run.replay, VERDICT_MODELS[model]).only(changes_that_matter(run))
+        moments = run.replay.moments[-1:] if after_return else moments_of(self._timeline)
+        self._listing = Listing(self._timeline, most or STATES, moments, every_moment=most is None)
+        self._current: Cut | None = None
+        self._places = self._write_each()
 
+    def __iter__(self) -> Iterator[Path]:
+        return self
 
-def states(
-    recording: Recording, partial: Partial, most: int = STATES_MAX, model: Model = PORTABLE
-) -> Iterator[PowerCut]:
-    """The distinct crash states of a recording, at most so many."""
-    groups = list(_groups(recording))
-    left = most
-    for number, (said, points) in enumerate(groups):
-        share = max(1, left // (len(groups) - number))
-        seen: set[CrashState] = set()
-        for files, point in _possible(recording, points, model, partial):
-            if files in seen:
-                continue
-            if len(seen) == share:
-                partial.add(f"{most:,} crash states")
-                break
-            seen.add(files)
-            yield PowerCut(files, point, said)
-        left -= len(seen)
+    def __next__(self) -> Path:
+        return next(self._places)
 
+    def close(self) -> None:
+        """Remove the directory of the current state."""
+        self._places.close()
 
-def _possible(
-    recording: Recording, points: list[int], model: Model, partial: Partial
-) -> Iterator[tuple[CrashState, int]]:
-    if model is PORTABLE:
-        yield from (
-            (it.crash_state, it.point)
-            for it in host_crashes(recording, points, model, Bounds(), partial)
+    def _write_each(self) -> Generator[Path, None, None]:
+        base = memory_directory("lychgate-states-")
+        seen: set[bytes] = set()
+        try:
+            for cut, (_, digest), tree in self._listing.trees():
+                if digest not in seen:
+                    seen.add(digest)
+                    self._current, place = cut, base / str(len(seen))
+                    files = without_memory(self._run.replay.files_of(tree))
+                    moved(files, self._run.files, place).write_to(place)
+                    yield place
+                    shutil.rmtree(place, ignore_errors=True)
+            self._current = None
+        finally:
+            shutil.rmtree(base, ignore_errors=True)
+        coverage = self._listing.coverage
+        if not coverage.every_moment:
+            text = "crash_states has not shown every moment of the run: raise `most`, or omit it"
+            warnings.warn(text, RuntimeWarning, stacklevel=3)
+        elif coverage.sampled:
+            _log.warning("crash_states has shown every moment, and a sample of the %s", coverage)
+
+    def explain(self) -> str:
+        """Say which calls lead to the current state, where it can happen, and what prevents it."""
+        if self._current is None:
+            return ""
+        replay, identities = self._run.replay, Identities(self._run.replay)
+        shown = identities.of(replay.tree(self._current))
+
+        def is_shown(cut: Cut) -> bool:
+            is_late = not self._after_return or replay.reported(cut.at) > 0
+            return is_late and identities.of(replay.tree(cut)) == shown
+
+        found = blame(self._timeline, self._current, is_shown)
+        finding = Finding(
+            problem="The test was looking at this crash state:",
+            run=self._run,
+            timeline=self._timeline,
+            cut=found.cut,
+            problem_of=lambda cut: "the test fails" if is_shown(cut) else "",
+            file_systems=file_systems(replay, sorted({found.cut.at, self._current.at}), is_shown),
+            fix=suggest(self._timeline, [self._current], is_shown),
+            advice="No fsync prevents this state. Replace files by a rename, and not in place.",
         )
-        return
-    for point in reversed(points):
-        found = Enumerator(model, _LIMITS).at(recording.disk, point)
-        if found.partial:
-            partial.add(found.partial)
-        yield from ((files, point) for files in found.states())
-
-
-def without_power_cut(recording: Recording) -> PowerCut:
-    """The files as the program left them."""
-    *_, (said, points) = _groups(recording)
-    return PowerCut(cached_state(recording.disk), points[-1], said)
-
-
-def _groups(recording: Recording) -> Iterator[tuple[tuple[str, ...], list[int]]]:
-    """The log lengths between two calls, by what had been reported."""
-    reports: tuple[str, ...] = ()
-    moments = [0]
-    for begin, end in calls(recording.disk.log):
-        op = recording.disk.log[begin]
-        if isinstance(op, Ack):
-            yield reports, moments
-            reports = (*reports, _text(recording, op))
-            moments = []
-        moments.append(end)
-    yield reports, moments
-
-
-def reports_by(recording: Recording, at: int) -> tuple[str, ...]:
-    """What the program had reported at a moment."""
-    return tuple(_text(recording, op) for op in recording.disk.log[:at] if isinstance(op, Ack))
-
-
-def _text(recording: Recording, op: Ack) -> str:
-    if isinstance(op.what, tuple):
-        return recording.spoken[op.what[1]].line.decode("utf-8", "replace")
-    return str(op.what)
+        return "\n".join(finding_lines(finding.as_json()))
 
 
 def crash_states(
@@ -121,23 +101,26 @@ def crash_states(
     files: str | Path = ".",
     *,
     after_return: bool = False,
-    most: int = STATES_MAX,
-) -> Iterator[Path]:
-    """Call `action`, and yield every state in which a power cut may leave the files of a directory.
+    most: int | None = None,
+    model: str = "portable",
+    ignore: Sequence[str] = (),
+) -> CrashStates:
+    """Call `action`, and iterate over the states in which a power cut may leave a directory.
 
-    Each state is a directory, which lasts until the next one is asked for. With `after_return`,
-    only states of a power cut after `action` had returned. Needs strace on Linux; raises
-    `NotMeasured` where the calls cannot be recorded, and what `action` raises.
+    Each state is a directory, which lasts until the next one is asked for. The states cover every
+    moment of the run, followed by up to 1,000 others, and a log message says if those were
+    sampled. `most` limits all states together, and a RuntimeWarning says if that left a moment
+    out. With `after_return`, power is cut only after `action` has returned. `model` and `ignore`
+    are those of `lychgate crash`.
+
+    Needs strace on Linux. Raises `NotMeasured` if the calls cannot be recorded or change no file
+    in the directory, and whatever `action` raises.
     """
-    recording = run_function(action, Path(files)).recording
-    base = memory_directory("lychgate-states-")
-    try:
-        for number, state in enumerate(states(recording, Partial(), most)):
-            if after_return and not state.reports:
-                continue
-            place = base / str(number)
-            state.files.write_to(place)
-            yield place
-            shutil.rmtree(place, ignore_errors=True)
-    finally:
-        shutil.rmtree(base, ignore_errors=True)
+    if model not in VERDICT_MODELS:
+        raise ValueError(f"the model must be one of {', '.join(VERDICT_MODELS)}, not {model!r}")
+    run = run_function(action, Path(files), ignore)
+    if not run.replay.changes:
+        raise NotMeasured(f"the function changed no file in {run.files}")
+    if elsewhere := [it for it in run.recording.elsewhere if not run.is_ignored(it)]:
+        _log.warning("the crash states lack %s, outside %s", some(elsewhere), run.files)
+    return CrashStates(run, model, after_return, most)

@@ -23,11 +23,12 @@ from pathlib import Path
 from dev.bench.measure import Figure, compare, timed
 from dev.bench.peers import PeerMissing
 from dev.bench.store import Plan
-from lychgate_conformance.blackbox.crash_states import Partial
 from lychgate_conformance.blackbox.strace import strace_path
-from lychgate_conformance.program.checker import CommandChecker
+from lychgate_conformance.crash.listing import Listing
+from lychgate_conformance.crash.models import PORTABLE
+from lychgate_conformance.crash.timeline import Timeline
+from lychgate_conformance.program.checker import CommandChecker, Question
 from lychgate_conformance.program.record import run_command
-from lychgate_conformance.program.states import PowerCut, states
 
 _SAVE = """import json, os
 with open("settings.json.tmp", "w") as file:
@@ -61,7 +62,8 @@ def crash(plan: Plan) -> list[Figure]:
         plan.note("the first finding")
         found = [_first(rounds)]
         done = run_command([sys.executable, "-S", "-c", _INSERT], files, len)
-        some = list(states(done.recording, Partial(), _STATES))
+        listing = Listing(Timeline(done.replay, PORTABLE), _STATES)
+        some = [Question(state, done.reports(cut.at)) for cut, state in listing]
         for name, words, goal in (("started anew", _ANEW, 300), ("that stays", _STAYS, 1000)):
             plan.note(f"a checker {name}")
             found.append(_checked(name, words, goal, some, rounds))
@@ -93,7 +95,7 @@ def _first(rounds: int) -> Figure:
 
 
 def _checked(
-    name: str, words: Sequence[str], goal: int, some: Sequence[PowerCut], rounds: int
+    name: str, words: Sequence[str], goal: int, some: Sequence[Question], rounds: int
 ) -> Figure:
     busy = 0.0
     crash_states = cycle(some)
@@ -102,10 +104,10 @@ def _checked(
         nonlocal busy
         before = _cpu_s()
         with CommandChecker(words, Path(), stays=words is _STAYS) as checker:
-            list(checker.problems(islice(crash_states, 1)))  # it has started
+            checker.problem(some[0])  # it has started
             begun = time.perf_counter()
-            for _, problem in checker.problems(islice(crash_states, _STATES)):
-                assert not problem, problem
+            for _, answer in checker.answers(enumerate(islice(crash_states, _STATES))):
+                assert not answer.problem, answer.problem
             taken = time.perf_counter() - begun
         busy += _cpu_s() - before
         return taken / _STATES

@@ -1,105 +1,97 @@
-"""A finding of `lychgate crash` as a document: the calls on one file, and every crash state."""
+"""A finding of `lychgate crash` as a document: the last calls, and the crash states after each."""
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Mapping, Sequence
-from functools import cache, partial
+from collections.abc import Sequence
 
-from lychgate_conformance.blackbox.recording import Recording, without_memory
 from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.micro_ops import Ack
-from lychgate_conformance.crash.models import PORTABLE
-from lychgate_conformance.crash.rewrite import Part, calls, carry, mounted
+from lychgate_conformance.crash.listing import Listing
+from lychgate_conformance.crash.micro_ops import ROOT, Ack, Recorder
+from lychgate_conformance.crash.replay import Cut
 from lychgate_conformance.crash.state import CrashState
-from lychgate_conformance.crash.state_sets import SetLimits
-from lychgate_conformance.program.report import DamagedFile, line_of
-from lychgate_conformance.program.states import reports_by
+from lychgate_conformance.crash.state_sets import CrashStates, Slot, family_of
+from lychgate_conformance.program.findings import Finding, short
 from lychgate_tools.page.disk import DiskObserver
 from lychgate_tools.page.document import Builder, Document, PageStep
 from lychgate_tools.page.file_contents import of_file
 from lychgate_tools.page.from_failure import kind_of
 
-_JudgeAt = Callable[[int, CrashState], tuple[bool | None, str]]
 _CALLS_MAX = 30
-_LIMITS = SetLimits(states_max=2_000, torn_max=16, sample=60)
+_STATES_MAX = 40
 
 
-def document(recording: Recording, file: DamagedFile, words: Sequence[str]) -> Document:
-    """The calls that concern one file, with what a power cut after each of them may leave."""
-    versions = file.judged.versions
-    path = versions.path
-    damages = " or ".join(dict.fromkeys(it for one in file.problems for it in one.damages))
+def document(finding: Finding, words: Sequence[str]) -> Document:
+    """Return the calls that lead to a finding, with what a power cut after each may leave."""
     made = Builder(
-        title=f"A power cut while {words[0]} writes {path}",
-        verdict=f"{path} may be {damages}.",
+        title=f"A power cut while {words[0]} writes",
+        verdict=finding.problem,
         holds=False,
         source="program",
-        name=path,
-        model="portable",
+        name=words[0],
+        model=finding.timeline.model.name,
         command=f"lychgate crash -- {shlex.join(words)}",
     )
-    about = f"{path} is the old or the new version"
-    made.invariant("file", about, "FsHostCrashes")
-
-    def judge_at(at: int, state: CrashState) -> tuple[bool, str]:
-        good = versions.allows(state.get(path), at, versions.reported(at))
-        return good, "" if good else f"{path} is {versions.damage(state.get(path))}"
-
-    _tell(made, recording, file.part, judge_at, len(file.part.disk.log))
-    return made.document()
-
-
-def checked(
-    recording: Recording,
-    said: Mapping[tuple[tuple[str, ...], CrashState], str],
-    until: int,
-    run: Sequence[str],
-) -> Document:
-    """The calls until a power cut, with what a checker said of the crash states."""
-    problem = next(filter(None, said.values()))
-    made = Builder(
-        title=f"A power cut while {run[0]} writes",
-        verdict=f"The checker says: {problem}",
-        holds=False,
-        source="program",
-        name=run[0],
-        model="portable",
-        command=f"lychgate crash -- {shlex.join(run)}",
-    )
-    made.invariant("checker", "the checker accepts the files")
-
-    reports = cache(partial(reports_by, recording))
-
-    def judge_at(at: int, state: CrashState) -> tuple[bool | None, str]:
-        answer = said.get((reports(at), without_memory(state)))
-        return None if answer is None else not answer, answer or ""
-
-    whole = Part(recording.disk, tuple(range(len(recording.disk.log) + 1)))
-    _tell(made, recording, whole, judge_at, until)
-    return made.document()
-
-
-def _tell(made: Builder, recording: Recording, part: Part, judge_at: _JudgeAt, until: int) -> None:
-    """The last calls until a moment, and what a power cut after each of them may leave."""
+    made.invariant("files", "the files are not damaged", "FsHostCrashes")
     worker = made.worker("p", "the program")
-    observer = DiskObserver(made, Enumerator(PORTABLE, _LIMITS), of_file)
-    disk = mounted(part.disk)
-    steps = [(0, 0), *calls(part.disk.log)]
-    last = next((n for n, (_, end) in enumerate(steps) if end >= until), len(steps))
-    for number, (begin, end) in enumerate(steps[: last + 1]):
-        ops = part.disk.log[begin:end]
-        carry(disk, ops)
-        if number < last - _CALLS_MAX:
-            continue
-        step = _step(begin, part, recording, worker) if ops else PageStep("Begin", "begin")
-        observer.add(step, disk, partial(judge_at, end))
+    states = _ListedStates(finding)
+    observer = DiskObserver(made, states, of_file)
+    replay = finding.run.replay
+    for at in states.moments:
+        step = _step(finding, at, worker) if at else PageStep("Begin", "begin")
+        observer.add(step, replay.disk_at(at, states.inodes), states.verdict)
+    return made.document()
 
 
-def _step(begin: int, part: Part, recording: Recording, worker: str) -> PageStep:
-    if isinstance(part.disk.log[begin], Ack):
+class _ListedStates(Enumerator):
+    """Gives the page the states that the verdict was about, cut down to the files that it shows."""
+
+    def __init__(self, finding: Finding) -> None:
+        super().__init__(finding.timeline.model)
+        self._finding, self._replay = finding, finding.run.replay
+        replay, at = self._replay, finding.cut.at
+        made = [it for it in finding.timeline.numbers if it < replay.issued(at)]
+        shown = {*sorted(finding.cut.lost)[:_CALLS_MAX], *made[-_CALLS_MAX:]}
+        files = {replay.changes[it].inode for it in shown}
+        self.inodes = {ROOT}
+        """The inodes of these changes, those that they replace, and the directories on the way."""
+        trees = [replay.tree(it) for it in (Cut(0), Cut(at), finding.cut)]
+        paths = {path for tree in trees for path, it in tree.items() if it.inode in files}
+        for tree in trees:
+            on_the_way = (p for p in tree if any(f"{it}/".startswith(f"{p}/") for it in paths))
+            self.inodes |= files | {tree[path].inode for path in on_the_way}
+        log = replay.disk.log
+        concerned = [
+            it
+            for it in replay.moments
+            if it <= at
+            if it in (0, at) or isinstance(op := log[it - 1], Ack) or op.inode in self.inodes
+        ]
+        self.moments = concerned[-_CALLS_MAX:]
+        self._cuts: dict[CrashState, Cut] = {}
+
+    def at(self, disk: Recorder, upto: int | None = None) -> CrashStates:
+        replay, at = self._replay, len(disk.log)
+        listing = Listing(self._finding.timeline, _STATES_MAX, [at])
+        cuts = [cut for cut, _, _ in listing.trees()]
+        self._cuts, families = {}, []
+        for cut in [self._finding.cut] * (at == self._finding.cut.at) + cuts:
+            tree = {path: it for path, it in replay.tree(cut).items() if it.inode in self.inodes}
+            slots = {it.inode: Slot((replay.content(it),), {}) for it in tree.values()}
+            families.append(family_of(tuple((p, it.inode) for p, it in tree.items()), slots))
+            self._cuts.setdefault(replay.files_of(tree), cut)
+        sampled = f"a sample of the {listing.coverage}" if listing.coverage.sampled else ""
+        return CrashStates(families, len(families), sampled)
+
+    def verdict(self, state: CrashState) -> tuple[bool, str]:
+        problem = self._finding.problem_of(self._cuts[state])
+        return not problem, problem
+
+
+def _step(finding: Finding, at: int, worker: str) -> PageStep:
+    step = finding.run.recording.step_of(at - 1)
+    if step is None:
         return PageStep("Report", "return", worker, says="the program reports success")
-    line = line_of(begin, part, recording)
-    call = "" if line is None else line.call
-    name = call.partition("(")[0]
-    return PageStep(name or "call", kind_of(name), worker, f"{name}(2)", call)
+    call = short(step.text)
+    name = call.partition(" ")[0]
+    return PageStep(name, kind_of(name), worker, f"{name}(2)", call)

@@ -1,0 +1,275 @@
+"""Gives the verdict about a run by a checker of the user's.
+
+The checker itself is checked first and last: it must accept the files as the program left them,
+must not read the real files, and must reject something. A checker that opens a database repairs
+it, so some of these recoveries are recorded and crashed as well. What was reported before the
+first power cut must survive the second.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from itertools import chain, islice, zip_longest
+
+from lychgate_conformance.blackbox.recording import without_memory
+from lychgate_conformance.crash.fix import Blame, Fix, blame, can_happen, suggest
+from lychgate_conformance.crash.listing import Coverage, Identities, Listing, moments_of
+from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE, Model
+from lychgate_conformance.crash.replay import Cut
+from lychgate_conformance.crash.state import crash_state_of
+from lychgate_conformance.crash.timeline import Missing, Timeline
+from lychgate_conformance.program.checker import CommandChecker, Question
+from lychgate_conformance.program.findings import Finding, Verdict, short, some
+from lychgate_conformance.program.record import ProgramRun
+from lychgate_conformance.program.versions import histories
+from lychgate_conformance.verdict import NotMeasured
+
+STATES = 1000
+"""A checker sees every moment, and by default this many states more."""
+RECOVERIES = 6
+
+_BAD_MAX = 300
+_KINDS_MAX = 12
+_PROOF_ROUNDS = 3
+_SYNCS_MAX = 20
+
+
+def judge_by(
+    checker: CommandChecker,
+    run: ProgramRun,
+    model: Model = PORTABLE,
+    most: int | None = None,
+    recoveries: int = RECOVERIES,
+    progress: Callable[[int], object] = int,
+) -> Verdict:
+    """Show the crash states of a run to a checker: at most `most` of them, if that is given.
+
+    Raises NotMeasured if the checker cannot tell a bad state from a good one.
+    """
+    verdict = Verdict()
+
+    def count() -> None:
+        verdict.states += 1
+        progress(verdict.states)
+
+    first = _Checked(checker, run, model, most, count)
+    if not first.paths:
+        verdict.not_judged.append(f"The program changed no file in {run.files}.")
+        return verdict.complete(run)
+    last = first.question(Cut(len(run.replay.disk.log)))
+    if problem := checker.problem(last):
+        raise NotMeasured(f"the checker rejects the files without a power cut: {problem}")
+    if real := sorted(checker.real_files_opened(last).intersection(first.paths)):
+        raise NotMeasured(
+            f"the checker opens the real {some(real)} in {run.files}, and not the crash state. "
+            "Let it use relative paths, or with --stays the `path` of each request"
+        )
+    verdict.files, verdict.coverage = len(first.paths), first.search()
+    verdict.findings = first.findings()
+    if not verdict.findings:
+        before = verdict.states
+        for cut in first.repaired_states(recoveries):
+            _crash_recovery(first, cut, (most or STATES) // 2 // recoveries + 1, verdict)
+        verdict.during_recovery = verdict.states - before
+    if not verdict.findings and not any(map(checker.problem, _ruined(last, first.paths))):
+        verdict.not_judged.append(
+            "The checker accepts even an empty directory, and files that are empty or full of "
+            "garbage. Let it look at the files of the crash state."
+        )
+    return verdict.complete(run)
+
+
+def _ruined(last: Question, changed: list[str]) -> Iterator[Question]:
+    """Yield states that no checker should accept."""
+    yield last._replace(files=crash_state_of({}))
+    for garbage in (b"", b"\xa5\xff garbage\n" * 50):
+        contents = tuple(
+            garbage if isinstance(content, bytes) and path in changed else content
+            for path, content in last.files.by_path().items()
+        )
+        yield last._replace(files=replace(last.files, contents=contents))
+
+
+def _crash_recovery(first: _Checked, cut: Cut, most: int, verdict: Verdict) -> None:
+    """Record the checker's recovery from one crash state, and judge its own crash states."""
+    try:
+        run = first.checker.recovery(first.question(cut), first.run.is_ignored)
+    except NotMeasured as error:
+        verdict.notes.append(f"A power cut during a recovery was not tried, because {error}.")
+        return
+    second = _Checked(first.checker, run, first.model, most, first.count)
+    second.search()
+    known = {_kind(it.problem) for it in verdict.findings}
+    for finding in second.findings():
+        if _kind(finding.problem) not in known:
+            files = first.question(cut).files
+            same = first.file_systems([cut], lambda it: first.question(it).files == files)
+            finding.file_systems = [it for it in finding.file_systems if it in same]
+            finding.first_cut = first.run, cut
+            verdict.findings.append(finding)
+
+
+def _kind(problem: str) -> str:
+    """Return a checker's message without what differs from state to state."""
+    return re.sub(r"\d+|'[^']*'|\"[^\"]*\"|\[.*\]", "", problem)
+
+
+class _Checked:
+    """One run, and what the checker has said of its crash states."""
+
+    def __init__(
+        self,
+        checker: CommandChecker,
+        run: ProgramRun,
+        model: Model,
+        most: int | None,
+        count: Callable[[], None],
+    ) -> None:
+        self.checker, self.run, self.model, self.count = checker, run, model, count
+        self._most = most
+        files = [it for it in histories(run.replay).values() if not run.is_ignored(it.path)]
+        self.paths = [it.path for it in files]
+        self._changes = changes_that_matter(run)
+        self._timeline = Timeline(run.replay, model).only(self._changes)
+        self._identities = Identities(run.replay)
+        self._problems: dict[tuple[int, bytes], str] = {}
+        self._bad: list[Cut] = []
+        self._repaired: defaultdict[tuple[str, ...], list[Cut]] = defaultdict(list)
+
+    def question(self, cut: Cut) -> Question:
+        return Question(without_memory(self.run.replay.files(cut)), self.run.reports(cut.at))
+
+    def _identity(self, cut: Cut) -> tuple[int, bytes]:
+        replay = self.run.replay
+        return replay.reported(cut.at), self._identities.of(replay.tree(cut))
+
+    def problem_of(self, cut: Cut) -> str:
+        """Return what is wrong with a crash state. The checker sees equal states only once."""
+        identity = self._identity(cut)
+        if identity not in self._problems:
+            self._problems[identity] = self.checker.problem(self.question(cut))
+        return self._problems[identity]
+
+    def _listing(self, timeline: Timeline) -> Listing:
+        moments = sorted({*moments_of(timeline), *self.run.replay.reports})
+        listing = Listing(timeline, self._most or STATES, moments, every_moment=self._most is None)
+        listing.identities = self._identities
+        return listing
+
+    def _judged(self, listing: Listing) -> Iterator[tuple[Cut, str]]:
+        """Yield each state of a listing with its problem, while the checker works on the next."""
+        known: list[tuple[Cut, str]] = []
+
+        def new_questions() -> Iterator[tuple[tuple[Cut, tuple[int, bytes]], Question]]:
+            for cut, identity, tree in listing.trees():
+                if identity in self._problems:
+                    known.append((cut, self._problems[identity]))
+                else:
+                    files = without_memory(self.run.replay.files_of(tree))
+                    yield (cut, identity), Question(files, self.run.reports(cut.at))
+
+        for (cut, identity), answer in self.checker.answers(new_questions()):
+            self._problems[identity] = answer.problem
+            if answer.repaired:
+                self._repaired[answer.repaired].append(cut)
+            yield cut, answer.problem
+        yield from known
+
+    def search(self) -> Coverage:
+        """Look for bad states, until there are so many that more of them would tell nothing."""
+        listing = self._listing(self._timeline)
+        for cut, problem in self._judged(listing):
+            self.count()
+            if problem:
+                self._bad.append(cut)
+            if len(self._bad) == _BAD_MAX:
+                listing.coverage.stop_in(listing.stage)
+                break
+        return listing.coverage
+
+    def repaired_states(self, count: int) -> list[Cut]:
+        """Return good states that the checker has repaired, of as many kinds as there are."""
+        kinds = (sorted(it, key=lambda cut: -cut.at) for it in self._repaired.values())
+        return list(islice(filter(None, chain.from_iterable(zip_longest(*kinds))), count))
+
+    # --- from bad states to findings --------------------------------------------------------------
+
+    def findings(self) -> list[Finding]:
+        """Group the bad states by the checker's message, and then the messages by their cause."""
+        kinds: defaultdict[str, list[Cut]] = defaultdict(list)
+        for cut in self._bad:
+            kinds[_kind(self.problem_of(cut))].append(cut)
+        causes: dict[tuple[object, ...], tuple[Blame, dict[str, list[Cut]]]] = {}
+        for kind, cuts in islice(kinds.items(), _KINDS_MAX):
+            simplest = min(cuts, key=lambda it: (it.tear is not None, it.at, len(it.lost)))
+            if not self.checker.problem(self.question(simplest)):
+                raise NotMeasured(
+                    f"the checker said {self.problem_of(simplest)!r} of a crash state, and then "
+                    "accepted it. Two copies of it run at a time, so they must share no files "
+                    "and no ports"
+                )
+            found = blame(self._timeline, simplest, self._has_one_of({kind}))
+            causes.setdefault(self._cause(found), (found, {}))[1][kind] = cuts
+        return [self._finding(found, own) for found, own in causes.values()]
+
+    def _has_one_of(self, kinds: set[str]) -> Callable[[Cut], bool]:
+        return lambda cut: bool(problem := self.problem_of(cut)) and _kind(problem) in kinds
+
+    def _cause(self, found: Blame) -> tuple[object, ...]:
+        """Return the kind of sync that is missing, and the kind of call before which it is."""
+        step = self.run.recording.step_of(found.cut.at - 1)
+        verb = "" if step is None else short(step.text).partition(" ")[0]
+        return (None,) if found.sync is None else (found.sync.scope, verb)
+
+    def _finding(self, found: Blame, kinds: dict[str, list[Cut]]) -> Finding:
+        bad = list(chain.from_iterable(kinds.values()))
+        is_bad = self._has_one_of(set(kinds))
+        fix, proof = (Fix((), found.cut), 0) if found.sync is None else self._proven(bad, is_bad)
+        also = [self.problem_of(cuts[0]) for cuts in list(kinds.values())[1:3]]
+        return Finding(
+            problem=f"The checker says: {self.problem_of(found.cut)}",
+            run=self.run,
+            timeline=self._timeline,
+            cut=found.cut,
+            problem_of=self.problem_of,
+            file_systems=self.file_systems([found.cut, *bad], is_bad),
+            fix=fix,
+            proof=proof,
+            cause=f"For the same cause it also says: {'; '.join(also)}" if also else "",
+        )
+
+    def _proven(self, bad: list[Cut], is_bad: Callable[[Cut], bool]) -> tuple[Fix, int]:
+        syncs: tuple[Missing, ...] = ()
+        for _ in range(_PROOF_ROUNDS):
+            fix = suggest(self._timeline.with_syncs(syncs), bad, is_bad, _SYNCS_MAX)
+            syncs += fix.syncs
+            if fix.left is not None:
+                return Fix(syncs, fix.left, fix.is_cut_short), 0
+            judged = list(self._judged(self._listing(self._timeline.with_syncs(syncs))))
+            bad = [cut for cut, problem in judged if problem and is_bad(cut)]
+            if not bad:
+                return Fix(syncs, None), len(judged)
+        return Fix(syncs, bad[0], is_cut_short=True), 0
+
+    def file_systems(self, bad: list[Cut], is_bad: Callable[[Cut], bool]) -> list[str]:
+        """Return the file systems that can leave a bad state at the moments of these states."""
+        ats = sorted({it.at for it in bad})
+        moments = sorted({bad[0].at, *ats[:: len(ats) // 12 + 1], ats[-1]})
+        timelines = {name: Timeline(self.run.replay, it) for name, it in FILE_SYSTEMS.items()}
+        return [
+            name
+            for name, timeline in timelines.items()
+            if can_happen(timeline.only(self._changes), moments, is_bad, 150)
+        ]
+
+
+def changes_that_matter(run: ProgramRun) -> set[int]:
+    """Return all changes but those that concern only ignored files."""
+    ignored: set[int] = set()
+    needed: set[int] = set()
+    for path, history in histories(run.replay).items():
+        (ignored if run.is_ignored(path) else needed).update(history.changes)
+    return set(range(len(run.replay.changes))) - (ignored - needed)

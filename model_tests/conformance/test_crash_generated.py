@@ -1,0 +1,217 @@
+"""`lychgate crash` on programs that nobody chose.
+
+Hypothesis writes programs from safe patterns. Each must pass. Without one of its necessary syncs it
+must fail, and the suggested fix must be that sync. On small programs, the verdict must equal that
+of trying every crash state of the exhaustive enumerator against what the program has promised.
+"""
+
+from __future__ import annotations
+
+import shutil
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import chdir
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
+
+from lychgate_conformance.blackbox.recording import Recording
+from lychgate_conformance.crash.enumerate import crash_states_after
+from lychgate_conformance.crash.micro_ops import ROOT, Scope
+from lychgate_conformance.crash.models import VERDICT_MODELS
+from lychgate_conformance.crash.state import crash_state_of
+from lychgate_conformance.program.checked import judge_by
+from lychgate_conformance.program.checker import CommandChecker
+from lychgate_conformance.program.findings import Verdict
+from lychgate_conformance.program.judge import judge
+from lychgate_conformance.program.record import Ignored, ProgramRun, run_command
+
+needs_strace = pytest.mark.skipif(
+    shutil.which("strace") is None, reason="strace is not installed: it records the program"
+)
+
+TOOLS = """
+import os
+def sync(path):
+    fd = os.open(path, os.O_RDONLY); os.fsync(fd); os.close(fd)
+def write(path, mode, letter, size, chunk):
+    with open(path, mode, 0) as file:
+        for start in range(0, size, chunk):
+            file.write(bytes([65 + letter % 50]) * min(chunk, size - start))
+"""
+
+
+@dataclass(frozen=True)
+class Pattern:
+    """A safe way to write `files` files of `size` bytes in a directory, `rounds` times."""
+
+    kind: str
+    size: int
+    files: int = 1
+    rounds: int = 1
+    chunk: int = 1 << 22
+    is_new: bool = False
+
+    def lines(self, directory: str) -> Iterator[str]:
+        """Yield the program. Each line that begins with `sync` is necessary."""
+        paths = [f"{directory}/{number}" for number in range(self.files)]
+        for turn in range(self.rounds if self.kind != "move" else 1):
+            data = f"{turn}, {self.size}, {self.chunk}"
+            for path in paths:
+                if self.kind == "replace":
+                    yield from (f"write('{path}.tmp', 'wb', {data})", f"sync('{path}.tmp')")
+                    yield f"os.rename('{path}.tmp', '{path}')"
+                elif self.kind == "append":
+                    yield from (f"write('{path}', 'ab', {data})", f"sync('{path}')")
+                else:
+                    yield f"open('{path}').close()"
+                    yield from (f"write('{path}.gz', 'wb', {data})", f"sync('{path}.gz')")
+                    yield from (f"sync('{directory}')", f"os.unlink('{path}')")
+            if self.kind == "replace" or (self.kind == "append" and self.is_new and not turn):
+                yield f"sync('{directory}')"
+            yield "print('saved')"
+
+
+@st.composite
+def patterns(draw: st.DrawFn) -> Pattern:
+    files = draw(st.sampled_from([1, 1, 2, 5, 30, 200]))
+    sizes = [1, 2, 100, 4095, 4096, 4097, 12_000, 70_000, 1 << 20, 3 << 20]
+    return Pattern(
+        kind=draw(st.sampled_from(["replace", "append", "move"])),
+        size=draw(st.sampled_from([it for it in sizes if it * files <= 3 << 20])),
+        files=files,
+        rounds=draw(st.integers(1, 3 if files < 200 else 1)),
+        chunk=draw(st.sampled_from([4096, 8191, 1 << 22])),
+        is_new=draw(st.booleans()),
+    )
+
+
+def _verdict(lines: list[str], start: dict[str, bytes], checker: str = "") -> Verdict:
+    """Run a real program under strace, in a directory that holds these files."""
+    with tempfile.TemporaryDirectory() as away:
+        files, program = Path(away, "files"), Path(away, "program.py")
+        crash_state_of(start).write_to(files)
+        program.write_text("\n".join([TOOLS, *lines]))
+        with chdir(files):
+            run = run_command([sys.executable, "-S", str(program)], files, len)
+            if not checker:
+                return judge(run, most=500)
+            with CommandChecker([sys.executable, "-S", "-c", checker], files, True) as asked:
+                return judge_by(asked, run, most=150)
+
+
+def _must_pass_and_then_fail(
+    lines: list[str], start: dict[str, bytes], removed: int, checker: str = ""
+) -> None:
+    good = _verdict(lines, start, checker)
+    assert not good.findings and not good.not_judged and good.coverage.every_moment
+    bad = _verdict(lines[:removed] + lines[removed + 1 :], start, checker)
+    suggested = [it for finding in bad.findings for it in finding.missing_syncs()]
+    assert {f"sync({it['path']!r})" for it in suggested} == {lines[removed]}
+    assert all(it.proof > 0 and len(it.fix.syncs) == 1 for it in bad.findings)
+
+
+@needs_strace
+@pytest.mark.slow
+@settings(max_examples=30, deadline=None)
+@given(st.lists(patterns(), min_size=1, max_size=2), st.integers(0, 10_000))
+@example([Pattern("replace", 3 << 20, chunk=8191)], 0)
+@example([Pattern("replace", 100, files=300)], 177)
+@example([Pattern("append", 1, rounds=500, is_new=True)], 333)
+@example([Pattern("move", 12_000, files=100)], 101)
+def test_safe_programs_pass_and_each_sync_is_missed(some: list[Pattern], choice: int) -> None:
+    lines: list[str] = []
+    start = {}
+    for number, pattern in enumerate(some):
+        lines += pattern.lines(f"d{number}")
+        start[f"d{number}/other"] = b"left alone"
+        if pattern.kind == "move" or not pattern.is_new:
+            start |= {f"d{number}/{it}": b"old %d" % it for it in range(pattern.files)}
+    syncs = [number for number, line in enumerate(lines) if line.startswith("sync")]
+    _must_pass_and_then_fail(lines, start, syncs[choice % len(syncs)])
+
+
+COMMITTED = """
+import json, sys
+for line in sys.stdin:
+    asked = json.loads(line)
+    *records, _ = open(asked["path"] + "/log", "rb").read().split(b"r")
+    is_whole = all(it == bytes([65 + n]) * SIZE for n, it in enumerate(records))
+    is_there = len(records) >= asked["reported"].count("committed")
+    print("ok" if is_whole and is_there else "a commit is lost or incomplete", flush=True)
+"""
+
+
+@needs_strace
+@pytest.mark.slow
+@settings(max_examples=6, deadline=None)
+@given(st.sampled_from([4096, 5000, 70_000, 1 << 20]), st.integers(1, 3), st.integers(0, 5))
+def test_a_log_with_commit_records_needs_both_syncs(size: int, rounds: int, choice: int) -> None:
+    """The first sync is necessary once a record reaches beyond the page of its commit record."""
+    lines = []
+    for turn in range(rounds):
+        lines += [f"write('log', 'ab', {turn}, {size}, {size})", "sync('log')"]
+        lines += ["write('log', 'ab', ord('r') - 65, 1, 1)", "sync('log')", "print('committed')"]
+    syncs = [number for number, line in enumerate(lines) if line.startswith("sync")]
+    checker = COMMITTED.replace("SIZE", str(size))
+    _must_pass_and_then_fail(lines, {"log": b""}, syncs[choice % len(syncs)], checker)
+
+
+# --- small programs, against every crash state ----------------------------------------------------
+
+STEPS = st.tuples(
+    st.sampled_from(["replace", "append", "rewrite", "unlink and rename"]),
+    st.sampled_from([1, 3, 4097]),
+    st.lists(st.sampled_from(["fsync", "fsync directory", "report"]), max_size=3),
+    st.booleans(),
+)
+
+
+@settings(max_examples=200, deadline=None)
+@given(st.lists(STEPS, min_size=1, max_size=3), st.sampled_from(sorted(VERDICT_MODELS)))
+def test_the_verdict_equals_that_of_brute_force(
+    steps: list[tuple[str, int, list[str], bool]], model: str
+) -> None:
+    """`f` must hold a version since the last report, and `log` must keep what was reported."""
+    disk = crash_state_of({"f": b"old", "log": b"first"}).mount()
+    root = disk.nodes[ROOT].entries
+    versions, reported = [b"old"], [(0, 0, b"first")]
+    for turn, (kind, size, then, syncs_first) in enumerate(steps):
+        data = b"%d" % turn * (size if model != "portable" else size % 4090)
+        inode = root["log" if kind == "append" else "f"]
+        if kind == "rewrite":
+            disk.truncate(inode, 0)
+        elif kind != "append":
+            inode = disk.create(ROOT, "tmp").number
+        disk.write(inode, len(disk.nodes[inode].data), data)
+        if syncs_first:
+            disk.sync(Scope.FILE, inode)
+        if kind == "unlink and rename":
+            disk.unlink(ROOT, "f")
+        if "tmp" in root:
+            disk.rename(ROOT, "tmp", ROOT, "f")
+        if kind != "append":
+            versions.append(data)
+        for call in then:
+            if call == "report":
+                disk.ack("saved")
+                log = bytes(disk.nodes[root["log"]].data)
+                reported.append((len(disk.log), len(versions) - 1, log))
+            else:
+                disk.sync(*((Scope.FILE, inode) if call == "fsync" else (Scope.DIR, ROOT)))
+    run = ProgramRun(Recording(disk), Path("/files"), Ignored(Path("/files")))
+    damaged = set()
+    for at in run.replay.moments:
+        _, since, log = [it for it in reported if it[0] <= at][-1]
+        for state in crash_states_after(disk, VERDICT_MODELS[model], at).states():
+            if state.get("f") not in versions[since:]:
+                damaged.add("f")
+            if not state.files()["log"].startswith(log):
+                damaged.add("log")
+    verdict = judge(run, VERDICT_MODELS[model])
+    assert {path for it in verdict.findings for path in it.paths} == damaged
+    assert not verdict.not_judged
