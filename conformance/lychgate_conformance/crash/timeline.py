@@ -15,10 +15,11 @@ from __future__ import annotations
 
 import copy
 import sys
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from itertools import accumulate
 
 from lychgate_conformance.crash.micro_ops import (
     BLOCK_BYTES,
@@ -73,6 +74,8 @@ class Timeline:
     def _order(self, numbers: Iterable[int]) -> None:
         self.numbers = sorted(numbers)
         """The changes that a crash may lose."""
+        self._all_settled_at: list[int] = []
+        """For each change, the moment at which it and all earlier ones are settled."""
         self.needs: defaultdict[int, list[int]] = defaultdict(list)
         self.needed_by: defaultdict[int, list[int]] = defaultdict(list)
         pairs = [*_page_rules(self), *_metadata_rules(self, self._floating)]
@@ -90,7 +93,7 @@ class Timeline:
     def with_syncs(self, syncs: Iterable[Missing]) -> Timeline:
         """Return the timeline of the same run with more syncs. No position in the log shifts."""
         fixed = copy.copy(self)
-        fixed.settled_at = dict(self.settled_at)
+        fixed.settled_at, fixed._all_settled_at = dict(self.settled_at), []
         places: defaultdict[Missing, list[int]] = defaultdict(list)
         for sync in sorted(syncs, key=lambda it: it.at):
             places[Missing(0, sync.scope, sync.inode)].append(sync.at)
@@ -104,7 +107,12 @@ class Timeline:
 
     def pending(self, at: int) -> list[int]:
         """Return the changes that a crash at a moment may keep or lose."""
-        issued = self.numbers[: bisect_left(self.numbers, self.replay.issued(at))]
+        if not self._all_settled_at:
+            self._all_settled_at = list(
+                accumulate((self.settled_at[it] for it in self.numbers), max)
+            )
+        first = bisect_right(self._all_settled_at, at)
+        issued = self.numbers[first : bisect_left(self.numbers, self.replay.issued(at))]
         return [it for it in issued if self.settled_at[it] > at]
 
     def losing(self, at: int, numbers: Iterable[int]) -> Cut:
