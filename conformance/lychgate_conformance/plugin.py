@@ -81,7 +81,7 @@ def crash_states(
     from lychgate_conformance.program import states
 
     monkeypatch.chdir(tmp_path)
-    made: list[states.CrashStates] = request.node.stash.setdefault(_CRASH_STATES, [])
+    made: list[states.StateDirectories] = request.node.stash.setdefault(_CRASH_STATES, [])
 
     def record(*args: Any, **options: Any) -> Iterator[Path]:
         made.append(states.crash_states(*args, **options))

@@ -26,7 +26,7 @@ from lychgate_conformance.blackbox.recording import (
 from lychgate_conformance.blackbox.strace import RecordingError, parse
 from lychgate_conformance.crash.micro_ops import EntryAdd, Scope, Sync, UnitWrite
 from lychgate_conformance.crash.models import find_model
-from lychgate_conformance.crash.replay import Cut, Replay
+from lychgate_conformance.crash.replay import Cut, Replayer
 from lychgate_conformance.crash.state import Symlink, crash_state_of
 
 pytestmark = pytest.mark.skipif(
@@ -214,7 +214,7 @@ def test_what_everyday_programs_do_is_followed(program: str, tmp_path: Path) -> 
     (tmp_path / "tree/link").symlink_to("below/leaf")
     disk = recorded(tmp_path, OUTSIDE + program).disk
     disk.ack("the end")
-    ours, real = Replay(disk).files(Cut(len(disk.log))), snapshot(tmp_path / "world")
+    ours, real = Replayer(disk).files(Cut(len(disk.log))), snapshot(tmp_path / "world")
     assert ours == real and ours.modes == real.modes
 
 

@@ -26,7 +26,7 @@ from lychgate_conformance.crash.models import VERDICT_MODELS
 from lychgate_conformance.crash.state import crash_state_of
 from lychgate_conformance.program.checked import judge_by
 from lychgate_conformance.program.checker import CommandChecker
-from lychgate_conformance.program.findings import Verdict
+from lychgate_conformance.program.findings import CrashVerdict
 from lychgate_conformance.program.judge import judge
 from lychgate_conformance.program.record import Ignored, ProgramRun, run_command
 
@@ -90,7 +90,7 @@ def patterns(draw: st.DrawFn) -> Pattern:
     )
 
 
-def _verdict(lines: list[str], start: dict[str, bytes], checker: str = "") -> Verdict:
+def _verdict(lines: list[str], start: dict[str, bytes], checker: str = "") -> CrashVerdict:
     """Run a real program under strace, in a directory that holds these files."""
     with tempfile.TemporaryDirectory() as away:
         files, program = Path(away, "files"), Path(away, "program.py")

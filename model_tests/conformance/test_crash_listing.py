@@ -15,7 +15,7 @@ from lychgate_conformance.crash.listing import Listing
 from lychgate_conformance.crash.micro_ops import ROOT, Recorder, Scope
 from lychgate_conformance.crash.models import FILE_SYSTEMS, MODELS, PORTABLE, Model
 from lychgate_conformance.crash.paths import dirty_units
-from lychgate_conformance.crash.replay import Cut, Replay
+from lychgate_conformance.crash.replay import Cut, Replayer
 from lychgate_conformance.crash.state import CrashState, cached_state, crash_state_of
 from lychgate_conformance.crash.timeline import Missing, Timeline
 
@@ -70,7 +70,7 @@ def runs(
 
 
 def _listed(disk: Recorder, model: Model, moments: list[int] | None = None) -> set[CrashState]:
-    listing = Listing(Timeline(Replay(disk), model), 100_000, moments)
+    listing = Listing(Timeline(Replayer(disk), model), 100_000, moments)
     found = {files for _, files in listing}
     assert not str(listing.coverage)
     return found
@@ -83,7 +83,7 @@ def _small(disk: Recorder) -> bool:
 @settings(max_examples=150, deadline=None)
 @given(runs((*ALL, "exchange")))
 def test_a_cut_that_loses_nothing_has_the_files_of_the_cache(disk: Recorder) -> None:
-    assert Replay(disk).files(Cut(len(disk.log))) == cached_state(disk)
+    assert Replayer(disk).files(Cut(len(disk.log))) == cached_state(disk)
 
 
 @settings(max_examples=100, deadline=None)
@@ -99,7 +99,7 @@ def test_the_listing_equals_the_enumerator(model: Model, data: st.DataObject) ->
     """Under `portable`, only the enumerator lets a truncation stop halfway."""
     kinds = (*set(ALL) - {"truncate"}, "synchronous write", "exchange") if model is UNTORN else ALL
     disk = data.draw(runs(tuple(sorted(kinds))).filter(_small))
-    moments = Replay(disk).moments
+    moments = Replayer(disk).moments
     expected = {it for at in moments for it in crash_states_after(disk, model, at).states()}
     assert _listed(disk, model) == expected
 
@@ -108,7 +108,7 @@ def test_the_listing_equals_the_enumerator(model: Model, data: st.DataObject) ->
 @settings(max_examples=60, deadline=None)
 @given(disk=runs(("create", "append", "rename", "fsync"), sizes=(1, 4)).filter(_small))
 def test_every_length_of_a_torn_append_is_listed(model: Model, disk: Recorder) -> None:
-    moments = Replay(disk).moments
+    moments = Replayer(disk).moments
     expected = {it for at in moments for it in crash_states_after(disk, model, at).states()}
     assert _listed(disk, model) == expected
 
@@ -118,7 +118,7 @@ def test_a_small_budget_is_spread_over_the_run_and_says_what_it_left_out() -> No
     inode = disk.nodes[ROOT].entries["log"]
     for number in range(1000):
         disk.write(inode, number, b"x")
-    listing = Listing(Timeline(Replay(disk), PORTABLE), 100)
+    listing = Listing(Timeline(Replayer(disk), PORTABLE), 100)
     assert {cut.at * 5 // (len(disk.log) + 1) for cut, _ in listing} == set(range(5))
     assert not listing.coverage.every_moment
 
@@ -132,7 +132,7 @@ def test_only_the_sync_that_matters_is_blamed() -> None:
     before_rename = len(disk.log)
     disk.rename(ROOT, "new", ROOT, "f")
     disk.sync(Scope.DIR, ROOT)
-    replay = Replay(disk)
+    replay = Replayer(disk)
     timeline = Timeline(replay, PORTABLE)
     durable = timeline.losing(len(disk.log), timeline.numbers)
     found = blame(timeline, durable, lambda cut: replay.files(cut).get("f") not in (b"old", b"new"))

@@ -9,7 +9,6 @@ import shutil
 import sys
 import tempfile
 import traceback
-from collections.abc import Iterable
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -17,7 +16,7 @@ from typing import Any
 from lychgate_conformance.crash.models import PORTABLE, VERDICT_MODELS
 from lychgate_conformance.program.checked import RECOVERIES, STATES, judge_by
 from lychgate_conformance.program.checker import CommandChecker
-from lychgate_conformance.program.findings import Verdict, finding_lines
+from lychgate_conformance.program.findings import CrashVerdict, finding_lines
 from lychgate_conformance.program.judge import judge
 from lychgate_conformance.program.kept import keep, load
 from lychgate_conformance.program.record import ProgramRun, run_command
@@ -190,7 +189,7 @@ def _echo(data: bytes) -> None:
     sys.stderr.flush()
 
 
-def _keep(args: argparse.Namespace, verdict: Verdict) -> None:
+def _keep(args: argparse.Namespace, verdict: CrashVerdict) -> None:
     if not verdict.findings:
         return
     place = Path(args.keep or tempfile.mkdtemp(prefix="lychgate-crash-")).absolute()
@@ -201,7 +200,7 @@ def _keep(args: argparse.Namespace, verdict: Verdict) -> None:
         keep(finding, place / str(number))
 
 
-def _write_page(args: argparse.Namespace, verdict: Verdict) -> None:
+def _write_page(args: argparse.Namespace, verdict: CrashVerdict) -> None:
     from lychgate_tools.page import from_program, output  # Most runs need none of these modules.
 
     if verdict.findings:
@@ -210,7 +209,7 @@ def _write_page(args: argparse.Namespace, verdict: Verdict) -> None:
     print(text, file=sys.stderr)
 
 
-def _as_json(args: argparse.Namespace, done: ProgramRun, verdict: Verdict) -> dict[str, Any]:
+def _as_json(args: argparse.Namespace, done: ProgramRun, verdict: CrashVerdict) -> dict[str, Any]:
     outcome = "not measured" if verdict.not_judged else "good"
     return {
         "verdict": "damage" if verdict.findings else outcome,
@@ -228,14 +227,14 @@ def _as_json(args: argparse.Namespace, done: ProgramRun, verdict: Verdict) -> di
     }
 
 
-def _print_finding(lines: Iterable[str]) -> None:
-    first, *others = map(plain, lines)
+def _print_finding(finding: dict[str, Any]) -> None:
+    first, *others = map(plain, finding_lines(finding))
     print(colour(first, "bad"), *others, sep="\n")
 
 
 def _print(found: dict[str, Any]) -> None:
     for it in found["findings"]:
-        _print_finding(finding_lines(it))
+        _print_finding(it)
         print()
     for note in found["notes"]:
         print(plain(note))
@@ -265,11 +264,11 @@ def _count(number: int, noun: str) -> str:
 
 def _replay(args: argparse.Namespace) -> int:
     place = args.replay.absolute()
-    finding, question = load(place)
+    finding, question, files = load(place)
     if not args.check:
-        print_json(finding) if args.json else _print_finding(finding_lines(finding))
+        (print_json if args.json else _print_finding)(finding)
         return ExitCode.SHORT
-    with CommandChecker(shlex.split(args.check), place, args.stays) as checker:
+    with CommandChecker(shlex.split(args.check), files, args.stays) as checker:
         problem = checker.problem(question)
     if args.json:
         print_json({"problem": problem})

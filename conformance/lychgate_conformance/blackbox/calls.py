@@ -20,7 +20,7 @@ from collections.abc import Callable
 from lychgate_conformance.blackbox import data_calls
 from lychgate_conformance.blackbox.descriptors import MAKERS
 from lychgate_conformance.blackbox.effects import Effects, NotUnderstood
-from lychgate_conformance.blackbox.outside import File
+from lychgate_conformance.blackbox.outside import KnownFile
 from lychgate_conformance.blackbox.strace import Syscall, TraceError, descriptor_of, path_of
 from lychgate_conformance.crash.micro_ops import Ack, EntryAdd, OpKind, Rename, Scope, Sync
 from lychgate_conformance.crash.paths import dirty_units, failure
@@ -65,7 +65,7 @@ def _rename(effects: Effects, call: Syscall) -> None:
     elif flags not in ("0", "RENAME_NOREPLACE"):
         raise NotUnderstood(call, f"the flags {flags}")
     elif leaves:
-        outside.add(new, File(_existing(effects, old)))
+        outside.add(new, KnownFile(_existing(effects, old)))
         disk.unlink(*effects.entry(old))
     elif arrives:
         inode = outside.bring_in(outside.files.get(old), old, new)
@@ -90,7 +90,7 @@ def _link(effects: Effects, call: Syscall) -> None:
     if "AT_EMPTY_PATH" in flags and (opened := effects.description(call, call.args[0])):
         file = opened.file
     if effects.inside(new) is None:
-        effects.outside.add(new, file or File())
+        effects.outside.add(new, file or KnownFile())
     elif old in effects.special:
         effects.special.add(new)
     else:

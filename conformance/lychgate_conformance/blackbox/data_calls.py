@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from lychgate_conformance.blackbox.descriptors import Opened
 from lychgate_conformance.blackbox.effects import Effects, NotUnderstood
-from lychgate_conformance.blackbox.outside import File
+from lychgate_conformance.blackbox.outside import KnownFile
 from lychgate_conformance.blackbox.strace import Syscall, data_of, descriptor_of, number_of
 from lychgate_conformance.crash.micro_ops import OpKind
 
@@ -52,25 +52,29 @@ def open_(effects: Effects, call: Syscall) -> None:
     effects.open_as(call, opened, "O_CLOEXEC" in flags)
 
 
-def _opened_file(effects: Effects, call: Syscall, path: str, flags: frozenset[str]) -> File:
+def _opened_file(effects: Effects, call: Syscall, path: str, flags: frozenset[str]) -> KnownFile:
     is_inside = effects.inside(path) is not None
     if "O_TMPFILE" in flags:
         mode = mode_of(call) & ~effects.processes.thread(call.pid).place.umask
         if not is_inside:
-            return File(data=bytearray(), mode=mode)
+            return KnownFile(data=bytearray(), mode=mode)
         node = effects.disk.new_node(OpKind.FILE, "(a file without a name)")
         effects.disk.set_mode(node.number, mode)
-        return File(node.number)
+        return KnownFile(node.number)
     if (known := effects.file_at(call, path)) is not None:
         return known
     real = descriptor_of(call.answer).path
     if not is_inside and (reached := effects.node(real)) is not None:
-        return File(reached.number)  # The way led through /proc, or through a link that is gone.
+        return KnownFile(
+            reached.number
+        )  # The way led through /proc, or through a link that is gone.
     if "O_CREAT" in flags:
         return effects.create(call, path, OpKind.FILE, mode_of(call))
     if is_inside and "O_PATH" not in flags:
         raise NotUnderstood(call, f"nothing known has the name {path}")
-    return File() if "O_RDONLY" in flags else effects.outside.files.setdefault(path, File())
+    return (
+        KnownFile() if "O_RDONLY" in flags else effects.outside.files.setdefault(path, KnownFile())
+    )
 
 
 def close(effects: Effects, call: Syscall) -> None:
@@ -194,7 +198,7 @@ def ftruncate(effects: Effects, call: Syscall) -> None:
 
 def truncate(effects: Effects, call: Syscall) -> None:
     (path,) = effects.paths(call, follow=True)
-    file = effects.file_at(call, path) or effects.outside.files.setdefault(path, File())
+    file = effects.file_at(call, path) or effects.outside.files.setdefault(path, KnownFile())
     effects.truncate(file, number_of(call.args[1]))
 
 

@@ -18,7 +18,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NamedTuple
 
-from lychgate_conformance.blackbox.outside import File
+from lychgate_conformance.blackbox.outside import KnownFile
 from lychgate_conformance.blackbox.strace import Event, Syscall
 
 MAKERS = frozenset(("clone", "clone3", "fork", "vfork"))
@@ -28,7 +28,7 @@ MAKERS = frozenset(("clone", "clone3", "fork", "vfork"))
 class Opened:
     """An open file description."""
 
-    file: File
+    file: KnownFile
     appends: bool
     synchronous: bool
     path: str = ""

@@ -12,7 +12,7 @@ import os
 import re
 
 from lychgate_conformance.blackbox.descriptors import Inherited, Opened, Processes
-from lychgate_conformance.blackbox.outside import File, Outside
+from lychgate_conformance.blackbox.outside import KnownFile, OutsideFiles
 from lychgate_conformance.blackbox.strace import RecordingError, Syscall, descriptor_of, path_of
 from lychgate_conformance.blackbox.syscalls import files_of
 from lychgate_conformance.claims import REBUILT
@@ -38,7 +38,7 @@ class Effects:
         self.disk = disk
         self.world = world
         self.processes = processes
-        self.outside = Outside(self.disk)
+        self.outside = OutsideFiles(self.disk)
         self.rebuilt: tuple[str, ...] = REBUILT
         """Ends of the names of files that the store rebuilds, and may map."""
         self.follows_maps = False
@@ -121,13 +121,13 @@ class Effects:
             raise failure(errno.ENOENT, directory)
         return node.number, name
 
-    def file_at(self, call: Syscall, path: str) -> File | None:
+    def file_at(self, call: Syscall, path: str) -> KnownFile | None:
         """Return what a resolved path leads to, or None if nothing is known of it."""
         if (own := _OWN_DESCRIPTOR.fullmatch(path)) is not None:
             entry = self.processes.thread(call.pid).table.get(int(own[1]))
             return None if entry is None else entry[0].file
         node = self.node(path)
-        return self.outside.files.get(path) if node is None else File(node.number)
+        return self.outside.files.get(path) if node is None else KnownFile(node.number)
 
     # --- descriptors --------------------------------------------------------------------------
 
@@ -161,7 +161,7 @@ class Effects:
         thread = self.processes.began_with(process)
         for it in process.descriptors:
             node = self.node(it.path)
-            file = File(None if node is None else node.number)
+            file = KnownFile(None if node is None else node.number)
             opened = Opened(file, bool(it.flags & os.O_APPEND), bool(it.flags & os.O_DSYNC))
             opened.position = it.position
             thread.table[it.number] = opened, bool(it.flags & os.O_CLOEXEC)
@@ -185,18 +185,20 @@ class Effects:
         if opened.synchronous and data:
             self.disk.sync(Scope.DATA, file.inode, span=range(at, at + len(data)))
 
-    def truncate(self, file: File, size: int) -> None:
+    def truncate(self, file: KnownFile, size: int) -> None:
         if file.inode is None:
             file.truncate(size)
         elif size or self.disk.nodes[file.inode].data:
             self.disk.truncate(file.inode, size)
 
-    def create(self, call: Syscall, path: str, kind: OpKind, mode: int, target: str = "") -> File:
+    def create(
+        self, call: Syscall, path: str, kind: OpKind, mode: int, target: str = ""
+    ) -> KnownFile:
         """Make a new file, directory or link. `mode` is given without the umask."""
         if kind is not OpKind.LINK:
             mode &= ~self.processes.thread(call.pid).place.umask
         if self.inside(path) is None:
-            file = File(kind=kind, data=bytearray(os.fsencode(target)), mode=mode)
+            file = KnownFile(kind=kind, data=bytearray(os.fsencode(target)), mode=mode)
             return self.outside.add(path, file)
         parent, name = self.entry(path)
         if name in self.disk.nodes[parent].entries:
@@ -205,7 +207,7 @@ class Effects:
         node.target = target
         self.disk.set_mode(node.number, mode)
         self.disk.link(parent, name, node.number)
-        return File(node.number)
+        return KnownFile(node.number)
 
 
 def _real_link(path: str) -> str | None:

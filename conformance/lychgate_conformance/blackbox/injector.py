@@ -27,7 +27,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lychgate_conformance.blackbox import syscalls
-from lychgate_conformance.blackbox.listener import AS_USUAL, Held, Listener
+from lychgate_conformance.blackbox.listener import AS_USUAL, HeldCall, Listener
 from lychgate_conformance.blackbox.ptrace import on_connection, paths, taken
 from lychgate_conformance.blackbox.strace import Event, Syscall
 from lychgate_conformance.verdict import NotMeasured
@@ -112,7 +112,7 @@ class Injector:
 
     # --- the thread -----------------------------------------------------------------------------
 
-    def _answer(self, held: Held) -> None:
+    def _answer(self, held: HeldCall) -> None:
         """Say how one call goes on."""
         tid, args = held.tid, held.args
         name, files = self._calls[held.number]

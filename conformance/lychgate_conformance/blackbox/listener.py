@@ -27,7 +27,7 @@ AS_USUAL = (0, 0, 1)
 
 
 @dataclass(frozen=True, slots=True)
-class Held:
+class HeldCall:
     """A call that waits for its answer."""
 
     tid: int
@@ -48,7 +48,7 @@ class Held:
 class Listener:
     """Gives each call with one of some numbers to `handle`, in a thread of its own."""
 
-    def __init__(self, numbers: Iterable[int], handle: Callable[[Held], None]) -> None:
+    def __init__(self, numbers: Iterable[int], handle: Callable[[HeldCall], None]) -> None:
         name = f"lychgate-{uuid.uuid4()}"
         self.words = [sys.executable, "-S", "-E", str(_PROGRAM), name, ",".join(map(str, numbers))]
         """These words must stand in front of the program's command."""
@@ -94,4 +94,4 @@ class Listener:
                 return
             raise
         request, tid, _, number, _, _, *args = _ASKED.unpack(asked)
-        self._handle(Held(tid, number, args, listener, request))
+        self._handle(HeldCall(tid, number, args, listener, request))

@@ -21,7 +21,7 @@ from pathlib import Path
 
 from lychgate_conformance.blackbox import syscalls
 from lychgate_conformance.blackbox.effects import Effects
-from lychgate_conformance.blackbox.listener import Held, Listener
+from lychgate_conformance.blackbox.listener import HeldCall, Listener
 from lychgate_conformance.blackbox.strace import Syscall
 from lychgate_conformance.claims import REBUILT
 from lychgate_conformance.crash.micro_ops import BLOCK_BYTES, Scope
@@ -127,7 +127,7 @@ class MapWatcher:
             os.close(file.fd)
         return None if self._listener.problem or self._has_failed else self._events
 
-    def _stop(self, held: Held) -> None:
+    def _stop(self, held: HeldCall) -> None:
         name = self._names[held.number]
         try:
             if name == "mmap":
@@ -141,7 +141,7 @@ class MapWatcher:
         finally:
             held.answer()
 
-    def _watch(self, held: Held) -> None:
+    def _watch(self, held: HeldCall) -> None:
         _, _, protection, flags, fd, _ = held.args
         if not (protection & mmap.PROT_WRITE and flags & mmap.MAP_SHARED):
             return
@@ -158,7 +158,7 @@ class MapWatcher:
             if pages := file.changed_pages():
                 self._events.append(MappedEvent(tid, time.time_ns(), name, file.path, pages))
 
-    def _synced(self, held: Held) -> Iterator[MappedEvent]:
+    def _synced(self, held: HeldCall) -> Iterator[MappedEvent]:
         """Find the bytes of files behind the addresses of an msync."""
         first, last = held.args[0], held.args[0] + held.args[1]
         for line in Path(f"/proc/{held.tid}/maps").read_bytes().splitlines():

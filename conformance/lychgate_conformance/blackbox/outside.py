@@ -2,7 +2,7 @@
 
 What the program has written there is known from its calls. Any other file is read from the real
 disk after the run. That is right only if nobody has changed it since, which the comparison at the
-end of a recording and `Outside.finish` make sure of.
+end of a recording and `OutsideFiles.finish` make sure of.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _BYTES_MAX = 256 << 20
 
 
 @dataclass(slots=True, eq=False)
-class File:
+class KnownFile:
     """What a descriptor or an outside path leads to."""
 
     inode: int | None = None
@@ -62,16 +62,16 @@ class File:
         self.durable, self.is_dirty = len(self.data or b""), False
 
 
-class Outside:
+class OutsideFiles:
     """The outside paths that the program has made or opened for writing."""
 
     def __init__(self, disk: Recorder) -> None:
         self._disk = disk
-        self.files: dict[str, File] = {}
+        self.files: dict[str, KnownFile] = {}
         self._read_later: dict[int, str] = {}
         self._read_already: dict[int, str] = {}
 
-    def add(self, path: str, file: File) -> File:
+    def add(self, path: str, file: KnownFile) -> KnownFile:
         self.files[path] = file
         if (directory := self.files.get(os.path.dirname(path))) is not None:
             directory.is_dirty = True
@@ -80,7 +80,7 @@ class Outside:
     def rename(self, old: str, new: str) -> None:
         moved = {path: self.files.pop(path) for path in self._at_or_below(old)}
         self.files |= {new + path[len(old) :]: file for path, file in moved.items()}
-        self.add(new, moved.get(old, File())).is_changed = True
+        self.add(new, moved.get(old, KnownFile())).is_changed = True
 
     def forget(self, path: str) -> None:
         for it in self._at_or_below(path):
@@ -101,7 +101,7 @@ class Outside:
             if not path.startswith(("/dev/", "/proc/", "/sys/")) and os.path.isfile(path)
         ]
 
-    def read(self, file: File, path: str, start: int, count: int | None) -> bytes:
+    def read(self, file: KnownFile, path: str, start: int, count: int | None) -> bytes:
         """Return bytes that the kernel has copied from a file. Raises OSError if they are gone."""
         known = file.data if file.inode is None else self._disk.nodes[file.inode].data
         if known is not None:
@@ -114,7 +114,7 @@ class Outside:
 
     # --- moving in --------------------------------------------------------------------------------
 
-    def bring_in(self, file: File | None, path: str, target: str) -> int:
+    def bring_in(self, file: KnownFile | None, path: str, target: str) -> int:
         """Put a file or a tree on the recorded disk, without a name yet, and return its inode.
 
         It comes from `path` and goes to `target`. What was not synced outside is pending inside.
@@ -131,7 +131,7 @@ class Outside:
             file.inode = inode
         return inode
 
-    def _from_calls(self, file: File, path: str) -> int:
+    def _from_calls(self, file: KnownFile, path: str) -> int:
         disk, data = self._disk, bytes(file.data or b"")
         node = self._new_node(file.kind, path, file.mode)
         if file.kind is OpKind.LINK:

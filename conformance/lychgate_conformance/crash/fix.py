@@ -15,7 +15,7 @@ from itertools import islice
 
 from lychgate_conformance.crash.listing import Cuts
 from lychgate_conformance.crash.models import FILE_SYSTEMS
-from lychgate_conformance.crash.replay import Cut, Replay
+from lychgate_conformance.crash.replay import Cut, Replayer
 from lychgate_conformance.crash.timeline import Missing, Timeline, sync_for
 
 IsBad = Callable[[Cut], bool]
@@ -143,7 +143,7 @@ def suggest(
 
 
 def file_systems(
-    replay: Replay, moments: Sequence[int], is_bad: IsBad, most: int = 200
+    replay: Replayer, moments: Sequence[int], is_bad: IsBad, most: int = 200
 ) -> list[str]:
     """Return the real file systems on which one of `most` states at these moments is bad."""
     return [

@@ -19,7 +19,7 @@ from typing import TypeVar
 
 from lychgate_conformance.crash.micro_ops import SizeSet, UnitWrite, WriteCall
 from lychgate_conformance.crash.models import Order
-from lychgate_conformance.crash.replay import Cut, Image, Replay, Tear
+from lychgate_conformance.crash.replay import Cut, Image, Replayer, Tear
 from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.crash.timeline import Timeline
 
@@ -124,7 +124,7 @@ def moments_of(timeline: Timeline) -> list[int]:
 class Identities:
     """Gives equal digests to equal crash states, so that nobody has to keep their bytes."""
 
-    def __init__(self, replay: Replay) -> None:
+    def __init__(self, replay: Replayer) -> None:
         self._replay = replay
         self._digests: dict[Image, bytes] = {}
 

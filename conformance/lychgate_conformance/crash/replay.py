@@ -46,7 +46,7 @@ class Tear(NamedTuple):
 
 
 class Cut(NamedTuple):
-    """A crash after `at` micro-ops. `lost` holds positions in `Replay.changes`."""
+    """A crash after `at` micro-ops. `lost` holds positions in `Replayer.changes`."""
 
     at: int
     lost: frozenset[int] = frozenset()
@@ -63,7 +63,7 @@ class Image(NamedTuple):
     mode: int | None = None
 
 
-class Replay:
+class Replayer:
     """The changes of a recording, indexed by the file or the directory entry that they change."""
 
     def __init__(self, disk: Recorder) -> None:

@@ -37,7 +37,7 @@ from lychgate_conformance.crash.micro_ops import (
     touched,
 )
 from lychgate_conformance.crash.models import Model, Order
-from lychgate_conformance.crash.replay import Cut, Replay, entries
+from lychgate_conformance.crash.replay import Cut, Replayer, entries
 
 NEVER = sys.maxsize
 
@@ -61,7 +61,7 @@ def sync_for(op: Change, at: int) -> Missing:
 class Timeline:
     """The changes of a run under one file-system model. Changes are positions in the replay."""
 
-    def __init__(self, replay: Replay, model: Model) -> None:
+    def __init__(self, replay: Replayer, model: Model) -> None:
         self.replay = replay
         self.model = model
         self._floating = set(_floating(replay, model))
@@ -153,7 +153,7 @@ def _settle(needs: dict[int, list[int]], settled_at: dict[int, int], number: int
 # --- what needs what ------------------------------------------------------------------------------
 
 
-def _floating(replay: Replay, model: Model) -> Iterator[int]:
+def _floating(replay: Replayer, model: Model) -> Iterator[int]:
     """Yield the sizes that enter the journal only after the writeback of their bytes."""
     sizes = {number: node.base_size for number, node in replay.disk.nodes.items()}
     synced = dict(sizes)

@@ -22,7 +22,7 @@ from lychgate_conformance.crash.replay import Cut
 from lychgate_conformance.crash.state import crash_state_of
 from lychgate_conformance.crash.timeline import Missing, Timeline
 from lychgate_conformance.program.checker import CommandChecker, Question
-from lychgate_conformance.program.findings import Finding, Verdict, short, some
+from lychgate_conformance.program.findings import CrashVerdict, Finding, short, some
 from lychgate_conformance.program.record import ProgramRun
 from lychgate_conformance.program.versions import histories
 from lychgate_conformance.verdict import NotMeasured
@@ -44,12 +44,12 @@ def judge_by(
     most: int | None = None,
     recoveries: int = RECOVERIES,
     progress: Callable[[int], object] = int,
-) -> Verdict:
+) -> CrashVerdict:
     """Show the crash states of a run to a checker: at most `most` of them, if that is given.
 
     Raises NotMeasured if the checker cannot tell a bad state from a good one.
     """
-    verdict = Verdict()
+    verdict = CrashVerdict()
 
     def count() -> None:
         verdict.states += 1
@@ -93,7 +93,7 @@ def _ruined(last: Question, changed: list[str]) -> Iterator[Question]:
         yield last._replace(files=replace(last.files, contents=contents))
 
 
-def _crash_recovery(first: _Checked, cut: Cut, most: int, verdict: Verdict) -> None:
+def _crash_recovery(first: _Checked, cut: Cut, most: int, verdict: CrashVerdict) -> None:
     """Record the checker's recovery from one crash state, and judge its own crash states."""
     try:
         run = first.checker.recovery(first.question(cut), first.run.is_ignored)

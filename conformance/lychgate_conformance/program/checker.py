@@ -44,7 +44,7 @@ class Question(NamedTuple):
     reports: tuple[str, ...]
 
 
-class Answer(NamedTuple):
+class CheckerAnswer(NamedTuple):
     problem: str
     """What is wrong. It is empty if the state is good."""
     repaired: tuple[str, ...] = ()
@@ -93,9 +93,9 @@ class CommandChecker:
             it.errors.close()
         shutil.rmtree(self._base, ignore_errors=True)
 
-    def answers(self, asked: Iterable[tuple[_T, Question]]) -> Iterator[tuple[_T, Answer]]:
+    def answers(self, asked: Iterable[tuple[_T, Question]]) -> Iterator[tuple[_T, CheckerAnswer]]:
         """Answer questions in their order. Each comes with a value that is handed back."""
-        ahead: deque[tuple[_T, Future[Answer]]] = deque()
+        ahead: deque[tuple[_T, Future[CheckerAnswer]]] = deque()
         for value, question in asked:
             ahead.append((value, self._pool.submit(self._answer, question)))
             if len(ahead) > _AHEAD:
@@ -106,7 +106,7 @@ class CommandChecker:
     def problem(self, question: Question) -> str:
         return next(self.answers([(None, question)]))[1].problem
 
-    def _first(self, ahead: deque[tuple[_T, Future[Answer]]]) -> tuple[_T, Answer]:
+    def _first(self, ahead: deque[tuple[_T, Future[CheckerAnswer]]]) -> tuple[_T, CheckerAnswer]:
         value, answer = ahead.popleft()
         try:
             return value, answer.result(LIMIT_S if self._stays else None)
@@ -126,10 +126,10 @@ class CommandChecker:
         finally:
             shutil.rmtree(place, ignore_errors=True)
 
-    def _answer(self, question: Question) -> Answer:
+    def _answer(self, question: Question) -> CheckerAnswer:
         with self._written(question.files) as (place, files):
             problem = (self._ask if self._stays else self._run)(question, place)
-            return Answer(
+            return CheckerAnswer(
                 problem.replace(f"{place}/", ""), () if problem else _repaired(files, place)
             )
 
@@ -250,6 +250,7 @@ def _last_words(process: subprocess.Popen[bytes], output: IO[bytes]) -> str:
 
 def _from_everywhere(word: str, files: Path) -> str:
     is_elsewhere = os.path.isfile(word) and not Path(word).resolve().is_relative_to(files)
+    is_elsewhere &= word.startswith("..") or not os.path.lexists(files / word)
     return str(Path(word).absolute()) if is_elsewhere else word
 
 

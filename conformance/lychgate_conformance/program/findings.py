@@ -122,7 +122,7 @@ def finding_lines(found: dict[str, Any]) -> Iterator[str]:
 
 
 @dataclass(slots=True)
-class Verdict:
+class CrashVerdict:
     """What was found, and what was left out."""
 
     findings: list[Finding] = field(default_factory=list)
@@ -135,7 +135,7 @@ class Verdict:
     """Each of these sentences is a reason why no damage does not mean that the run is good."""
     notes: list[str] = field(default_factory=list)
 
-    def complete(self, run: ProgramRun) -> Verdict:
+    def complete(self, run: ProgramRun) -> CrashVerdict:
         """Add what is true of a run whoever has judged it, and put real file systems first."""
         self.findings.sort(key=lambda it: -len(it.file_systems))
         if run.exit_code:

@@ -20,11 +20,11 @@ from lychgate_conformance.crash.fix import Fix, blame, can_happen, suggest
 from lychgate_conformance.crash.listing import EVERY_MOMENT, Coverage, Cuts, Stage, moments_of
 from lychgate_conformance.crash.micro_ops import DataOp, Rename
 from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE, Model
-from lychgate_conformance.crash.replay import Cut, Image, Replay
+from lychgate_conformance.crash.replay import Cut, Image, Replayer
 from lychgate_conformance.crash.timeline import Missing, Timeline
-from lychgate_conformance.program.findings import Finding, Verdict, listed, some
+from lychgate_conformance.program.findings import CrashVerdict, Finding, listed, some
 from lychgate_conformance.program.record import ProgramRun
-from lychgate_conformance.program.versions import History, How, histories
+from lychgate_conformance.program.versions import How, PathHistory, histories
 
 STATES = 20_000
 """All rules together get this budget, besides what each gets for the number of its changes."""
@@ -53,7 +53,7 @@ class Cause(enum.Enum):
 class FileRule:
     """A path holds the version that was last reported, or a later one."""
 
-    def __init__(self, replay: Replay, history: History) -> None:
+    def __init__(self, replay: Replayer, history: PathHistory) -> None:
         self._replay, self._history = replay, history
         self.path, self.changes = history.path, history.changes
 
@@ -78,7 +78,9 @@ class FileRule:
 class MoveRule:
     """Once a file is removed or emptied, the files that were written from it are complete."""
 
-    def __init__(self, replay: Replay, source: History, number: int, copies: list[History]) -> None:
+    def __init__(
+        self, replay: Replayer, source: PathHistory, number: int, copies: list[PathHistory]
+    ) -> None:
         self._replay, self._copies = replay, copies
         self._original, self._removal = source.versions[number - 1 : number + 1]
         self.path = source.path
@@ -92,7 +94,7 @@ class MoveRule:
         is_lost = is_gone and not all(self._is_complete(it, cut) for it in self._copies)
         return Cause.MOVED if is_lost else None
 
-    def _is_complete(self, copy: History, cut: Cut) -> bool:
+    def _is_complete(self, copy: PathHistory, cut: Cut) -> bool:
         whole = self._replay.look_up(copy.path, Cut(self._removal.begin))
         image = self._replay.look_up(copy.path, cut)
         later = copy.current(self._removal.begin) + 1
@@ -112,7 +114,7 @@ class MoveRule:
 Rule = FileRule | MoveRule
 
 
-def _move_rules(run: ProgramRun, files: list[History]) -> Iterator[MoveRule]:
+def _move_rules(run: ProgramRun, files: list[PathHistory]) -> Iterator[MoveRule]:
     replay, copies = run.replay, _Copies(run, files)
     for source in files:
         last, before = source.versions[-1], source.versions[-2]
@@ -130,9 +132,9 @@ def _move_rules(run: ProgramRun, files: list[History]) -> Iterator[MoveRule]:
 class _Copies:
     """Finds the files to which the data of a removed file has most likely gone."""
 
-    def __init__(self, run: ProgramRun, files: list[History]) -> None:
+    def __init__(self, run: ProgramRun, files: list[PathHistory]) -> None:
         self._replay, self._recording = run.replay, run.recording
-        self._named: defaultdict[int, list[History]] = defaultdict(list)
+        self._named: defaultdict[int, list[PathHistory]] = defaultdict(list)
         for history in files:
             for inode in {it.image.inode for it in history.versions if it.image is not None}:
                 self._named[inode].append(history)
@@ -144,7 +146,7 @@ class _Copies:
         for inode in {inode for _, inode in self._stretches}:
             self._by_content[hash(bytes(run.replay.disk.nodes[inode].data))].append(inode)
 
-    def of(self, original: Image, removal: int) -> list[History]:
+    def of(self, original: Image, removal: int) -> list[PathHistory]:
         """Prefer a new link, then an equal copy, and then the files that were written last since
         the original was opened. A log counts only if nothing else was written."""
         links = self._paths([original.inode], removal)
@@ -169,7 +171,7 @@ class _Copies:
         own, issued = self._replay.of_file[inode], self._replay.issued
         return bisect_left(own, issued(begin)) < bisect_left(own, issued(end))
 
-    def _paths(self, inodes: list[int], at: int) -> list[History]:
+    def _paths(self, inodes: list[int], at: int) -> list[PathHistory]:
         return [
             history
             for inode in inodes
@@ -236,9 +238,9 @@ def judge(
     model: Model = PORTABLE,
     most: int | None = None,
     progress: Callable[[int], object] = int,
-) -> Verdict:
+) -> CrashVerdict:
     """Judge every file that a run has changed. `progress` is told the number of states so far."""
-    replay, verdict = run.replay, Verdict()
+    replay, verdict = run.replay, CrashVerdict()
     changed = histories(replay, run.recording.appended)
     files = [it for path, it in changed.items() if not run.is_ignored(path)]
     lasting = [it for it in files if not it.is_temporary]

@@ -20,15 +20,20 @@ def keep(finding: Finding, place: Path) -> None:
     run, cut = finding.run, finding.cut
     place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     moved(without_memory(run.replay.files(cut)), run.files, place).write_to(place)
-    said = {"finding": finding.as_json(), "reported": run.reports(cut.at)}
+    said = {"finding": finding.as_json(), "reported": run.reports(cut.at), "files": str(run.files)}
     place.with_suffix(".json").write_text(json.dumps(said), encoding="utf-8")
 
 
-def load(place: Path) -> tuple[dict[str, Any], Question]:
-    """Return a kept finding as JSON, and its crash state. Raises NotMeasured if there is none."""
+def load(place: Path) -> tuple[dict[str, Any], Question, Path]:
+    """Return a kept finding as JSON, its crash state, and the directory of the real files.
+
+    Raises NotMeasured if there is no such finding.
+    """
     try:
         said = json.loads(place.with_suffix(".json").read_text(encoding="utf-8"))
-        return said["finding"], Question(snapshot(place), tuple(said["reported"]))
+        real = Path(said["files"])
+        question = Question(moved(snapshot(place), place, real), tuple(said["reported"]))
+        return said["finding"], question, real
     except (OSError, ValueError, LookupError, TypeError) as error:
         what = f"{place} is no finding that `lychgate crash` has kept"
         raise NotMeasured(f"{what}: {error}") from error

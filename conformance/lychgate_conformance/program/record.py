@@ -40,7 +40,7 @@ from lychgate_conformance.blackbox.strace_adapter import need_strace
 from lychgate_conformance.blackbox.strace_attach import Attached, family
 from lychgate_conformance.claims import SHARED_MEMORY
 from lychgate_conformance.crash.micro_ops import Ack
-from lychgate_conformance.crash.replay import Replay
+from lychgate_conformance.crash.replay import Replayer
 from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.verdict import NotMeasured
 
@@ -96,8 +96,8 @@ class ProgramRun:
     """For a recovery, these are the reports of the run that the first power cut has ended."""
 
     @cached_property
-    def replay(self) -> Replay:
-        return Replay(self.recording.disk)
+    def replay(self) -> Replayer:
+        return Replayer(self.recording.disk)
 
     def reports(self, at: int) -> tuple[str, ...]:
         """Return what the program had reported by a moment."""

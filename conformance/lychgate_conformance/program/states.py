@@ -28,7 +28,7 @@ from lychgate_conformance.verdict import NotMeasured
 _log = logging.getLogger(__name__)
 
 
-class CrashStates:
+class StateDirectories:
     """An iterator over the crash states of one run, which can explain the current one."""
 
     def __init__(self, run: ProgramRun, model: str, after_return: bool, most: int | None) -> None:
@@ -104,7 +104,7 @@ def crash_states(
     most: int | None = None,
     model: str = "portable",
     ignore: Sequence[str] = (),
-) -> CrashStates:
+) -> StateDirectories:
     """Call `action`, and iterate over the states in which a power cut may leave a directory.
 
     Each state is a directory, which lasts until the next one is asked for. The states cover every
@@ -123,4 +123,4 @@ def crash_states(
         raise NotMeasured(f"the function changed no file in {run.files}")
     if elsewhere := [it for it in run.recording.elsewhere if not run.is_ignored(it)]:
         _log.warning("the crash states lack %s, outside %s", some(elsewhere), run.files)
-    return CrashStates(run, model, after_return, most)
+    return StateDirectories(run, model, after_return, most)

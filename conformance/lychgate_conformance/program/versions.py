@@ -29,7 +29,7 @@ from lychgate_conformance.crash.micro_ops import (
     SizeSet,
     Sync,
 )
-from lychgate_conformance.crash.replay import Cut, Image, Replay, entries
+from lychgate_conformance.crash.replay import Cut, Image, Replayer, entries
 
 
 class How(enum.Enum):
@@ -56,10 +56,10 @@ class Version:
     """The number of the version to which this one only appends, or else its own number."""
 
 
-class History:
+class PathHistory:
     """All versions of one path."""
 
-    def __init__(self, replay: Replay, path: str, logs: Collection[int]) -> None:
+    def __init__(self, replay: Replayer, path: str, logs: Collection[int]) -> None:
         self.path = path
         self.versions = [Version(0, 0, How.START, None, 0)]
         self.changes: set[int] = set()
@@ -197,7 +197,7 @@ def _meets(numbers: list[int], window: range) -> bool:
     return bisect_left(numbers, window.start) < bisect_left(numbers, window.stop)
 
 
-def histories(replay: Replay, logs: Collection[int] = ()) -> dict[str, History]:
+def histories(replay: Replayer, logs: Collection[int] = ()) -> dict[str, PathHistory]:
     """Return the history of every path of a file that a run has changed.
 
     `logs` are the inodes that the program has opened with O_APPEND.
@@ -208,7 +208,7 @@ def histories(replay: Replay, logs: Collection[int] = ()) -> dict[str, History]:
 class _Reader:
     """Goes through the calls of a run, and knows at each one which paths lead to which inode."""
 
-    def __init__(self, replay: Replay, logs: Collection[int]) -> None:
+    def __init__(self, replay: Replayer, logs: Collection[int]) -> None:
         self._replay, self._logs = replay, logs
         self._start = replay.tree(Cut(0))
         self._inodes = {"": ROOT} | {path: it.inode for path, it in self._start.items()}
@@ -221,9 +221,9 @@ class _Reader:
         for op in replay.disk.log:
             if isinstance(op, Sync):
                 self._syncs[0 if op.scope is Scope.ALL else op.inode].append(op.index)
-        self._found: dict[str, History] = {}
+        self._found: dict[str, PathHistory] = {}
 
-    def read(self) -> dict[str, History]:
+    def read(self) -> dict[str, PathHistory]:
         replay = self._replay
         for _, group in groupby(replay.changes, lambda op: op.call):
             ops = list(group)
@@ -239,9 +239,9 @@ class _Reader:
             history.finish()
         return self._found
 
-    def _history(self, path: str) -> History:
+    def _history(self, path: str) -> PathHistory:
         if path not in self._found:
-            self._found[path] = History(self._replay, path, self._logs)
+            self._found[path] = PathHistory(self._replay, path, self._logs)
             self._found[path].versions[0].image = self._file(self._start.get(path))
         return self._found[path]
 
@@ -285,7 +285,7 @@ class _Reader:
         is_new = isinstance(op, EntryAdd) and op.inode == image.inode
         return How.CREATED if is_new and not self._replay.size(image) else How.RENAMED
 
-    def _written(self, history: History, ops: list[Change], begin: int, end: int) -> None:
+    def _written(self, history: PathHistory, ops: list[Change], begin: int, end: int) -> None:
         """Let a write or a truncation continue the last version, or begin a new one."""
         replay, last, how = self._replay, history.versions[-1], self._how(ops)
         inode = ops[0].inode

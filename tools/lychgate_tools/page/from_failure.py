@@ -15,7 +15,7 @@ from lychgate_conformance.blackbox.recording import Step as Recorded
 from lychgate_conformance.crash.enumerate import Enumerator
 from lychgate_conformance.crash.micro_ops import Recorder
 from lychgate_conformance.crash.models import PORTABLE
-from lychgate_conformance.crash.replay import Replay
+from lychgate_conformance.crash.replay import Replayer
 from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_tools.page.disk import DiskObserver
@@ -55,7 +55,7 @@ def document(failure: CrashFailure, backend: str, case_id: str) -> Document:
     made.invariant(what, f"what a new process finds after a {what}", "FsHostCrashes")
     worker = made.worker("b", "the backend")
     observer = DiskObserver(made, Enumerator(PORTABLE, _LIMITS), of_file)
-    replay = Replay(failure.recording.disk)
+    replay = Replayer(failure.recording.disk)
     disk = replay.disk_at(0)
     lanes, _ = observer.lanes(disk)
     made.add(PageStep("Begin", "begin", says="what stood there at first", verdicts=[HOLDS]), lanes)
