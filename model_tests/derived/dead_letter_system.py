@@ -14,7 +14,7 @@ from zlib import crc32
 
 import pytest
 
-from derived.dead_letter_worker import COPY, LIVE, LOCK, LOG, Worker, step_begun_by
+from derived.dead_letter_worker import COPY, HALF_LINE_BYTES, LIVE, LOCK, LOG, SteppedCall, Worker
 from lychgate.core import lines
 from lychgate.core.fs import Fs, closing
 from lychgate.core.lock import FLAG_BYTES
@@ -26,7 +26,7 @@ from lychgate_conformance.crash.state import DIRECTORY, cached_state, crash_stat
 from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
-from lychgate_tools.simulator.stepping import SteppedThread, SteppingFs, SystemCall
+from lychgate_tools.simulator.stepping import SteppingFs
 from lychgate_tools.tlc.values import Fn
 
 Caller = tuple[str, int]
@@ -36,7 +36,6 @@ File = Fn
 """A member of the set `File` of the specification."""
 
 STORE = "/store"
-HALF_LINE_BYTES = 6
 DAMAGED_LINES = b"\0" * 20 + b"\n00000000:x\n"
 
 
@@ -54,23 +53,9 @@ class AwkwardFs(SimFs):
         self._machine.clock += 3
 
 
-class Call:
-    """One call of the core, which stands before `next_step`, and must raise `expected_error`."""
-
-    def __init__(self, function: Callable[[], object]) -> None:
-        self.next_step: str | None = None
-        self.expected_error: type[BaseException] | None = None
-        self.thread = SteppedThread(function, self._stops_at)
-
-    def _stops_at(self, call: SystemCall) -> bool:
-        step = step_begun_by(call, self.next_step)
-        self.next_step = step or self.next_step
-        return step is not None
-
-
 class System:
     def __init__(self) -> None:
-        self.calls: dict[Caller, Call] = {}
+        self.calls: dict[Caller, SteppedCall] = {}
         self.workers: dict[str, Worker] = {}
         self._processes: dict[str, SimFs] = {}
         self._up: set[str] = set()
@@ -104,7 +89,7 @@ class System:
         self._enqueued.add(self.workers[worker].add_task(task))
 
     def call(self, caller: Caller, function: Callable[[Worker], object]) -> None:
-        self.calls[caller] = Call(lambda: function(self.workers[caller[0]]))
+        self.calls[caller] = SteppedCall(lambda: function(self.workers[caller[0]]))
 
     def step(
         self,

@@ -6,16 +6,17 @@ runs it on real files. A task is only its id here, which is also the body of its
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from posixpath import basename
 
 from lychgate.core.dead_letters import DeadLetters
 from lychgate.core.fs import Fs, OpenMode
 from lychgate.core.lines import body_of, seal
 from lychgate.core.wal import Wal
-from lychgate_tools.simulator.stepping import SystemCall
+from lychgate_tools.simulator.stepping import SteppedThread, SystemCall
 
 LIVE, COPY, LOCK, LOG = "dead", "dead.tmp", "dead.lock", "log-"
+HALF_LINE_BYTES = 6
 
 
 class Worker:
@@ -85,3 +86,17 @@ def step_begun_by(call: SystemCall, current: str | None) -> str | None:
         case _:
             step = _FIRST_CALLS.get((call.name, name))
     return None if step == current else step
+
+
+class SteppedCall:
+    """One call of the core, which stands before `next_step`, and must raise `expected_error`."""
+
+    def __init__(self, function: Callable[[], object]) -> None:
+        self.next_step: str | None = None
+        self.expected_error: type[BaseException] | None = None
+        self.thread = SteppedThread(function, self._stops_at)
+
+    def _stops_at(self, call: SystemCall) -> bool:
+        step = step_begun_by(call, self.next_step)
+        self.next_step = step or self.next_step
+        return step is not None

@@ -45,6 +45,11 @@ def test_every_part_with_tlc_selects_models(
     assert "Wal" in capsys.readouterr().out
 
 
+def test_a_run_goes_from_the_specification_to_the_suite() -> None:
+    commands = [part.command[1] for part in main_job.main_parts(PLACE, has_strace=True)]
+    assert commands == ["check", "machine", "conform"]
+
+
 def test_no_part_overwrites_the_report_of_another() -> None:
     reports = [part.report.lower() for part in main_job.all_parts(PLACE)]
     assert len(set(reports)) == len(reports)
@@ -98,6 +103,9 @@ def test_a_summary_counts_only_what_went_as_expected() -> None:
     models[0]["problems"] = ["it violates an invariant"]
     said = main_job.summarise(report)
     assert said.startswith("0 models hold") and "1 models do NOT give" in said
+    machine = {"machine": "M", "examples": 5, "failure": "", "taken": 30, "edges": 1000}
+    assert "30 of 1,000 edges" in main_job.summarise(machine)
+    assert "has left" in main_job.summarise({"machine": "M", "failure": "live differs"})
     walked = {"models": [{"edges": 1200, "walked": 1100}], "not_walked": {}}
     assert "only 1,100 of 1,200 edges" in main_job.summarise(walked)
     assert main_job.summarise({"counts": {"pass": 3, "fail": 0}}) == "3 pass"

@@ -3,6 +3,7 @@
     cli          lists the commands
     main_job     is what `./run` starts
     simulator/   crashes the engine and its mutants at every step on a simulated disk
+    machine      runs a Hypothesis machine that is the twin of a TLA+ module
     walk/        takes every edge of TLC's state graphs on the engine
     litmus/      compares real file systems with the file-system models
     bench/, soak/   measure the engine, and test a database under load

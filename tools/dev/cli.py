@@ -10,10 +10,11 @@ DEV = Program(
     name="./dev",
     package="dev",
     description="These tools are for maintainers of lychgate. They work in a checkout only.",
-    example="./dev walk Lock",
+    example="./dev walk DeadLetterAlone",
     groups={
         "check the engine against the specification": {
             "run": Subcommand("main_job", "run the checks of ./run"),
+            "machine": Subcommand("machine", "run a Hypothesis machine against the core"),
             "walk": Subcommand("walk.command", "test the engine along TLC's state graphs"),
             "explore": Subcommand("simulator.command", "crash the engine on a simulated disk"),
             "contracts": Subcommand("contracts", "confirm the contracts of the plain functions"),

@@ -1,8 +1,8 @@
-"""`./run` checks the models, the engine and the backends, and ends with one verdict.
+"""`./run` checks the specification, runs the Hypothesis machine, and then the conformance suite.
 
-Each part is a command that a person could type. The parts run as child processes, two at a time,
-and a line appears for each part as it ends. The last lines say whether everything passed, and what
-was left out.
+Each part is a command that a person could type. The parts run as child processes, one after the
+other, or two at a time with --all. A line appears for each part as it ends. The last lines say
+whether everything passed, and what was left out.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import tempfile
 import time
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -41,13 +41,11 @@ _WORDS: dict[int, str] = {
     ExitCode.INCONCLUSIVE: "NOT MEASURED",
     ExitCode.INTERRUPTED: "INTERRUPTED",
 }
-_AT_ONCE = 2
 _GRACE_S = 1.2  # what children get for their clean-up after Ctrl-C
 _MARK = "LYCHGATE_RUN"
 
 # The mutants of these modules take minutes. `./test --all` tries those of the other modules.
 MANY_MUTANTS = ("Wal", "Sql", "Delivery", "MCDeadTasks", "MCLock", "Queue")
-_GRAPH_STATES = 2_000  # Without --all, the engine is tested on state graphs up to this size.
 _MODULES = {"lychgate": "lychgate_tools.cli", "./dev": "dev.cli"}
 _NO_STRACE = (
     "strace is not installed, so kills at every call, power cuts and failed system calls cannot be "
@@ -92,8 +90,9 @@ def run(args: argparse.Namespace) -> int:
         if not args.json:
             show_crash(reports)
         chosen = all_parts(directory) if args.all else main_parts(directory, has_strace)
+        at_once = 2 if args.all else 1
         outcomes = []
-        with closing(_run(chosen, reports, Path(temporary))) as ended:
+        with closing(_run(chosen, reports, Path(temporary), at_once)) as ended:
             for outcome in ended:
                 outcomes.append(outcome)
                 if not args.json:
@@ -125,8 +124,8 @@ def left_out(everything: bool, has_strace: bool) -> str:
         return "Left out: the tests (./test --all), and real file systems (./dev litmus)."
     with_strace = "" if has_strace else "every case that needs strace, "
     return (
-        f"Left out: {with_strace}most models and conformance cases, the other backends and the "
-        "mutants (./run --all, which takes hours)."
+        f"Left out: {with_strace}most models, edges and conformance cases, the other backends and "
+        "the mutants (./run --all, which takes hours)."
     )
 
 
@@ -141,13 +140,14 @@ def _as_json(outcome: PartOutcome, reports: Path) -> dict[str, Any]:
 
 
 def main_parts(directory: Path, has_strace: bool) -> list[JobPart]:
-    """Return the parts of a first run, which together take about two minutes."""
+    """Return the parts of a first run, which together take two to three minutes."""
     levels = () if has_strace else ("--level", "0", "--level", "1")
-    walk = ("./dev", "walk", "--states-max", str(_GRAPH_STATES))
+    check = ("lychgate", "check", "--main")
+    suite = _conform("disk", directory, 20, "--quick", *levels)
     return [
-        JobPart("TLC on the main models", ("lychgate", "check", "--main"), "check.json", 70),
-        JobPart("engine against the specification", walk, "walk.json", 25),
-        _conform("disk", directory, 20, "--quick", *levels),
+        JobPart("TLC checks the specification", check, "check.json", 70),
+        JobPart("the Hypothesis machine runs the core", ("./dev", "machine"), "machine.json", 40),
+        replace(suite, name="the conformance suite tests the disk backend"),
     ]
 
 
@@ -259,7 +259,7 @@ class _Child:
 
 
 def _run(
-    chosen: Sequence[JobPart], reports: Path, logs: Path
+    chosen: Sequence[JobPart], reports: Path, logs: Path, at_once: int
 ) -> Generator[PartOutcome, None, None]:
     """Run the parts; each outcome as it is there."""
     waiting, running = list(chosen), list[_Child]()
@@ -267,7 +267,7 @@ def _run(
     ended = 0.0  # usual seconds of the parts that have ended
     with Progress("checking", len(chosen), "parts") as progress, _ending(running) as mark:
         while waiting or running:
-            while waiting and len(running) < _AT_ONCE:
+            while waiting and len(running) < at_once:
                 running.append(_Child(waiting.pop(0), reports, logs, mark))
             time.sleep(0.1)
             for child in [it for it in running if it.process.poll() is not None]:
@@ -346,6 +346,13 @@ def _short(path: Path) -> str:
 
 def summarise(report: dict[str, Any]) -> str:
     """One phrase of numbers for a report of a command."""
+    if "machine" in report:
+        if report["failure"]:
+            return f"the core has left the behaviours of {report['machine']}"
+        return (
+            f"in {report['examples']:,} examples it took the steps of {report['machine']}.tla, "
+            f"along {report['taken']:,} of {report['edges']:,} edges of the state graph"
+        )
     if "not_walked" in report:
         edges = sum(model["edges"] for model in report["models"])
         walked = sum(model["walked"] for model in report["models"])

@@ -35,7 +35,7 @@ from lychgate_tools.tlc.toolchain import Toolchain
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, table
 
 EXAMPLE = """lychgate check --main
-  lychgate check --trace LockUnlinkedOnRelease
+  lychgate check --trace DeadLetterOriginal
   lychgate check --mutants"""
 _TIMEOUT_S = {"quick": 900.0, "full": 7200.0}
 

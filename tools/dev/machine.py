@@ -1,0 +1,56 @@
+"""`./dev machine`: Hypothesis runs the twin of a TLA+ module against the real code.
+
+Each example begins deep in TLC's state graph, and then takes random steps that the graph allows.
+The command reports the share of the graph's edges that were taken. `./dev walk` takes them all.
+"""
+
+from __future__ import annotations
+
+import argparse
+import traceback
+
+from dev.walk import bindings
+from lychgate_tools.check import manifest
+from lychgate_tools.check.options import positive
+from lychgate_tools.check.spec_dir import own_spec
+from lychgate_tools.ui import ExitCode, Progress, UserError, print_json
+
+EXAMPLE = """./dev machine
+  ./dev machine DeadLetterTasks --examples 5000"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "model", nargs="?", default="DeadLetter", metavar="MODEL", help="default: DeadLetter"
+    )
+    parser.add_argument(
+        "--examples", type=positive, default=300, metavar="N", help="behaviours (default: 300)"
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    [model] = manifest.load(own_spec()).chosen([args.model], "")
+    if model.module not in bindings.MACHINES or not model.positive:
+        modules = ", ".join(bindings.MACHINES)
+        raise UserError(
+            f"{model.name} has no machine: name a model of {modules} that holds", ExitCode.USAGE
+        )
+    harness, machine = bindings.machine(model.module)
+    report = {"machine": model.name, "examples": args.examples, "failure": ""}
+    with Progress("Hypothesis", 2, "phases") as progress:
+        progress.update(0, "TLC makes the state graph")
+        harness.load(machine, model.name)
+        progress.update(1, "the examples run")
+        try:
+            share = harness.run_examples(machine, model.name, args.examples)
+            report |= {"taken": share.taken, "edges": share.edges}
+        except Exception as error:  # Hypothesis has added the shrunk steps to it as notes.
+            report["failure"] = "".join(traceback.format_exception(error))
+    if args.json:
+        print_json(report)
+    elif report["failure"]:
+        print(f"{report['failure']}The code has left the behaviours of {model.name}.")
+    else:
+        print(f"In {args.examples:,} examples, the code took the steps of the specification.")
+        print(f"{share} Left out: the other edges (./dev walk {model.name}).")
+    return ExitCode.SHORT if report["failure"] else ExitCode.OK
