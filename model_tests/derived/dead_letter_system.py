@@ -22,7 +22,7 @@ from lychgate_conformance.crash import file_states
 from lychgate_conformance.crash.enumerate import read_free
 from lychgate_conformance.crash.micro_ops import Node, Sync, SyncFailed
 from lychgate_conformance.crash.models import PORTABLE
-from lychgate_conformance.crash.state import DIRECTORY, cached_state, crash_state_of
+from lychgate_conformance.crash.state import cached_state, crash_state_of
 from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
@@ -61,7 +61,7 @@ class System:
         self._up: set[str] = set()
         self._enqueued: set[str] = set()
         self._boots = 0
-        self._boot({"store": DIRECTORY})
+        self._boot({})
         # The files of the models are tiny, so the core must read them in tiny pieces as well.
         self._patches = pytest.MonkeyPatch()
         self._patches.setattr(lines, "CHUNK_BYTES", 10)
@@ -143,6 +143,9 @@ class System:
         self._boot({**files, f"store/{LIVE}": DAMAGED_LINES + records + tail})
 
     def _boot(self, files: dict[str, Any]) -> None:
+        # The specification ignores a copy that a dead worker has left, so the graph's shortest
+        # ways never make one. Each boot therefore finds one.
+        files[f"store/{COPY}"] = _line(b"stale")
         self._boots += 1
         self._host = Machine(crash_state_of(files), boot=f"boot-{self._boots}")
         self._directory = self._host.directory(STORE)

@@ -115,7 +115,7 @@ def test_an_action_without_a_rule_is_an_error() -> None:
 
     class WithoutKill(DeadLetter):
         def kill(self, *arguments: Any, **keywords: Any) -> None:
-            raise NotImplementedError
+            """Hide the rule of this name behind a plain method."""
 
     with pytest.raises(UserError, match="a step of Kill"):
         Model(WithoutKill, own_spec(), "DeadLetterAlone")
