@@ -10,7 +10,8 @@ import errno
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any, NamedTuple, cast
 
-from derived.dead_letter_system import HALF_LINE_BYTES, AwkwardFs, waiting_tasks
+from derived.dead_letter_system import AwkwardFs, waiting_tasks
+from derived.dead_letter_worker import HALF_LINE_BYTES
 from lychgate.core.fs import Fs, OpenMode
 from lychgate.core.lines import seal
 from lychgate.core.wal import Wal
