@@ -11,8 +11,6 @@ from functools import cache
 
 import pytest
 
-from derived import graph_machine
-from derived.graph_machine import run
 from dev.walk import graph as graphs
 from dev.walk.compare import Mismatch
 from dev.walk.graph import Graph
@@ -23,6 +21,8 @@ from lychgate.sql.statements_mysql import SplitStatements
 from lychgate_tools.check.manifest import config_of
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.sql_server import SERVERS, SqlServer
+from sql import graph_machine
+from sql.graph_machine import run
 
 MODEL = "SqlRetry"
 PATHS = {"sqlite": 25, "postgres": 4, "mariadb": 4}
