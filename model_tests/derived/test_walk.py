@@ -7,24 +7,17 @@ to notice what they must notice.
 from __future__ import annotations
 
 import gzip
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from unittest import mock
 
 import pytest
 
 from derived.mismatch import mismatch_of
-from dev.walk import dead_tasks as walk_dead_tasks
 from dev.walk import graph as graphs
 from dev.walk.compare import EngineBinding, Mismatch
-from dev.walk.dead_tasks_cells import CELL, Cells, ids_in, line_of
 from dev.walk.graph import Graph
 from dev.walk.tour import TourResult, walk
-from lychgate.delivery.programs import lock
-from lychgate.delivery.programs.op import Program
-from lychgate.delivery.programs.steps import RenameStaging
-from lychgate.disk import dead_tasks
-from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.values import Fn
 
@@ -181,90 +174,3 @@ def test_a_broken_stub_does_not_count_as_a_mismatch() -> None:
     error = TypeError("takes 7 positional arguments but 8 were given")
     with pytest.raises(TypeError, match="7 positional arguments"):
         mismatch_of(TourResult(edges=1, failure=([], str(error)), error=error))
-
-
-def test_cells_and_bytes_are_the_same_pieces() -> None:
-    """A record is two cells; each cell of each record is another one."""
-    cells = Cells(["a", "b"])
-    data = line_of("a") + bytes(CELL) + line_of("b")
-    assert cells.to_cells(data) == ("a<", "a>", "0", "b<", "b>")
-    assert cells.to_bytes(cells.to_cells(data)) == data
-    assert ids_in(line_of("b") + line_of("a")) == ["b", "a"]
-
-
-# --- the engine beside a small model of TLC ------------------------------------------------------
-
-SMALL = """CONSTANTS
-  Names <- AllNames
-  Fds <- AllFds
-  Inodes <- Inodes4
-  Records = {"a", "b"}
-  Nul <- NulCell
-  AtomicRename = TRUE
-  HonestFsync = TRUE
-  TornWrites = TRUE
-  NulTails = TRUE
-  StaleTails = FALSE
-  FailModes = {"keep"}
-  Workers = {"w1"}
-  Fibers = {"f1"}
-  MaxTries = 2
-  LockFds <- OneLockFd
-  Plan <- PlanAddRemove
-  Budget <- FailOnce
-  Store = "ready"
-INIT DeadInit
-NEXT DeadNext
-"""
-
-
-@pytest.fixture(scope="module")
-def small() -> Graph:
-    """An add and a remove by one worker, any step of which may fail once."""
-    return graphs.load(locate().modules(), "MCDeadTasks", SMALL)
-
-
-def outcome(graph: Graph) -> str:
-    """What the walk of the engine ends with, empty for full coverage."""
-    with mock.patch.object(lock, "LOCK_ATTEMPTS_MAX", 2):
-        side = walk_dead_tasks.DeadTasksBinding(graph, SMALL)
-        done = walk(graph, side)
-    return mismatch_of(done)
-
-
-def test_the_engine_takes_every_step_of_the_small_model(small: Graph) -> None:
-    """Control of the mutants below: full coverage, nothing to say (D10, D12)."""
-    assert outcome(small) == ""
-
-
-async def _nothing(*args: object) -> None:
-    """In the place of a step that a mutant leaves out."""
-
-
-async def _no_staging_check(self: dead_tasks.DeadStore) -> None:
-    await RenameStaging(self._staging, self._live)
-
-
-@pytest.mark.parametrize(
-    ("owner", "name", "broken", "said"),
-    [
-        (lock.StoreLock, "set_mark", _nothing, "in the model {'f1': 'SetMark'}"),
-        (lock.StoreLock, "clear_mark", _nothing, "in the model {'f1': 'ClearMark'}"),
-        (dead_tasks.DeadStore, "_publish", _no_staging_check, "in the model {'f1': 'FsyncDir'}"),
-        (dead_tasks, "append_all", _nothing, "in the model {'f1': 'AppendRecord'}"),
-    ],
-    ids=["mark never set", "mark never cleared", "directory never synced", "nothing written"],
-)
-def test_a_step_left_out_of_the_engine_ends_the_walk(
-    small: Graph, owner: object, name: str, broken: Callable[..., Program[None]], said: str
-) -> None:
-    """A step that the spec takes and the engine does not is shown from both sides (D10, D32)."""
-    with mock.patch.object(owner, name, broken):
-        assert said in outcome(small)
-
-
-def test_a_step_of_the_spec_under_another_name_ends_the_walk(small: Graph) -> None:
-    """One name everywhere: an action that no engine step is called by cannot be taken (D10)."""
-    edges = [[("Stat" if a == "StatData" else a, t) for a, t in out] for out in small.edges]
-    renamed = Graph(small.variables, small.texts, small.states, small.initial, edges)
-    assert "- model  w1.f1: Fail, Stat\n+ engine w1.f1: StatData" in outcome(renamed)

@@ -21,10 +21,18 @@ def test_engine_spec_and_docs_agree() -> None:
     """A step that one of the three lacks, or calls by another name, is named."""
     spec = Spec(ROOT / "spec")
     known = manifest.load(spec)
+    actions = spec_actions(toolchain.find(), spec, known)
+    labels = read_labels(ROOT / "docs" / "steps.md")
+    # Lock.tla and DeadTasks.tla describe the core, with which `./dev walk` compares their steps.
+    old = {name for name, (module, _) in labels.steps.items() if module in ("Lock", "DeadTasks")}
     problems = differences(
-        {name: calls for name, calls in engine_steps().items() if not OLD_LOG.search(name)},
-        spec_actions(toolchain.find(), spec, known),
-        read_labels(ROOT / "docs" / "steps.md"),
+        {
+            name: calls
+            for name, calls in engine_steps().items()
+            if name not in old and not OLD_LOG.search(name)
+        },
+        actions,
+        Labels({name: it for name, it in labels.steps.items() if name not in old}, labels.others),
         known.unmodelled,
     )
     assert not problems, "\n" + "\n".join(problems)

@@ -40,10 +40,10 @@ def test_the_lock_is_taken_checked_and_given_back(capsys: pytest.CaptureFixture[
     assert dev(["diagram", "lock", "--json"]) == 0
     (drawn,) = json.loads(capsys.readouterr().out)
     arrows = {(it["from"], it["to"]): it["steps"] for it in drawn["arrows"]}
-    assert drawn["initial"] == ["down"]
-    assert arrows["LockTry", "CheckLock"] == ["LockTry"]
-    assert arrows["CheckLock", "CloseLock"] == ["CheckLock", "FailLock"]
-    assert arrows[ANYWHERE, "down"] == ["Kill"]
+    assert drawn["initial"] == ["idle"]
+    assert arrows["Lock", "CheckLock"] == ["Lock"]
+    assert arrows["CheckLock", "CloseLock"] == ["CheckLock", "FailToLock"]
+    assert arrows[ANYWHERE, "idle"] == ["Kill"]
     assert ("OpenLock", "CheckLock") not in arrows
 
 

@@ -29,20 +29,12 @@ RUNS = {(m.part, m.workload, m.focus): m for m in MUTANTS}
 """One mutant for every run that leads to one: the engine goes the same way."""
 
 NOT_HERE = {
-    "LockTimeoutChanges": "unlock-not-owned: the same fault, another property",
     "LockDeletedWhileHeld": "no fault of the engine: the race that no check closes (D24)",
-    "LockFlagLeaks": "later calls only time out, which is allowed: the lock's own tests (D15)",
-    "DeadTasksFlagLeaks": "the same, in the composed module",
-    "LockNoCap": "liveness: TLC's business; the simulator gives a sleeper no time of its own",
     "DeadTasksGhostRename": "ghost-inode: the same fault, another way to lose",
-    "DeadTasksDirFsyncFailed": "mark-ignored: the same fault, another way to lose",
     "DeadTasksLockRestored": "no fault of the engine: somebody restores an old lock file (D24)",
-    "DeadTasksOneFsync": "mark-ignored, with a repair in the place of the copy",
-    "DeadTasksTornOnly": "mark-ignored, with a repair in the place of the copy",
+    "DeadTasksRepairOnly": "mark-ignored, with a repair in the place of the copy",
     "DeadTasksRemountStale": "no fault of the engine: a limit (D29)",
-    "DeadTasksErrorKeepsLock": "lock-kept-on-error: the same fault, in the composed module",
     "DeadTasksReaderBelieves": "no fault of the engine: a caller that believes too much (D34)",
-    "DeadTasksAbstract": "no-dir-fsync, against the abstract promise",
     "DeadTasksRenameNotAtomic": "an assumption gone (F1): model posix-min",
     "DeadTasksFsyncLies": "an assumption gone (F1): knob +lying",
     "QueueUnwritten": "a memory without a store behind it; nothing was acknowledged (U1)",

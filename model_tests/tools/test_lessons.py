@@ -104,7 +104,7 @@ def runs_on_real_files(name: str, tmp_path: Path) -> None:
         taken = next(it for it in last["crash"]["outcomes"] if it["taken"])
         assert {it["name"] for it in taken["files"] if it["pieces"] is not None} <= set(files)
     if name == "fibers-sharing-a-lock":
-        assert [it for it in steps if it.startswith("LockTry")] == ["LockTry: flock: True"] * 2
+        assert [it for it in steps if it.startswith("Lock")] == ["Lock: flock: True"] * 2
 
 
 def test_a_rename_without_fsync_can_leave_an_empty_file() -> None:

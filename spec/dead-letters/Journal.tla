@@ -197,9 +197,6 @@ AcknowledgedSurvives ==
 AbsentStaysAbsent ==
   \A r \in Records : known[r] = "absent" => r \notin Seen /\ \A s \in Durable : r \notin s
 
-Abstract == INSTANCE DeadTasksSpec WITH seen <- Seen, durable <- Durable
-AbstractSpec == Abstract!Spec
-
 \* Between calls nothing is open.  An operation begins and ends without a journal.
 NothingStaysBehind ==
   /\ pc = "idle" => job = NoJob /\ \A d \in AllFds : fs.fd[d] = 0
@@ -215,12 +212,14 @@ CallsAreAnswered ==
      /\ pc' = "idle" /\ UNCHANGED left =>
           CASE job.op = "add" -> known'[job.rec] = "present"
             [] job.op = "remove" -> known'[job.rec] = "absent"
-            [] OTHER -> pc = "start" /\ Abstract!Looked]_vars
+            [] OTHER -> /\ pc = "start"
+                        /\ known' = [r \in Records |-> IF known[r] = "adding" /\ r \notin Seen
+                                                       THEN "absent" ELSE known[r]]]_vars
 
 THEOREM Assumed /\ JInit /\ [][JNext]_vars =>
           [](JTypeOK /\ AcknowledgedSurvives /\ AbsentStaysAbsent)
 THEOREM Assumed /\ JInit /\ [][JNext]_vars =>
-          AbstractSpec /\ []NothingStaysBehind /\ CallsAreAnswered
+          []NothingStaysBehind /\ CallsAreAnswered
 
 ----------------------------------------------------------------------------
 \* Constants of the models; the configurations choose them.

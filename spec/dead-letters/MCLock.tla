@@ -1,26 +1,23 @@
 ------------------------------- MODULE MCLock -------------------------------
 (***************************************************************************)
-(* Constants of the models of Lock.tla; the configurations choose.         *)
+(* The constants among which the models of Lock.tla choose.                *)
 (***************************************************************************)
 EXTENDS Lock, TLC
 
-Holds(n) == [k \in 1..n |-> {<<"hold", "">>}]
-Plan2 == Holds(2)
-Plan3 == Holds(3)
-Plan4 == Holds(4)
-Inodes2 == 1..2
+\* A call only takes the lock and frees it.
+Programs == [hold |-> Enter \o Leave]
+Plan2 == [k \in 1..2 |-> {<<"hold", "">>}]
+Plan3 == [k \in 1..3 |-> {<<"hold", "">>}]
 Inodes3 == 1..3
-TwoLockFds == LockFdsUpTo(2)
-ThreeLockFds == LockFdsUpTo(3)
+FourLockFds == LockFdsUpTo(4)
 
-\* No worker and no fiber is special.  For safety only: symmetry can hide a liveness fault.
+\* No worker and no fiber is special.  Symmetry can hide a violation of liveness.
 Alike == Permutations(Workers) \cup Permutations(Fibers)
 
-NoFaults == [faults |-> 4, kills |-> 0, fails |-> 0, forks |-> 0, meddles |-> 0]
+NoFaults == [faults |-> 2, kills |-> 0, fails |-> 0, forks |-> 0, meddles |-> 0]
 FailOnce == [NoFaults EXCEPT !.fails = 1]
-ForkOnce == [NoFaults EXCEPT !.forks = 1]
 MeddleOnce == [NoFaults EXCEPT !.meddles = 1]
 KillFork == [NoFaults EXCEPT !.kills = 1, !.forks = 1]
 TwoFaults == [faults |-> 2, kills |-> 1, fails |-> 1, forks |-> 1, meddles |-> 1]
-OneOfEach == [TwoFaults EXCEPT !.faults = 4]
+EveryKind == [TwoFaults EXCEPT !.faults = 1]
 =============================================================================

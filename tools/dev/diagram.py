@@ -78,7 +78,7 @@ def _calls(name: str) -> Callable[[State], Places]:
     def places(at: State) -> Places:
         jobs = at("job")
         return {
-            (w, f): step if step == "down" or jobs[w][f]["op"] == name else "idle"
+            (w, f): step if jobs[w][f]["op"] == name else "idle"
             for (w, f), step in _fibers(at).items()
         }
 
@@ -124,7 +124,7 @@ def _sql_tasks(at: State) -> Places:
 
 
 _WELL = ", when no system call fails"
-_FAILS = ("Fail", "KillIn")
+_FAILS = ("Fail", "FsyncFails", "Short", "KillIn")
 
 DIAGRAMS: dict[str, Diagram] = {
     "lock": Diagram("the next step of a thread that takes the lock", "LockLive", _fibers),

@@ -15,7 +15,7 @@ from types import ModuleType
 from typing import Any
 
 from dev.walk import (
-    dead_tasks,
+    dead_letters,
     delivery,
     delivery_leases,
     delivery_space,
@@ -32,8 +32,8 @@ from lychgate_tools.simulator.target import ENGINE, SimulatedEngine
 from lychgate_tools.tlc import cfg
 
 SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
-    "MCLock": dead_tasks.DeadTasksBinding,
-    "MCDeadTasks": dead_tasks.DeadTasksBinding,
+    "MCLock": dead_letters.DeadLettersBinding,
+    "MCDeadTasks": dead_letters.DeadLettersBinding,
     "GroupCommit": group_commit.GroupCommitBinding,
     "Queue": queue.QueueBinding,
     "Sql": sql.SqlBinding,
@@ -55,6 +55,9 @@ _WITHOUT_ENGINE = {
     "BackendSpec": "a guarantee without steps of its own: Queue and Sql refine it",
     "WalRefinement": "it only adds a derived variable to Wal, whose own graphs are walked",
     "Journal": "a design that was not taken: no engine is built so",
+    "SharedLock": "the lock of the original design, which the engine does not use",
+    "DeadTasksRefines": "it compares two modules, and the engine is tested with each of them",
+    "DeadLetterInductive": "it is a part of a proof about DeadLetter, which has the steps",
     "AtomicReplace": "an example for other people's specifications",
     "FileSystemExamples": "examples of what we assume of a disk",
 }
@@ -64,7 +67,6 @@ _NOT_WALKED = {
     "DeadLetterProgress": "it has the same graph as DeadLetterThreads",
     "LockSymmetric": "symmetry merges its states, and the model Lock has its whole graph",
     "QueuePiecemeal": _ANY_SHARE,
-    "StorePiecemeal": _ANY_SHARE,
     "QueueTwoPeople": "it retries one dead task twice, and the test can name only one new id",
     "QueueTwoThreads": "it runs two tasks of a dead worker at once, and the engine runs only one",
 }

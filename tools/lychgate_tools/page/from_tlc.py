@@ -257,13 +257,12 @@ def _handles(values: Mapping[str, Any]) -> dict[int, list[Piece]]:
 
 
 def _owners(values: Mapping[str, Any], fd: str) -> str:
-    lock, inherited = values.get("lock"), values.get("inherited")
-    owners = []
-    if isinstance(lock, Fn):
-        owners = [who for who in sorted(lock) if lock[who] == fd]
-        if isinstance(inherited, Fn):
-            owners += [who for who in sorted(inherited) if inherited[who] == fd]
-        owners += [who for who in sorted(lock) if fd.startswith(who)]
+    lock, owners = values.get("lock"), []
+    if isinstance(lock, Fn):  # A worker has one descriptor of the lock file, or one for each fiber.
+        for who in sorted(lock):
+            held = lock[who].values() if isinstance(lock[who], Fn) else [lock[who]]
+            if fd in held or fd.startswith(who):
+                owners.append(who)
     owner, dot, _ = fd.partition(".")
     return " and ".join(owners) or (owner if dot else "w")
 
@@ -282,10 +281,11 @@ def _buffered(values: Mapping[str, Any], number: int) -> list[Piece]:
     elif isinstance(pc, Fn) and isinstance(job, Fn):
         for who in sorted(pc):
             for fiber in sorted(pc[who]) if isinstance(pc[who], Fn) else []:
-                at, end = pc[who][fiber], {"WriteStaging": "s", "AppendRecord": "d"}
-                fd = f"{who}{fiber}{end.get(at, '?')}"
-                if fs["fd"].get(fd) == number:
-                    found += _as_buffer(job[who][fiber]["buf"])
+                at, call = pc[who][fiber], job[who][fiber]
+                if at == "Copy" and fs["fd"].get(f"{who}{fiber}s") == number:
+                    found += _as_buffer(call["buf"][call["sent"] :])
+                elif at == "Write" and fs["fd"].get(f"{who}{fiber}d") == number:
+                    found += _as_buffer((f"{call['rec']}<", f"{call['rec']}>")[call["sent"] :])
     return found
 
 

@@ -83,7 +83,7 @@ PlanBack == <<{Adds("b")}, {Removes("a")}, {Removes("b")}>>
 TakeTurns ==
   \\A w \\in Workers :
     pc[w]["f1"] = "idle" /\\ pc'[w]["f1"] # "idle" =>
-      /\\ \\A v \\in Workers \\ {w} : pc[v]["f1"] \\in Resting
+      /\\ \\A v \\in Workers \\ {w} : pc[v]["f1"] = "idle"
       /\\ (left.calls = 2) = (w = "w2")
 """
 
@@ -105,7 +105,7 @@ SOURCES: dict[str, FromMutant | FromEngine | FromModel | FromLitmus] = {
         _BACK,
         (
             ("Plan <- PlanGhostRename", "Plan <- PlanBack"),
-            ("INVARIANTS AcknowledgedSurvives", "INVARIANTS AbsentStaysAbsent"),
+            ("INVARIANT AcknowledgedSurvives", "INVARIANT AbsentStaysAbsent"),
             ("", "ACTION_CONSTRAINTS TakeTurns"),
         ),
     ),
@@ -133,7 +133,7 @@ SOURCES: dict[str, FromMutant | FromEngine | FromModel | FromLitmus] = {
         (
             ("Plan <- PlanTwo", "Plan <- PlanOne"),
             ("Budget <- KillCrash", "Budget <- CrashOnce"),
-            ("PROPERTIES AbstractSpec", "ACTION_CONSTRAINTS CrashWhenCut"),
+            ("", "ACTION_CONSTRAINTS CrashWhenCut"),
             ("", "INVARIANTS NotRecoveredYet"),
         ),
     ),

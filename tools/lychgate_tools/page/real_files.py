@@ -196,9 +196,9 @@ def states_again(states: tuple[TraceState, ...], root: Path, say: Say) -> None:
         before: Mapping[str, Any] = {}
         for state in states:
             fs: Any = state.values["fs"]
-            afresh = not before or "HostCrash" in state.action
+            afresh = not before or "HostCrash" in state.action or state.action == "PowerCut"
             done = _rebuild(cells, fs) if afresh else _change(cells, before["fs"], fs)
-            if state.action == "LockTry" and not done:
+            if state.action == "Lock" and not done:
                 done = _asked(cells, before, state.values)
             say(f"{state.action}{': ' if done else ''}{'; '.join(done)}")
             before = state.values
@@ -251,8 +251,11 @@ def _change(cells: _RealInodes, before: Any, fs: Any) -> list[str]:
 
 def _asked(cells: _RealInodes, before: Mapping[str, Any], values: Mapping[str, Any]) -> list[str]:
     """An attempt on a lock that changed nothing: refused, or granted to the holder."""
-    for worker, holder in sorted(values["lock"].items()):
-        if before["pc"][worker] != values["pc"][worker] and holder:
+    for worker, held in sorted(values["lock"].items()):
+        for fiber in (
+            it for it, at in values["pc"][worker].items() if at != before["pc"][worker][it]
+        ):
+            holder = held if isinstance(held, str) else held[fiber]  # SharedLock has one for all.
             return [f"flock: {cells.lock(holder, values['fs']['fd'][holder])}"]
     return []
 

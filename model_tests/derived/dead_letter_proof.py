@@ -1,0 +1,496 @@
+"""A proof that the guarantees of DeadLetter.tla hold for any number of workers, threads and tasks.
+
+This file says in first-order logic what DeadLetter.tla says in TLA+, action by action and with the
+same names. Workers, callers, tasks and files are sorts of any size, and a set is a predicate. Z3
+then shows that the invariant of DeadLetterInductive.tla is true at first, that each action keeps it
+true, and that it implies the guarantees. test_dead_letter_proof.py checks this translation.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import cache
+from typing import Any, NamedTuple
+
+import z3
+from z3 import And, BoolVal, Exists, ForAll, If, Implies, Not, Or
+
+Term = Any  # Z3 has no type annotations.
+Function = Callable[[Term], Term]
+Steps = tuple[str, ...]
+
+# THE PROGRAMS.
+COMPACT = ("Copy", "FsyncCopy", "SetFlag", "Rename", "FsyncDir")
+APPEND = ("Repair", "Write", "SetFlag", "Fsync")
+PROGRAMS = {
+    "open": ("Lock", "ReadFlag", *COMPACT, "ClearFlag", "Unlock", "TakeOver"),
+    "add": ("Lock", "ReadFlag", *COMPACT, *APPEND, "ClearFlag", "Unlock", "Release"),
+    "remove": ("Lock", "ReadFlag", *COMPACT, "ClearFlag", "Unlock"),
+}
+
+Worker, Caller, Task, File = map(z3.DeclareSort, ("Worker", "Caller", "Task", "File"))
+Bool, Todo = z3.BoolSort(), z3.IntSort()  # A number stands for the steps that a caller has left.
+TRUE, FALSE = BoolVal(True), BoolVal(False)
+
+_place = z3.Datatype("Place")
+for _name in ("new", "orphaned", "released"):
+    _place.declare(_name)
+_place.declare("log_of", ("owner", Worker))
+Place = _place.create()
+
+# These are the parameters of the actions.
+me, worker, task = z3.Const("me", Caller), z3.Const("worker", Worker), z3.Const("task", Task)
+outcome, chosen = z3.Const("outcome", File), z3.Function("chosen", Task, Bool)
+# These are the variables of the quantifiers.
+p, q = z3.Consts("p q", Caller)
+t, u = z3.Consts("t u", Task)
+f, g = z3.Consts("f g", File)
+
+worker_of = z3.Function("worker_of", Caller, Worker)
+contains, is_torn = z3.Function("contains", File, Task, Bool), z3.Function("is_torn", File, Bool)
+empty = z3.Const("empty", File)
+cut, tear = z3.Function("cut", File, File), z3.Function("tear", File, File)
+plus, minus = z3.Function("plus", File, Task, File), z3.Function("minus", File, Task, File)
+
+FILE_AXIOMS = [
+    ForAll([t], Not(contains(empty, t))),
+    ForAll([f], Not(is_torn(cut(f)))),
+    ForAll([f, t], contains(cut(f), t) == contains(f, t)),
+    ForAll([f, t], contains(tear(f), t) == contains(f, t)),
+    ForAll([f, u, t], contains(plus(f, u), t) == Or(contains(f, t), And(t == u, Not(is_torn(f))))),
+    ForAll([f, u, t], contains(minus(f, u), t) == And(contains(f, t), t != u)),
+]
+
+
+@dataclass(frozen=True)
+class State:
+    """The variables of DeadLetter.tla. A job has at most one task, so it is three functions."""
+
+    wal: Function
+    live: Term
+    disk: Function
+    spoiled: Term
+    old: Function
+    copy: Term
+    synced: Term
+    flock: Function
+    dirty: Term
+    up: Function
+    todo: Function
+    adds: Function
+    drops: Function
+    subject: Function
+    deleted: Function
+
+
+NOW = State(
+    wal=z3.Function("wal", Task, Place),
+    live=z3.Const("live", File),
+    disk=z3.Function("disk", File, Bool),
+    spoiled=z3.Bool("spoiled"),
+    old=z3.Function("old", File, Bool),
+    copy=z3.Const("copy", File),
+    synced=z3.Bool("synced"),
+    flock=z3.Function("flock", Caller, Bool),
+    dirty=z3.Bool("dirty"),
+    up=z3.Function("up", Worker, Bool),
+    todo=z3.Function("todo", Caller, Todo),
+    adds=z3.Function("adds", Caller, Bool),
+    drops=z3.Function("drops", Caller, Bool),
+    subject=z3.Function("subject", Caller, Task),
+    deleted=z3.Function("deleted", Task, Bool),
+)
+"""This is any state at all. An action describes the next state in terms of this one."""
+
+
+class Action(NamedTuple):
+    """For any values of the parameters that satisfy `guard`, NOW may be followed by `after`."""
+
+    guard: Term
+    after: State
+
+
+def nothing(element: Term) -> Term:
+    return FALSE
+
+
+def except_at(function: Function, place: Term, value: Term) -> Function:
+    return lambda it: If(it == place, value, function(it))
+
+
+def starting_at(steps: Steps, *names: str) -> Steps:
+    return steps if not steps or steps[0] in names else starting_at(steps[1:], *names)
+
+
+def is_inside(steps: Steps) -> bool:
+    return "Unlock" in steps and "Lock" not in steps
+
+
+class Design:
+    """DeadLetter.tla with the given programs, so that a test can leave a step out."""
+
+    def __init__(self, programs: Mapping[str, Steps]) -> None:
+        self._programs = programs
+        ends = {steps[k:] for steps in programs.values() for k in range(len(steps))}
+        self.todos: list[Steps] = sorted({(), ("Unlock",), *ends})
+        """These are all values that `todo[p]` can have. Number 0 is the empty one."""
+
+    # These operators move a caller through its program.
+
+    def _number(self, steps: Steps) -> Term:
+        return z3.IntVal(self.todos.index(steps))
+
+    def _where(self, s: State, caller: Term, holds: Callable[[Steps], bool]) -> Term:
+        numbers = tuple(number for number, steps in enumerate(self.todos) if holds(steps))
+        return z3.substitute(_is_among(numbers), (_ANY_TODO, s.todo(caller)))
+
+    def _at(self, s: State, caller: Term, *names: str) -> Term:
+        return self._where(s, caller, lambda steps: bool(steps) and steps[0] in names)
+
+    def _has(self, s: State, caller: Term, name: str) -> Term:
+        return self._where(s, caller, lambda steps: name in steps)
+
+    def _inside(self, s: State, caller: Term) -> Term:
+        return self._where(s, caller, is_inside)
+
+    def _left(self, change: Callable[[Steps], Steps]) -> Term:
+        """Return what `change` makes of the steps that `me` has left."""
+        return _look_up(tuple(self.todos.index(change(steps)) for steps in self.todos))
+
+    def _then(self, todo: Term, keeps_job: Term = TRUE) -> State:
+        keeps_job = And(keeps_job, todo != 0)
+        return replace(
+            NOW,
+            todo=except_at(NOW.todo, me, todo),
+            adds=except_at(NOW.adds, me, And(keeps_job, NOW.adds(me))),
+            drops=except_at(NOW.drops, me, And(keeps_job, NOW.drops(me))),
+        )
+
+    def _step(self, name: str, guard: Term = TRUE, then: Term = None, **changes: Any) -> Action:
+        """Return the action in which `me` takes its next step, which must be `name`."""
+        todo = self._left(lambda steps: steps[1:]) if then is None else then
+        return Action(And(self._at(NOW, me, name), guard), replace(self._then(todo), **changes))
+
+    def _skip_unless(self, condition: Term, *names: str) -> Term:
+        skipped = self._left(lambda steps: starting_at(steps, *names))
+        return If(condition, self._left(lambda steps: steps[1:]), skipped)
+
+    # THE ACTIONS.
+
+    def initial(self) -> State:
+        return State(
+            wal=lambda it: Place.new,
+            live=empty,
+            disk=lambda it: it == empty,
+            spoiled=FALSE,
+            old=nothing,
+            copy=empty,
+            synced=FALSE,
+            flock=nothing,
+            dirty=TRUE,
+            up=nothing,
+            todo=lambda it: self._number(()),
+            adds=nothing,
+            drops=nothing,
+            subject=NOW.subject,
+            deleted=nothing,
+        )
+
+    def actions(self) -> dict[str, Action]:
+        sections = self._calls, self._lock, self._append, self._compaction, self._handoff
+        return {name: it for part in (*sections, self._faults) for name, it in part().items()}
+
+    def _calls(self) -> dict[str, Action]:
+        def call(program: str, guard: Term) -> Action:
+            after = replace(
+                NOW,
+                todo=except_at(NOW.todo, me, self._number(self._programs[program])),
+                adds=except_at(NOW.adds, me, BoolVal(program == "add")),
+                drops=except_at(NOW.drops, me, BoolVal(program == "remove")),
+                subject=except_at(NOW.subject, me, task),
+            )
+            return Action(And(NOW.todo(me) == 0, guard), after)
+
+        mine = worker_of(me)
+        is_being_added = Exists([q], And(NOW.adds(q), NOW.subject(q) == task))
+        return {
+            "Start": call("open", And(Not(NOW.up(mine)), Not(_is_busy(mine)))),
+            "GiveUp": call("add", And(NOW.wal(task) == Place.log_of(mine), Not(is_being_added))),
+            "Delete": call("remove", NOW.up(mine)),
+        }
+
+    def _lock(self) -> dict[str, Action]:
+        is_free = ForAll([q], Not(NOW.flock(q)))
+        after_flag = self._skip_unless(Or(NOW.dirty, NOW.drops(me)), "Repair", "Write", "Unlock")
+        return {
+            "Lock": self._step("Lock", is_free, flock=except_at(NOW.flock, me, TRUE)),
+            "TimeOut": self._step("Lock", Not(is_free), then=self._number(())),
+            "Unlock": self._step("Unlock", flock=except_at(NOW.flock, me, FALSE)),
+            "ReadFlag": self._step("ReadFlag", then=after_flag),
+            "SetFlag": self._step("SetFlag", dirty=TRUE),
+            "ClearFlag": self._step("ClearFlag", dirty=FALSE),
+        }
+
+    def _append(self) -> dict[str, Action]:
+        def with_line(file: Term) -> Term:
+            return If(NOW.adds(me), plus(file, NOW.subject(me)), cut(file))
+
+        return {
+            "Repair": self._step("Repair", live=cut(NOW.live), disk=_disk_or_changed(cut)),
+            "Write": self._step(
+                "Write",
+                live=with_line(NOW.live),
+                disk=_disk_or_changed(tear, with_line),
+                deleted=lambda it: And(NOW.deleted(it), Not(_is_added(it))),
+            ),
+            "Fsync": self._step(
+                "Fsync", disk=lambda it: If(NOW.spoiled, NOW.disk(it), it == NOW.live)
+            ),
+        }
+
+    def _compaction(self) -> dict[str, Action]:
+        def is_part_of_copy(file: Term) -> Term:
+            return ForAll([u], Implies(contains(file, u), contains(NOW.copy, u)))
+
+        finds = And(NOW.drops(me), contains(NOW.live, NOW.subject(me)))
+        is_needed = Or(NOW.dirty, finds)
+        survivors = cut(If(NOW.drops(me), minus(NOW.live, NOW.subject(me)), NOW.live))
+        return {
+            "Copy": self._step(
+                "Copy",
+                then=self._skip_unless(is_needed, "Unlock"),
+                copy=If(is_needed, survivors, empty),
+                synced=FALSE,
+            ),
+            "FsyncCopy": self._step("FsyncCopy", synced=TRUE),
+            "Rename": self._step(
+                "Rename",
+                live=NOW.copy,
+                spoiled=FALSE,
+                old=lambda it: _may_be_left(NOW, it),
+                disk=lambda it: If(NOW.synced, it == NOW.copy, is_part_of_copy(it)),
+                copy=empty,
+                synced=FALSE,
+                deleted=lambda it: Or(NOW.deleted(it), And(finds, it == NOW.subject(me))),
+            ),
+            "FsyncDir": self._step("FsyncDir", old=nothing),
+        }
+
+    def _handoff(self) -> dict[str, Action]:
+        def is_orphan(it: Term) -> Term:
+            return NOW.wal(it) == Place.orphaned
+
+        log = Place.log_of(worker)
+        are_orphans = And(Exists([u], chosen(u)), ForAll([u], Implies(chosen(u), is_orphan(u))))
+        return {
+            "Enqueue": Action(
+                And(NOW.up(worker), NOW.wal(task) == Place.new),
+                replace(NOW, wal=except_at(NOW.wal, task, log)),
+            ),
+            "Release": self._step("Release", wal=_moved(_is_added, Place.released)),
+            "TakeOver": self._step(
+                "TakeOver",
+                wal=_moved(is_orphan, Place.log_of(worker_of(me))),
+                up=except_at(NOW.up, worker_of(me), TRUE),
+            ),
+            "Adopt": Action(
+                And(NOW.up(worker), are_orphans), replace(NOW, wal=_moved(chosen, log))
+            ),
+        }
+
+    def _faults(self) -> dict[str, Action]:
+        half_written = {"live": tear(NOW.live), "disk": _disk_or_changed(tear)}
+        unlock_only = self._left(lambda steps: ("Unlock",) if is_inside(steps) else ())
+        raised = self._then(unlock_only, keeps_job=FALSE)
+        is_ignored, inside = self._at(NOW, me, "ClearFlag"), self._inside(NOW, me)
+        failed = self._then(
+            If(is_ignored, self._left(lambda steps: steps[1:]), unlock_only), keeps_job=is_ignored
+        )
+        return {
+            "Kill": Action(Or(NOW.up(worker), _is_busy(worker)), _die(lambda it: it == worker)),
+            "KillInWrite": Action(
+                self._at(NOW, me, "Write"),
+                replace(_die(lambda it: it == worker_of(me)), **half_written),
+            ),
+            "PowerCut": Action(
+                _may_be_left(NOW, outcome),
+                replace(
+                    _die(lambda it: TRUE),
+                    dirty=TRUE,
+                    live=outcome,
+                    disk=lambda it: it == outcome,
+                    spoiled=FALSE,
+                    old=nothing,
+                ),
+            ),
+            "WriteFails": Action(self._at(NOW, me, "Write"), replace(raised, **half_written)),
+            "FsyncFails": Action(self._at(NOW, me, "Fsync"), replace(raised, spoiled=TRUE)),
+            "CallFails": Action(
+                And(self._has(NOW, me, "Unlock"), Not(self._at(NOW, me, "Unlock"))),
+                replace(
+                    failed, copy=If(inside, empty, NOW.copy), synced=And(Not(inside), NOW.synced)
+                ),
+            ),
+        }
+
+    # THE GUARANTEES, AND THE INVARIANT THAT IMPLIES THEM.
+
+    def guarantees(self, s: State) -> dict[str, Term]:
+        is_returning = And(s.todo(p) == self._number(("Unlock",)), s.drops(p))
+        is_owed = And(Not(s.deleted(t)), s.wal(t) == Place.released)
+        return {
+            "OneAtATime": ForAll(
+                [p, q], Implies(And(self._inside(s, p), self._inside(s, q)), p == q)
+            ),
+            "NoLoss": ForAll([t], Implies(is_owed, _is_durable(s, t))),
+            "RemovalStays": ForAll(
+                [p, f],
+                Implies(And(is_returning, _may_be_left(s, f)), Not(contains(f, s.subject(p)))),
+            ),
+        }
+
+    def invariant(self, s: State) -> dict[str, Term]:
+        """Return the parts of `Inductive`, which DeadLetterInductive.tla explains."""
+
+        def at(*names: str) -> Term:
+            return self._at(s, p, *names)
+
+        def has(name: str) -> Term:
+            return self._has(s, p, name)
+
+        def between(done: str, ahead: str) -> Term:
+            return And(Not(has(done)), has(ahead))
+
+        def always(*facts: Term, given: Term = TRUE) -> Term:
+            return ForAll([p], Implies(given, And(facts)))
+
+        subject, no_old = s.subject(p), ForAll([f], Not(s.old(f)))
+        healthy = And(Not(s.spoiled), no_old)
+        survives = And(contains(s.live, t), Not(And(s.drops(p), t == subject)))
+        return {
+            "TodoIsKnown": always(self._where(s, p, lambda steps: True)),
+            "LockHasOneHolder": always(
+                self._inside(s, p) == s.flock(p),
+                ForAll([q], Implies(And(s.flock(p), s.flock(q)), p == q)),
+            ),
+            "JobFitsProgram": always(
+                s.adds(p) == has("Release"),
+                Implies(s.drops(p), And(has("Unlock"), Not(has("Release")), Not(has("TakeOver")))),
+            ),
+            "AdderOwnsTask": always(
+                s.wal(subject) == Place.log_of(worker_of(p)),
+                ForAll([q], Implies(And(s.adds(q), s.subject(q) == subject), p == q)),
+                given=s.adds(p),
+            ),
+            "DiskLagsBehind": And(
+                s.disk(s.live),
+                ForAll([f, t], Implies(And(s.disk(f), contains(f, t)), contains(s.live, t))),
+            ),
+            "FlagTellsTruth": always(
+                Implies(Not(s.dirty), healthy),
+                Implies(at("Rename", "FsyncDir", "Fsync"), s.dirty),
+                Implies(at("FsyncDir"), Not(s.spoiled)),
+                Implies(between("FsyncDir", "ClearFlag"), healthy),
+            ),
+            "CopyIsFaithful": always(
+                Implies(between("Copy", "Rename"), ForAll([t], contains(s.copy, t) == survives)),
+                Implies(between("FsyncCopy", "Rename"), s.synced),
+            ),
+            "AddProgresses": always(
+                Implies(at("Copy"), s.dirty),
+                Implies(at("Write"), Not(is_torn(s.live))),
+                Implies(between("Write", "Fsync"), contains(s.live, subject)),
+                Implies(
+                    between("Fsync", "Release"), Or(s.deleted(subject), _is_durable(s, subject))
+                ),
+                given=s.adds(p),
+            ),
+            "RemovalProgresses": always(
+                Implies(Not(has("Rename")), Not(contains(s.live, subject))),
+                Implies(at("Unlock"), no_old),
+                given=s.drops(p),
+            ),
+            "NoLoss": self.guarantees(s)["NoLoss"],
+        }
+
+    def obligations(self) -> Iterator[tuple[str, Term, dict[str, Term]]]:
+        """Yield each part of the induction as its name, its premise and its conclusions."""
+        before = And(*self.invariant(NOW).values())
+        yield "Init", TRUE, self.invariant(self.initial())
+        for name, action in self.actions().items():
+            yield name, And(before, action.guard), self.invariant(action.after)
+        yield "Guarantees", before, self.guarantees(NOW)
+
+
+_ANY_TODO = z3.Const("any_todo", Todo)
+
+
+@cache  # Z3's Python interface needs longer to build these tables than Z3 needs for the proof.
+def _is_among(numbers: tuple[int, ...]) -> Term:
+    return Or([_ANY_TODO == number for number in numbers])
+
+
+@cache
+def _look_up(table: tuple[int, ...]) -> Term:
+    """Return the term for `table[todo[me]]`."""
+    result = z3.IntVal(0)
+    for number, value in enumerate(table):
+        result = If(NOW.todo(me) == number, value, result)
+    return result
+
+
+def _is_busy(owner: Term) -> Term:
+    return Exists([q], And(worker_of(q) == owner, NOW.todo(q) != 0))
+
+
+def _is_added(it: Term) -> Term:
+    return And(NOW.adds(me), it == NOW.subject(me))
+
+
+def _may_be_left(s: State, file: Term) -> Term:
+    return Or(s.disk(file), s.old(file))
+
+
+def _is_durable(s: State, it: Term) -> Term:
+    return ForAll([f], Implies(_may_be_left(s, f), contains(f, it)))
+
+
+def _disk_or_changed(*changes: Function) -> Function:
+    """Return the set that has each file of `disk`, with or without one of these changes."""
+    return lambda it: Or(
+        NOW.disk(it), Exists([g], And(NOW.disk(g), Or([it == change(g) for change in changes])))
+    )
+
+
+def _moved(tasks: Function, place: Term) -> Function:
+    return lambda it: If(tasks(it), place, NOW.wal(it))
+
+
+def _die(dies: Function) -> State:
+    def if_alive(function: Function) -> Function:
+        return lambda it: And(function(it), Not(dies(worker_of(it))))
+
+    def is_orphaned(it: Term) -> Term:
+        return And(Place.is_log_of(NOW.wal(it)), dies(Place.owner(NOW.wal(it))))
+
+    is_held = Exists([q], if_alive(NOW.flock)(q))
+    return replace(
+        NOW,
+        up=lambda it: And(NOW.up(it), Not(dies(it))),
+        flock=if_alive(NOW.flock),
+        wal=_moved(is_orphaned, Place.orphaned),
+        todo=lambda it: If(dies(worker_of(it)), 0, NOW.todo(it)),
+        adds=if_alive(NOW.adds),
+        drops=if_alive(NOW.drops),
+        copy=If(is_held, NOW.copy, empty),
+        synced=And(is_held, NOW.synced),
+    )
+
+
+def verdict(premise: Term, conclusion: Term) -> str:
+    """Return "proved", "refuted" if Z3 has found a counterexample, or "unknown"."""
+    solver = z3.Solver()
+    solver.set(timeout=60_000)  # These are milliseconds, and a proof needs about ten of them.
+    solver.add(*FILE_AXIOMS, premise, Not(conclusion))
+    return {"unsat": "proved", "sat": "refuted"}.get(str(solver.check()), "unknown")

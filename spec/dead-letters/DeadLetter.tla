@@ -1,0 +1,1 @@
+../DeadLetter.tla

@@ -1,0 +1,87 @@
+-------------------------- MODULE DeadTasksRefines --------------------------
+(***************************************************************************)
+(* DeadTasks.tla refines DeadLetter.tla.  The two run side by side, and    *)
+(* Agree says when their states tell the same story.  After a detailed     *)
+(* step that breaks the agreement, one step of DeadLetter must restore it. *)
+(* This is a forward simulation, so the guarantees of DeadLetter hold for  *)
+(* the detailed files as well.                                             *)
+(*                                                                         *)
+(* DeadLetter has no listing, no fork, no Remount, no other program that   *)
+(* deletes files, and no fsync whose failure changes what readers see.     *)
+(* Only the guarantees in DeadTasks.tla cover those.                       *)
+(***************************************************************************)
+EXTENDS MCDeadTasks
+
+VARIABLES wal, live, disk, spoiled, old, copy, flock, dirty, up, todo, task, deleted,
+          faulted   \* The last detailed step was a fault, so DeadLetter may take a fault too.
+Brief == INSTANCE DeadLetter WITH Threads <- Fibers, Tasks <- Records, job <- task
+brief == <<wal, live, disk, spoiled, old, copy, flock, dirty, up, todo, task, deleted>>
+
+\* These system calls are steps of DeadLetter.  Its Copy and Repair stand for several each.
+Shared == {"ReadFlag", "SetFlag", "ClearFlag", "Write", "Fsync", "FsyncCopy", "Rename", "FsyncDir",
+          "Unlock"}
+
+\* The step that DeadLetter must be at, or "" if the call is over.
+Position(w, f) ==
+  LET j == job[w][f]
+      next == Head(SelectSeq(<<pc[w][f]>> \o j.todo, LAMBDA step : step \in Shared))
+  IN  IF "Unlock" \notin Pending(w, f) THEN ""
+      ELSE IF ~Holds(w, f) THEN "Lock"
+      ELSE IF j.outcome = "error" \/ next = pc[w][f] THEN next
+      ELSE IF next = "FsyncCopy" \/ pc[w][f] = "UnlinkCopy" THEN "Copy"
+      ELSE IF next = "Write" THEN "Repair"
+      ELSE next
+
+AsJob(j) == [add  |-> IF j.op = "add" /\ j.outcome = "ok" THEN {j.rec} ELSE {},
+              drop |-> IF j.op = "remove" /\ j.outcome = "ok" THEN {j.rec} ELSE {}]
+
+\* A torn tail is compared only while it matters: healing drops it, and a short write is not over.
+Agree ==
+  /\ \A w \in Workers, f \in Fibers :
+       IF Position(w, f) = "" THEN ~Brief!Has(<<w, f>>, "Unlock")
+       ELSE Brief!At(<<w, f>>, Position(w, f)) /\ task[w, f] = AsJob(job[w][f])
+  /\ dirty = (FsSeen(fs, "lock") # Clean)
+  /\ live.recs = Seen
+  /\ \/ live.torn = Torn(FsSeen(fs, "live"))
+     \/ dirty
+     \/ \E w \in Workers, f \in Fibers : job[w][f].sent > 0
+  /\ Durable \subseteq {file.recs : file \in Brief!AfterPowerCut}
+
+\* Callers behave as DeadLetter says: they open the store first, and give up only their own tasks.
+BothCall(w, f) ==
+  /\ Call(w, f) /\ todo[w, f] = << >>
+  /\ LET j == job'[w][f]
+     IN  CASE j.op = "prepare" -> Brief!Start(<<w, f>>)
+           [] j.op = "add" -> Brief!GiveUp(<<w, f>>, j.rec)
+           [] j.op = "remove" -> Brief!Delete(<<w, f>>, j.rec)
+\* The WAL is not part of DeadTasks.
+WalStep == /\ \/ \E p \in Brief!Callers : Brief!Release(p) \/ Brief!TakeOver(p)
+              \/ \E w \in Workers, r \in Records : ~IsRunning(w) /\ Brief!Enqueue(w, r)
+           /\ UNCHANGED vars
+DetailedStep == DeadNext /\ left'.calls = left.calls /\ UNCHANGED brief
+IsFault == \/ left'.faults < left.faults
+           \/ \E w \in Workers, f \in Fibers :
+                job[w][f].outcome = "ok" /\ job'[w][f].outcome = "timeout"
+
+Follow == /\ (\E p \in Brief!Callers : Brief!Step(p)) \/ (faulted /\ Brief!Fault)
+          /\ UNCHANGED vars /\ faulted' = FALSE /\ Agree'
+
+BothInit == DeadInit /\ Brief!Init /\ faulted = FALSE
+BothNext ==
+  IF ~Agree THEN Follow
+  ELSE /\ (\E w \in Workers, f \in Fibers : BothCall(w, f)) \/ WalStep \/ DetailedStep
+       /\ faulted' = (IsFault /\ ~Agree')
+
+DeadLetterFollows == Agree \/ ENABLED Follow
+
+THEOREM Trusted /\ BothInit /\ [][BothNext]_<<vars, brief, faulted>> => []DeadLetterFollows
+
+-----------------------------------------------------------------------------
+\* The constants of the models.  A worker that was killed must open the store again.
+Again == Changes \cup {Prepare}
+PlanOneThread == <<{Prepare}, {Adds("a"), Prepare}, Again, Again>>
+PlanTwoThreads == <<{Prepare}, {Adds("a"), Prepare}, {Removes("a"), Prepare}>>
+
+\* A store that overlooks a dirty flag must fail this check.
+NeverHeals(w, f) == FsExists(fs, "live")
+=============================================================================

@@ -1,0 +1,66 @@
+----------------------------- MODULE SharedLock -----------------------------
+(***************************************************************************)
+(* The lock of the original design, in the Ruby framework Rage.  A worker  *)
+(* opens the lock file once, and all its fibers use that descriptor.       *)
+(* flock does not tell them apart, so a flag in the worker's memory must   *)
+(* exclude them (D15).  The engine does not work like this: Lock.tla opens *)
+(* a descriptor for each call, and needs no flag.                          *)
+(***************************************************************************)
+EXTENDS Lines
+
+CONSTANTS Workers, Fibers
+
+VARIABLES
+  fs,    \* the file system of FileSystem.tla
+  pc,    \* per fiber: its next step
+  lock,  \* per worker: its descriptor of the lock file, or None
+  flag   \* per worker: whether one of its fibers holds the lock
+
+vars == <<fs, pc, lock, flag>>
+
+AllNames == {"lock"}
+AllFds == {Id(<<w, "k">>) : w \in Workers}
+OneInode == 1..1
+
+Init == /\ fs = FsEmpty /\ pc = [w \in Workers |-> [f \in Fibers |-> "OpenLock"]]
+        /\ lock = [w \in Workers |-> None] /\ flag = [w \in Workers |-> FALSE]
+
+Begins(w, d) == /\ lock[w] = None /\ lock' = [lock EXCEPT ![w] = d]
+                /\ pc' = [pc EXCEPT ![w] = [f \in Fibers |-> "Lock"]] /\ UNCHANGED flag
+
+OpenLock(w) ==
+  /\ Begins(w, Id(<<w, "k">>))
+  /\ fs' = IF FsExists(fs, "lock") THEN FsOpen(fs, Id(<<w, "k">>), "lock")
+           ELSE FsCreate(fs, Id(<<w, "k">>), "lock")
+
+\* A fiber tries until this holds.  flock succeeds on a descriptor that has the lock already.
+MayLock(w) == ~flag[w] /\ FsLockFree(fs, lock[w])
+
+Lock(w, f) ==
+  /\ pc[w][f] = "Lock" /\ MayLock(w)
+  /\ fs' = FsLock(fs, lock[w]) /\ flag' = [flag EXCEPT ![w] = TRUE]
+  /\ pc' = [pc EXCEPT ![w][f] = "Unlock"] /\ UNCHANGED lock
+
+Unlock(w, f) ==
+  /\ pc[w][f] = "Unlock"
+  /\ fs' = FsUnlock(fs, lock[w]) /\ flag' = [flag EXCEPT ![w] = FALSE]
+  /\ pc' = [pc EXCEPT ![w][f] = "Lock"] /\ UNCHANGED lock
+
+Next == \E w \in Workers : OpenLock(w) \/ \E f \in Fibers : Lock(w, f) \/ Unlock(w, f)
+Spec == Init /\ [][Next]_vars
+
+MutualExclusion ==
+  \A w, v \in Workers, f, g \in Fibers :
+    pc[w][f] = "Unlock" /\ pc[v][g] = "Unlock" => w = v /\ f = g
+
+THEOREM Spec => []MutualExclusion
+
+-----------------------------------------------------------------------------
+\* Without the flag, two fibers of one worker hold the lock (the model LockNoFlag).
+MayLockWithoutFlag(w) == FsLockFree(fs, lock[w])
+
+\* A forked child that goes on with its parent's descriptor has a flag of its own, and so both
+\* hold the lock (D23, the model LockForkShares).
+ForkSharing(w, v) == lock[w] # None /\ ~flag[w] /\ Begins(v, lock[w]) /\ UNCHANGED fs
+NextWithFork == Next \/ \E w, v \in Workers : ForkSharing(w, v)
+=============================================================================
