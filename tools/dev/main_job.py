@@ -45,7 +45,7 @@ _GRACE_S = 1.2  # what children get for their clean-up after Ctrl-C
 _MARK = "LYCHGATE_RUN"
 
 # The mutants of these modules take minutes. `./test --all` tries those of the other modules.
-MANY_MUTANTS = ("Wal", "Sql", "Delivery", "MCDeadTasks", "MCLock", "Queue")
+MANY_MUTANTS = ("Sql", "Delivery", "MCDeadTasks", "MCLock", "Queue")
 _MODULES = {"lychgate": "lychgate_tools.cli", "./dev": "dev.cli"}
 _NO_STRACE = (
     "strace is not installed, so kills at every call, power cuts and failed system calls cannot be "
