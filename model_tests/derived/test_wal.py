@@ -162,6 +162,8 @@ class Wal(Twin):
             assert worker.waiting() == me["waiting"], f"{name} has the tasks {worker.waiting()}"
             if step is None:
                 assert worker.wal.needs_rewrite == me["stale"], f"stale of {name} differs"
+            log = self.system.path(me["held"][-1]) if me["held"] else None
+            assert worker.wal.own_path == log, f"{name} appends to another file"
             opened = {*me["held"], me["job"]["orphan"], me["new"]} - {0}
             unlocked = {me["new"], me["job"]["orphan"] if step == "Claim" else 0}
             assert self.system.locked_by(name) == opened - unlocked, f"the locks of {name} differ"
