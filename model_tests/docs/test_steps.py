@@ -25,6 +25,7 @@ def test_engine_spec_and_docs_agree() -> None:
     labels = read_labels(ROOT / "docs" / "steps.md")
     # Lock.tla and DeadTasks.tla describe the core, with which `./dev walk` compares their steps.
     old = {name for name, (module, _) in labels.steps.items() if module in ("Lock", "DeadTasks")}
+    others = labels.others | (old & actions["Delivery"])  # Delivery.tla still has the old flag.
     problems = differences(
         {
             name: calls
@@ -32,7 +33,7 @@ def test_engine_spec_and_docs_agree() -> None:
             if name not in old and not OLD_LOG.search(name)
         },
         actions,
-        Labels({name: it for name, it in labels.steps.items() if name not in old}, labels.others),
+        Labels({name: it for name, it in labels.steps.items() if name not in old}, others),
         known.unmodelled,
     )
     assert not problems, "\n" + "\n".join(problems)
