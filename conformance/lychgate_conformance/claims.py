@@ -70,6 +70,9 @@ class Claims:
     exact_numbers: bool = True
     """Every JSON number comes back as it was: integers beyond 2**53, and 1.0 is not 1 (D30)."""
 
+    passive_reads: bool = True
+    """Looking at the store changes nothing, so a look may be interrupted like any other call."""
+
     uses_path: bool = False
     """Keeps its state in files below `path` whose names begin with `prefix`, and nowhere else."""
 
@@ -95,6 +98,9 @@ class Claims:
     dense_numbers: bool = True
     """Items are numbered one by one: what is rejected uses no number (L6)."""
 
+    attempts: str = "claims"
+    """What the `attempts` of an item count: its claims, or only its retries."""
+
     limits: bool = False
     """Takes the options for limits, and holds to them (L6, L8, L9)."""
 
@@ -115,6 +121,7 @@ _WORDS = {
     "list_order": ("file", "any"),
     "profile": ("tasks", "delivery"),
     "claim_order": ("number", "any"),
+    "attempts": ("claims", "retries"),
     "duplicates": ("kept", "newest"),
 }
 
@@ -144,7 +151,7 @@ PROFILES = {"tasks": STORE, "delivery": QUEUE}
 
 _NAMES = tuple(field.name for field in fields(Claims))
 _OF_QUEUES = frozenset(
-    ("exclusive", "claim_order", "receipts", "dense_numbers", "limits", "disk_bound")
+    ("exclusive", "claim_order", "receipts", "dense_numbers", "attempts", "limits", "disk_bound")
 )
 _OF_BOTH = frozenset(
     (

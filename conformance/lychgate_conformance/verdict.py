@@ -59,8 +59,10 @@ ANOTHER_FAULT = "\nanother fault: "
 """Stands between the faults of one message. Its signature has one line for each of them."""
 THROUGH = "; through "
 """Stands between the effect and the cause in a signature, if the cause is known."""
-NO_MISSING_CALL = "its recovery or the order of its calls"
-"""The cause of a crash fault that no inserted call cures."""
+CHARGED = "; without the interruption, under "
+"""Stands between the effect and another guarantee than that of the case (`charged_to`)."""
+HIT_UNDER = "hit under: "
+"""Begins the line of a message that names the file systems of a fault."""
 
 EFFECTS = {
     "hangs": r"waits? for ever|does not end|within its time",
@@ -81,6 +83,43 @@ def effect_of(message: str) -> str:
     first = message.partition("\n")[0]
     named = [it for it in EFFECTS if first.startswith(it)]
     return (named or [it for it, words in EFFECTS.items() if re.search(words, first)])[0]
+
+
+UNREPAIRED = "an unfinished write that it does not repair"
+SHORT_WRITE = "a short write"
+
+
+def cause_at(what: str, method: str, file: str) -> str:
+    """Return the text of a cause that lies in one method and concerns one file."""
+    return f"{what} in {method} ({file})"
+
+
+def same_cause(one: str, other: str) -> bool:
+    """Tell whether two causes are one bug.
+
+    Methods share the code that writes a file, and one method may write files of many names. So the
+    same mistake is one bug if either its method or its file is the same. A short write leaves an
+    unfinished write, as a kill does.
+    """
+    texts = (it.replace(SHORT_WRITE, UNREPAIRED) for it in (one, other))
+    first, second = (re.fullmatch(r"(.*?) in (\w+).* \((.*)\)", it) for it in texts)
+    if first is None or second is None:
+        return one == other
+    return first[1] == second[1] and (first[2] == second[2] or first[3] == second[3])
+
+
+def file_systems_in(message: str) -> tuple[str, ...]:
+    """Return the file-system models that the message of a power cut names."""
+    found = re.search(rf"(?m)^{HIT_UNDER}([^;\n]*)", message)
+    return tuple(found[1].split(", ")) if found else ()
+
+
+def charged_to(guarantee: str, message: str) -> str:
+    """Return the signature of a failure that also happens without the interruption of its case.
+
+    The report lists it under `guarantee`, and leaves the guarantee of the case unjudged.
+    """
+    return f"{effect_of(message)}{CHARGED}{guarantee}"
 
 
 def signature_of(message: str, exact: bool) -> str:

@@ -1,11 +1,12 @@
 """Trying mutants: each must fail the cases that it names, and a control none.
 
 A race is lost by chance, so a case that a mutant passes is run again with other seeds. What does
-not end, and an error of the suite, kills nothing.
+not end, an error of the suite and a broken patch kill nothing.
 """
 
 from __future__ import annotations
 
+import re
 import shutil
 import tempfile
 import time
@@ -14,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lychgate_conformance.blackbox.strace import strace_path
+from lychgate_conformance.cases.table import SCENARIOS, WRITTEN
 from lychgate_conformance.harness.case import all_cases
 from lychgate_conformance.harness.target import Target, load_command, load_target
 from lychgate_conformance.mutants.registry import Mutant, every_mutant
@@ -26,8 +28,11 @@ from mutants import CONTROLS, LANGUAGES
 SEEDS = range(5)
 """A mutant counts as killed by a case when one of these runs kills it."""
 
-STAYS: Mapping[str, str] = {}
-"""Case id: why it stays though no mutant fails it."""
+_BROKEN_PATCH = (
+    r"\b(Name|UnboundLocal|Attribute|Import|ModuleNotFound|Reference|NoMethod)Error\b"
+    r"|\bTypeError\b.*(argument|not callable|not a function)"
+)
+"""The errors of a patch that no longer fits its store. They are not the bug that it stands for."""
 
 _TRACED = "2345"
 """Levels that need strace."""
@@ -77,7 +82,11 @@ def try_mutant(
         odd: list[str] = []
         for seed in seeds:
             results = run(target, Options(case_ids=left, seed=seed)).results
-            killed |= {it.case.id: seed for it in results if it.verdict is Verdict.FAIL}
+            for it in (one for one in results if one.verdict is Verdict.FAIL):
+                if re.search(_BROKEN_PATCH, f"{it.message}\n{it.stderr}"):
+                    odd.append(f"{it.case.id}: the patch is broken: {it.message}")
+                else:
+                    killed[it.case.id] = seed
             odd += _odd(results)
             left = tuple(it.case.id for it in results if it.verdict is Verdict.PASS)
             if not left:
@@ -150,8 +159,12 @@ def controls(levels: Collection[int]) -> dict[str, tuple[str, ...]]:
     return {name: case_ids for name, case_ids in found.items() if case_ids}
 
 
-def idle_cases(levels: Iterable[int]) -> dict[str, str]:
-    """Cases of these levels that no mutant names, and why they stay; empty where no reason is."""
+def idle_cases(levels: Iterable[int]) -> list[str]:
+    """Return the written cases of these levels that no mutant names.
+
+    The cases that the table generates share their code with the other cases of their column, so
+    each column needs a mutant and not each cell.
+    """
     named = {case_id for mutant in every_mutant() for case_id in mutant.kills}
-    chosen = [it.id for it in all_cases() if it.level in levels and it.id not in named]
-    return {case_id: STAYS.get(case_id, "") for case_id in chosen}
+    named |= SCENARIOS.keys() - WRITTEN.keys()
+    return [it.id for it in all_cases() if it.level in levels and it.id not in named]

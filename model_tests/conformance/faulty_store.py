@@ -72,9 +72,17 @@ class InPlace(Spool):
         fsync(self.home)
 
 
-class ReadsEveryFile(InPlace):
-    def is_job(self, name: str) -> bool:
-        return True
+class ForgetsItsParent(Spool):
+    def __init__(self, path: str) -> None:
+        self.home = Path(path)
+        self.home.mkdir(exist_ok=True)
+
+
+class HidesOne(Spool):
+    """Its fault needs no interruption."""
+
+    def list(self) -> list[str]:
+        return sorted(super().list())[1:]
 
 
 class Buffered(Spool):

@@ -1,4 +1,4 @@
-"""Each fault of a store is named once, with its cause, and with its cure if there is one."""
+"""Each fault of a store is named once, with its cause, and with a fix if one was proven."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ import pytest
 
 from lychgate_conformance import Options, load_target, run
 from lychgate_conformance.blackbox.strace import strace_path
-from lychgate_conformance.runner.answer import faults_of
+from lychgate_conformance.runner.answer import answers, faults_of
+from lychgate_conformance.runner.report import as_text
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.verdict import effect_of
 
@@ -29,45 +30,61 @@ def results(store: str, *case_ids: str) -> tuple[Result, ...]:
 
 def test_two_missing_fsyncs_of_one_kind_are_two_faults() -> None:
     (found,) = results("TwoRenames", "L3-WAL-001")
-    lacks = "through a missing fsync of the directory after a rename"
+    lacks = "through a missing fsync of the directory deferred-store after a rename"
     assert found.signature.splitlines() == [
-        f"loses tasks; {lacks} in add_task",
-        f"shows what is gone; {lacks} in remove_task",
+        f"loses tasks; {lacks} in add_task (*.job)",
+        f"shows what is gone; {lacks} in remove_task (done)",
     ]
-    cure = found.message.splitlines()[-1]
-    assert cure.count("fsync") == 2 and cure.endswith("crash states are good")
-    assert "in add_task (one of 3 such places)" in cure
+    fix = found.message.splitlines()[-1]
+    assert fix.count("fsync") == 2 and fix.endswith("are good")
+    assert "before add_task returns (one of 3 such places)" in fix
 
 
-@pytest.mark.parametrize("case_id", ["L2-CUT-003", "L3-WAL-001"])
 @pytest.mark.parametrize(
-    ("store", "cure"),
+    ("store", "cause"),
     [
-        ("Buffered", "a flush before add_task returns (tried: close and open), all"),
-        ("InPlace", "61.job written to a temporary file, then"),
-        ("ReadsEveryFile", "61.job written to a temporary file (open must delete a leftover one)"),
+        ("Buffered", "a missing flush before the acknowledgement"),
+        ("InPlace", "calls of add_task that are not atomic together"),
     ],
 )
-def test_cures_other_than_an_fsync(store: str, cure: str, case_id: str) -> None:
-    (found,) = results(store, case_id)
-    assert f"\ncure: with {cure}" in found.message and found.message.endswith("are good")
-    assert len(faults_of([found])) == 1
-
-
-def test_a_temporary_file_that_replaces_a_file_adds_no_fault() -> None:
-    (found,) = results("InPlace", "L3-WAL-003")
-    assert [it.cause for it in faults_of([found])] == ["a missing temporary file in add_task"]
+def test_one_cause_is_one_fault_at_every_level(store: str, cause: str) -> None:
+    """Neither store lacks an fsync, so none is suggested."""
+    case_ids = "L1-KILL-001", "L2-CUT-003", "L2-KILL-002", "L3-WAL-001", "L3-WAL-003"
+    found = results(store, *case_ids)
+    (fault,) = faults_of(found)
+    assert fault.cause == cause and set(fault.case_ids) >= set(case_ids[1:])
+    assert not any("fsync" in it.signature or "suggested fix" in it.message for it in found)
 
 
 def test_kills_go_on_behind_the_first_fault() -> None:
-    """Real kills show the same two faults as the recording. The cure says what it leaves."""
-    both = "L2-CUT-003", "L2-KILL-002"
-    found = results("HidesAll", *both)
-    assert [(it.effect, it.cause, it.case_ids) for it in faults_of(found)] == [
-        ("cannot be opened afterwards", "a missing temporary file in add_task", both),
-        ("loses tasks", "its recovery or the order of its calls", both),
+    """Real kills show the same two faults as the recording."""
+    both = {"L2-CUT-003", "L2-KILL-002"}
+    found = faults_of(results("HidesAll", *both))
+    assert [(it.effect, it.cause, set(it.case_ids)) for it in found] == [
+        ("cannot be opened afterwards", "calls of add_task that are not atomic together", both),
+        ("loses tasks", "calls of remove_task that are not atomic together", both),
     ]
-    assert found[0].message.endswith("are good, apart from another fault (loses tasks)")
+
+
+def test_a_fault_names_its_file_systems_and_a_model_leaves_the_others_out() -> None:
+    """Every real file system makes the name of a directory durable with a file in it."""
+    target = load_target("faulty_store:ForgetsItsParent")
+    portable, ext4 = (
+        run(target, Options(case_ids=("L3-WAL-001",), model=it)) for it in ("portable", "ext4")
+    )
+    assert [it.file_systems for it in faults_of(portable.results)] == [("portable",)]
+    assert ext4.exit_code == 0 and "Only the power cuts that ext4 allows" in as_text(ext4)
+    first, _ = faults_of(results("TwoRenames", "L3-WAL-001"))
+    assert "ext4" in first.file_systems
+
+
+@pytest.mark.parametrize(
+    "case_id", ["L1-KILL-001", "L2-CUT-003", "L2-KILL-002", "L3-WAL-001", "L4-TASK-001"]
+)
+def test_an_interruption_is_not_blamed_for_what_happens_without_it(case_id: str) -> None:
+    found = answers(results("HidesOne", case_id))
+    assert found.pop("calls") == "loses tasks"
+    assert list(found.values()) == ["not judged: another fault comes first"]
 
 
 def test_failed_calls_go_on_behind_the_first_fault() -> None:
@@ -79,13 +96,12 @@ def test_failed_calls_go_on_behind_the_first_fault() -> None:
 
 def test_a_failed_call_is_not_blamed_for_a_missing_fsync() -> None:
     (found,) = results("TwoRenames", "L4-SYNC-002")
-    assert "loses tasks even if no call fails" in found.signature
-    assert "through" not in found.signature
+    assert [(it.guarantee, it.cause) for it in faults_of([found])] == [("power cut", "")]
 
 
 def test_a_loss_that_only_posix_allows_names_no_real_file_system() -> None:
     (found,) = results("TrustsItsDirectory", "L4-SYNC-002")
-    assert found.message.endswith("hit under: portable, posix-min")
+    assert found.message.endswith("hit under: portable")
 
 
 def test_schedules_go_on_behind_the_first_fault() -> None:

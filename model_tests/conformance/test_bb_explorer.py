@@ -13,8 +13,8 @@ import pytest
 
 from lychgate_conformance.adapters import HOME
 from lychgate_conformance.blackbox import strace
-from lychgate_conformance.blackbox.crash_states import Bounds
-from lychgate_conformance.blackbox.cure import diagnose
+from lychgate_conformance.blackbox.causes import diagnose
+from lychgate_conformance.blackbox.examination import Bounds, CrashFailure
 from lychgate_conformance.blackbox.explain import crash_state_lines, explain
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.kill_runner import KillRunner
@@ -31,7 +31,7 @@ pytestmark = pytest.mark.skipif(
     strace_path() is None, reason="needs strace: install the package of that name"
 )
 
-SMALL = Bounds(states_max=250, family_max=60, torn_max=30, complete_max=2000)
+SMALL = Bounds(states_max=250)
 DURABLE = "lychgate_conformance.mutants.stores.durable:Durable"
 SQLITE = "lychgate_conformance.adapters.sqlite_store"
 Explorers = Callable[[Target], Explorer]
@@ -66,41 +66,64 @@ def test_no_false_alarm(spec: str, explorers: Explorers) -> None:
     script = Script.of("open task:a dead:a done:a dead:b drop:a")
     assert explorer.host_crashes(script, recoveries=2) is None
     assert explorer.process_kills(script) is None
-    assert explorer.tally.distinct > 100 and explorer.tally.recoveries == 2
+    assert explorer.tally.states > 100 and explorer.tally.recoveries == 2
 
 
 def test_sqlite_with_its_default_setting_loses_a_commit(explorers: Explorers) -> None:
     """D17: `synchronous = FULL` does not make the deletion of the journal durable."""
     explorer = explorers(load_target(f"{SQLITE}:RollbackFull"))
-    failure = explorer.host_crashes(Script.of("open dead:a dead:b"))
-    assert failure is not None
+    examples, _ = diagnosed(explorer, "open dead:a dead:b")
+    ((cause, failure),) = examples.items()
+    assert cause.startswith("a missing fsync of the directory store after an unlink")
     text = explain(failure)
     assert "host crash: dead 'a' lost" in text
-    assert "the unlinking of store/deferred-db-journal: unlink(" in text
-    assert "hit under: portable, posix-min" in text
-    assert (
-        f"crash state {failure.met.crash_state.digest()[:16]}:" in text
-        and "dead:b   (in flight)" in text
-    )
+    assert "the unlinking of deferred-db-journal: unlink(" in text
+    assert "hit under: portable, ext4, xfs, btrfs" in text
+    assert f"crash state {failure.state.digest()[:16]}:" in text
+
+
+def diagnosed(explorer: Explorer, text: str) -> tuple[dict[str, CrashFailure], str]:
+    return diagnose(next(explorer.examinations(Script.of(text), boot=1)), explorer.tally)
 
 
 @pytest.mark.parametrize(
-    "name, text, said",
+    ("name", "text", "cause", "fix"),
     [
-        ("dead-not-fsynced", "open dead:a", "fsync(deferred-dead) after write(/store/deferred"),
-        ("rename-not-durable", "open dead:a drop:a", "fsync of the directory store after rename("),
-        ("rewrite-in-place", "open dead:a dead:b drop:a", "dead written to a temporary file"),
-        ("torn-line-fatal", "open dead:a", ""),
+        (
+            "dead-not-fsynced",
+            "open dead:a",
+            "a missing fsync of a file in add_dead_task (deferred-dead)",
+            "fsync(deferred-dead) before add_dead_task returns",
+        ),
+        (
+            "rename-not-durable",
+            "open dead:a drop:a",
+            "a missing fsync of the directory store after a rename in remove_dead_tasks "
+            "(deferred-dead)",
+            "fsync of the directory store before remove_dead_tasks returns",
+        ),
+        (
+            "rewrite-in-place",
+            "open dead:a dead:b drop:a",
+            "calls of remove_dead_tasks that are not atomic together",
+            "",
+        ),
+        (
+            "torn-tail-kept",
+            "open dead:a",
+            "an unfinished write that it does not repair in add_dead_task (deferred-dead)",
+            "",
+        ),
     ],
 )
-def test_a_cure_is_proven(name: str, text: str, said: str, explorers: Explorers) -> None:
-    """The missing call is named. None is named if the fault lies in the recovery."""
+def test_one_bug_has_one_cause(
+    name: str, text: str, cause: str, fix: str, explorers: Explorers
+) -> None:
+    """An fsync is suggested only where one is missing, and all states are good with it."""
     explorer = explorers(load_target(f"lychgate_conformance.mutants:{name}"))
-    failure = explorer.host_crashes(Script.of(text))
-    assert failure is not None
-    _, found = diagnose(explorer, failure)
-    assert said in found and found.startswith("cure: ") == bool(said)
-    assert not said or int(found.rpartition(", all ")[2].split()[0]) > 20
+    examples, suggestion = diagnosed(explorer, text)
+    assert list(examples) == [cause]
+    assert suggestion.startswith(f"suggested fix: with {fix}, all ") if fix else not suggestion
 
 
 def test_a_failure_is_found_over_stdio_as_well(explorers: Explorers) -> None:
@@ -116,16 +139,17 @@ def test_a_successor_builds_on_a_name_that_is_not_durable(explorers: Explorers) 
     """D32: the first worker is killed between its rename and the fsync of the directory."""
     explorer = explorers(load_target("lychgate_conformance.mutants:trusts-the-name"))
     before, after = Script.of("open dead:a dead:b drop:a"), Script.of("2/open 2/dead:c 2/dead:d")
-    failure = crashes_after_kills(explorer, before, after, 20)
-    assert failure is not None
+    kills = crashes_after_kills(explorer, before, after)
+    examples, fix = next(it for it in (diagnose(one, explorer.tally) for one in kills) if it[0])
+    ((cause, failure),) = examples.items()
     lines = [line.strip() for line in explain(failure).splitlines()]
     assert "host crash: dead 'c' lost" in lines[0]
     place = lines.index("exit")
     assert lines[place - 1].startswith("rename(") and lines[place + 1] == "2/open"
     lost = lines[lines.index("lost with the crash:") + 1]
-    assert lost.startswith("the rename to store/deferred-dead: rename(")
-    (signature,), cure = diagnose(explorer, failure)
-    assert "fsync of the directory after a rename in open" in signature and "are good" in cure
+    assert lost.startswith("the rename to deferred-dead: rename(")
+    assert "after a rename in remove_dead_tasks that was killed" in cause
+    assert "before add_dead_task returns" in fix
 
 
 def test_a_worker_whose_threads_take_turns_is_killed(
@@ -135,7 +159,7 @@ def test_a_worker_whose_threads_take_turns_is_killed(
     monkeypatch.syspath_prepend(str(Path(__file__).parent))
     explorer = explorers(load_target("threaded_store:Turns"))
     before, after = Script.of("open dead:a dead:b"), Script.of("2/open 2/dead:c")
-    assert crashes_after_kills(explorer, before, after, 3) is None
+    assert explorer.first_failure(crashes_after_kills(explorer, before, after)) is None
     assert explorer.tally.successions == 3
 
 

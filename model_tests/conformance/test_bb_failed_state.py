@@ -46,7 +46,7 @@ def test_the_crash_state_is_put_before_the_adapter_again(
     assert main(words) == 0
     said = json.loads(capsys.readouterr().out)
     assert said["same"] and said["digest"] == digest and said["case"] == "L3-DLQ-001"
-    assert (place / "store" / "deferred-dead").read_bytes() == b""
+    assert (place / "store" / "deferred-dead").read_bytes().strip(b"\0") == b""
     assert main(words) == 4 and "is not empty" in capsys.readouterr().err
 
 

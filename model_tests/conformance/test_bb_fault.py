@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_conformance.blackbox.crash_states import Bounds
 from lychgate_conformance.blackbox.dialect import parse_words
 from lychgate_conformance.blackbox.errnos import FAILING, STAYING, errnos_of
+from lychgate_conformance.blackbox.examination import Bounds
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.fault_runner import FaultRunner
 from lychgate_conformance.blackbox.fault_verdict import FaultFailure, judge
@@ -35,7 +35,7 @@ needs_strace = pytest.mark.skipif(
     strace_path() is None, reason="needs strace: install the package of that name"
 )
 
-SMALL = Bounds(states_max=60, family_max=16, torn_max=6, complete_max=200, further_max=1)
+SMALL = Bounds(states_max=60, further_max=1)
 DURABLE = "lychgate_conformance.mutants.stores.durable:Durable"
 MUTANTS = "lychgate_conformance.mutants"
 Faulters = Callable[..., FaultRunner]

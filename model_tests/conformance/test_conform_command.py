@@ -268,7 +268,8 @@ def test_a_path_that_cannot_be_used_is_a_fault(capsys: pytest.CaptureFixture[str
 def test_the_list_names_cases_and_mutants(capsys: pytest.CaptureFixture[str]) -> None:
     assert conform("--list", "--json") == 0
     listed = json.loads(capsys.readouterr().out)
-    assert all(it["mutants"] and it["requires"] for it in listed["cases"])
+    assert all(it["requires"] for it in listed["cases"])
+    assert all(it["mutants"] for it in listed["cases"] if it["level"] < 2)
     assert conform("--list", "--level", "1") == 0
     out = capsys.readouterr().out
     assert "L1-KILL-001" in out and "L0-ADD-001" not in out and "first-wins" in out

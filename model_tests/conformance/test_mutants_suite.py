@@ -8,10 +8,11 @@ import pytest
 
 from dev.cli import main as dev
 from dev.results.mutants import Score, plan
-from lychgate_conformance.mutants import Mutant, every_mutant
+from lychgate_conformance.mutants import Mutant, every_mutant, registry
+from lychgate_conformance.mutants.patch import Edit
 from lychgate_tools.ui import ExitCode
 from mutants import LANGUAGES
-from mutants.trial import Trial, controls, idle_cases
+from mutants.trial import Trial, controls, idle_cases, try_mutant
 
 DEAD = Trial("one", {"L0-ADD-001": 0}, (), (), "", 0.1)
 ALIVE = Trial("two", {}, ("L0-ADD-002",), (), "", 0.1)
@@ -34,24 +35,23 @@ def test_every_patch_fits_its_source(mutant: Mutant) -> None:
 
 
 def test_every_case_has_a_mutant_or_a_reason() -> None:
-    assert [it for it, why in idle_cases(range(10)).items() if not why] == []
+    assert idle_cases(range(10)) == []
 
 
 def test_a_survivor_a_false_alarm_and_an_idle_case_fall_short() -> None:
-    assert Score((0,), {"one": WANTED["one"]}, {}, [DEAD]).exit_code == ExitCode.OK
-    assert Score((0,), WANTED, {}, [DEAD]).exit_code == ExitCode.INCONCLUSIVE
-    assert Score((0,), WANTED, {}, [DEAD, ALIVE]).exit_code == ExitCode.SHORT
+    assert Score((0,), {"one": WANTED["one"]}, [], [DEAD]).exit_code == ExitCode.OK
+    assert Score((0,), WANTED, [], [DEAD]).exit_code == ExitCode.INCONCLUSIVE
+    assert Score((0,), WANTED, [], [DEAD, ALIVE]).exit_code == ExitCode.SHORT
     alarm = Trial("disk", {"L0-ADD-001": 0}, (), (), "", 0.1)
     one = {"one": WANTED["one"]}
-    assert Score((0,), one, {}, [DEAD], [alarm]).exit_code == ExitCode.SHORT
-    assert Score((0,), one, {"L0-ADD-002": ""}, [DEAD]).exit_code == ExitCode.SHORT
-    assert Score((0,), one, {"L0-ADD-002": "why"}, [DEAD]).exit_code == ExitCode.OK
+    assert Score((0,), one, [], [DEAD], [alarm]).exit_code == ExitCode.SHORT
+    assert Score((0,), one, ["L0-ADD-002"], [DEAD]).exit_code == ExitCode.SHORT
     missing = Trial("one", {}, (), (), "needs ruby", 0.0)
-    assert Score((0,), one, {}, [missing]).exit_code == ExitCode.INCONCLUSIVE
+    assert Score((0,), one, [], [missing]).exit_code == ExitCode.INCONCLUSIVE
 
 
 def test_the_score_counts_mutants_and_cases_of_a_level() -> None:
-    (row,) = Score((0,), WANTED, {}, [DEAD, ALIVE]).rows()
+    (row,) = Score((0,), WANTED, [], [DEAD, ALIVE]).rows()
     assert row[0] == "0 contract" and row[2:] == (1, 2, 1, "50%")
 
 
@@ -69,3 +69,13 @@ def test_the_command_kills_a_mutant(capsys: pytest.CaptureFixture[str]) -> None:
     assert {it["name"] for it in told["mutants"]} == {"first-wins", "node-oldest-found"}
     assert dev(["mutants", "suite", "no-such-mutant"]) == 4
     assert dev(["mutants", "suite", "--level", "9"]) == 4
+
+
+@pytest.mark.parametrize("body", ["return undefined", "return self.undefined", "return len()"])
+def test_a_broken_patch_kills_nothing(body: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    edit = Edit("", "", f"def remove_task(self, task_id):\n    {body}")
+    source = "lychgate_conformance/mutants/stores/control.py"
+    broken = Mutant("broken-patch", "", ("L0-REM-001",), source, "Control", (edit,))
+    monkeypatch.setattr(registry, "all_mutants", lambda: (broken,))
+    trial = try_mutant(broken)
+    assert not trial.killed and "the patch is broken" in trial.odd[0]

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import os
+from pathlib import Path
+from typing import cast
 
 import pytest
 
 from lychgate_conformance import Options, Report, Verdict, all_cases, load_target, run
-from lychgate_conformance.blackbox.crash_states import Bounds
+from lychgate_conformance.adapters.plain_store import ServedQueue, mapped
+from lychgate_conformance.blackbox.examination import Bounds
 from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.cases.support import crash
 
@@ -16,8 +19,8 @@ AREAS = [
     for area in sorted({case.id[:-4] for case in all_cases() if case.profile == "tasks"})
 ]
 QUIET = (Verdict.PASS, Verdict.NOT_CLAIMED)
-FEWER = Bounds(states_max=1000, again_max=150, family_max=300)
-"""Of each recording; `lychgate conform disk` takes three times as many."""
+FEWER = Bounds(states_max=1000, again_max=150)
+"""Of each recording; `lychgate conform disk` takes more."""
 
 
 def trouble(report: Report) -> list[str]:
@@ -34,8 +37,8 @@ def test_disk(area: str, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(crash, "BOUNDS", FEWER)
     report = run(load_target("disk", in_process=area[1] in "01"), Options(case_ids=ids))
     assert trouble(report) == []
-    left = [it.case.id for it in report.results if it.verdict is Verdict.NOT_CLAIMED]
-    assert left == (list(ids) if area == "L0-NIL" else [])
+    left = [it for it in report.results if it.verdict is Verdict.NOT_CLAIMED]
+    assert area == "L0-NIL" or all(it.message.startswith("nothing to try") for it in left)
 
 
 def test_aio_disk() -> None:
@@ -62,6 +65,29 @@ def test_plain_stores(store: str, case_ids: tuple[str, ...]) -> None:
     assert [it.verdict for it in report.results] == [Verdict.PASS] * len(case_ids), trouble(report)
     again = run(target, Options(case_ids=("L0-ADD-005",)))
     assert store == "KeyValue" or "cannot replace an item" in again.results[0].message
+
+
+def test_a_plain_queue_without_files_is_not_read_from_files(tmp_path: Path) -> None:
+    items: list[str] = []
+
+    class Elsewhere:
+        claims = {"uses_path": False}
+
+        def __init__(self, path: str) -> None:
+            """Every path names the same queue."""
+
+        def push(self, text: str) -> None:
+            items.append(text)
+
+        def pop(self) -> str:
+            return items.pop(0)
+
+    backend = mapped(Elsewhere)
+    assert backend is not None
+    first, second = (cast(ServedQueue, backend(str(tmp_path), "jobs-")) for _ in range(2))
+    ids = [first.add_task(number) for number in range(3)]
+    second.remove_task(ids[0])
+    assert second.pending_tasks() == first.pending_tasks() == [(ids[1], 1, None), (ids[2], 2, None)]
 
 
 def test_nil() -> None:

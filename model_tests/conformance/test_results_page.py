@@ -89,7 +89,7 @@ def test_one_part_can_be_replaced_alone(tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     stores = results_page.stores_data([held("0.9")])
     results_page.write(page, {"stores": stores})
-    none = results_page.mutants_data(Score((), {}, {}))
+    none = results_page.mutants_data(Score((), {}, []))
     results_page.write(page, results_page.read(page) | {"mutants": none})
     text = page.read_text(encoding="utf-8")
     assert "dead 'a' lost" in text and "The suite ran on 0 mutants" in text

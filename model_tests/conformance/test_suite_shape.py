@@ -8,6 +8,7 @@ from pathlib import Path
 
 from lychgate_conformance import Claims, all_cases
 from lychgate_conformance.adapters.delivery_queue import Engine
+from lychgate_conformance.cases.table import OPERATIONS, SCENARIOS, WRITTEN, columns
 from lychgate_conformance.claims import DISK, NIL, STORE, merge
 from lychgate_conformance.mutants import all_mutants
 
@@ -42,9 +43,12 @@ def test_titles_differ() -> None:
     assert [title for title, count in titles.items() if count > 1] == []
 
 
-def test_every_case_has_a_mutant_that_it_kills() -> None:
+def test_every_written_case_and_every_column_has_a_mutant_that_it_kills() -> None:
     killed = {case_id for mutant in all_mutants() for case_id in mutant.kills}
-    assert sorted({case.id for case in all_cases()} - killed) == []
+    generated = SCENARIOS.keys() - WRITTEN.keys()
+    assert sorted({case.id for case in all_cases()} - generated - killed) == []
+    tried = {(it.profile, it.interruption) for name, it in SCENARIOS.items() if name in killed}
+    assert {(profile, name) for profile in OPERATIONS for name in columns(profile)} <= tried
     assert sorted(killed - {case.id for case in all_cases()}) == []
 
 
@@ -58,10 +62,13 @@ def test_every_mutant_says_what_is_wrong_with_it() -> None:
 
 
 def test_what_is_needed_can_be_claimed() -> None:
-    """The engine's own backends reach every case between them."""
+    """The engine's own backends reach every case but one."""
     queue = merge(STORE, Engine.claims)
+    counts_retries = merge(queue, {"attempts": "retries"})
     for case in all_cases():
-        met = [claims for claims in (DISK, NIL, queue) if case.unmet(claims) is None]
+        met = [
+            claims for claims in (DISK, NIL, queue, counts_retries) if case.unmet(claims) is None
+        ]
         assert met, case.id
     assert [it.id for it in all_cases() if it.unmet(STORE) and "disk_layout" not in it.needs] != []
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from examples.third_party import MappedStore, all_stores, spec
+from examples.third_party import Listed, all_stores, spec
 from lychgate_conformance import Options, Verdict, all_cases, load_target, run
 
 SHORT = (
@@ -14,8 +14,8 @@ SHORT = (
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("store", all_stores(), ids=spec)
-def test_mapping_keeps_the_contract(store: type[MappedStore]) -> None:
+@pytest.mark.parametrize("store", [it for it in all_stores() if not it.peer.server], ids=spec)
+def test_mapping_keeps_the_contract(store: type[Listed]) -> None:
     """D2, D12, D16, D26, W2: a small part of levels 0 and 1, on every store and setting."""
     if store.peer.version is None:
         pytest.skip(

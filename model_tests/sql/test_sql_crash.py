@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_conformance.blackbox.crash_states import Bounds
+from lychgate_conformance.blackbox.examination import Bounds
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.blackbox.strace import strace_path
@@ -25,12 +25,12 @@ def test_what_was_answered_outlives_every_crash(tmp_path: Path) -> None:
     """Q1, Q7, D17: kills and power failures, from the first call that makes the directory.
     `-shm`, the shared mapping, is rebuilt: absent, zeroed, as is.
     """
-    bounds = Bounds(states_max=80, family_max=30, torn_max=20, complete_max=500)
+    bounds = Bounds(states_max=80)
     explorer = Explorer(load_target("sqlite"), tmp_path, bounds)
     script = Script.of("open task:a dead:a done:a drop:a")
     try:
         assert explorer.host_crashes(script) is None
         assert explorer.process_kills(script) is None
-        assert explorer.tally.distinct > 100
+        assert explorer.tally.states > 100
     finally:
         explorer.end()

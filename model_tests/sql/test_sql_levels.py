@@ -16,7 +16,7 @@ from lychgate import SqlError
 from lychgate.sql.options import driver_of
 from lychgate.sql.pool import Pool
 from lychgate_conformance import load_target
-from lychgate_conformance.blackbox.crash_states import Bounds
+from lychgate_conformance.blackbox.examination import Bounds
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.fault_runner import FaultRunner
 from lychgate_conformance.blackbox.fault_verdict import judge

@@ -12,8 +12,9 @@ a directory. What a function opens is wrapped by hand: `checked = partial(KeyVal
 Rules
   * A call of a backend is one call of the store. So a crash between two calls of the mapping cannot
     look like a fault of the store.
-  * A queue cannot say what it holds, so a copy of its files is emptied instead. Only the oldest
-    item can be removed. Cases that remove another one, or add one again, are not claimed.
+  * A queue cannot say what it holds, so a copy of its files is emptied instead, unless it
+    says `uses_path: False`. Only the oldest item can be removed. Cases that remove another one, or
+    add one again, are not claimed.
 """
 
 from __future__ import annotations
@@ -106,14 +107,10 @@ class Queue(KeyValue):
                     copy = shutil.copytree if file.is_dir() else shutil.copyfile
                     copy(file, Path(directory, file.name))
             store = self.factory(os.path.join(directory, Path(self.path).name))
-            found: dict[str, None] = {}
-            while (text := self.pop(store)) is not None:
-                if text in found:
-                    raise RuntimeError(f"pop() returned an item twice: {text!r}")
-                found[text] = None
+            found = _emptied(store)
             if callable(close := getattr(store, "close", None)):
                 close()
-        return list(found)
+        return found
 
     @staticmethod
     def pop(store: Any) -> str | None:
@@ -153,6 +150,52 @@ class Queue(KeyValue):
         return [tuple(json.loads(text)) for text in self.held]
 
 
+class ServedQueue(KeyValue):
+    """A plain queue on a server, which has no files to copy. A look pops every item and pushes it
+    again, so the suite must not interrupt one: the claim `passive_reads` says that."""
+
+    def start(self) -> None:
+        super().start()
+        self.claims["passive_reads"] = False
+        self.known: set[str] = set()
+        """The ids that this object has added or seen."""
+
+    def add_task(
+        self, task: Any, publish_at: float | None = None, task_id: str | None = None
+    ) -> str:
+        new = secrets.token_hex(12) if task_id is None else task_id
+        if new in self.known:
+            raise Unsupported("a plain queue cannot replace an item")
+        self.store.push(json.dumps([new, task, publish_at], allow_nan=False))
+        self.known.add(new)
+        return new
+
+    def remove_task(self, task_id: str) -> None:
+        text = Queue.pop(self.store)
+        if text is not None and json.loads(text)[0] != task_id:
+            self.store.push(text)
+            raise Unsupported("a plain queue removes its oldest item only")
+        self.known.discard(task_id)
+
+    def pending_tasks(self) -> list[Task]:
+        texts = _emptied(self.store)
+        for text in texts:
+            self.store.push(text)
+        tasks = [tuple(json.loads(text)) for text in texts]
+        self.known = {it[0] for it in tasks}
+        return tasks
+
+
+def _emptied(store: Any) -> list[str]:
+    """Pop every item of a queue, and return them, the oldest first."""
+    found: dict[str, None] = {}
+    while (text := Queue.pop(store)) is not None:
+        if text in found:
+            raise RuntimeError(f"pop() returned an item twice: {text!r}")
+        found[text] = None
+    return list(found)
+
+
 def _scratch() -> tempfile.TemporaryDirectory[str]:
     """A directory, in memory where that is possible. What killed processes have left goes."""
     base = Path("/dev/shm" if os.access("/dev/shm", os.W_OK) else tempfile.gettempdir())
@@ -174,5 +217,6 @@ def mapped(factory: Any) -> Callable[..., object] | None:
     """The backend for a class of plain stores; None for any other factory."""
     for methods, kind in KINDS.items():
         if all(callable(getattr(factory, name, None)) for name in methods):
-            return partial(kind, factory)
+            has_files = getattr(factory, "claims", {}).get("uses_path", True)
+            return partial(kind if has_files or kind is KeyValue else ServedQueue, factory)
     return None

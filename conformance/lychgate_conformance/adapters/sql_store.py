@@ -106,7 +106,12 @@ def sqlite(path: str, prefix: str = "", fsync_frequency: float = 0.0) -> SqlStor
 
 def postgres(path: str, prefix: str = "", fsync_frequency: float = 0.0) -> SqlStore:
     """A store in a schema of the server, named after directory and prefix."""
-    server, schema = _place(path, prefix, "postgresql")
+    return SqlStore(postgres_url(_server("postgresql"), path, prefix))
+
+
+def postgres_url(server: str, path: str, prefix: str) -> str:
+    """Create the schema and the tables of a store on a server, and return its URL."""
+    schema = _schema(path, prefix)
     connection = driver_of(server, str).connect()
     try:
         connection.change(f"CREATE SCHEMA IF NOT EXISTS {schema}")
@@ -117,12 +122,12 @@ def postgres(path: str, prefix: str = "", fsync_frequency: float = 0.0) -> SqlSt
     joint = "&" if "?" in server else "?"
     url = f"{server}{joint}options={quote(f'-csearch_path={schema}')}"
     apply(driver_of(url, str))
-    return SqlStore(url)
+    return url
 
 
 def mariadb(path: str, prefix: str = "", fsync_frequency: float = 0.0) -> SqlStore:
     """A store in a database of the server, named after directory and prefix."""
-    server, schema = _place(path, prefix, "mariadb")
+    server, schema = _server("mariadb"), _schema(path, prefix)
     connection = driver_of(server, str).connect()
     try:
         connection.change(f"CREATE SCHEMA IF NOT EXISTS {schema}")
@@ -133,11 +138,15 @@ def mariadb(path: str, prefix: str = "", fsync_frequency: float = 0.0) -> SqlSto
     return SqlStore(url)
 
 
-def _place(path: str, prefix: str, scheme: str) -> tuple[str, str]:
-    """The server, and the name that a directory and prefix have there."""
+def _server(scheme: str) -> str:
     server = os.environ.get(SERVER)
     if server is None:
         raise UsageError(f"name the server: {SERVER}={scheme}://…")
+    return server
+
+
+def _schema(path: str, prefix: str) -> str:
+    """Return the name that a directory and a prefix have on the server."""
     os.makedirs(path, exist_ok=True)  # empty: the suite looks for files there
     place = f"{os.path.abspath(path)}\0{prefix}".encode(errors="surrogatepass")
-    return server, f"suite_{os.environ.get(RUN, '')}_{hashlib.sha256(place).hexdigest()[:20]}"
+    return f"suite_{os.environ.get(RUN, '')}_{hashlib.sha256(place).hexdigest()[:20]}"

@@ -23,7 +23,7 @@ import secrets
 import shutil
 import tempfile
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import ClassVar
@@ -39,8 +39,9 @@ from lychgate_conformance.oracle.task_history import result_of
 from lychgate_conformance.oracle.tasks import Rules
 from lychgate_conformance.protocol.adapter_faults import ProtocolFault
 from lychgate_conformance.protocol.host import HostPool, KillableHost
+from lychgate_conformance.protocol.served import ServerPlace
 from lychgate_conformance.protocol.wire import Json
-from lychgate_conformance.verdict import BackendDied, Failed
+from lychgate_conformance.verdict import BackendDied, Failed, Inconclusive
 
 _AHEAD = 12
 _LOOKS_MAX = 20
@@ -86,17 +87,21 @@ class Checker:
         self._boot = boot
         self._host: KillableHost | None = None
         self._made = 0
+        self._verbs: list[str] = []
         self._known: dict[CrashState, Reading] = {}
-        self._usable: set[Left] = set()
+        self._used: dict[CrashState, str] = {}
         self.done = 0
         """Crash states that an adapter has really looked at."""
         self.pool: HostPool | None = None
         """Starts its processes more quickly."""
+        self.server: ServerPlace | None = None
+        """Where a server is started on each crash state, if the files are those of a server."""
 
     @property
     def host(self) -> KillableHost:
         if self._host is None:
-            self._host = (self.pool or self._target).new_process(reboot_words(self._boot))
+            prefix = self.server.prefix if self.server else reboot_words(self._boot)
+            self._host = (self.pool or self._target).new_process(prefix)
         return self._host
 
     def _end_host(self) -> None:
@@ -113,6 +118,9 @@ class Checker:
 
     def outcomes(self, crash_states: Iterable[CrashState]) -> Iterator[tuple[CrashState, Reading]]:
         """The outcome of each crash state, in order. Known ones cost nothing."""
+        if self.server is not None:
+            yield from ((it, self.outcome(it)) for it in crash_states)
+            return
         waiting: deque[_AskedState] = deque()
         for crash_state in crash_states:
             directory = None if crash_state in self._known else self._ask(crash_state)
@@ -126,8 +134,40 @@ class Checker:
         """The outcome of one crash state, or of the store of a world itself."""
         if isinstance(left, Path):
             return self._settled(left)
-        ((_, found),) = self.outcomes([left])
-        return found
+        if self.server is not None and left not in self._known:
+            with self._served(self.server, left) as reading:
+                self._known[left] = reading
+        if left not in self._known:
+            list(self.outcomes([left]))
+        return self._known[left]
+
+    @contextlib.contextmanager
+    def _served(self, server: ServerPlace, crash_state: CrashState) -> Iterator[Reading]:
+        """Run the server on a crash state, and give what the backend sees there."""
+        crash_state.write_to(server.directory)
+        try:
+            server.start()
+            yield self.wait_for_server()
+        finally:
+            server.stop()
+            shutil.rmtree(server.directory)
+
+    def wait_for_server(self) -> Reading:
+        """Return what the backend sees once the server that was just started is ready."""
+        server, readings = self.server, []
+        assert server is not None, "only a server can be waited for"
+
+        def problem_of_use() -> str:
+            try:
+                readings.append(self._seen(server.base))
+            except Inconclusive as error:  # The server accepts connections, and hangs.
+                self._end_host()
+                return str(error)
+            return readings[-1].error
+
+        if problem := server.wait_until(problem_of_use):
+            return Reading(self.NOTHING, f"the store could not be opened on its server: {problem}")
+        return readings[-1]
 
     def _settled(self, world: Path) -> Reading:
         before = self._seen(world)
@@ -150,7 +190,7 @@ class Checker:
     def forget(self) -> None:
         """Look at every crash state anew, also at those whose outcome is known."""
         self._known.clear()
-        self._usable.clear()
+        self._used.clear()
 
     def _next(self, waiting: deque[_AskedState]) -> tuple[CrashState, Reading]:
         asked = waiting.popleft()
@@ -179,30 +219,36 @@ class Checker:
         return directory
 
     def _look(self, directory: Path) -> None:
-        """Sends the requests of one look."""
-        handle = self._made % 9000 + 1
-        opened = self._script.opening(handle, directory)
-        if "crash_check" in self._target.methods:
-            requests = [{"do": "crash_check", "path": opened["path"], "options": opened["options"]}]
-        else:
-            requests = [opened, *(StoreCall(handle, it).request() for it in self._methods)]
+        """Send the requests of one look."""
+        requests = self._requests(self._made % 9000 + 1, directory)
+        self._verbs = [it["do"] for it in requests]
         for request in requests:
             self.host.send(request)
 
+    def _requests(self, handle: int, directory: Path) -> list[Json]:
+        opened = self._script.opening(handle, directory)
+        if "crash_check" in self._target.methods:
+            return [{"do": "crash_check", "path": opened["path"], "options": opened["options"]}]
+        return [opened, *(StoreCall(handle, it).request() for it in self._methods)]
+
     def _answer(self) -> Reading:
-        """The replies of one look."""
-        at_once = "crash_check" in self._target.methods
-        asked = ["opened and read it"] if at_once else ["open", *self._methods]
-        replies = {what: self.host.take(_LIMIT_S) for what in asked}
-        for what, reply in replies.items():
+        """Take the replies of one look."""
+        replies = [(verb, self.host.take(_LIMIT_S)) for verb in self._verbs]
+        for verb, reply in replies:
             if "error" in reply:
+                what = "opened and read it" if verb == "crash_check" else verb
                 return Reading(self.NOTHING, f"{what} raised {_shown(reply)}")
-        if at_once:
-            replies = {it: {"ok": replies[asked[0]]["ok"][name]} for name, it in self.READS.items()}
         try:
-            return Reading(self._view(replies))
+            return Reading(self._read(replies))
         except Failed as error:
             return Reading(self.NOTHING, str(error))
+
+    def _read(self, replies: Sequence[tuple[str, Json]]) -> View:
+        """Return what the replies of one look show."""
+        verb, first = replies[0]
+        if verb == "crash_check":
+            return self._view({it: {"ok": first["ok"][name]} for name, it in self.READS.items()})
+        return self._view(dict(replies))
 
     def _view(self, replies: Mapping[str, Json]) -> View:
         """What the replies show, by method. A backend may lack the one for dead tasks."""
@@ -218,24 +264,31 @@ class Checker:
 
     def further(self, left: Left, view: View) -> str:
         """What goes wrong when the store is used after its recovery; empty when nothing does."""
-        if left in self._usable:
-            return ""
-        self._made += 1
-        copy = self.base / str(self._made)
-        if not isinstance(left, Path):
+        if isinstance(left, Path):
+            return self._further(left, view)
+        if left not in self._used and self.server is not None:
+            with self._served(self.server, left) as reading:
+                self._used[left] = reading.error or self._further(self.server.base, view)
+        elif left not in self._used:
+            copy = self.base / f"further-{self._made}"
             left.write_to(copy)
-        try:
-            problem = self._further(left if isinstance(left, Path) else copy, view)
-        except (BackendDied, ProtocolFault) as error:
-            self._end_host()
-            return f"used after its recovery: {error}"
-        finally:
-            shutil.rmtree(copy, ignore_errors=True)
-        if not problem:
-            self._usable.add(left)
-        return problem
+            try:
+                self._used[left] = self._further(copy, view)
+            finally:
+                shutil.rmtree(copy, ignore_errors=True)
+        return self._used[left]
 
     def _further(self, directory: Path, view: View) -> str:
+        self._made += 1
+        try:
+            problem = self._write_and_look(directory, view)
+        except (BackendDied, ProtocolFault) as error:
+            problem = f"used after its recovery: {error}"
+        if problem:  # The store may still be open.
+            self._end_host()
+        return problem
+
+    def _write_and_look(self, directory: Path, view: View) -> str:
         handle = self._made % 9000 + 1
         answered = self.host.ask(self._script.opening(handle, directory), _LIMIT_S)
         if "error" in answered:

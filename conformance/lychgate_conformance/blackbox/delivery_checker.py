@@ -9,14 +9,16 @@ L12, where that is claimed.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from lychgate_conformance.blackbox.checker import Checker, Left
 from lychgate_conformance.blackbox.delivery_script import QueueScript, QueueView, seen
 from lychgate_conformance.blackbox.script import Script
-from lychgate_conformance.harness.delivery_queue import LeasedItem, items_of, result_of
+from lychgate_conformance.harness.delivery_queue import LEASE_MS, LeasedItem, items_of, result_of
 from lychgate_conformance.harness.store import CallError, StoreCall
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.oracle.after_crash import View
@@ -24,6 +26,9 @@ from lychgate_conformance.protocol.wire import Json, short
 from lychgate_conformance.verdict import Failed
 
 _LIMIT_S = 30.0
+_PAYLOAD = b"after the crash"
+_CLAIMS = 8
+"""More claims than any script has items."""
 _MANIFESTS_BYTES = 2 * 48
 
 
@@ -47,13 +52,13 @@ class QueueChecker(Checker):
             return f"{size} bytes of log and manifests; the bound is {self._bytes_max}"
         return super().further(left, view)
 
+    def _make(self, handle: int, method: str, *args: object) -> Any:
+        call = StoreCall(handle, method, args)
+        return result_of(call, self.host.ask(call.request(), _LIMIT_S))
+
     def _use(self, handle: int, view: View) -> View | str:
         assert isinstance(view, QueueView)
-
-        def make(method: str, *args: object) -> Any:
-            call = StoreCall(handle, method, args)
-            return result_of(call, self.host.ask(call.request(), _LIMIT_S))
-
+        make = partial(self._make, handle)
         try:
             problem = _go_on(make, view)
             shown = make("items")
@@ -63,16 +68,44 @@ class QueueChecker(Checker):
         return problem or seen(shown)
 
 
+class ClaimingChecker(QueueChecker):
+    """Reads a queue that cannot list its items: it claims them all, in a copy of the files."""
+
+    def _requests(self, handle: int, directory: Path) -> list[Json]:
+        opening = self._script.opening(handle, directory)
+        if "now_ms" in opening["options"]:
+            opening["options"]["now_ms"] += 2 * LEASE_MS
+        claims = [StoreCall(handle, "claim", (LEASE_MS,)).request()] * _CLAIMS
+        return [opening, *claims, StoreCall(handle, "close").request()]
+
+    def _read(self, replies: Sequence[tuple[str, Json]]) -> View:
+        call = StoreCall(0, "claim")
+        results = [result_of(call, reply) for verb, reply in replies if verb == "claim"]
+        claimed = [(it.seq, it.payload) for it in results if isinstance(it, LeasedItem)]
+        return QueueView((), frozenset(), claimed=tuple(sorted(claimed)))
+
+    def _use(self, handle: int, view: View) -> View | str:
+        assert isinstance(view, QueueView) and view.claimed is not None
+        try:
+            seq = self._make(handle, "enqueue", _PAYLOAD)
+            self._make(handle, "close")
+        except (CallError, Failed) as error:
+            return f"used after its recovery: {error}"
+        added = [(seq, _PAYLOAD)] if isinstance(seq, int) else []
+        return replace(view, claimed=tuple(sorted([*view.claimed, *added])))
+
+
 def checker_for(target: Target, script: Script, boot: int) -> Checker:
     """The checker of a script's profile."""
     if isinstance(script, QueueScript):
-        return QueueChecker(target, script, boot)
+        kind = QueueChecker if "items" in target.methods else ClaimingChecker
+        return kind(target, script, boot)
     return Checker(target, script, boot)
 
 
 def _go_on(make: Callable[..., Any], view: QueueView) -> str:
     """What goes wrong when the queue is used; empty when nothing does."""
-    seq = make("enqueue", b"after the crash")
+    seq = make("enqueue", _PAYLOAD)
     high = max((it.seq for it in view.items), default=0)
     if isinstance(seq, str):
         return "" if seq == "FULL" else f"after its recovery enqueue returns {seq}"

@@ -1,6 +1,6 @@
 """Scripts of the delivery queue, and what they oblige to.
 
-    open   close   exit (without closing)   claim   items
+    open   close   exit (without closing)   claim   items   recover
     put:KEY   put:KEY*3000 (a payload of so many bytes)
     ack:KEY   retry:KEY   delay:KEY (retry, and not before an hour)   quarantine:KEY
 
@@ -39,6 +39,7 @@ KINDS = (
     "exit",
     "claim",
     "items",
+    "recover",
     "put",
     "ack",
     "retry",
@@ -55,9 +56,11 @@ class QueueView(View):
     """What somebody who opens the queue sees of it: items, and no tasks."""
 
     items: tuple[ShownItem, ...] = ()
+    claimed: tuple[tuple[int, bytes], ...] | None = None
+    """For a queue that cannot list items: the number and payload of each that could be claimed."""
 
     def __str__(self) -> str:
-        return short(list(self.items))
+        return short(list(self.items if self.claimed is None else self.claimed))
 
 
 def seen(items: Sequence[ShownItem]) -> QueueView:
@@ -99,7 +102,7 @@ def _call(word: Word, place: int, answered: Sequence[Answered]) -> tuple[str, tu
             return "enqueue", (b"%d:" % place + b"x" * word.size,)
         case "claim":
             return "claim", (LEASE_MS,)
-        case "items" | "close":
+        case "items" | "close" | "recover":
             return word.kind, ()
     seq, receipt = _claim_of(word.keys[0], answered)
     match word.kind:
@@ -168,11 +171,32 @@ class QueueScriptHistory(ScriptHistory):
 
     def allows(self, view: View, acked: int, host_crash: bool) -> bool:
         assert isinstance(view, QueueView)
+        if view.claimed is not None:
+            return any(self._gives(it, view.claimed) for it in self.states(acked))
         return any(oracle.matched(it, view.items, self.when) for it in self.states(acked))
+
+    def _gives(self, state: QueueState, claimed: Sequence[tuple[int, bytes]]) -> bool:
+        """Tell whether claims until EMPTY can return these items in a state.
+
+        A clock that the suite sets was moved past every lease and delay for that.
+        """
+        left = [it for it in state.entries if it.reason is None]
+        for seq, payload in claimed:
+            fitting = [it for it in left if it.payload == payload and it.seq in (None, seq)]
+            if not fitting:
+                return False
+            left.remove(fitting[0])
+        return not any(self.stands or it.can_be_claimed(self.when) for it in left)
 
     def difference(self, view: View, acked: int, host_crash: bool) -> str:
         assert isinstance(view, QueueView)
         states = self.states(acked)
+        if view.claimed is not None:
+            numbers = sorted(seq for seq, _ in view.claimed)
+            sure = [{it.seq for it in state.entries if it.reason is None} for state in states]
+            if gone := set.intersection(*sure) - {None, *numbers}:
+                return f"items {sorted(filter(None, gone))} lost: claims return {numbers}"
+            return f"claims return {numbers}: one of them came back or was never added"
         shown = {it.seq: it for it in view.items}
         best = min(states, key=lambda it: (len({e.seq for e in it.entries} ^ {*shown}), repr(it)))
         held = {it.seq: it for it in best.entries if it.seq is not None}
@@ -183,7 +207,7 @@ class QueueScriptHistory(ScriptHistory):
             if seq not in held
         ]
         parts += [
-            f"{oracle.shown(held[seq])} is shown as {it.state}, claimed {it.attempts} times, "
+            f"{oracle.shown(held[seq])} is shown as {it.state}, {it.attempts} attempts, "
             f"payload {short(it.payload, 40)}, reason {short(it.reason, 40)}"
             for seq, it in shown.items()
             if seq in held and oracle.matched(QueueState((held[seq],)), (it,), self.when) is None

@@ -1,7 +1,7 @@
 """The words of a script, and the call of a task store that each of them means.
 
     open   close   exit (without closing)
-    task:ID   done:ID   dead:ID   drop:ID+ID   sync   tick   list   pending
+    task:ID   done:ID   dead:ID   drop:ID+ID   sync   tick   list   find:ID   pending
     task:ID*9000   dead:ID*9000 (a payload of so many bytes)
 
 Each is done by one worker: `2/` stands in front for the second.
@@ -21,16 +21,19 @@ CHANGES = frozenset(("task", "done", "dead", "drop", "put", "ack", "retry", "del
 """Words after which the store holds something else."""
 SILENT = ("sync", "tick")
 """Words that change nothing that anybody can see."""
+READS = ("list", "find", "pending", "items")
+"""Words that only look at the store."""
 _DEAD = ("add_dead_task", "list_dead_tasks")
 _METHODS = {
     "done": ("remove_task",),
     "dead": _DEAD,
     "drop": (*_DEAD, "remove_dead_tasks"),
     "list": _DEAD,
+    "find": (*_DEAD, "find_dead_task"),
     "retry": ("retry",),
     "delay": ("retry",),
     "quarantine": ("quarantine",),
-    **{name: (name,) for name in ("sync", "tick", "close")},
+    **{name: (name,) for name in ("sync", "tick", "close", "items", "recover")},
 }
 """Word: the methods that a backend may lack, and without which the word has no meaning."""
 
@@ -63,6 +66,7 @@ _KINDS = (
     "sync",
     "tick",
     "list",
+    "find",
     "pending",
 )
 
@@ -104,6 +108,8 @@ def call_of(word: Word, place: int, handle: int) -> StoreCall:
             return StoreCall(handle, "remove_dead_tasks", (list(word.keys),))
         case "list":
             return StoreCall(handle, "list_dead_tasks", (), (("limit", None), ("offset", 0)))
+        case "find":
+            return StoreCall(handle, "find_dead_task", (word.keys[0],))
         case "pending":
             return StoreCall(handle, "pending_tasks")
         case "tick":  # late enough for whatever the store does by the clock
@@ -123,17 +129,20 @@ def offered(words: Sequence[Word], methods: Container[str]) -> tuple[Word, ...]:
     return tuple(it for it in words if lacking(it, methods) is None)
 
 
-def fitted(words: Sequence[Word], methods: Container[str]) -> tuple[Word, ...]:
+def fitted(
+    words: Sequence[Word], methods: Container[str], needs_sync: bool = True
+) -> tuple[Word, ...]:
     """The words for a backend with these methods, with a `tick` if it has one: before the last
     change, so that a crash hits both the timed work and what is built on it.
 
-    NotClaimed when no word is left that changes anything, or when there is no `sync` to be tried.
+    NotClaimed when no word is left that changes anything, or when it `needs_sync` and has none.
     """
     found = offered(words, methods)
     changes = [place for place, it in enumerate(found) if it.kind in CHANGES]
     for word in words:
         name = lacking(word, methods)
-        if name is not None and (word.kind == "sync" or (word.kind in CHANGES and not changes)):
+        is_needed = needs_sync if word.kind == "sync" else word.kind in CHANGES and not changes
+        if name is not None and is_needed:
             raise NotClaimed(f"not claimed: the backend has no {name}()")
     if not changes or "tick" not in methods or any(it.kind == "tick" for it in found):
         return found

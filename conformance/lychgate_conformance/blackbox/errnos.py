@@ -14,7 +14,7 @@ Left out, with the reason:
   * `close`: Linux frees the descriptor even when close fails, and an injected error would leave it
     open. Local file systems report nothing there.
   * EAGAIN of `read` and `write`: regular files have none.
-  * Short writes: an injected count would write nothing. They are had in earnest, see `faults`.
+  * Short reads and writes: an injected count would move no bytes. `faults` makes real ones.
   * EINTR of `connect`: the kernel goes on connecting, and an injected one would not.
 """
 

@@ -1,125 +1,46 @@
-"""One script on one target: recorded, every crash state of it judged by the oracle.
+"""Records scripts on one backend, and gives the examinations of their crash states.
 
-Rules of this file
-  * Crash states are judged group by group (by the number of acknowledged words), so that the first
-    failure is one of the shortest history. The budget of a recording is shared out among groups;
-    what one does not use the next may.
-  * The first crash state of every outcome in a group, and of every way in which its files end, is
-    also used after its recovery.
-  * With `recoveries`, some crash states are recovered under strace as well and crash again within
-    their recovery (depth 2). What the first recovery has shown as absent may not come back (D29).
+With a server (`protocol.served`), it is the server whose files are recorded and crashed.
 """
 
 from __future__ import annotations
 
+import functools
 import os
-import random
 import shutil
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from itertools import chain, islice, zip_longest
 from pathlib import Path
 
-from lychgate_conformance.blackbox.checker import Checker, Left, Reading
-from lychgate_conformance.blackbox.crash_states import (
-    Bounds,
-    Partial,
-    StateAt,
-    groups,
-    host_crashes,
-    kills,
-    spread,
-)
+from lychgate_conformance.blackbox import strace
+from lychgate_conformance.blackbox.calls import RAW, RECORDED
+from lychgate_conformance.blackbox.checker import Checker
 from lychgate_conformance.blackbox.delivery_checker import checker_for
 from lychgate_conformance.blackbox.dialect import CHANGES, offered
-from lychgate_conformance.blackbox.reboot import reboot_words
-from lychgate_conformance.blackbox.recording import Recording, record
-from lychgate_conformance.blackbox.script import (
-    Answered,
-    Script,
-    ScriptHistory,
-    checked,
-    place_acks,
+from lychgate_conformance.blackbox.examination import (
+    Bounds,
+    CrashCounts,
+    CrashFailure,
+    Examination,
+    Recorded,
 )
+from lychgate_conformance.blackbox.reboot import reboot_words
+from lychgate_conformance.blackbox.recording import Recording, read_trace, record, snapshot
+from lychgate_conformance.blackbox.script import Answered, Script, checked, place_acks
 from lychgate_conformance.blackbox.strace import Event
 from lychgate_conformance.blackbox.strace_adapter import Traced
-from lychgate_conformance.crash.micro_ops import Recorder
-from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.protocol.host import HostPool, KillableHost
+from lychgate_conformance.protocol.served import ServerPlace
+from lychgate_conformance.verdict import AdapterFault
 
 _CALL_LIMIT_S = 60.0
-_LOOK_AHEAD = 8
-"""So many times more crash states than can be judged are built, to choose from."""
+_RECOVERY_PLACE = 900
+"""The words of a recovery are numbered from here, so that their payloads are new."""
 
-
-@dataclass(slots=True)
-class Recorded:
-    """A recording and what it obliges to."""
-
-    recording: Recording
-    history: ScriptHistory
-    events: list[Event] = field(default_factory=list)
-    starts: list[tuple[StateAt, int]] = field(default_factory=list)
-    """One good crash state of each kind that was judged, with its acknowledged words."""
-
-
-@dataclass(frozen=True, slots=True)
-class CrashFailure:
-    """A crash state on which the store is not as it may be."""
-
-    script: Script
-    recording: Recording
-    history: ScriptHistory
-    met: StateAt
-    acked: int
-    outcome: Reading
-    host_crash: bool
-    depth: int = 1
-    start: CrashState | None = None
-
-    @property
-    def boot(self) -> int:
-        """How many host crashes came before its state was read."""
-        return self.depth if self.host_crash else 0
-
-    @property
-    def is_repeatable(self) -> bool:
-        """Whether its script alone leads to it: in an empty directory, and without a kill."""
-        return self.depth == 1 and all(it.reply is not None for it in self.history.answered)
-
-    @classmethod
-    def unrecorded(
-        cls, script: Script, history: ScriptHistory, left: Left, acked: int, outcome: Reading
-    ) -> CrashFailure:
-        """Of a store that a real kill or a failed call has left."""
-        met = StateAt(crash_state_of({}) if isinstance(left, Path) else left, 0)
-        return cls(script, Recording(Recorder()), history, met, acked, outcome, False)
-
-
-@dataclass(slots=True)
-class CrashCounts:
-    """What was looked at."""
-
-    points: int = 0
-    met: int = 0
-    """Pairs of a crash state and a number of acknowledged words."""
-    distinct: int = 0
-    further: int = 0
-    recoveries: int = 0
-    successions: int = 0
-    partial: Partial = field(default_factory=Partial)
-
-    def __str__(self) -> str:
-        text = (
-            f"{self.distinct:,} crash states ({self.met:,} with acknowledgements) "
-            f"of {self.points} crash points"
-        )
-        if self.recoveries:
-            text += f", {self.recoveries} recoveries crashed again"
-        if self.successions:
-            text += f", {self.successions} kills after which another went on"
-        return text
+_prepared = functools.cache(snapshot)
 
 
 class Explorer:
@@ -132,11 +53,13 @@ class Explorer:
         bounds: Bounds,
         wait: Callable[[], float] | None = None,
         pool: HostPool | None = None,
+        server: ServerPlace | None = None,
     ) -> None:
         self.pool = pool
         self.target = target
         self.base = base
         self.bounds = bounds
+        self.server = server
         self.tally = CrashCounts()
         self._checkers: dict[tuple[str, int], Checker] = {}
         self._made = 0
@@ -148,19 +71,26 @@ class Explorer:
         if key not in self._checkers:
             self._checkers[key] = checker_for(self.target, script, boot)
             self._checkers[key].pool = self.pool
+            self._checkers[key].server = self.server
         return self._checkers[key]
 
     def end(self) -> None:
         for checker in self._checkers.values():
             checker.end()
         self._checkers.clear()
+        if self.server is not None:
+            self.server.end()
 
     # --- recording ----------------------------------------------------------------------------
 
     def run(self, script: Script) -> Recorded:
-        """Record a script in a new directory."""
-        words = offered(script.words, self.target.methods)
-        return self._record(replace(script, words=words), self.world())
+        """Record a script on a new store."""
+        script = replace(script, words=offered(script.words, self.target.methods))
+        start = crash_state_of({})
+        if self.server is not None:
+            start = _prepared(self.server.command.prepared)
+        recording, answered, events_of = self._record(script, start)
+        return Recorded(recording, script.history(answered, self.target.claims), events_of)
 
     def world(self, start: CrashState | None = None) -> Path:
         """A new directory: empty, or with these files."""
@@ -184,26 +114,45 @@ class Explorer:
             answered.append(checked(word, call, host.ask(request, self.left())))
         return answered
 
-    def _record(self, script: Script, world: Path) -> Recorded:
+    def _record(
+        self, script: Script, start: CrashState, first: int = 0, boot: int = 0
+    ) -> tuple[Recording, list[Answered], dict[int, list[Event]]]:
+        """Play a script on these files. Return its recording, its results and each trace."""
+        server = self.server
+        world = self.world(start) if server is None else server.directory
+        prefix = reboot_words(boot) if server is None else server.prefix
         adapters: dict[int, Traced] = {}
 
         def host_of(worker: int) -> KillableHost:
             if worker not in adapters:
-                adapters[worker] = Traced(self.target, world.with_suffix(f".trace-{worker}"))
+                output = self.base / f"trace-{self._made}-{worker}"
+                adapters[worker] = Traced(self.target, output, prefix)
             return adapters[worker].host
 
         try:
-            answered = self.play(script, host_of, world)
-            events = [it for one in adapters.values() for it in one.finish(self.left())]
+            if server is not None:
+                self._start_server(server, script, start)
+            answered = self.play(script, host_of, server.base if server else world, first)
+            events_of = {worker: it.finish(self.left()) for worker, it in adapters.items()}
         finally:
             for one in adapters.values():
                 one.host.end()
-        stdouts = {worker: one.stdout for worker, one in adapters.items()}
-        recording = self.apply(events, world, crash_state_of({}), list(stdouts.values()))
+            problem = "" if server is None else server.stop()
+        if problem:
+            raise AdapterFault(f"the server did not stop as it should: {problem}")
+        events = [it for trace in events_of.values() for it in trace]
+        if server is not None:
+            events += read_trace(self.base / "trace-server")
+        recording = self.apply(events, world, start, [it.stdout for it in adapters.values()])
         lines = [(it.adapter, it.at) for it in recording.spoken]
-        placed = place_acks(lines, answered, list(stdouts))
-        history = script.history(placed, self.target.claims)
-        return Recorded(recording, history, events)
+        return recording, place_acks(lines, answered, list(adapters)), events_of
+
+    def _start_server(self, server: ServerPlace, script: Script, start: CrashState) -> None:
+        """Start the server on these files under strace, and wait until the backend can use it."""
+        start.write_to(server.directory)
+        server.start([*strace.options(self.base / "trace-server", RECORDED, raw=RAW), "--"])
+        if problem := self.checker(script, 0).wait_for_server().error:
+            raise AdapterFault(f"under strace, {problem}")
 
     def apply(
         self, events: list[Event], world: Path, start: CrashState, stdouts: list[str]
@@ -211,149 +160,55 @@ class Explorer:
         """The recording of a world, which is then removed. NotMeasured when there is none."""
         try:
             rebuilt = self.target.claims.rebuilt
-            return record(events, world, start, stdouts, os.getcwd(), rebuilt=rebuilt)
+            directory = os.getcwd() if self.server is None else str(self.server.base)
+            return record(events, world, start, stdouts, directory, rebuilt=rebuilt)
         finally:
             shutil.rmtree(world, ignore_errors=True)
 
     # --- judging ------------------------------------------------------------------------------
 
+    def examine(
+        self, script: Script, recorded: Recorded, boot: int, since: int = 0, again: bool = False
+    ) -> Examination:
+        """Return the examination of a recording. With `again`, it gets the smaller budget."""
+        bounds = replace(self.bounds, states_max=self.bounds.again_max) if again else self.bounds
+        checker = self.checker(script, boot)
+        return Examination(script, recorded, checker, bounds, boot, since, self.left)
+
+    def examinations(
+        self, script: Script, boot: int, since: int = 0, recoveries: int = 0
+    ) -> Iterator[Examination]:
+        """Yield the examination of a script, and then those of the recoveries from some of the
+        states that it has found good. What a recovery has shown as absent must stay absent (D29).
+        """
+        first = self.examine(script, self.run(script), boot, since)
+        yield first
+        recovery = script.recovery()
+        recovery = replace(recovery, words=offered(recovery.words, self.target.methods))
+        seen_at = next(place for place, it in enumerate(recovery.words) if it.kind in CHANGES)
+        for state, acked in _varied(list(first.good.values()), recoveries):
+            recording, answered, _ = self._record(recovery, state, _RECOVERY_PLACE, boot=1)
+            recorded = Recorded(recording, first.history.second(answered, acked, seen_at))
+            second = self.examine(recovery, recorded, boot=2, again=True)
+            second.start = state
+            self.tally.recoveries += 1
+            yield second
+
+    def first_failure(self, examinations: Iterator[Examination]) -> CrashFailure | None:
+        """Return the first bad crash state of these examinations, or None if there is none."""
+        found = (it.failures(it.timeline, it.bounds.states_max, self.tally) for it in examinations)
+        return next(chain.from_iterable(found), None)
+
     def host_crashes(self, script: Script, recoveries: int = 0) -> CrashFailure | None:
-        """The first failure of any host crash; None when there is none."""
-        recorded = self.run(script)
-        failure = self.judge(script, recorded, boot=1)
-        if failure is None and recoveries:
-            failure = self._again(script, recorded, spread(recorded.starts, recoveries, _paths))
-        return failure
+        return self.first_failure(self.examinations(script, 1, recoveries=recoveries))
 
     def process_kills(self, script: Script) -> CrashFailure | None:
-        """The first failure of any kill, by the crash states of one recording."""
-        return self.judge(script, self.run(script), boot=0)
-
-    def judge(
-        self, script: Script, recorded: Recorded, boot: int, since: int = 0
-    ) -> CrashFailure | None:
-        """The first of its `failures`."""
-        return next(self.failures(script, recorded, boot, since), None)
-
-    def failures(
-        self, script: Script, recorded: Recorded, boot: int, since: int = 0
-    ) -> Iterator[CrashFailure]:
-        """Those after at least `since` acknowledged words: the earliest and smallest first.
-
-        `boot` counts the host crashes: 0 for a process kill, 2 for a crash within a recovery.
-        """
-        host_crash, depth = boot > 0, max(boot, 1)
-        recording, history = recorded.recording, recorded.history
-        checker = self.checker(script, boot)
-        parts = {k: found for k, found in groups(recording, history).items() if k >= since}
-        budget = self.bounds.states_max if depth == 1 else self.bounds.again_max
-        for number, (acked, points) in enumerate(parts.items()):
-            self.left()  # Inconclusive when the case has no time any more
-            self.tally.points += len(points)
-            share = budget // (len(parts) - number)
-            if host_crash:
-                met = host_crashes(recording, points, PORTABLE, self.bounds, self.tally.partial)
-            else:
-                met = kills(recording, points, self.bounds, self.tally.partial)
-            chosen = self._distinct(met, share)
-            budget -= len(chosen)
-            for bad, seen in self._judge_group(checker, chosen, recorded, acked, host_crash):
-                yield CrashFailure(script, recording, history, bad, acked, seen, host_crash, depth)
-
-    def _distinct(self, met: Iterator[StateAt], share: int) -> list[StateAt]:
-        """So many distinct crash states: all, or half of them the first ones and half a sample."""
-        found: dict[CrashState, StateAt] = {}
-        for one in met:
-            found.setdefault(one.crash_state, one)
-            if len(found) >= _LOOK_AHEAD * share:
-                break
-        crash_states = list(found.values())
-        if len(crash_states) <= share:
-            return crash_states
-        self.tally.partial.add("more crash states than there is time for, sampled")
-        first = crash_states[: share // 2]
-        rest = range(share // 2, len(crash_states))
-        chosen = sorted(random.Random(self.bounds.seed).sample(rest, share - len(first)))
-        return [*first, *(crash_states[place] for place in chosen)]
-
-    def _judge_group(
-        self,
-        checker: Checker,
-        chosen: list[StateAt],
-        recorded: Recorded,
-        acked: int,
-        host_crash: bool,
-    ) -> Iterator[tuple[StateAt, Reading]]:
-        firsts: dict[tuple[object, ...], tuple[StateAt, Reading]] = {}
-        before = checker.done
-        by_state = iter(chosen)
-        bad = []
-        for _, outcome in checker.outcomes(met.crash_state for met in chosen):
-            met = next(by_state)
-            self.tally.met += 1
-            if outcome.error or not recorded.history.allows(outcome.view, acked, host_crash):
-                bad.append((met, outcome))
-                continue
-            firsts.setdefault(
-                (outcome, met.crash_state.paths, _tails(met.crash_state)), (met, outcome)
-            )
-        self.tally.distinct += checker.done - before
-        yield from sorted(bad, key=lambda it: _size(it[0].crash_state))
-        for met, outcome in list(firsts.values())[: self.bounds.further_max]:
-            self.tally.further += 1
-            if problem := checker.further(met.crash_state, outcome.view):
-                yield met, Reading(outcome.view, problem)
-        recorded.starts += [(met, acked) for met, _ in firsts.values()]
-
-    # --- depth 2 ------------------------------------------------------------------------------
-
-    def _again(
-        self, script: Script, first: Recorded, starts: list[tuple[StateAt, int]]
-    ) -> CrashFailure | None:
-        """Crash within the recovery of some crash states, and within the first calls after it."""
-        recovery = script.recovery()
-        words = offered(recovery.words, self.target.methods)
-        seen_at = next(place for place, it in enumerate(words) if it.kind in CHANGES)
-        worlds = [self.world(met.crash_state) for met, _ in starts]
-        output = self.base / f"recoveries-{self._made}.trace"
-        adapter = Traced(self.target, output, reboot_words(1))
-        doable = replace(recovery, words=words)
-        try:
-            all_answered = [self.play(doable, lambda _: adapter.host, it, 900) for it in worlds]
-            events = adapter.finish(self.left())
-        finally:
-            adapter.host.end()
-        said = -1
-        for world, answered, (met, acked) in zip(worlds, all_answered, starts, strict=True):
-            recording = self.apply(events, world, met.crash_state, [adapter.stdout])
-            lines = [(it.adapter, it.at) for it in recording.spoken]
-            before = len(lines) - sum(map(len, all_answered)) if said < 0 else said
-            said = before + len(answered)
-            placed = place_acks(lines[before:said], answered, [1])
-            history = first.history.second(placed, acked, seen_at)
-            self.tally.recoveries += 1
-            failure = self.judge(recovery, Recorded(recording, history), boot=2)
-            if failure is not None:
-                return replace(failure, start=met.crash_state)
-        return None
+        return self.first_failure(self.examinations(script, 0))
 
 
-def _tails(crash_state: CrashState) -> tuple[object, ...]:
-    """How the files end: empty, in a newline, in a NUL, or in something else."""
-    return tuple(
-        _TAILS.get(content[-1:], "other") if isinstance(content, bytes) else ""
-        for content in crash_state.contents
-    )
-
-
-_TAILS = {b"": "empty", b"\n": "newline", b"\0": "NUL"}
-
-
-def _size(crash_state: CrashState) -> tuple[int, int]:
-    """Smaller crash states are easier to read."""
-    files = crash_state.files()
-    return len(files), sum(map(len, files.values()))
-
-
-def _paths(start: tuple[StateAt, int]) -> tuple[str, ...]:
-    return start[0].crash_state.paths
+def _varied(states: Sequence[tuple[CrashState, int]], count: int) -> list[tuple[CrashState, int]]:
+    """Return `count` states with as many different sets of files as possible, late ones first."""
+    by_paths: dict[tuple[str, ...], list[tuple[CrashState, int]]] = {}
+    for it in sorted(states, key=lambda it: -it[1]):
+        by_paths.setdefault(it[0].paths, []).append(it)
+    return list(islice(filter(None, chain(*zip_longest(*by_paths.values()))), count))

@@ -25,7 +25,8 @@ from lychgate_conformance.blackbox.calls import RECORDED
 from lychgate_conformance.blackbox.checker import Left
 from lychgate_conformance.blackbox.dialect import Word, offered, parse_words
 from lychgate_conformance.blackbox.errnos import FAILING, FAILING_ON_CONNECTIONS
-from lychgate_conformance.blackbox.explorer import Explorer, Recorded
+from lychgate_conformance.blackbox.examination import Recorded
+from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.fault_session import FaultSession
 from lychgate_conformance.blackbox.faults import Fault, Site, settled, sites, struck
 from lychgate_conformance.blackbox.injector import Injector, in_trace
@@ -170,7 +171,7 @@ class FaultRunner:
         with self._watched(session, injector, fault) as events:
             self._suffer(session, fault, injector)
             injector.disarm()
-            session.go_on()
+            session.go_on(fault)
         if fault.limit is None and not fault.strikes:
             place: int | None = 0
         elif fault.limit is None:
@@ -273,6 +274,8 @@ class FaultRunner:
                 limit()
             if place == fault.word and self._goes_on and not session.dead:
                 self._watch(session, fault)
+            if fault.recovers and not fault.stays:
+                session.recover()
             if word.kind == "open" and not session.opened and not fault.stays:
                 session.do(word)
         if not session.dead:
@@ -314,7 +317,7 @@ class FaultRunner:
         lines = [(it.adapter, it.at) for it in recording.spoken]
         placed = place_acks(lines, answered, [1])
         history = session.script.history(placed, claims, self.setup.states)
-        return Recorded(recording, history, known)
+        return Recorded(recording, history, {1: known})
 
     def _close(self, session: FaultSession) -> None:
         """Close the store; an adapter that cannot is not used again."""

@@ -64,9 +64,16 @@ class FaultSession:
                 if number == place or (fault.stays and place < number < self.over):
                     self.answered[number] = replace(answered, alone=False)
 
-    def go_on(self) -> None:
-        """The fault is over."""
+    def recover(self) -> None:
+        """Call `recover` if the last word has raised an error, as the owner of a queue does."""
+        if self.answered and self.answered[-1].error is not None:
+            self.do(Word(1, "recover"))
+
+    def go_on(self, fault: Fault) -> None:
+        """Use the store again, now that the fault is over."""
         self.over = len(self.answered)
+        if fault.recovers:
+            self.recover()
         if not self.opened:
             self.do(Word(1, "open"))
         for word in offered(self.script.after_faults(), self._explorer.target.methods):

@@ -19,13 +19,16 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from lychgate_conformance.blackbox.checker import Reading
+from lychgate_conformance.blackbox.examination import CrashFailure, Examination
 from lychgate_conformance.blackbox.explain import crash_state_lines, explain, problem
-from lychgate_conformance.blackbox.explorer import CrashFailure, Explorer
+from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.fault_runner import Faulted, Setup
 from lychgate_conformance.blackbox.script import Answered, ScriptHistory
+from lychgate_conformance.crash.fix import file_systems
+from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.oracle.tasks import TooMany
 from lychgate_conformance.protocol.wire import Json
-from lychgate_conformance.verdict import THROUGH, Inconclusive, effect_of
+from lychgate_conformance.verdict import THROUGH, Inconclusive, cause_at, effect_of
 
 _NOT_THE_TASK = frozenset(("refused", "bad_option", "unsupported", "Refused", "ConfigError"))
 _LOCKED = frozenset(("lock_timeout", "locked", "DeadTasksLockTimeout"))
@@ -45,11 +48,20 @@ class FaultFailure:
         return effect_of(self.problem)
 
     @property
+    def guarantee(self) -> str:
+        """The guarantee that it breaks if it also happens where no call fails."""
+        if self.failure is None:
+            return "calls"
+        return "power cut" if self.failure.host_crash else "process kill"
+
+    @property
     def signature(self) -> str:
         """A store handles errors in one place, so the call does not tell such faults apart."""
         if self.effect in ("dies", "keeps a lock", "misreports errors"):
             return f"{self.effect} if a call fails"
-        return self.effect + THROUGH + self.faulted.fault.cause
+        fault, method = self.faulted.fault, self.faulted.answered[self.faulted.struck].method
+        cause = cause_at(fault.cause, method, fault.file) if fault.file else fault.cause
+        return self.effect + THROUGH + cause
 
     def __str__(self) -> str:
         answered = self.faulted.answered
@@ -90,11 +102,28 @@ def failures(explorer: Explorer, setup: Setup, found: Faulted) -> Iterator[Fault
         elif (failure := _left(explorer, found, history)) is not None:
             yield FaultFailure(found, problem(failure), failure)
         elif found.recorded is not None:
-            since = min(found.struck, len(found.recorded.history.answered))
-            for it in explorer.failures(found.script, found.recorded, boot=1, since=since):
+            crashes = _crashes(explorer, found)
+            for it in crashes.failures(crashes.timeline, crashes.bounds.states_max, explorer.tally):
                 yield FaultFailure(found, f"and then the host crashes: {problem(it)}", it)
     except TooMany as error:
         raise Inconclusive(f"{found.fault}: {error}") from error
+
+
+def _crashes(explorer: Explorer, found: Faulted) -> Examination:
+    assert found.recorded is not None, "only a recorded run has crash states"
+    since = min(found.struck, len(found.recorded.history.answered))
+    return explorer.examine(found.script, found.recorded, boot=1, since=since)
+
+
+def with_file_systems(explorer: Explorer, broken: FaultFailure) -> FaultFailure:
+    """Add the models under which a power cut after the same fault does harm."""
+    if broken.failure is None or not broken.failure.host_crash:
+        return broken
+    names = [explorer.bounds.model.name]
+    if explorer.bounds.model == PORTABLE:
+        crashes = _crashes(explorer, broken.faulted)
+        names += file_systems(crashes.replay, crashes.moments, crashes.is_bad)
+    return replace(broken, failure=replace(broken.failure, file_systems=tuple(names)))
 
 
 def judge(explorer: Explorer, setup: Setup, found: Faulted) -> FaultFailure | None:

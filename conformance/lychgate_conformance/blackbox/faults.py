@@ -20,19 +20,21 @@ import resource
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import chain
 
+from lychgate_conformance.blackbox.calls import MUTATING
 from lychgate_conformance.blackbox.descriptors import MAKERS
 from lychgate_conformance.blackbox.errnos import OPENS, STAYING, errnos_of
-from lychgate_conformance.blackbox.injector import Strike
+from lychgate_conformance.blackbox.injector import SHORT_READS, Strike
 from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.blackbox.scope import CONNECTION, About
 from lychgate_conformance.blackbox.strace import Event, Syscall, data_of, descriptor_of
 from lychgate_conformance.crash.micro_ops import SizeSet
+from lychgate_conformance.verdict import SHORT_WRITE
 
 DESCRIPTORS = 3
 """The limit under which every open fails; waiting for three descriptors still works."""
 
-_SHORT = "a short write"
 _SYNCS = ("fsync", "fdatasync", "syncfs")
 WRITES = ("write", "writev", "pwrite64", "pwritev", "pwritev2")
 
@@ -86,8 +88,10 @@ class Fault:
     """Whether it stays until the script is done; else it is over with its call (its word)."""
     error: str = ""
     """The error by which its limit shows. Without one, it shows by a write that wrote a part."""
-    syncs: bool = False
-    """Whether it is a sync that fails."""
+    file: str = ""
+    """For a short write: the name of its file, without numbers."""
+    recovers: bool = False
+    """Whether the caller answers an error with `recover`, and not by opening the queue again."""
 
     def __str__(self) -> str:
         return self.text
@@ -96,8 +100,9 @@ class Fault:
     def cause(self) -> str:
         """What a store has to handle, whatever the file and the error."""
         if self.limit is None:
-            return f"a failed {self.strikes[0].name}"
-        return {"EFBIG": "a failed write", "EMFILE": "a failed openat"}.get(self.error, _SHORT)
+            strike = self.strikes[0]
+            return "a short read" if strike.reads else f"a failed {strike.name}"
+        return {"EFBIG": "a failed write", "EMFILE": "a failed openat", "": SHORT_WRITE}[self.error]
 
 
 def sites(events: Sequence[Event], about: About, stdout: str, verbs: Sequence[str]) -> list[Site]:
@@ -133,6 +138,26 @@ _FAILS = {"0": "gives nothing", "all": "is lost"}
 # --- plans --------------------------------------------------------------------------------------
 
 
+def errors(found: Sequence[Site], recording: Recording) -> Iterator[Fault]:
+    return failing(found)
+
+
+def lasting_errors(found: Sequence[Site], recording: Recording) -> Iterator[Fault]:
+    return failing(found, stays=True)
+
+
+def failed_syncs(found: Sequence[Site], recording: Recording) -> Iterator[Fault]:
+    return failing(it for it in found if it.call.name in _SYNCS)
+
+
+def failed_changes(found: Sequence[Site], recording: Recording) -> Iterator[Fault]:
+    return failing(it for it in found if it.call.name in MUTATING and it.call.name not in _SYNCS)
+
+
+def failed_changes_and_syncs(found: Sequence[Site], recording: Recording) -> Iterator[Fault]:
+    return chain(failed_syncs(found, recording), failed_changes(found, recording))
+
+
 def failing(found: Iterable[Site], stays: bool = False) -> Iterator[Fault]:
     """Each call with each error that it can have: once, or from then on."""
     for site in found:
@@ -152,7 +177,6 @@ def failing(found: Iterable[Site], stays: bool = False) -> Iterator[Fault]:
                     rank,
                     strikes=(Strike(name, site.when, errno.name, stays=stays),),
                     stays=stays,
-                    syncs=name in _SYNCS,
                 )
 
 
@@ -204,7 +228,27 @@ def short_writes(
                 rank,
                 strikes=(Strike(name, site.when),) if resumes else (),
                 limit=Limit(resource.RLIMIT_FSIZE, end - size + cut),
+                file=site.role,
             )
+
+
+def short_reads(found: Sequence[Site], recording: Recording) -> Iterator[Fault]:
+    """Yield each read of a file, cut short: in its middle, before its last byte, after its first.
+
+    POSIX allows that when a signal arrives. The next read returns the rest.
+    """
+    for site in found:
+        name, size = site.call.name, site.call.result or 0
+        if name in SHORT_READS:
+            cuts = [it for it in dict.fromkeys((size // 2, size - 1, 1)) if 0 < it < size]
+            for rank, cut in enumerate(cuts):
+                yield Fault(
+                    f"{name} {site.when} ({site.role}) reads {cut} of {size} bytes",
+                    (*site.kind, "short"),
+                    site.word,
+                    rank,
+                    strikes=(Strike(name, site.when, reads=cut),),
+                )
 
 
 def _end_of(ops: Sequence[object]) -> int | None:
@@ -213,7 +257,7 @@ def _end_of(ops: Sequence[object]) -> int | None:
     return sizes[-1] if sizes else None
 
 
-def used_up(found: Sequence[Site]) -> Iterator[Fault]:
+def used_up(found: Sequence[Site], recording: Recording) -> Iterator[Fault]:
     """From one word on nothing can be written, or nothing can be opened; where somebody tries."""
     for word in sorted({site.word for site in found}):
         later = {site.call.name for site in found if site.word >= word}
@@ -238,13 +282,23 @@ def used_up(found: Sequence[Site]) -> Iterator[Fault]:
 
 
 def ordered(faults: Iterable[Fault], seed: int) -> list[Fault]:
-    """First the first error at the first site of every kind, then the second ones, and so on."""
+    """Order faults so that every beginning of the list is an even sample.
+
+    The first error of every kind of site comes first, then the second one, and so on. Within each
+    such round the words of the script take turns.
+    """
     chance = random.Random(seed)
     seen: Counter[tuple[str, ...]] = Counter()
-    ranked = []
+    rounds = []
     for fault in faults:
-        ranked.append((fault.rank + seen[fault.kind], chance.random(), fault))
+        rounds.append((fault.rank + seen[fault.kind], fault))
         seen[fault.kind] += 1
+    chance.shuffle(rounds)
+    turns: Counter[tuple[int, int]] = Counter()
+    ranked = []
+    for number, fault in rounds:
+        turns[number, fault.word] += 1
+        ranked.append((number, turns[number, fault.word], fault))
     return [it[2] for it in sorted(ranked, key=lambda it: it[:2])]
 
 

@@ -19,6 +19,7 @@ import os
 import select
 import signal
 import socket
+import struct
 import threading
 import time
 from collections import Counter
@@ -28,12 +29,15 @@ from pathlib import Path
 
 from lychgate_conformance.blackbox import syscalls
 from lychgate_conformance.blackbox.listener import AS_USUAL, HeldCall, Listener
-from lychgate_conformance.blackbox.ptrace import on_connection, paths, taken
+from lychgate_conformance.blackbox.ptrace import duplicate, on_connection, paths, taken
 from lychgate_conformance.blackbox.strace import Event, Syscall
 from lychgate_conformance.verdict import NotMeasured
 
 _SERVER_S = 0.5
 _CHUNK_BYTES = 1 << 16
+_IOVEC = struct.Struct("QQ")
+SHORT_READS = ("read", "pread64", "readv", "preadv", "preadv2")
+"""The calls that can be cut short."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +53,8 @@ class Strike:
     """Whether every later call of this name is struck, too."""
     disconnects: bool = False
     kills: bool = False
+    reads: int = 0
+    """For a short read: the number of bytes that it returns."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +126,7 @@ class Injector:
             if self.struck and self.after_strike is not None:
                 self.after_strike()
             counts = name in self._armed and self._is_about_store(tid, name, files, args)
-            answer = self._count(tid, name, args[0]) if counts else AS_USUAL
+            answer = self._count(tid, name, args) if counts else AS_USUAL
             if not held.answer(answer) and counts:  # The call is made anew, or never.
                 self._counts[name] -= 1
                 self.counted.pop()
@@ -133,22 +139,49 @@ class Injector:
         except OSError:  # it has been killed
             return False
 
-    def _count(self, tid: int, name: str, fd: int) -> tuple[int, int, int]:
+    def _count(self, tid: int, name: str, args: list[int]) -> tuple[int, int, int]:
         """Count a call, and strike if it is its turn. Returns the answer for the kernel."""
         self._counts[name] += 1
         self.counted.append(Counted(tid, time.time_ns(), self._place()))
         strike, count = self._strikes.get(name), self._counts[name]
         if strike is None or count < strike.when or (count > strike.when and not strike.stays):
             return AS_USUAL
+        if strike.reads:
+            try:
+                done = _read_for(tid, name, args, strike.reads)
+            except OSError:  # The read goes on as usual, and the fault counts as missed.
+                return AS_USUAL
+            self.struck.append(self.counted[-1])
+            return done, 0, 0
         self.struck.append(self.counted[-1])
         if strike.kills:
             os.kill(tid, signal.SIGKILL)
             return 0, -errno.EINTR, 0  # a call that goes on would still be made
         if strike.disconnects:
-            disconnect(tid, fd, name in syscalls.RECEIVES)
+            disconnect(tid, args[0], name in syscalls.RECEIVES)
         if strike.error:
             return 0, -getattr(errno, strike.error), 0
         return AS_USUAL if strike.result is None else (strike.result, 0, 0)
+
+
+def _read_for(tid: int, name: str, args: list[int], count: int) -> int:
+    """Make a read in place of another process, of at most `count` bytes. Return how many it got.
+
+    A listener cannot change the arguments of a call. So we read from a copy of the descriptor,
+    which shares its offset, and put the bytes into the buffer of the caller.
+    """
+    with (
+        open(duplicate(tid, args[0] & 0xFFFFFFFF), "rb", buffering=0) as file,
+        open(f"/proc/{tid}/mem", "r+b", buffering=0) as memory,
+    ):
+        address, size = args[1], args[2]
+        if "v" in name:
+            address, size = _IOVEC.unpack(os.pread(memory.fileno(), _IOVEC.size, address))
+        if name.startswith("p") and args[3] < 1 << 63:  # preadv2 takes -1 for the current offset.
+            data = os.pread(file.fileno(), min(count, size), args[3])
+        else:
+            data = os.read(file.fileno(), min(count, size))
+        return os.pwrite(memory.fileno(), data, address)
 
 
 def disconnect(tid: int, fd: int, receives: bool) -> None:

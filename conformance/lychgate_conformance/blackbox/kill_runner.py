@@ -20,7 +20,7 @@ from pathlib import Path
 from lychgate_conformance.blackbox.calls import MUTATING
 from lychgate_conformance.blackbox.checker import Checker, Left, Reading
 from lychgate_conformance.blackbox.dialect import Word, call_of
-from lychgate_conformance.blackbox.explorer import CrashFailure
+from lychgate_conformance.blackbox.examination import CrashFailure
 from lychgate_conformance.blackbox.pause import ANSWER, Stop, TracedWorkers
 from lychgate_conformance.blackbox.recording import snapshot
 from lychgate_conformance.blackbox.script import Answered, Script, ScriptHistory, checked

@@ -287,11 +287,16 @@ def _words(data: bytes) -> list[str]:
 
 def taken(tid: int, fd: int) -> socket.socket:
     """A descriptor of our own for the socket of another process. OSError when there is none."""
+    return socket.socket(fileno=duplicate(tid, fd))
+
+
+def duplicate(tid: int, fd: int) -> int:
+    """Return a copy of another process's descriptor, with the same offset. Raises OSError."""
     with open(f"/proc/{tid}/status", encoding="ascii", errors="replace") as status:
         process = next(int(it.split()[1]) for it in status if it.startswith("Tgid:"))
     handle = _checked(_libc.syscall(_PIDFD_OPEN, process, 0))
     try:
-        return socket.socket(fileno=_checked(_libc.syscall(_PIDFD_GETFD, handle, fd, 0)))
+        return _checked(_libc.syscall(_PIDFD_GETFD, handle, fd, 0))
     finally:
         os.close(handle)
 

@@ -29,6 +29,8 @@ class Schedule:
     during: tuple[tuple[Word, ...], ...]
     killed: bool = False
     frequency: float = 0.0
+    after: tuple[Word, ...] = ()
+    """What the others do once worker 1 is done. A control run has its words here."""
 
     @classmethod
     def of(cls, text: str, frequency: float = 0.0) -> Schedule:

@@ -4,7 +4,7 @@ Rules of this file
   * Somebody who waits (for a lock that the stopped worker holds) is left waiting until it has gone
     on; then everybody has to end. A worker that waits longer than that has failed.
   * A typed time-out of a lock is an answer while worker 1 stands, or shortly after.
-  * At the end each worker says what it sees and closes, and a reader that has not been there looks,
+  * At the end each worker adds a task, says what it sees and closes. Then a new reader looks,
     adds and looks again. One order of all calls must explain everything (`oracle/tasks.py`).
   * A server may do what a killed worker has asked of it a moment after that worker's end.
 """
@@ -102,10 +102,10 @@ class _Play:
         self._ended = time.monotonic_ns()
         for asked in self._waiting.values():
             self._answer(asked)
-        for word in self._later:
+        for word in (*self._later, *schedule.after):
             self._do(word)
         for worker in list(self._open):
-            self._leave(worker, "list pending")
+            self._leave(worker, f"task:last{worker} list pending")
         self._leave(READER, "open list pending dead:later list")  # it was not there before
         self._judge()
 

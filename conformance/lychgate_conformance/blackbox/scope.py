@@ -29,7 +29,7 @@ def below(world: str) -> About:
 
     def about(call: Syscall) -> str | None:
         path = path_in(call, world)
-        return None if path is None else _role(path)
+        return None if path is None else role_of(path)
 
     return about
 
@@ -46,9 +46,9 @@ def path_in(call: Syscall, world: str) -> str | None:
     return None
 
 
-def _role(path: str) -> str:
+def role_of(path: str) -> str:
     """A name without what changes from run to run."""
-    return re.sub(r"[0-9a-f]*\d[0-9a-f]*", "*", path.rpartition("/")[2])
+    return re.sub(r"(?<=^tmp)\w{8}|[0-9a-f]*\d[0-9a-f]*", "*", path.rpartition("/")[2])
 
 
 def blind() -> str:

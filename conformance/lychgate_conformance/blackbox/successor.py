@@ -6,13 +6,14 @@ renamed file, say, under which the second then makes its own bytes durable.
 
 from __future__ import annotations
 
-import random
 from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from lychgate_conformance.blackbox.calls import RECORDED
 from lychgate_conformance.blackbox.dialect import Word
-from lychgate_conformance.blackbox.explorer import CrashFailure, Explorer, Recorded
+from lychgate_conformance.blackbox.examination import Examination, Recorded
+from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.injector import Injector, Strike
 from lychgate_conformance.blackbox.recording import read_trace
 from lychgate_conformance.blackbox.scope import path_in
@@ -25,31 +26,24 @@ from lychgate_conformance.verdict import BackendDied, NotMeasured
 
 
 def crashes_after_kills(
-    explorer: Explorer, before: Script, after: Script, kills_max: int
-) -> CrashFailure | None:
+    explorer: Explorer,
+    before: Script,
+    after: Script,
+    choose: Callable[[Sequence[Strike]], Iterable[Strike]] = list,
+) -> Iterator[Examination]:
     """Kill the first worker at each call of its last word, let the others go on, crash the host."""
     places = last_places(explorer.run(before), str(explorer.base))
-    if len(places) > kills_max:
-        explorer.tally.partial.add(f"{kills_max} of {len(places)} calls to be killed at")
-        places = random.Random(explorer.bounds.seed).sample(places, kills_max)
     missed = []
-    for place in places:
+    for place in choose(places):
         recorded = _succeed(explorer, before, after, place)
         if recorded is None:
             missed.append(f"{place.name} {place.when}")
             continue
         explorer.tally.successions += 1
         script = Script((*before.words, *after.words), before.frequency)
-        explorer.bounds = replace(explorer.bounds, states_max=explorer.bounds.again_max)
-        since = len(before.words)
-        failure = explorer.judge(script, recorded, boot=1, since=since)
-        if failure is not None:
-            return failure
-    if missed and len(missed) == len(places):
-        raise NotMeasured(f"these kills did not happen: {', '.join(missed[:5])}")
+        yield explorer.examine(script, recorded, boot=1, since=len(before.words), again=True)
     if missed:
-        explorer.tally.partial.add(f"{len(missed)} of {len(places)} kills did not happen")
-    return None
+        raise NotMeasured(f"these kills did not happen: {', '.join(missed[:5])}")
 
 
 def last_places(recorded: Recorded, base: str) -> list[Strike]:
@@ -57,7 +51,7 @@ def last_places(recorded: Recorded, base: str) -> list[Strike]:
     answered = recorded.history.answered
     counts: Counter[str] = Counter()
     numbers: dict[tuple[int, int], int] = {}
-    for event in recorded.events:
+    for event in recorded.events_of[1]:
         if isinstance(event, Syscall) and path_in(event, base) is not None:
             counts[event.name] += 1
             numbers[event.pid, event.line] = counts[event.name]
@@ -76,7 +70,7 @@ def _succeed(explorer: Explorer, before: Script, after: Script, place: Strike) -
     injector = Injector([place.name])
     first = explorer.target.new_process(injector.words)
     stdout = first.output
-    second = None
+    second = Traced(explorer.target, world.with_suffix(".second"))
     try:
         first.ask({"do": "memory"}, explorer.left())  # it has started
         attached = Attached(first.pid, output, RECORDED)
@@ -84,7 +78,7 @@ def _succeed(explorer: Explorer, before: Script, after: Script, place: Strike) -
         for number, word in enumerate(before.words):
             call, request = before.request(word, number, world, answered)
             try:
-                reply = first.ask(request, explorer.left())
+                reply = (first if word.worker == 1 else second.host).ask(request, explorer.left())
             except BackendDied:
                 answered.append(Answered(word, call, None))
                 break
@@ -95,15 +89,12 @@ def _succeed(explorer: Explorer, before: Script, after: Script, place: Strike) -
         if not injector.struck or answered[-1].reply is not None:
             return None
         answered.append(Answered(Word(1, "exit"), None, {"ok": None}))
-        second = Traced(explorer.target, world.with_suffix(".second"))
-        host = second.host
-        answered += explorer.play(after, lambda _: host, world, 100)
+        answered += explorer.play(after, lambda _: second.host, world, 100)
         events: list[Event] = [*ended, *second.finish(explorer.left())]
     finally:
         first.end()
         injector.end()
-        if second is not None:
-            second.host.end()
+        second.host.end()
     recording = explorer.apply(events, world, crash_state_of({}), [stdout, second.stdout])
     lines = [(it.adapter, it.at) for it in recording.spoken]
     placed = place_acks(lines, answered, [1, after.words[0].worker])

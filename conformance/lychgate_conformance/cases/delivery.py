@@ -155,12 +155,20 @@ def delayed(queue: OpenQueue) -> None:
     expect_equal("the item claimed", queue.take().seq, seq)
 
 
-@case("L0-QCLAIM-008", "claims are counted, item by item", "L5, L7")
+@case("L0-QCLAIM-008", "claims are counted, item by item", "L5, L7", "attempts=claims")
 def counted(queue: OpenQueue) -> None:
     queue.put(b"x")
     expect_equal("attempts before", only(queue).attempts, 0)
     claimed = queue.take()
     for count in (1, 2, 3):
+        expect_equal("attempts", only(queue).attempts, count)
+        claimed = again(queue, claimed)
+
+
+@case("L0-QCLAIM-011", "retries are counted, item by item", "L5, L7", "attempts=retries")
+def retries_counted(queue: OpenQueue) -> None:
+    claimed = put_and_take(queue)
+    for count in (0, 1, 2):
         expect_equal("attempts", only(queue).attempts, count)
         claimed = again(queue, claimed)
 
@@ -224,13 +232,14 @@ def given_back(queue: OpenQueue) -> None:
 
 
 @case("L0-QEND-004", "an item set aside keeps its payload and the reason", "L1, L8")
-def set_aside(queue: OpenQueue) -> None:
+def set_aside(context: Context, queue: OpenQueue) -> None:
     seq = queue.put(ANY_BYTES)
     claimed = queue.take(queue.short_ms)
     said = queue.quarantine(seq, "no such address", claimed.receipt)
     expect_equal("quarantine", said, "OK")
     queue.pass_time(queue.short_ms)
-    wanted = [(seq, "quarantined", 1, "no such address", ANY_BYTES)]
+    attempts = int(context.claims.attempts == "claims")
+    wanted = [(seq, "quarantined", attempts, "no such address", ANY_BYTES)]
     expect_equal("the item", list(map(list, standing(queue))), list(map(list, wanted)))
     expect_equal("claim", queue.claim(), None)
 

@@ -104,7 +104,7 @@ def retries_are_reclaimed(context: Context) -> None:
     claimed = put_and_take(queue, bytes(150))
     for _ in range(250):
         claimed = again(queue, claimed)
-    expect_equal("attempts", queue.items()[0].attempts, 251)
+    expect_equal("attempts", queue.items()[0].attempts, 250 + (context.claims.attempts == "claims"))
     size = bytes_below(context.path)
     expect(size < 40_000, f"two items are there, and {size} bytes of its files")
 

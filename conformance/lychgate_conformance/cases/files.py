@@ -68,19 +68,29 @@ def files_are_named(context: Context) -> None:
 
 @case("L0-FILE-002", "files of others in the directory are not touched", "D6, D7")
 def foreign_files_are_untouched(context: Context) -> None:
-    context.path.mkdir()
-    for name in (
+    leaves_alone(
+        context,
         "notes.txt",
         f"{PREFIX}notes.txt",
         f"{PREFIX}dead_tasks-1",
         f"{PREFIX}dead_tasks-0.bak",
         f"{PREFIX}dead_tasks-00",
         f"{PREFIX}1-20200101-77-00112233445566aa",
-        f"{PREFIX}0-20200101-77",
         f"x{PREFIX}0-20200101-77-00112233445566aa",
         "other-dead_tasks-0",
         "other-0-20200101-77-00112233445566aa",
-    ):
+    )
+
+
+@case("L0-FILE-018", "a file whose name only begins like that of a log is not touched", "D7")
+def similar_files_are_untouched(context: Context) -> None:
+    leaves_alone(context, f"{PREFIX}0-20200101-77")
+
+
+def leaves_alone(context: Context, *names: str) -> None:
+    """Check that using a store twice neither changes nor deletes files with these names."""
+    context.path.mkdir()
+    for name in names:
         (context.path / name).write_bytes(b"not yours\n" * 3)
     before = snapshot(context.path)
     for _ in range(2):

@@ -270,7 +270,9 @@ def traffic_and_reopening(context: Context, store: Store) -> None:
 )
 def files_shrink(context: Context, store: Store) -> None:
     traffic(store, 72)
-    size = sum(it.stat().st_size for it in context.path.iterdir())
+    if store.offers("tick"):  # A store may leave this work to its timer.
+        store.optional("tick", time.time() + 3600.0)
+    size = sum(it.stat().st_size for it in context.path.rglob("*") if it.is_file())
     expect(size < 40_000_000, f"after 72 MB of traffic there are {size // 1_000_000} MB in files")
 
 

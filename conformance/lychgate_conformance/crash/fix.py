@@ -56,11 +56,11 @@ def blame(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Blame:
         good = -1
     while bad - good > 1:
         middle = (good + bad) // 2
-        if is_bad(_within(timeline, cut, moments[middle])):
+        if is_bad(within(timeline, cut, moments[middle])):
             bad = middle
         else:
             good = middle
-    cut = _least_lost(timeline, _within(timeline, cut, moments[bad]), is_bad)
+    cut = _least_lost(timeline, within(timeline, cut, moments[bad]), is_bad)
     before = moments[max(0, bad - 1)]
     earlier = [(min(ats), it) for it, ats in _losses(timeline, cut).items() if min(ats) < before]
     if not earlier:
@@ -94,7 +94,7 @@ def _torn(timeline: Timeline, cut: Cut) -> list[int]:
     return [own[bisect_left(own, cut.tear.call, key=lambda it: replay.changes[it].call)]]
 
 
-def _within(timeline: Timeline, cut: Cut, at: int) -> Cut:
+def within(timeline: Timeline, cut: Cut, at: int) -> Cut:
     """Return what remains of a crash on another timeline, or at an earlier moment."""
     found = timeline.losing(at, (it for it in cut.lost if it in timeline.settled_at))
     for number in _torn(timeline, cut):
@@ -133,7 +133,7 @@ def suggest(
     syncs: list[Missing] = []
     fixed = timeline
     for cut in sorted(bad, key=lambda it: (it.at, len(it.lost))):
-        while is_bad(cut := _within(fixed, cut, cut.at)):
+        while is_bad(cut := within(fixed, cut, cut.at)):
             found = blame(fixed, cut, is_bad)
             if found.sync is None or len(syncs) == syncs_max:
                 return Fix(tuple(syncs), found.cut, found.sync is not None)

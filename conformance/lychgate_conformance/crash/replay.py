@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -22,6 +22,7 @@ from lychgate_conformance.crash.micro_ops import (
     EntryAdd,
     EntryDrop,
     EntryOp,
+    MicroOp,
     OpKind,
     Recorder,
     Rename,
@@ -29,7 +30,6 @@ from lychgate_conformance.crash.micro_ops import (
     UnitWrite,
 )
 from lychgate_conformance.crash.models import NUL
-from lychgate_conformance.crash.rewrite import calls
 from lychgate_conformance.crash.state import Content, CrashState, content_of, groups_of
 
 Entry = tuple[int, str]
@@ -246,6 +246,16 @@ class Replayer:
                 entries={name: it for name, it in named if it is not None and it in shown},
             )
         return disk
+
+
+def calls(log: Sequence[MicroOp]) -> Iterator[tuple[int, int]]:
+    """Begin and end of the micro-ops of each call; an acknowledgement stands alone."""
+    begin = 0
+    for end in range(1, len(log) + 1):
+        last = end == len(log) or log[end].call != log[begin].call
+        if last or isinstance(log[end - 1], Ack) or isinstance(log[end], Ack):
+            yield begin, end
+            begin = end
 
 
 def entries(op: Change) -> list[Entry]:

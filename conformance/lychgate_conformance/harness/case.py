@@ -42,6 +42,8 @@ SHOULD = frozenset(
     (
         *("L0-FILE-003", "L0-FILE-004", "L0-FILE-010", "L0-FILE-012", "L0-FILE-016"),
         *("L0-FILE-008", "L0-FILE-017", "L1-MEM-001", "L1-MEM-002"),
+        # The designs that we follow find their logs by a glob, and reject a long reason.
+        *("L0-FILE-005", "L0-FILE-006", "L0-FILE-018", "L1-PFX-001", "L0-QROOM-003"),
     )
 )
 """Recommendations, such as the mode of a file: a failure is shown and does not fail the run."""
@@ -71,6 +73,8 @@ class Case:
     function: Callable[[Context], None]
     limit_s: float
     profile: str = "tasks"
+    crashes_servers: bool = False
+    """Whether the files of a server can stand in for the files that it needs."""
 
     @property
     def must(self) -> bool:
@@ -122,6 +126,7 @@ class CaseGroup:
     needs: str = "stores"
     profile: str = "tasks"
     limit_s: float = 60.0
+    crashes_servers: bool = False
 
     def __call__(
         self, case_id: str, title: str, requires: str, needs: str = "", limit_s: float = 0.0
@@ -147,8 +152,8 @@ class CaseGroup:
             def run(context: Context) -> None:
                 function(*(it(context) for it in arguments))
 
-            found = Case(case_id, level, title, cited, needed, run, limit_s, self.profile)
-            _registry[case_id] = found
+            about = case_id, level, title, cited, needed
+            _registry[case_id] = Case(*about, run, limit_s, self.profile, self.crashes_servers)
 
         return register
 
@@ -187,7 +192,7 @@ def suite_digest() -> str:
     """SHA-256 over the source, mutants and schemas of this package: which suite said so."""
     root = Path(__file__).parents[1]
     digest = hashlib.sha256()
-    files = [it for it in root.rglob("*") if it.suffix in (".py", ".txt", ".json")]
+    files = [it for it in root.rglob("*") if it.suffix in (".py", ".txt", ".json", ".toml")]
     for path in sorted(files, key=lambda it: it.relative_to(root).as_posix()):
         digest.update(path.relative_to(root).as_posix().encode() + b"\0")
         digest.update(path.read_bytes() + b"\0")

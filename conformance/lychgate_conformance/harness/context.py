@@ -15,10 +15,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from lychgate_conformance.claims import Claims
+from lychgate_conformance.crash.models import PORTABLE, Model
 from lychgate_conformance.harness.clock_behind import behind
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS, OpenQueue
 from lychgate_conformance.harness.store import OPTIONS, Store, StoreCall, ok_of, open_request
 from lychgate_conformance.harness.target import Target
+from lychgate_conformance.harness.undisturbed import UndisturbedHost
 from lychgate_conformance.protocol.host import Host, HostPool, KillableHost, ProcessHost
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Inconclusive, NotClaimed, NotMeasured
@@ -74,6 +76,8 @@ class CaseWorker:
         self.path = path
         self.target = target
         self._handles = 0
+        self.undisturbed = False
+        """Whether this is a control run, in which nobody is killed and no calls overlap."""
 
     def ask(self, request: Json) -> Json:
         return self.host.ask(request, self.clock.left())
@@ -116,6 +120,8 @@ class CaseWorker:
 
     def parallel(self, plans: Sequence[Sequence[StoreCall]]) -> list[list[Json]]:
         """Each plan in a thread of its own, all at once; the replies of each."""
+        if self.undisturbed:
+            return [[self.ask(call.request()) for call in plan] for plan in plans]
         return list(self._do("parallel", plans=[[call.request() for call in it] for it in plans]))
 
 
@@ -192,6 +198,8 @@ class Context(CaseWorker):
         """
         self.partial: list[str] = []
         """What a bound has left out."""
+        self.model: Model = PORTABLE
+        """The file-system model under which the power fails."""
         self.schedule = ""
         """Level 5: play this one schedule in place of the case's own."""
         self.replay: tuple[str, ...] = ()
@@ -233,7 +241,11 @@ class Context(CaseWorker):
 
     def _worker(self, process: KillableHost) -> ProcessWorker:
         self._processes.append(process)
-        return ProcessWorker(process, self.clock, self.path, self.target)
+        if self.undisturbed:
+            process = UndisturbedHost(process, "close" in self.methods)
+        worker = ProcessWorker(process, self.clock, self.path, self.target)
+        worker.undisturbed = self.undisturbed
+        return worker
 
     def workers(self, count: int) -> list[ProcessWorker]:
         return [self.worker() for _ in range(count)]

@@ -141,8 +141,10 @@ def result_of(call: StoreCall, reply: Json) -> object:
             return _enqueued(value)
         case "claim":
             return _claimed(value)
-        case "ack" | "retry" | "quarantine":
+        case "ack" | "retry":
             return _word(call.method, value, FINISHED)
+        case "quarantine":  # A queue may reject a long reason.
+            return _word(call.method, value, (*FINISHED, "TOO_LARGE"))
         case "items":
             return items_of(value)
         case _:

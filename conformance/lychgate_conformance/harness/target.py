@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import shlex
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from lychgate_conformance.claims import Claims
 from lychgate_conformance.harness.store import OPTIONS, open_request
 from lychgate_conformance.protocol.host import Host, HostPool, KillableHost, LocalHost, ProcessHost
 from lychgate_conformance.protocol.resolve import Factory, resolve
+from lychgate_conformance.protocol.served import ServerCommand, prepared, serving
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.protocol.stdio import StdioHost
 from lychgate_conformance.protocol.wire import Json
@@ -52,6 +54,8 @@ class Target:
     """Whether a queue takes the time from the suite."""
     methods: frozenset[str] = frozenset()
     """What it can be asked to do. A case that needs more is not claimed."""
+    server: ServerCommand | None = None
+    """The server that holds the store, if the suite starts it."""
 
     @property
     def words(self) -> tuple[str, ...]:
@@ -88,6 +92,29 @@ def load_command(
     name = shlex.join(command.words)
     about = _open_once(name, StdioHost(command), base)
     return replace(_target(name, about, _claims.STDIO, overrides), command=command)
+
+
+@contextmanager
+def on_server(command: ServerCommand, load: Callable[[], Target]) -> Iterator[Target]:
+    """Start a server, and give the target that `load` returns once the backend can use it.
+
+    Raises AdapterFault if the server misbehaves. It is started and stopped once beforehand, so that
+    this shows before the first case.
+    """
+    loaded: list[Target] = []
+
+    def problem_of_use() -> str:
+        try:
+            loaded.append(load())
+        except AdapterFault as error:
+            return str(error)
+        return ""
+
+    with prepared(command) as server:
+        with serving(server, problem_of_use):
+            claims = replace(loaded[0].claims, uses_path=False)
+        with serving(server, problem_of_use):
+            yield replace(loaded[0], claims=claims, server=server)
 
 
 def _target(

@@ -10,7 +10,7 @@ sequence; what makes a set of states out of one are the calls that nobody has an
 
 Rules of this file
   * A number is never given twice, and each is higher than every earlier one (L7). An item that was
-    enqueued without an answer has a number above all others, which a look tells.
+    enqueued without an answer has a number above all earlier ones, which a look tells.
   * Times are pairs, not before and not after: with a clock that the suite sets both are the same.
   * An item can be claimed if it waits, or its lease or delay has run out; where it may or may not
     have, both are allowed. The lowest number comes first, if that is claimed.
@@ -48,6 +48,8 @@ class Entry:
     receipt: int | None = None
     free: Span = (0, 0)
     reason: str | None = None
+    above: int = 0
+    """While its number is unknown: the highest number that was given before it."""
 
     def may_be_claimed(self, when: Span) -> bool:
         return self.reason is None and self.free[0] <= when[1]
@@ -138,7 +140,7 @@ def steps(state: QueueState, did: QueueCall, claims: Claims) -> Iterator[QueueSt
 
 def _enqueue(state: QueueState, did: QueueCall, payload: bytes) -> Iterator[QueueState]:
     if did.fate is Fate.MAYBE:
-        yield replace(state, entries=(*state.entries, Entry(None, payload)))
+        yield replace(state, entries=(*state.entries, Entry(None, payload, above=state.high)))
     elif isinstance(did.result, str):  # rejected
         yield state
     else:
@@ -160,19 +162,20 @@ def _claim(
     for place, entry in enumerate(state.entries):
         if did.fate is Fate.MAYBE:
             if entry.may_be_claimed(when):
-                yield _with(state, place, _leased(entry, UNKNOWN, until))
+                yield _with(state, place, _leased(entry, UNKNOWN, until, claims))
         else:
             assert isinstance(claimed, LeasedItem)
             same = entry.payload == claimed.payload and _is_number(entry, claimed.seq, state)
             if same and entry.may_be_claimed(when) and until[0] <= claimed.until_ms <= until[1]:
-                after = _leased(entry, claimed.receipt, (claimed.until_ms, claimed.until_ms))
-                yield _with(state, place, replace(after, seq=claimed.seq))
+                after = _leased(entry, claimed.receipt, (claimed.until_ms,) * 2, claims)
+                yield _with(state, place, replace(after, seq=claimed.seq, above=0))
         if claims.claim_order == "number" and entry.can_be_claimed(when):
             return
 
 
-def _leased(entry: Entry, receipt: int | None, until: Span) -> Entry:
-    return replace(entry, attempts=entry.attempts + 1, claimed=True, receipt=receipt, free=until)
+def _leased(entry: Entry, receipt: int | None, until: Span, claims: Claims) -> Entry:
+    attempts = entry.attempts + (claims.attempts == "claims")
+    return replace(entry, attempts=attempts, claimed=True, receipt=receipt, free=until)
 
 
 def _finish(
@@ -193,7 +196,8 @@ def _finish(
     elif said.kind == "retry":
         free = did.when[0] + said.delay_ms, did.when[1] + said.delay_ms
         free = free if said.delay_ms else (0, did.when[1])
-        yield _with(state, place, replace(entry, claimed=False, free=free))
+        attempts = entry.attempts + (claims.attempts == "retries")
+        yield _with(state, place, replace(entry, attempts=attempts, claimed=False, free=free))
     else:
         yield _with(state, place, replace(entry, claimed=False, reason=said.reason))
 
@@ -220,7 +224,13 @@ def _with(state: QueueState, place: int, entry: Entry) -> QueueState:
 
 
 def _is_number(entry: Entry, seq: int, state: QueueState) -> bool:
-    return seq > state.high if entry.seq is None else seq == entry.seq
+    """Tell whether an entry can have this number. An unknown one lies between its neighbours."""
+    if entry.seq is not None:
+        return seq == entry.seq
+    place = state.entries.index(entry)
+    earlier = [it.seq for it in state.entries[:place] if it.seq is not None]
+    later = [it.seq for it in state.entries[place:] if it.seq is not None]
+    return max([entry.above, *earlier]) < seq and all(seq < it for it in later)
 
 
 # --- looking ----------------------------------------------------------------------------------
@@ -235,7 +245,7 @@ def matched(state: QueueState, seen: tuple[ShownItem, ...], when: Span) -> Queue
         entry = found.entries[place]
         if not _is_number(entry, item.seq, found) or not _shows(entry, item, when):
             return None
-        found = _with(found, place, replace(entry, seq=item.seq))
+        found = _with(found, place, replace(entry, seq=item.seq, above=0))
     return found
 
 
@@ -272,7 +282,7 @@ def shown(entry: Entry) -> str:
     number = "without a known number" if entry.seq is None else str(entry.seq)
     state = "leased" if entry.claimed else "waiting"
     state = state if entry.reason is None else f"quarantined for {short(entry.reason, 40)}"
-    return f"item {number} ({state}, claimed {entry.attempts} times)"
+    return f"item {number} ({state}, {entry.attempts} attempts)"
 
 
 def outcomes(

@@ -19,7 +19,7 @@ QUEUE = ("enqueue", "claim", "ack", "retry", "quarantine", "items", "close")
 """The methods of a delivery queue, whose answers are the mappings of docs/protocol.md."""
 
 
-ESSENTIAL = ("add_task", "pending_tasks", "enqueue", "claim", "ack", "items", "close")
+ESSENTIAL = ("add_task", "pending_tasks", "enqueue", "claim", "ack", "close")
 """What a backend cannot lack, of the methods of its profile."""
 OPTIONAL = ("tick", "sync", "stats", "close", "clock", "recover")
 

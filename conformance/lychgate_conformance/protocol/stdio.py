@@ -27,12 +27,13 @@ _PROBES: dict[str, dict[str, dict[str, Json]]] = {
     "delivery": {
         "retry": {"seq": 4711, "receipt": None, "delay_ms": 0},
         "quarantine": {"seq": 4711, "receipt": None, "reason": ""},
+        "items": {},
     },
 }
 """Methods that an adapter may lack, and a request of each that changes nothing."""
 _ALWAYS = {
     "tasks": ("add_task", "pending_tasks", "close"),
-    "delivery": ("enqueue", "claim", "ack", "items", "close"),
+    "delivery": ("enqueue", "claim", "ack", "close"),
 }
 
 _BASES = {

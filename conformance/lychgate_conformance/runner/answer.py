@@ -9,23 +9,26 @@ grouped by their cause. The shortest message with the worst effect stands for it
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from lychgate_conformance.crash.models import VERDICT_MODELS
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.verdict import (
     ANOTHER_FAULT,
+    CHARGED,
     EFFECTS,
-    NO_MISSING_CALL,
     THROUGH,
     Verdict,
     effect_of,
+    file_systems_in,
+    same_cause,
 )
 
 GUARANTEES = {
     "calls": r"L0-",
-    "process kill": r"L1-Q?KILL|L2-",
-    "power cut": r"L3-|L4-(SYNC|CRASH|QSYNC|QCRASH)",
+    "process kill": r"L1-(Q?KILL|OWN-00[2-7])|L2-",
+    "power cut": r"L3-",
     "failed calls, full disk": r"L4-",
     "restarts": r"L1-Q?OPEN",
     "races": r"L[15]-",
@@ -44,69 +47,115 @@ class DistinctFault:
     """Its first line."""
     case_ids: tuple[str, ...]
     """The case of the example comes first."""
+    file_systems: tuple[str, ...] = ()
+    """For a fault that needs a power cut: the file-system models under which it was seen."""
 
     @property
     def cause(self) -> str:
         return self.signature.partition(THROUGH)[2]
 
+    @property
+    def is_charged(self) -> bool:
+        """Whether a case of another guarantee has seen it, before its own interruption."""
+        return CHARGED in self.signature
+
     def explains(self, other: DistinctFault) -> bool:
-        """One cause may have several effects. Some cases see an effect and cannot name its cause,
-        such as kills at random moments."""
+        """Tell whether another failure has the same cause as this one.
+
+        A proven cause is the same in every case and at every level, and may have several effects.
+        A failure without one, such as that of a kill at a random moment, belongs to a fault with
+        the same guarantee and effect.
+        """
+        if other.cause:
+            return same_cause(self.cause, other.cause)
         if self.guarantee != other.guarantee:
             return False
-        if self.cause and not other.cause:
+        if self.guarantee != "calls" or other.is_charged:
             return self.effect == other.effect
-        if self.cause in ("", NO_MISSING_CALL):
-            return self.signature == other.signature
-        return self.cause == other.cause
+        return self.signature == other.signature
 
     def __str__(self) -> str:
         ids = ", ".join(self.case_ids[:4])
         more = f" and {len(self.case_ids) - 4} more" if len(self.case_ids) > 4 else ""
         example = self.example.removeprefix("process kill: ").removeprefix("host crash: ")
-        return f"{self.guarantee}: {self.signature if self.cause else example} ({ids}{more})"
+        where = f"; on {', '.join(self.file_systems)}" if self.file_systems else ""
+        return f"{self.guarantee}: {self.signature if self.cause else example}{where} ({ids}{more})"
 
 
 def guarantee_of(case_id: str) -> str:
     return next(name for name, pattern in GUARANTEES.items() if re.match(pattern, case_id))
 
 
-def faults_of(results: Sequence[Result]) -> list[DistinctFault]:
-    """The distinct faults behind the failures that count."""
-    examples = []
+def _examples(results: Sequence[Result]) -> Iterator[DistinctFault]:
+    """Yield each fault of each failure that counts, those with short messages first."""
     for result in sorted(results, key=lambda it: (len(it.message), it.case.id)):
-        if result.counts_as is Verdict.FAIL:
-            texts = result.message.split(ANOTHER_FAULT)
-            for signature, text in zip(result.signature.split("\n"), texts, strict=False):
-                case_id, first = result.case.id, text.partition("\n")[0]
-                named = guarantee_of(case_id), effect_of(signature), signature
-                examples.append(DistinctFault(*named, first, (case_id,)))
+        if result.counts_as is not Verdict.FAIL:
+            continue
+        texts = result.message.split(ANOTHER_FAULT)
+        for signature, text in zip(result.signature.split("\n"), texts, strict=False):
+            guarantee = signature.partition(CHARGED)[2] or guarantee_of(result.case.id)
+            first, named = text.partition("\n")[0], file_systems_in(text)
+            effect = effect_of(signature)
+            yield DistinctFault(guarantee, effect, signature, first, (result.case.id,), named)
+
+
+def faults_of(results: Sequence[Result]) -> list[DistinctFault]:
+    """Return the distinct faults behind the failures that count."""
+
+    def precedence(it: DistinctFault) -> tuple[bool, bool, int, int]:
+        mildest = [*GUARANTEES].index(it.guarantee)
+        return not it.cause, it.is_charged, mildest, [*EFFECTS].index(it.effect)
+
     groups: list[list[DistinctFault]] = []
-    for it in sorted(examples, key=lambda it: (not it.cause, [*EFFECTS].index(it.effect))):
-        if group := next((some for some in groups if any(one.explains(it) for one in some)), None):
-            group.append(it)
-        else:
+    for it in sorted(_examples(results), key=precedence):
+        fitting = [group for group in groups if any(one.explains(it) for one in group)]
+        if not fitting and not it.cause and (it.is_charged or it.guarantee == "process kill"):
+            # Nothing shows that this is a fault of its own, and not one that is listed already.
+            fitting = [group for group in groups if it.guarantee in _guarantees(group)]
+        if not fitting:
             groups.append([it])
-    found = [
-        replace(some[0], case_ids=tuple(dict.fromkeys(it.case_ids[0] for it in some)))
-        for some in groups
-    ]
+            continue
+        fitting[0].append(it)
+        for group in fitting[1:] if it.cause else ():  # It shows that these groups are one.
+            fitting[0] += group
+            groups.remove(group)
+    found = list(map(_merged, groups))
     return sorted(found, key=lambda it: ([*GUARANTEES].index(it.guarantee), min(it.case_ids)))
 
 
+def _guarantees(group: Sequence[DistinctFault]) -> set[str]:
+    return {it.guarantee for it in group}
+
+
+def _merged(group: Sequence[DistinctFault]) -> DistinctFault:
+    """Return the first example of a fault, with the cases and file systems of all of them."""
+    case_ids = tuple(dict.fromkeys(it.case_ids[0] for it in group))
+    named = {
+        name for it in group if bool(it.cause) == bool(group[0].cause) for name in it.file_systems
+    }
+    file_systems = (
+        tuple(filter(named.__contains__, VERDICT_MODELS)) if group[0].file_systems else ()
+    )
+    return replace(group[0], case_ids=case_ids, file_systems=file_systems)
+
+
 def answers(found: Sequence[Result]) -> dict[str, str]:
-    """What holds and what does not, for each guarantee of which there is something to say."""
+    """Say what holds and what does not, for each guarantee of which there is something to say."""
+    examples = list(_examples(found))
     words = {}
     for name in GUARANTEES:
         results = [it for it in found if guarantee_of(it.case.id) == name]
-        if any(it.verdict not in (Verdict.NOT_CLAIMED, Verdict.SKIPPED) for it in results):
+        if effects := {it.effect for it in examples if it.guarantee == name}:
+            words[name] = min(effects, key=[*EFFECTS].index)
+        elif any(it.verdict not in (Verdict.NOT_CLAIMED, Verdict.SKIPPED) for it in results):
             words[name] = _word(results)
     return words
 
 
 def _word(results: Sequence[Result]) -> str:
-    if effects := {it.effect for it in faults_of(results)}:
-        return min(effects, key=[*EFFECTS].index)
+    """Sum up the cases of a guarantee to which no failure is charged."""
+    if any(it.counts_as is Verdict.FAIL for it in results):
+        return "not judged: another fault comes first"
     if any(it.known for it in results):
         return "known failures only"
     for verdict, word in (

@@ -6,12 +6,14 @@ what it does within a whole run.
 
 from __future__ import annotations
 
+import re
 import tempfile
 import time
 import traceback
 from collections.abc import Sequence
 from dataclasses import replace
 
+from lychgate_conformance.crash.models import VERDICT_MODELS
 from lychgate_conformance.harness.case import Case
 from lychgate_conformance.harness.context import CaseClock, Context
 from lychgate_conformance.harness.store import CallError
@@ -27,9 +29,13 @@ from lychgate_conformance.verdict import (
     Inconclusive,
     NoConnection,
     Verdict,
+    charged_to,
+    effect_of,
     signature_of,
 )
 
+_DISTURBED = r"L1-(Q?KILL|OWN|RACE|THR)-"
+"""The cases of level 1 that can also be run without their kills and races."""
 _ELSEWHERE = "not claimed: uses_path"
 _CAPABILITIES = frozenset(
     ("tick", "sync", "stats", "clock", "recover", "chdir", "parallel", "fork")
@@ -42,8 +48,8 @@ def _out_of_reach(case: Case) -> str:
     crash = "survives_host_crash" in case.needs
     what = "the host that would crash is its server's" if crash else "it has no files here"
     return (
-        f"its store lies behind a connection, and {what}; with --claim survives_host_crash=no "
-        "only what can be tried is asked for"
+        f"its store lies behind a connection, and {what}; let the suite start the server with "
+        "--server, or leave this out with --claim survives_host_crash=no"
     )
 
 
@@ -66,21 +72,38 @@ class CaseRunner:
         """
         if case.id in self.options.skip:
             return self.result(case, Verdict.SKIPPED, self.options.skip[case.id])
-        claims = self.target.claims
+        claims, has_server = self.target.claims, self.target.server is not None
+        if has_server and case.crashes_servers:
+            claims = replace(claims, uses_path=True)
         if (unmet := case.unmet(claims)) is not None:
-            if unmet == _ELSEWHERE and case.level >= 2 and claims.survives_host_crash:
+            is_claimed = case.level >= 2 and claims.survives_host_crash
+            if unmet == _ELSEWHERE and is_claimed and not has_server:
                 return self.result(case, Verdict.NOT_MEASURED, _out_of_reach(case))
+            if unmet == _ELSEWHERE and has_server:
+                unmet = "not tried on a server: the case needs the files of the client"
             return self.result(case, Verdict.NOT_CLAIMED, unmet)
         if self._no_connection and case.level >= 2 and not claims.uses_path:
             return self.result(case, Verdict.NOT_CLAIMED, self._no_connection)
         begun = time.monotonic()
         ASKED.clear()
         result = self._try(case, share_s)
+        if result.verdict is Verdict.FAIL and re.match(_DISTURBED, case.id):
+            result = self._after_control(case, result)
         self.known_faults.update(result.signature.splitlines())
         unused = tuple(it for it in result.unused if it not in ASKED)
         return replace(result, seconds=time.monotonic() - begun, unused=unused)
 
-    def _try(self, case: Case, share_s: float | None) -> Result:
+    def _after_control(self, case: Case, failed: Result) -> Result:
+        """Charge a failure to the ordinary calls if it needs neither the kill nor the race."""
+        control = self._try(case, None, undisturbed=True)
+        if control.verdict is not Verdict.FAIL:
+            return failed
+        if effect_of(control.message) != effect_of(failed.message):
+            return failed
+        text = f"{control.message}\nThis happens even if nobody is killed and no calls overlap."
+        return self.result(case, Verdict.FAIL, text, charged_to("calls", control.message))
+
+    def _try(self, case: Case, share_s: float | None, undisturbed: bool = False) -> Result:
         if self._host is None:
             self._host = self.target.new_host()
         if self._base is None:  # what an interrupt leaves of a case goes with it
@@ -90,6 +113,8 @@ class CaseRunner:
         seed = f"{self.options.seed}:{case.id}"
         clock = CaseClock(case.limit_s, self.options.call_limit_s, share_s)
         context = Context(self.target, self._host, self._pool, self._base.name, seed, clock)
+        context.undisturbed = undisturbed
+        context.model = VERDICT_MODELS[self.options.model]
         context.schedule = self.options.schedule
         context.known_faults = self.known_faults
         verdict, message, trace, fault = Verdict.HARNESS_ERROR, "", "", ""
@@ -142,6 +167,8 @@ class CaseRunner:
         """`fault`: the signature, if the case names one. `more`: further words for a replay."""
         options, target = self.options, self.target.words
         how = ("--case", case.id, "--seed", str(options.seed), *more, *options.replay_options)
+        if self.target.server is not None:
+            how += self.target.server.options
         words = (*target, *how) if self.target.command is None else (*how, *target)
         failed = verdict is Verdict.FAIL
         signature = (fault or signature_of(message, case.level == 0)) if failed else ""

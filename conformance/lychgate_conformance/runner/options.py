@@ -42,6 +42,8 @@ class Options:
     """How many cases run at a time. More than one need a backend that other processes can load."""
     fail_fast: bool = False
     """Begin no case after the first that fails."""
+    model: str = "portable"
+    """The file-system model of power cuts: a key of `crash.models.VERDICT_MODELS`."""
     schedule: str = ""
     """The one schedule that a case of level 5 plays; empty: all of its own."""
     probe: bool = False

@@ -42,13 +42,18 @@ def as_json(report: Report) -> dict[str, Any]:
             "type": report.type_name,
             "claims_declared": report.declared,
             "command": list(report.command),
+            "server": list(report.server),
             "claims": as_mapping(report.claims),
             "understated": [
                 {"claim": it.claim, "value": it.value, "cases": list(it.case_ids)}
                 for it in report.understated
             ],
         },
-        "selection": {"levels": list(report.levels), "cases": list(report.case_ids)},
+        "selection": {
+            "levels": list(report.levels),
+            "cases": list(report.case_ids),
+            "model": report.model,
+        },
         "expected": {it: known.reason for it, known in report.expected.items()},
         "stale": report.stale,
         "seed": report.seed,
@@ -71,6 +76,7 @@ def answer_json(results: Sequence[Result]) -> dict[str, Any]:
             "effect": it.effect,
             "signature": it.signature,
             "cases": list(it.case_ids),
+            "file_systems": list(it.file_systems),
         }
         for it in faults_of(results)
     ]
@@ -144,6 +150,10 @@ def as_text(report: Report, debug: bool = False) -> str:
         lines.append(f"It claims less than it does: {it.claim}={value} ({', '.join(it.case_ids)})")
     if not report.declared:
         lines.append("The backend declares no claims, so the plain contract applied.")
+    if report.server:
+        lines.append(f"The server was `{shlex.join(report.server)}`. Its own calls never failed.")
+    if report.model != "portable":
+        lines.append(f"Only the power cuts that {report.model} allows were tried.")
     lines.append(f"{report.sentence}; seed {report.seed}, {report.seconds:.1f} s")
     return "\n".join(lines).lstrip("\n")
 

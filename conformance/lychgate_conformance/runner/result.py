@@ -113,6 +113,10 @@ class Report:
     results: tuple[Result, ...]
     complete: bool
     seconds: float
+    model: str = "portable"
+    """The file-system model of its power cuts."""
+    server: tuple[str, ...] = ()
+    """The command of the server, if the suite has started one."""
 
     @property
     def exit_code(self) -> ExitCode:

@@ -145,6 +145,8 @@ def run(target: Target, options: Options, progress: Progress | None = None) -> R
         results=tuple(sorted(results, key=lambda it: it.case.id)),
         complete=complete,
         seconds=time.monotonic() - begun,
+        model=options.model,
+        server=() if target.server is None else target.server.words,
     )
 
 

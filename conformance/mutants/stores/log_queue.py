@@ -67,6 +67,7 @@ class LogQueue(DurableCalls):
             size = self.replay(data)
             if size < len(data):
                 os.ftruncate(fd, size)
+            self.write(fd, data[:size])  # After a failed fsync, only a new write reaches the disk.
             self.sync_file(fd)
         self.sync_directory(self.directory)
         self.poisoned = False

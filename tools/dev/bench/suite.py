@@ -26,14 +26,15 @@ from dev.bench.store import Plan
 from examples import EXAMPLES
 from lychgate_conformance import load_target
 from lychgate_conformance.blackbox.checker import Checker
-from lychgate_conformance.blackbox.crash_states import Bounds, groups, kills
 from lychgate_conformance.blackbox.dialect import call_of
+from lychgate_conformance.blackbox.examination import Bounds
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.kill_runner import KillRunner
 from lychgate_conformance.blackbox.schedule import Schedule
 from lychgate_conformance.blackbox.schedule_runner import ScheduleRunner
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.blackbox.strace import strace_path
+from lychgate_conformance.crash.listing import Listing
 from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.harness.target import Target, load_command
 from lychgate_conformance.protocol.host import HostPool
@@ -194,11 +195,8 @@ def _cpu_s(pid: int) -> float:
 
 def _images(explorer: Explorer) -> list[CrashState]:
     """Different images of kills within the script."""
-    recorded = explorer.run(SCRIPT)
-    bounds = explorer.bounds
-    points = [it for some in groups(recorded.recording, recorded.history).values() for it in some]
-    found = kills(recorded.recording, points, bounds, explorer.tally.partial)
-    return list({it.crash_state.digest(): it.crash_state for it in found}.values())
+    kills = explorer.examine(SCRIPT, explorer.run(SCRIPT), boot=0)
+    return list({state: None for _, state in Listing(kills.timeline, kills.bounds.states_max)})
 
 
 def _stop(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitStack) -> Figure:

@@ -7,7 +7,7 @@ the controls, on which none may. A case that no mutant fails stays only for a wr
 from __future__ import annotations
 
 import argparse
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from functools import partial
 from typing import Any
@@ -45,7 +45,8 @@ class Score:
     levels: tuple[int, ...]
     wanted: Mapping[str, tuple[str, ...]]
     """Mutant: the cases that must fail on it."""
-    idle: Mapping[str, str]
+    idle: Sequence[str]
+    """The written cases that no mutant names."""
     trials: list[Trial] = field(default_factory=list)
     controls: list[Trial] = field(default_factory=list)
     controls_left: int = 0
@@ -64,12 +65,8 @@ class Score:
         return [*failed, *(f"{it.name}: {odd}" for it in self.controls for odd in it.odd)]
 
     @property
-    def unreasoned(self) -> list[str]:
-        return [case_id for case_id, why in self.idle.items() if not why]
-
-    @property
     def exit_code(self) -> ExitCode:
-        if self.survivors or self.false_alarms or self.unreasoned:
+        if self.survivors or self.false_alarms or self.idle:
             return ExitCode.SHORT
         untried = any(it.untried for it in (*self.trials, *self.controls))
         return ExitCode.INCONCLUSIVE if untried or self.left else ExitCode.OK
@@ -105,7 +102,7 @@ def plan(levels: Iterable[int], names: Iterable[str], quick: bool) -> Score:
         if case_ids:
             wanted[mutant.name] = case_ids[:1] if quick else case_ids
     picked = {name: wanted[name] for name in names if name in wanted} or wanted
-    return Score(chosen, picked, {} if names else idle_cases(chosen))
+    return Score(chosen, picked, [] if names else idle_cases(chosen))
 
 
 def measure(score: Score, jobs: int, budget_s: float | None, quick: bool, alone: bool) -> None:
@@ -189,8 +186,8 @@ def _tell(score: Score) -> None:
         print(colour(f"SURVIVES: {it.name}: {what}: {mutants[it.name].fault}", "bad"))
     for text in score.false_alarms:
         print(colour(f"FALSE ALARM: {text}", "bad"))
-    for case_id, why in score.idle.items():
-        print(colour(f"no mutant fails {case_id}: {why or 'and no reason is given'}", "note"))
+    for case_id in score.idle:
+        print(colour(f"no mutant fails {case_id}", "note"))
     for it in (*score.trials, *score.controls):
         if it.untried:
             print(colour(f"NOT MEASURED: {it.name}: {it.untried}", "note"))

@@ -20,7 +20,7 @@ from textwrap import indent
 from typing import Any
 
 from dev.results.mutants import HEADERS, Score, control_rows
-from dev.results.stores import CASES, SEED, ListedStore, Observation, store_named
+from dev.results.stores import CASES, ON_SERVERS, SEED, ListedStore, Observation, store_named
 from examples.third_party import Peer, all_stores, spec
 from lychgate_conformance.harness.case import LEVELS, suite_digest
 from lychgate_conformance.mutants import every_mutant
@@ -45,20 +45,23 @@ promised*: the documentation does not rule it out.
 """
 _READING = f"""- "Safe" means that a few cases found nothing. It is no proof.
   The cases are {", ".join(CASES)}.
+- A server gets {", ".join(ON_SERVERS)},
+  and a small sample of their crash states. It is the server that is killed,
+  and its own calls are not made to fail.
 - The suite calls each package through an [adapter]({_MAPPINGS}). A fault may lie in the adapter.
 - A power cut *may* leave what is shown, because the [model](crash-handbook.md) of any POSIX file
-  system, `portable`, allows it. How likely it is depends on the file system.
-- To add your package, submit its adapter and a [signed report](backends.md#in-your-own-tests).
+  system, `portable`, allows it. "Only POSIX" means that the models of ext4, XFS and Btrfs did not.
+- To add your package, submit its adapter.
 """
 _FINDINGS = """## Findings
 
-The first finding for each kind of failure, with the calls before it and a command that reproduces
-it.
+For each kind of failure, the finding that hits the most file systems, with the calls before it
+and a command that reproduces it.
 """
 _PROMISES = """## What each package promises
 
 To run all cases on a package, put `examples.third_party.` in front of its name
-and pass that to `lychgate conform`.
+and pass that to `lychgate conform`. A server also needs the `--server` options of its findings.
 """
 
 
@@ -92,7 +95,7 @@ def mutants_data(score: Score) -> Data:
         "killed_by": {it.name: list(it.killed) for it in score.trials if it.dead},
         "survivors": {it.name: list(it.survived or it.odd) for it in score.survivors},
         "false_alarms": score.false_alarms,
-        "cases_without_mutant": dict(score.idle),
+        "cases_without_mutant": list(score.idle),
         "not_tried": score.left,
     }
 
@@ -233,6 +236,7 @@ def _fate(held: ListedStore, question: str) -> str:
     if worst := _worst(held, question):
         anchor = re.sub(r"[^\w\- ]", "", _peer(held).name.lower()).replace(" ", "-")
         link = f"[{effect_of(worst[0].what)}](#{anchor})"
+        link += ", only POSIX" if worst[0].where == "portable" else ""
         return f"**{link}**" if worst[1] else f"{link} (not promised)"
     if any(it.case_id.startswith(QUESTIONS[question]) for it in (*held.observations, *held.beyond)):
         return "no verdict"
@@ -241,6 +245,8 @@ def _fate(held: ListedStore, question: str) -> str:
         return "safe"
     if level == "3" and held.beyond_passed > 0:
         return "safe (not promised)"
+    if _peer(held).server:
+        return "not tried" if level == "4" else "safe (not promised)"
     if _peer(held).like:
         return "as with the other setting"
     return "not promised" if held.counts[level]["not claimed"] else "not tried"
@@ -283,10 +289,7 @@ def _mutants(part: Data) -> Iterator[str]:
     yield _table(HEADERS, part["levels"])
     notes = [f"- Not found: {name}: {', '.join(cases)}" for name, cases in lived.items()]
     notes += [f"- False alarm: {_escaped(it)}" for it in alarms]
-    notes += [
-        f"- No mutant fails {case_id}: {why or 'no reason is given'}"
-        for case_id, why in part["cases_without_mutant"].items()
-    ]
+    notes += [f"- No mutant fails {it}." for it in part["cases_without_mutant"]]
     if notes:
         yield "\n".join(notes)
     yield part["measured"]

@@ -1,36 +1,42 @@
 """Other people's stores tested by the conformance suite: which cases, and what came of them.
 
 Only a few cases are run for each question of the page, so that a store takes a minute or two.
-`lychgate conform` runs the rest. A store that does not claim to survive a host crash is tried at
-level 3 all the same, up to its first failure: its users want to know what may be lost there.
+`lychgate conform` runs the rest. A store that does not claim to survive a kill or a power cut is
+tried all the same, because its users want to know what may be lost there.
 """
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
 
-from examples.third_party import MappedStore, all_stores, spec
+from examples.third_party import Listed, all_stores, spec
 from examples.third_party.mapping_adapter import DURABLE
 from lychgate_conformance import Options, Report, Target, Verdict, load_target, run
-from lychgate_conformance.claims import STORE, as_mapping
+from lychgate_conformance.claims import STORE, as_mapping, merge
 from lychgate_conformance.harness.case import LEVELS, all_cases
+from lychgate_conformance.harness.target import on_server
+from lychgate_conformance.protocol.served import ServerCommand
 from lychgate_conformance.runner.result import Result
-from lychgate_conformance.verdict import ANOTHER_FAULT
+from lychgate_conformance.verdict import ANOTHER_FAULT, THROUGH, file_systems_in
 
 SEED = 0
 CASES = (
     *("L1-KILL-001", "L1-KILL-002", "L1-KILL-003", "L2-CUT-004"),
-    *("L3-DLQ-001", "L3-HANDOFF-001"),
+    "L3-HANDOFF-001",
     *("L4-DEAD-001", "L4-SHORT-001", "L4-TASK-001"),
 )
-BEYOND = tuple(it for it in CASES if it.startswith("L3-"))
+BEYOND = ("L3-HANDOFF-001",)
 """What is looked at where it is not claimed."""
 FEW = ("L0-ADD-001", "L0-DEAD-001", "L1-OPEN-003")
 """What is run where a store differs from another one in durability only, besides `BEYOND`."""
+ON_SERVERS = ("L0-ADD-001", "L0-DEAD-001", "L2-CUT-004", "L3-HANDOFF-001")
+"""What is run on a server, which is started once for each crash state."""
 
 COUNTED = {
     "passed": (Verdict.PASS,),
@@ -56,7 +62,7 @@ class Observation:
     """The models of file systems on which it may happen; empty below level 3."""
     replay: str
     crash: str = ""
-    """The files that were left, the first calls that were lost, and the cure."""
+    """The files that were left, the first calls that were lost, the cause and the fix."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +82,7 @@ class ListedStore:
     """When and where, in a sentence."""
 
 
-def store_named(name: str) -> type[MappedStore]:
+def store_named(name: str) -> type[Listed]:
     return next(it for it in all_stores() if spec(it) == name)
 
 
@@ -86,9 +92,14 @@ def hold(name: str) -> ListedStore:
     if store.peer.version is None:
         return ListedStore(name, None, "", {}, (), (), -1)
     chosen = tuple(it.id for it in all_cases() if _is_chosen(it.id, store))
-    target = load_target(name)
-    report = _run(target, Options(case_ids=chosen, skip=_skipped(store, chosen), seed=SEED))
-    beyond = _beyond(name, store) if not target.claims.survives_host_crash else None
+    options = Options(case_ids=chosen, skip=_skipped(store, chosen), seed=SEED)
+    with ExitStack() as stack:
+        if store.peer.server:
+            target = stack.enter_context(on_server(_server(store), lambda: load_target(name)))
+        else:
+            target = load_target(name)
+        report = _run(target, options)
+        beyond = None if target.claims.survives_host_crash else _beyond(target, store, options)
     return ListedStore(
         name,
         store.peer.version,
@@ -107,31 +118,38 @@ def _run(target: Target, options: Options) -> Report:
     return report
 
 
-def _beyond(name: str, store: type[MappedStore]) -> Report:
-    """Level 3 on a store that does not claim it."""
-    claims = [f"{key}={_word(value)}" for key, value in DURABLE.items()]
-    words = [word for claim in claims for word in ("--claim", claim)]
-    options = Options(
-        case_ids=BEYOND,
-        skip=_skipped(store, BEYOND),
-        seed=SEED,
-        replay_options=tuple(words),
-        fail_fast=True,
+def _server(store: type[Listed]) -> ServerCommand:
+    words, setup = (tuple(shlex.split(it)) for it in (store.peer.server, store.peer.setup))
+    return ServerCommand(words, setup, user="nobody" if os.geteuid() == 0 else "")
+
+
+def _beyond(target: Target, store: type[Listed], options: Options) -> Report:
+    """Try power cuts on a store that promises nothing for them, and kills likewise."""
+    more = dict(DURABLE)
+    case_ids = [it for it in BEYOND if not store.peer.server or it in ON_SERVERS]
+    if not target.claims.survives_process_kill:
+        more["survives_process_kill"] = True
+        case_ids.append("L2-CUT-004")
+    words = [word for key, value in more.items() for word in ("--claim", f"{key}={_word(value)}")]
+    options = replace(
+        options, case_ids=tuple(case_ids), skip={}, replay_options=(*options.replay_options, *words)
     )
-    return _run(load_target(name, DURABLE), options)
+    return _run(replace(target, claims=merge(target.claims, more)), options)
 
 
-def _is_chosen(case_id: str, store: type[MappedStore]) -> bool:
+def _is_chosen(case_id: str, store: type[Listed]) -> bool:
+    if store.peer.server:
+        return case_id in ON_SERVERS
     if store.peer.like:
         return case_id in (*FEW, *(BEYOND if store.claims["survives_host_crash"] else ()))
     return case_id in (*FEW, *CASES)
 
 
-def _skipped(store: type[MappedStore], chosen: tuple[str, ...]) -> dict[str, str]:
+def _skipped(store: type[Listed], chosen: tuple[str, ...]) -> dict[str, str]:
     return {key: why for key, why in store.peer.leaves_out.items() if key in chosen}
 
 
-def _counts(report: Report, store: type[MappedStore]) -> dict[str, dict[str, int]]:
+def _counts(report: Report, store: type[Listed]) -> dict[str, dict[str, int]]:
     """What was not chosen counts as left out."""
     found = {}
     for level in LEVELS:
@@ -161,7 +179,12 @@ def _observations(report: Report) -> tuple[Observation, ...]:
 
 
 def _observation(result: Result) -> Observation:
-    lines = result.message.splitlines() or [""]
+    """Describe the fault of a result that hits the most real file systems."""
+    faults = result.message.split(ANOTHER_FAULT)
+    shown = max(range(len(faults)), key=lambda it: len(file_systems_in(faults[it])))
+    fix = [it for it in faults[-1].splitlines() if it.startswith("suggested fix: ")]
+    cause = result.signature.split("\n")[shown].partition(THROUGH)[2]
+    lines = faults[shown].splitlines() or [""]
     words = [it.strip() for it in lines[1:] if re.match(r"  \S", it)]
     history = words[: _end_of_history(lines)] if len(lines) > 1 else []
     hit = [it.removeprefix("hit under: ") for it in lines if it.startswith("hit under: ")]
@@ -174,7 +197,7 @@ def _observation(result: Result) -> Observation:
         _lasting("; ".join(history)),
         hit[0] if hit else "",
         shlex.join(result.replay),
-        _lasting("\n".join(_crash(lines))),
+        _lasting("\n".join(_crash(lines, cause, fix))),
     )
 
 
@@ -182,13 +205,14 @@ _WHAT_MAX = 240
 _LINES_MAX = 4
 
 
-def _crash(lines: list[str]) -> Iterator[str]:
-    """Of the first fault in a message, without the contents of files."""
-    own = "\n".join(lines).partition(ANOTHER_FAULT)[0]
+def _crash(lines: list[str], cause: str, fix: list[str]) -> Iterator[str]:
+    """Yield the files that a fault leaves, what was lost, its cause and the suggested fix."""
+    own = "\n".join(lines)
     for head, body in re.findall(r"^(crash state|lost with the crash).*((?:\n  .*)+)", own, re.M):
         found = re.findall(r"^  \S.*[^/\n]$", body, re.M) or ["  no file"]
         yield from (f"{head}:", *found[:_LINES_MAX], *(["  …"] if found[_LINES_MAX:] else []))
-    yield from (it.replace(", and ", ",\n  and ") for it in lines if it.startswith("cure: "))
+    yield from [f"cause: {cause}"] if cause else []
+    yield from (it.replace(", and ", ",\n  and ") for it in fix)
 
 
 def _lasting(text: str) -> str:

@@ -10,15 +10,19 @@ import argparse
 import json
 import os
 import re
+import shlex
 import sys
 from dataclasses import replace
 from pathlib import Path
 
-from lychgate_conformance import AdapterFault, Options, Report, UsageError
+from lychgate_conformance import AdapterFault, Options, Report, Target, UsageError
 from lychgate_conformance import run as run_cases
 from lychgate_conformance.blackbox.schedule import Schedule
 from lychgate_conformance.claims import PROFILES
+from lychgate_conformance.crash.models import PORTABLE, VERDICT_MODELS
+from lychgate_conformance.harness.target import on_server
 from lychgate_conformance.protocol.adapter_faults import PAGE
+from lychgate_conformance.protocol.served import ServerCommand
 from lychgate_conformance.runner.html import as_html
 from lychgate_conformance.runner.junit import as_junit
 from lychgate_conformance.runner.known_failures import read_expected
@@ -47,6 +51,8 @@ EXAMPLE = f"""lychgate conform disk
   lychgate conform disk --case L1-KILL-007 --seed 3
   lychgate conform delivery --level 3
   lychgate conform --mutant first-wins
+  lychgate conform disk --level 3 --model ext4
+  lychgate conform shop.jobs:Jobs --server 'redis-server --unixsocket {{socket}} --dir {{dir}}'
   lychgate conform --list --level 1
   lychgate conform --level 0 -- node my_adapter.mjs
 
@@ -73,7 +79,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--seed", type=int, default=0, help="seed of all random choices (default: 0)"
     )
     parser.add_argument(
-        "--budget", metavar="S", type=float, help="start no case after this many seconds"
+        "--budget",
+        metavar="S",
+        type=float,
+        help="take larger samples while time is left, and start no case after this many seconds",
     )
     parser.add_argument(
         "--expect", metavar="FILE", help="list of known failures, written by `lychgate expect`"
@@ -92,6 +101,25 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=int,
         default=_processors(),
         help="run so many cases at a time (default: one for each processor, here %(default)s)",
+    )
+    parser.add_argument(
+        "--model",
+        choices=VERDICT_MODELS,
+        default=PORTABLE.name,
+        help="try only what a power cut may do on this file system "
+        "(default: everything that POSIX allows)",
+    )
+    parser.add_argument(
+        "--server",
+        metavar="COMMAND",
+        help="start the store's server, and crash it too; the command has {dir}, and {socket} or "
+        "{port}, which the backend finds in LYCHGATE_SOCKET and LYCHGATE_PORT",
+    )
+    parser.add_argument(
+        "--server-setup", metavar="COMMAND", help="prepare an empty {dir} with this command first"
+    )
+    parser.add_argument(
+        "--server-user", metavar="NAME", help="as root: run the server as this user"
     )
     parser.add_argument("--fail-fast", action="store_true", help="stop at the first failure")
     parser.add_argument(
@@ -129,9 +157,30 @@ def run(args: argparse.Namespace) -> int:
 def _conform(args: argparse.Namespace) -> int:
     claims, options = claims_of(args.claim), _options(args)
     select(options)  # what does not exist is said before anything is started
-    if not args.case:
-        _smoke(args, options)
-    target = load(args, claims)
+    server = _server(args)
+    if server is None:
+        if not args.case:
+            _smoke(args, options)
+        return _report(args, load(args, claims), options)
+    with on_server(server, lambda: load(args, claims)) as target:
+        if not args.case:
+            _smoke(args, options)
+        return _report(args, target, options)
+
+
+def _server(args: argparse.Namespace) -> ServerCommand | None:
+    if args.server is None:
+        if args.server_setup or args.server_user:
+            raise UsageError("--server-setup and --server-user need --server")
+        return None
+    try:
+        words, setup = (tuple(shlex.split(it or "")) for it in (args.server, args.server_setup))
+    except ValueError as error:
+        raise UsageError(f"the command of the server cannot be read: {error}") from error
+    return ServerCommand(words, setup, args.server_user or "", args.start_limit)
+
+
+def _report(args: argparse.Namespace, target: Target, options: Options) -> int:
     total = len(select(replace(options, profile=target.claims.profile)))
     with Progress("conform", total, "cases") as progress:
         report = run_cases(target, options, shown_by(progress))
@@ -184,8 +233,9 @@ def _options(args: argparse.Namespace) -> Options:
         jobs=args.jobs,
         fail_fast=args.fail_fast,
         quick=args.quick,
+        model=args.model,
         schedule=args.schedule,
-        probe=not (args.case or args.level or args.quick),
+        probe=not (args.case or args.level or args.quick or args.server),
     )
 
 

@@ -16,8 +16,8 @@ from typing import Any
 
 from lychgate_conformance import Options, Report, Target, UsageError, load_target
 from lychgate_conformance import run as run_cases
+from lychgate_conformance.blackbox.examination import CrashFailure
 from lychgate_conformance.blackbox.explain import WATCHERS
-from lychgate_conformance.blackbox.explorer import CrashFailure
 from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.runner.report import as_text
@@ -125,7 +125,9 @@ def _again(said: Any, ids: tuple[str, ...], whole: bool) -> Report:
     """The cases once more; one that names its failed schedule plays that one alone."""
     target = _target(said)
     expected = {case_id: Known(reason) for case_id, reason in said["expected"].items()}
-    options = Options(case_ids=ids, seed=said["seed"], expected=expected)
+    options = Options(
+        case_ids=ids, seed=said["seed"], expected=expected, model=said["selection"]["model"]
+    )
     schedules = {} if whole else {it: found for it in ids if (found := _schedule(said, it))}
     parts = [replace(options, case_ids=(it,), schedule=text) for it, text in schedules.items()]
     if rest := tuple(it for it in ids if it not in schedules):
@@ -164,6 +166,8 @@ def _shown(said: Any, ids: tuple[str, ...], whole: bool, path: Path) -> Report:
 
 def _target(said: Any) -> Target:
     backend = said["backend"]
+    if backend.get("server"):
+        raise UsageError("this report needs its server: run the `replay` line of the case instead")
     if backend["command"]:
         return load_command(Command(tuple(backend["command"])), backend["claims"])
     if os.getcwd() not in sys.path:

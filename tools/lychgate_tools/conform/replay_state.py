@@ -15,7 +15,7 @@ from lychgate_conformance.blackbox.delivery_checker import checker_for
 from lychgate_conformance.blackbox.explain import crash_state_lines
 from lychgate_conformance.blackbox.failed_state import crash_state_from, seen
 from lychgate_conformance.blackbox.reboot import can_reboot
-from lychgate_conformance.cases.support.crash import script_of
+from lychgate_conformance.cases.support.scenario import script_of
 from lychgate_tools.ui import ExitCode, UserError, print_json
 
 

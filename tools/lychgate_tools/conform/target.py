@@ -17,6 +17,7 @@ from pathlib import Path
 
 from lychgate_conformance import AdapterFault, Target, UsageError, all_cases, load_target
 from lychgate_conformance.claims import parse as parse_claim
+from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.harness.case import Case
 from lychgate_conformance.harness.context import CALL_LIMIT_S
 from lychgate_conformance.harness.target import load_command
@@ -172,4 +173,6 @@ def replay_words(args: argparse.Namespace) -> tuple[str, ...]:
         words += ["--disk-limit", str(args.disk_limit)]
     if args.call_limit != CALL_LIMIT_S:
         words += ["--call-limit", f"{args.call_limit:g}"]
+    if args.model != PORTABLE.name:
+        words += ["--model", args.model]
     return tuple(words)

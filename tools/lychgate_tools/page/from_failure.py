@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from lychgate_conformance.blackbox.examination import CrashFailure
 from lychgate_conformance.blackbox.explain import problem
-from lychgate_conformance.blackbox.explorer import CrashFailure
 from lychgate_conformance.blackbox.recording import Step as Recorded
 from lychgate_conformance.crash.enumerate import Enumerator
 from lychgate_conformance.crash.micro_ops import Recorder
@@ -61,7 +61,7 @@ def document(failure: CrashFailure, backend: str, case_id: str) -> Document:
     made.add(PageStep("Begin", "begin", says="what stood there at first", verdicts=[HOLDS]), lanes)
     for step in _told(failure):
         if isinstance(step, Recorded):
-            disk = replay.disk_at(min(step.end, failure.met.point))
+            disk = replay.disk_at(min(step.end, failure.cut.at))
             name = step.call.name
             shown = PageStep(name, kind_of(name), worker, f"{name}(2)", step.text)
         else:
@@ -76,7 +76,7 @@ def document(failure: CrashFailure, backend: str, case_id: str) -> Document:
 def _told(failure: CrashFailure) -> Iterator[Recorded | str]:
     """Calls up to the crash, and the words that were acknowledged between them, in order."""
     words = [(it.at, str(it.word)) for it in failure.history.answered[: failure.acked]]
-    steps = [it for it in failure.recording.steps if it.begin < failure.met.point]
+    steps = [it for it in failure.recording.steps if it.begin < failure.cut.at]
     for step in steps:
         while words and words[0][0] < step.begin:
             yield words.pop(0)[1]
@@ -92,7 +92,7 @@ def kind_of(name: str) -> str:
 
 def _end(failure: CrashFailure, made: Builder, observer: DiskObserver, disk: Recorder) -> None:
     lanes, states = observer.lanes(disk)
-    state, text = failure.met.crash_state, problem(failure)
+    state, text = failure.state, problem(failure)
     if not failure.host_crash:
         outcome = CrashOutcome("what the kernel has", observer.files(state), False, text, 1, True)
         step = PageStep("Kill", "kill", "", "SIGKILL", text, crash=Crash((outcome,), 1, True))

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-import random
-from collections.abc import Callable, Iterable, Sequence
+import tempfile
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
+from pathlib import Path
 
+from lychgate_conformance.blackbox.causes import diagnose
 from lychgate_conformance.blackbox.checker import Checker
-from lychgate_conformance.blackbox.crash_states import Bounds
-from lychgate_conformance.blackbox.cure import diagnose
-from lychgate_conformance.blackbox.delivery_script import KINDS, QueueScript
-from lychgate_conformance.blackbox.dialect import fitted, offered, parse_words, words_of
+from lychgate_conformance.blackbox.dialect import offered
+from lychgate_conformance.blackbox.examination import Bounds, CrashCounts, CrashFailure, Examination
 from lychgate_conformance.blackbox.explain import effect, explain
-from lychgate_conformance.blackbox.explorer import CrashFailure, Explorer
+from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.failed_state import evidence
+from lychgate_conformance.blackbox.injector import Strike
 from lychgate_conformance.blackbox.kill_runner import Killed, KillRunner
 from lychgate_conformance.blackbox.reboot import can_reboot
 from lychgate_conformance.blackbox.scope import unseen
@@ -21,128 +23,130 @@ from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.blackbox.strace_adapter import need_strace
 from lychgate_conformance.blackbox.successor import crashes_after_kills
 from lychgate_conformance.cases.support.findings import findings
+from lychgate_conformance.cases.support.sampling import evenly, sample
+from lychgate_conformance.cases.support.scenario import Scenario, control, words_in
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.harness.delivery_queue import BEGIN_MS
-from lychgate_conformance.harness.target import Target
-from lychgate_conformance.verdict import ANOTHER_FAULT, Failed, Inconclusive, NotMeasured, effect_of
+from lychgate_conformance.protocol.served import ServerPlace
+from lychgate_conformance.verdict import THROUGH, NotMeasured, effect_of
 
 BOUNDS = Bounds()
 KILLS_MAX = 60
-"""Real kills of one case; beyond it a seeded choice of the calls."""
+"""Real kills of one case; beyond it an even sample of the calls."""
 SUCCESSIONS_MAX = 16
 """Kills of one case after which another worker goes on."""
-_SHRINKS_MAX = 4
-_SHRUNK = Bounds(states_max=1200, family_max=300)
+SERVER_BOUNDS = Bounds(states_max=75, again_max=30, further_max=1, failures_max=8)
+"""A server is started for each crash state, so it gets fewer of them."""
+
+Examinations = Callable[[Explorer], Iterator[Examination]]
 
 
-def explore(context: Context, go: Callable[[Explorer], CrashFailure | None]) -> None:
-    """Run an exploration in the case's directory; Failed with all that is known of a failure."""
-    need_strace()
-    explorer = explorer_for(context, replace(BOUNDS, seed=context.rng.randrange(1 << 30)))
-    try:
-        failure = go(explorer)
-        context.notes.append(str(explorer.tally))
-        if left_out := str(explorer.tally.partial):
-            context.partial.append(left_out)
-        if failure is not None:
-            raise _found(context, explorer, failure)
-    finally:
-        explorer.end()
+def explorer_for(context: Context, bounds: Bounds, server: ServerPlace | None = None) -> Explorer:
+    base = Path(tempfile.mkdtemp(dir=context.root))
+    bounds = replace(bounds, seed=context.rng.randrange(1 << 30), model=context.model)
+    return Explorer(context.target, base, bounds, context.clock.left, context.pool, server)
 
 
-LIMITS = {"items_max": 8, "payload_bytes_max": 50, "segment_bytes": 400, "segments_max": 2}
-"""Limits under which a few retries make a queue compact."""
-
-
-def script_of(target: Target, text: str, frequency: float = 0.0, small: bool = False) -> Script:
-    """The script of a text, in the words of the backend's profile.
-
-    `small`: under limits that a few items fill, for a queue that takes such.
-    """
-    if target.claims.profile != "delivery":
-        return Script.of(text, frequency)
-    limits = LIMITS if small and target.claims.limits else {}
-    now_ms = BEGIN_MS if target.clock else None
-    return QueueScript(words_of(text, KINDS), limits=limits, now_ms=now_ms)
-
-
-def fitted_script(context: Context, script: Script) -> Script:
-    """The script as this backend can do it. NotClaimed when it cannot."""
-    return replace(script, words=fitted(script.words, context.target.methods))
-
-
-def explorer_for(context: Context, bounds: Bounds) -> Explorer:
-    return Explorer(context.target, context.root, bounds, context.clock.left, context.pool)
-
-
-def host_crashes(
-    context: Context, text: str, frequency: float = 0.0, recoveries: int = 0, small: bool = False
-) -> None:
-    """Every crash state of a host crash, at any moment of a script."""
-    if not can_reboot():
+def crashes(context: Context, scenario: Scenario, boot: int) -> None:
+    """Record the script, and check the crash states of kills (`boot` 0) or of power cuts (1)."""
+    if boot and not can_reboot():
         context.notes.append("the boot id stays: mounts are not allowed here")
-    script = fitted_script(context, script_of(context.target, text, frequency, small))
-    explore(context, lambda explorer: explorer.host_crashes(script, recoveries))
+    script = scenario.script_for(context.target, f"{scenario.before} {scenario.script}")
+    kinds = [it.kind for it in script.words]
+    since = min(place for place, kind in enumerate(kinds) if kind in scenario.interrupted)
+    _explore(context, script, lambda it: it.examinations(script, boot, since, scenario.recoveries))
 
 
-def successions(context: Context, before: str, after: str, frequency: float = 0.0) -> None:
-    """A worker is killed at each call of its last word, another goes on, and the host crashes."""
-    first = fitted_script(context, Script.of(before, frequency))
-    second = Script(offered(parse_words(after), context.target.methods), frequency)
-    explore(context, lambda explorer: crashes_after_kills(explorer, first, second, SUCCESSIONS_MAX))
+def successions(context: Context, scenario: Scenario) -> None:
+    """Kill a worker at each call of its last word, let another one go on, and cut the power."""
+    first = scenario.script_for(context.target, scenario.script)
+    (text,) = scenario.others
+    second = replace(first, words=offered(words_in(scenario.profile, text), context.methods))
+    whole = replace(first, words=(*first.words, *second.words))
+
+    def choose(kills: Sequence[Strike]) -> Iterable[Strike]:
+        places = evenly(kills, SUCCESSIONS_MAX, context.rng)
+        return sample(context, places, SUCCESSIONS_MAX, "calls to kill at")
+
+    _explore(context, whole, lambda it: crashes_after_kills(it, first, second, choose))
 
 
-def process_kills(context: Context, text: str, frequency: float = 0.0, small: bool = False) -> None:
-    """The crash state at entry and exit of every call, with every prefix of the write in flight."""
-    script = fitted_script(context, script_of(context.target, text, frequency, small))
-    explore(context, lambda explorer: explorer.process_kills(script))
+def _explore(context: Context, script: Script, examinations: Examinations) -> None:
+    """Explore a script that works without a crash. Raises Failed with the causes of bad states.
+
+    While a share of --budget is left, a run that has left states out is repeated with twice as
+    many.
+    """
+    need_strace()
+    server = context.target.server
+    with ExitStack() as stack:
+        plain = explorer_for(context, BOUNDS)
+        stack.callback(plain.end)
+        control(context, plain, script)
+        place = None if server is None else ServerPlace(server)
+        explorer = explorer_for(context, BOUNDS if server is None else SERVER_BOUNDS, place)
+        stack.callback(explorer.end)
+        _diagnose_each(context, plain, explorer, examinations(explorer), script)
+        while explorer.tally.left_out and context.clock.has_share():
+            bounds, explorer.tally = explorer.bounds, CrashCounts()
+            explorer.bounds = replace(
+                bounds, states_max=2 * bounds.states_max, again_max=2 * bounds.again_max
+            )
+            _diagnose_each(context, plain, explorer, examinations(explorer), script)
+        context.notes.append(str(explorer.tally))
+        if explorer.tally.left_out:
+            context.partial.append(explorer.tally.left_out)
 
 
-def smallest(explorer: Explorer, failure: CrashFailure) -> CrashFailure:
-    """The failure of a shorter script, where leaving words out still fails; a few are tried."""
-    if not failure.is_repeatable:
-        return failure
-    explorer.bounds = _SHRUNK
-    best = failure
-    words = failure.history.answered[: failure.acked + 1]
-    current = [it.word for it in words]
-    for place in range(len(current) - 2, 0, -1)[:_SHRINKS_MAX]:
-        shorter = replace(failure.script, words=tuple(current[:place] + current[place + 1 :]))
-        if not any(word.kind == "open" for word in shorter.words):
-            continue
-        try:
-            if best.host_crash:
-                found = explorer.host_crashes(shorter)
-            else:
-                found = explorer.process_kills(shorter)
-        except (Failed, Inconclusive, NotMeasured):
-            continue
-        if found is not None and found.acked < best.acked and effect(found) == effect(failure):
-            best = found
-            current = [it.word for it in found.history.answered[: found.acked + 1]]
-    return best
+def _diagnose_each(
+    context: Context,
+    plain: Explorer,
+    explorer: Explorer,
+    examinations: Iterator[Examination],
+    script: Script,
+) -> None:
+    causes: set[str] = set()
+    with findings(context) as found:
+        for examination in examinations:
+            examples, suggestion = diagnose(examination, explorer.tally, causes)
+            if not examples:
+                continue
+            causes.update(examples)
+            first = next(iter(examples.values()))
+            if not found:
+                if first.start is None:
+                    _control_beginnings(context, plain, script, first.acked)
+                _keep(context, explorer.checker(first.script, first.boot), first)
+            for cause, failure in examples.items():
+                signature = effect(failure) + THROUGH + cause
+                found[signature] = explain(failure)
+            found[signature] = f"{found[signature]}\n{suggestion}".rstrip()
 
 
-def real_kills(context: Context, text: str, frequency: float = 0.0, small: bool = False) -> None:
-    """SIGKILL at the entry of every call that changes the store, or is on a connection to it; one
-    run for each."""
-    script = fitted_script(context, script_of(context.target, text, frequency, small))
+def _control_beginnings(context: Context, explorer: Explorer, script: Script, acked: int) -> None:
+    """Run the words before a crash without the crash, since later words may hide a wrong state."""
+    for count in (acked, acked + 1):
+        if count:
+            control(context, explorer, replace(script, words=script.words[:count]))
+
+
+def real_kills(context: Context, scenario: Scenario) -> None:
+    """Run the script once for each call that changes the store or uses a connection to it, and
+    send SIGKILL before that call."""
+    script = scenario.script_for(context.target, scenario.script)
     explorer = explorer_for(context, BOUNDS)
     killer = KillRunner(context.target, context.pool, context.clock.left)
     try:
+        control(context, explorer, script)
         calls = killer.points(script)
         if len(calls) <= len(script.words):  # answers only
             raise unseen(context.claims, "the adapter")
-        places = range(1, len(calls) + 1)
-        chosen: Sequence[int] = places
-        if len(places) > KILLS_MAX:
-            chosen = random.Random(context.rng.random()).sample(places, KILLS_MAX)
+        places = evenly(range(1, len(calls) + 1), KILLS_MAX, context.rng)
+        chosen = sample(context, places, KILLS_MAX, "calls to kill at")
         checker = explorer.checker(script, 0)
-        _judge(context, checker, (killer.kill(script, it, checker) for it in sorted(chosen)))
+        kills = (killer.kill(script, it, checker) for it in chosen)
+        _judge(context, explorer, checker, kills)
         text = f"{killer.happened} kills of {len(places)} places"
         context.notes.append(text)
-        if len(chosen) < len(places):
-            context.partial.append(f"{len(chosen)} of {len(places)} calls were killed at")
         if killer.missed:
             missed = ", ".join(map(str, killer.missed[:5]))
             raise NotMeasured(f"{text}; calls that were not reached: {missed}")
@@ -151,7 +155,9 @@ def real_kills(context: Context, text: str, frequency: float = 0.0, small: bool 
         explorer.end()
 
 
-def _judge(context: Context, checker: Checker, kills: Iterable[Killed | None]) -> None:
+def _judge(
+    context: Context, explorer: Explorer, checker: Checker, kills: Iterable[Killed | None]
+) -> None:
     """Kills in a row that have the same effect show one fault."""
     before = ""
     with findings(context) as found:
@@ -163,25 +169,15 @@ def _judge(context: Context, checker: Checker, kills: Iterable[Killed | None]) -
             shows = problem and effect_of(problem)
             if shows and shows != before:
                 if not found:
+                    _control_beginnings(context, explorer, it.script, it.acked)
                     _keep(context, checker, it.failure(problem))
                 signature = f"{shows} if it is killed in {it.history.answered[-1].method}"
                 found.setdefault(signature, explain(it.failure(problem)))
             before = shows
 
 
-def _found(context: Context, explorer: Explorer, failure: CrashFailure) -> Failed:
-    """All faults of the failure's recording, and their cure, as the end of a case."""
-    faults, cure = diagnose(explorer, failure)
-    first, *others = faults.values()
-    if not others and context.known_faults.isdisjoint(faults):
-        first = smallest(explorer, first)
-    _keep(context, explorer.checker(first.script, first.boot), first)
-    text = ANOTHER_FAULT.join(map(explain, (first, *others)))
-    return Failed(f"{text}\n{cure}".rstrip(), "\n".join(faults))
-
-
 def _keep(context: Context, checker: Checker, failure: CrashFailure) -> None:
     """Keeps its crash state for the report, if the store has files."""
     if context.claims.uses_path:
-        state = failure.met.crash_state
+        state = failure.state
         context.crash_state = evidence(state, checker, failure.script.frequency, failure.boot)

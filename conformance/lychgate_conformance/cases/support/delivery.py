@@ -83,7 +83,7 @@ class Consumer:
             return queue.call("ack", claimed.seq, receipt)
         if kind == 7:
             return queue.call("retry", claimed.seq, receipt, self._length() - 1_000)
-        if kind == 8:
+        if kind == 8 or not queue.offers("items"):
             reason = REASONS[self._choose(len(REASONS))]
             return queue.call("quarantine", claimed.seq, receipt, reason)
         return queue.call("items")
@@ -96,7 +96,8 @@ class Consumer:
                 self.claims.append(answer)
 
     def look(self, queue: OpenQueue) -> None:
-        self._make(queue, queue.call("items"))
+        if queue.offers("items"):
+            self._make(queue, queue.call("items"))
 
     def _make(self, queue: OpenQueue, call: StoreCall) -> object:
         before = queue.now_ms

@@ -2,109 +2,139 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import cache, partial
 
-from lychgate_conformance.blackbox.crash_states import Bounds
-from lychgate_conformance.blackbox.dialect import CHANGES, offered
+from lychgate_conformance.blackbox.dialect import READS, Word, offered
+from lychgate_conformance.blackbox.examination import Bounds
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.fault_runner import FaultRunner, Setup, leave
-from lychgate_conformance.blackbox.fault_verdict import FaultFailure, failures, judge
+from lychgate_conformance.blackbox.fault_verdict import FaultFailure, judge, with_file_systems
 from lychgate_conformance.blackbox.faults import Fault, Site, ordered
-from lychgate_conformance.blackbox.recording import Recording
+from lychgate_conformance.blackbox.recording import Recording, snapshot
 from lychgate_conformance.blackbox.scope import unseen
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.blackbox.strace_adapter import need_strace
-from lychgate_conformance.cases.support.crash import explorer_for, fitted_script, script_of
+from lychgate_conformance.cases.support.crash import explorer_for
 from lychgate_conformance.cases.support.findings import findings
-from lychgate_conformance.crash.state import cached_state
+from lychgate_conformance.cases.support.sampling import sample
+from lychgate_conformance.cases.support.scenario import Scenario, control, script_of
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.verdict import Failed, Inconclusive, NotClaimed, NotMeasured
+from lychgate_conformance.verdict import Failed, Inconclusive, NotClaimed, NotMeasured, charged_to
 
 FAULTS_MAX = 32
-"""Faults of one case that a verdict needs, where there are so many. With a budget (`--budget`) as
-many more are tried as there is time for."""
-BOUNDS = Bounds(states_max=60, family_max=16, torn_max=6, complete_max=200, sample=6, further_max=1)
+"""The number of faults that one case tries without --budget."""
+POWER_CUT_FAULTS_MAX = 16
+"""The same for a case in which the power fails after each fault."""
+BOUNDS = Bounds(states_max=60, further_max=1)
 """Crash states of the host's crashes after one fault."""
 
 _EARLIER = 9
 _SHRINKS_MAX = 4
-Choose = Callable[[Sequence[Site], Recording], Iterable[Fault]]
+Plan = Callable[[Sequence[Site], Recording], Iterable[Fault]]
+"""Gives the faults for the calls of a run in which nothing failed."""
 
 
 def faults(
-    context: Context,
-    text: str,
-    choose: Choose,
-    frequency: float = 0.0,
-    before: str = "",
-    host_crash: bool = False,
-    other: bool = False,
-    small: bool = False,
+    context: Context, scenario: Scenario, plan: Plan, power_cut: bool = False, other: bool = False
 ) -> None:
-    """Try the faults of a script, the most telling ones first; Failed with all that break
-    a promise. `before` is done by an earlier process, without a fault; `other`: another one goes
-    on after the fault."""
+    """Run the script once for each fault of the plan. Raises Failed with all that do harm.
+
+    With `power_cut`, the crash states of each run are checked too. With `other`, a second process
+    uses the store right after the fault.
+    """
     need_strace()
-    script = script_of(context.target, text, frequency, small)
-    explorer = explorer_for(context, BOUNDS)
-    faulter = None
-    try:
-        earlier = offered(script_of(context.target, before).words, context.target.methods)
+    script = scenario.script_for(context.target, scenario.script)
+    choose = partial(_chosen, context, scenario, plan)
+    with ExitStack() as stack:
+        explorer = explorer_for(context, BOUNDS)
+        stack.callback(explorer.end)
+        earlier = offered(script_of(context.target, scenario.before).words, context.methods)
+        control(context, explorer, _one_after_the_other(earlier, script))
         setup = _left_by(context, explorer, replace(script, words=earlier)) if earlier else Setup()
-        faulter = FaultRunner(explorer, context.pool, setup, records=host_crash, other=other)
-        script = fitted_script(context, script)
-        sites, recording = faulter.study(script)
-        plan = ordered(choose(sites, recording), context.rng.randrange(1 << 30))
-        if not plan and not context.claims.uses_path:
-            raise unseen(context.claims, script.words[0].kind, lazy=True)
-        if not plan and CHANGES.isdisjoint(it.kind for it in script.words):
-            raise NotClaimed("not claimed: the backend has no such method, or it reads no file")
-        needed = min(len(plan), FAULTS_MAX // 2 if host_crash else FAULTS_MAX)
-        tried = 0
-        control = cache(partial(_without_fault, faulter, script))
-        with findings(context) as found:
-            for tried, fault in enumerate(plan, 1):
-                run = faulter.run(script, fault)
-                if run is not None and (broken := judge(explorer, setup, run)) is not None:
-                    if (anyway := control().get(broken.effect)) is not None:
-                        if (signature := f"{anyway.effect} even if no call fails") not in found:
-                            found[signature] = str(anyway)
-                    elif broken.signature not in found:
-                        if broken.signature not in context.known_faults:
-                            broken = smallest(faulter, script, choose, broken)
-                        found[broken.signature] = str(broken)
-                if tried >= needed and not context.clock.has_share():
-                    break
-        context.notes.append(_tally(faulter, len(plan)))
-        if tried < len(plan):
-            context.partial.append(f"{tried} of {len(plan)} faults were tried")
+        faulter = FaultRunner(explorer, context.pool, setup, records=power_cut, other=other)
+        stack.callback(faulter.end)
+        planned = ordered(choose(*faulter.study(script)), context.rng.randrange(1 << 30))
+        if not planned and not context.claims.uses_path:
+            raise unseen(context.claims, ", ".join(sorted(scenario.interrupted)), lazy=True)
+        if not planned:
+            raise NotClaimed("nothing to try: it makes no call that can be interrupted in this way")
+        needed = POWER_CUT_FAULTS_MAX if power_cut else FAULTS_MAX
+        _try_each(context, faulter, script, choose, sample(context, planned, needed, "faults"))
+        context.notes.append(_tally(faulter, len(planned)))
         if not faulter.happened:
             raise NotMeasured(f"no fault happened: {'; '.join(faulter.missed[:3])}")
         if faulter.unclear == faulter.happened:
             raise NotMeasured("no run with a fault can be followed to crash the host after it")
+
+
+def _one_after_the_other(earlier: Sequence[Word], script: Script) -> Script:
+    return replace(script, words=(*(replace(it, worker=_EARLIER) for it in earlier), *script.words))
+
+
+def _chosen(
+    context: Context, scenario: Scenario, plan: Plan, sites: Sequence[Site], recording: Recording
+) -> Iterator[Fault]:
+    """Yield the faults in the words that the scenario interrupts.
+
+    A queue that offers `recover` gets each fault twice: with and without a call of that method.
+    """
+    spared = () if context.claims.passive_reads else READS
+    can_recover = scenario.profile == "delivery" and "recover" in context.methods
+    wanted = scenario.interrupted
+    if len(wanted) > 1:
+        wanted.add("tick")  # `fitted` has put one into the script.
+    if len(scenario.interrupts) > 1:  # The first opening has cases of its own.
+        sites = [it for it in sites if it.word > 0]
+    for fault in plan([it for it in sites if it.verb in wanted - set(spared)], recording):
+        yield fault
+        if can_recover and not any(it.reads for it in fault.strikes):
+            text, kind = f"{fault}, and the caller recovers", (*fault.kind, "recover")
+            yield replace(fault, text=text, kind=kind, recovers=True)
+
+
+def _try_each(
+    context: Context, faulter: FaultRunner, script: Script, choose: Plan, planned: Iterable[Fault]
+) -> None:
+    without_fault = cache(partial(_without_fault, faulter, script))
+    with findings(context) as found:
+        for fault in planned:
+            run = faulter.run(script, fault)
+            broken = None if run is None else judge(faulter.explorer, faulter.setup, run)
+            if broken is None or broken.signature in found:
+                continue
+            anyway = without_fault()
+            if anyway is not None and _explains(anyway, broken):
+                found.setdefault(charged_to(anyway.guarantee, anyway.problem), str(anyway))
+                continue
+            if broken.signature not in context.known_faults:
+                broken = smallest(faulter, script, choose, broken)
+            found[broken.signature] = str(with_file_systems(faulter.explorer, broken))
+
+
+def _without_fault(faulter: FaultRunner, script: Script) -> FaultFailure | None:
+    """Return what goes wrong in the same run if no call fails, and None if nothing does."""
+    explorer, bounds = faulter.explorer, faulter.explorer.bounds
+    explorer.bounds = replace(bounds, states_max=10 * BOUNDS.states_max)  # It stands for all runs.
+    try:
+        return judge(explorer, faulter.setup, faulter.control(script))
     finally:
-        if faulter is not None:
-            faulter.end()
-        explorer.end()
+        explorer.bounds = bounds
 
 
-def _without_fault(faulter: FaultRunner, script: Script) -> dict[str, FaultFailure]:
-    """The effects that show even if no call fails. No failed call is blamed for them."""
-    found: dict[str, FaultFailure] = {}
-    explorer = faulter.explorer
-    explorer.bounds = replace(BOUNDS, states_max=10 * BOUNDS.states_max)  # it stands for all runs
-    with suppress(Inconclusive, NotMeasured):  # what was found stands without it
-        for it in failures(explorer, faulter.setup, faulter.control(script)):
-            found.setdefault(it.effect, it)
-    explorer.bounds = BOUNDS
-    return found
+def _explains(anyway: FaultFailure, broken: FaultFailure) -> bool:
+    """Tell whether a failure may be due to a bug that needs no failed call.
+
+    A store that loses tasks in every kill or power cut loses them after a failed call as well.
+    """
+    order = ("calls", "process kill", "power cut")
+    return order.index(anyway.guarantee) <= order.index(broken.guarantee)
 
 
 def smallest(
-    faulter: FaultRunner, script: Script, choose: Choose, broken: FaultFailure
+    faulter: FaultRunner, script: Script, choose: Plan, broken: FaultFailure
 ) -> FaultFailure:
     """The same fault in a shorter script, if that still violates a guarantee; a few are tried."""
     words = script.words[: broken.faulted.fault.word + 1]
@@ -121,7 +151,7 @@ def smallest(
 
 
 def _alike(
-    faulter: FaultRunner, script: Script, choose: Choose, broken: FaultFailure
+    faulter: FaultRunner, script: Script, choose: Plan, broken: FaultFailure
 ) -> FaultFailure | None:
     """What the same fault breaks in the last word of another script."""
     kind, last = broken.faulted.fault.kind, len(script.words) - 1
@@ -150,8 +180,9 @@ def _tally(faulter: FaultRunner, planned: int) -> str:
 def _left_by(context: Context, explorer: Explorer, script: Script) -> Setup:
     """What a process leaves that has done a script; to the oracle it is another worker."""
     script = replace(script, words=tuple(replace(it, worker=_EARLIER) for it in script.words))
-    if not context.claims.uses_path:
-        answered = leave(explorer, context.pool.take(), explorer.world(), script)
-        return Setup(states=script.history(answered, context.claims).left(), before=script)
-    recorded = explorer.run(script)
-    return Setup(cached_state(recorded.recording.disk), recorded.history.left())
+    world = explorer.world()
+    answered = leave(explorer, context.pool.take(), world, script)
+    states = script.history(answered, context.claims).left()
+    if context.claims.uses_path:
+        return Setup(snapshot(world), states)
+    return Setup(states=states, before=script)

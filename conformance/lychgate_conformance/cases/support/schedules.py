@@ -6,13 +6,22 @@ import itertools
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from lychgate_conformance.blackbox.dialect import SILENT, call_of, lacking, offered, parse_words
+from lychgate_conformance.blackbox.dialect import (
+    READS,
+    SILENT,
+    call_of,
+    lacking,
+    offered,
+    parse_words,
+)
 from lychgate_conformance.blackbox.explain import crash_state_lines
 from lychgate_conformance.blackbox.pause import ANSWER
 from lychgate_conformance.blackbox.schedule import Played, Schedule
 from lychgate_conformance.blackbox.schedule_runner import ScheduleRunner
 from lychgate_conformance.blackbox.scope import unseen
 from lychgate_conformance.cases.support.findings import findings
+from lychgate_conformance.cases.support.sampling import evenly, sample
+from lychgate_conformance.cases.support.scenario import Scenario
 from lychgate_conformance.harness.case import BATCH_S
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.verdict import (
@@ -21,17 +30,18 @@ from lychgate_conformance.verdict import (
     Inconclusive,
     NotClaimed,
     NotMeasured,
+    charged_to,
     effect_of,
 )
 
 PLACES_MAX = 24
-"""Stops of one word that are tried with each thing that others do: a seeded choice where there are
+"""Stops of one word that are tried with each thing that others do: an even sample where there are
 more, and the rest as far as the case's share of a budget goes."""
 PAIRS_MAX = 30
 """The same where a word is stopped twice."""
 KILLS_MAX = 12
 """The same where the stopped worker is killed: each needs a new process."""
-_MAY_DO_NOTHING = ("close", *SILENT)
+_MAY_DO_NOTHING = ("close", *SILENT, *READS)
 """Words for which a store need not touch its files; they are stopped before their answer only."""
 _NEAR = 2
 """A stop is looked for so many calls around its place when the history gets shorter."""
@@ -44,8 +54,6 @@ class _Tally:
     played: int = 0
     waited: int = 0
     missed: int = 0
-    cut: int = 0
-    """Places that were left out."""
 
     def __str__(self) -> str:
         text = f"{self.played} schedules, {self.waited} words waited"
@@ -54,53 +62,46 @@ class _Tally:
         return text
 
 
-def paused(
-    context: Context,
-    before: str,
-    word: str,
-    *meanwhile: str,
-    killed: bool = False,
-    frequency: float = BATCH_S,
-) -> None:
-    """Stop worker 1 before each call of its word, and let others do each of `meanwhile` then.
+def paused(context: Context, scenario: Scenario, killed: bool = False) -> None:
+    """Stop worker 1 before each call of its word, and let other workers do their words then.
 
-    With a bar in it (`2/dead:b | 3/dead:c`) the worker is stopped twice.
+    If those have a bar in them (`2/dead:b | 3/dead:c`), worker 1 is stopped twice.
     """
     runner = ScheduleRunner(context.target, context.pool, context.clock.left)
     tally = _Tally()
     try:
         if context.schedule:
-            _play(runner, [Schedule.of(context.schedule, frequency)], tally, context)
+            _play(runner, [Schedule.of(context.schedule, BATCH_S)], tally, context)
             if not tally.played:
                 raise NotMeasured("worker 1 has ended its word before the stop of the schedule")
         else:
             methods = context.target.methods
-            (stands,) = parse_words(word)
+            (stands,) = parse_words(scenario.word)
             if (name := lacking(stands, methods)) is not None:
                 raise NotClaimed(f"not claimed: the backend has no {name}()")
-            earlier = offered(parse_words(before), methods)
-            first = Schedule(earlier, stands, (ANSWER,), ((),), killed, frequency)
-            _play(runner, _plans(runner, first, meanwhile, tally, context), tally, context)
+            earlier = offered(parse_words(scenario.script), methods)
+            first = Schedule(earlier, stands, (ANSWER,), ((),), killed, BATCH_S)
+            _play(runner, _plans(runner, first, scenario.others, context), tally, context)
     except Inconclusive as error:
         raise Inconclusive(f"{error}; so far {tally}") from error
     finally:
         context.notes.append(str(tally))
-        if tally.cut:
-            context.partial.append(f"{tally.cut} more places to stop at")
         runner.end()
 
 
 def _plans(
-    runner: ScheduleRunner, first: Schedule, others: Sequence[str], tally: _Tally, context: Context
+    runner: ScheduleRunner, first: Schedule, others: Sequence[str], context: Context
 ) -> Iterator[Schedule]:
     """Every schedule of a case, the early stops first."""
     counted = runner.play(replace(first, killed=False))
     if counted.problem:
-        raise Failed(explanation(counted), f"{effect_of(counted.problem)} even without a pause")
+        raise Failed(explanation(counted), charged_to("calls", counted.problem))
     if not counted.stops:
         raise NotMeasured(f"the answer to {first.word} was not seen to be written")
     places = counted.stops[0].number
-    if places == 1 and first.word.kind not in _MAY_DO_NOTHING:
+    may_buffer = context.claims.uses_path and context.claims.fsync_policy != "always"
+    may_do_nothing = (*_MAY_DO_NOTHING, *(("task", "done") if may_buffer else ()))
+    if places == 1 and first.word.kind not in may_do_nothing:
         raise unseen(context.claims, str(first.word), lazy=first.word.kind == "open")
     methods = context.target.methods
     texts = [[offered(parse_words(it), methods) for it in text.split("|")] for text in others]
@@ -110,15 +111,9 @@ def _plans(
     depth = len(groups[0])
     stops = list(itertools.combinations(range(1, places + 1), depth))
     most = KILLS_MAX if first.killed else PLACES_MAX if depth == 1 else PAIRS_MAX
-    chosen = sorted(context.rng.sample(stops, most)) if len(stops) > most else stops
-    more = [it for it in stops if it not in set(chosen)]
-    tally.cut = len(stops)
-    for number, stop in enumerate([*chosen, *more]):
-        if number >= len(chosen) and not context.clock.has_share():
-            return
+    for stop in sample(context, evenly(stops, most, context.rng), most, "places to pause at"):
         for group in groups:
             yield replace(first, stops=stop, during=group)
-        tally.cut -= 1
 
 
 def _play(
@@ -133,12 +128,30 @@ def _play(
             if not played.problem or (signature := _signature(played)) in found:
                 continue
             hangs = effect_of(played.problem) == "hangs"  # each further hang costs a time-out
+            if not hangs and (anyway := _without_overlap(runner, plan)) is not None:
+                found.setdefault(*anyway)
+                continue
             if not hangs and signature not in context.known_faults:
                 played = smallest(runner, played)
             context.replay = context.replay or ("--schedule", str(_without_answer(played.schedule)))
             found[signature] = explanation(played)
             if hangs:
                 return
+
+
+def _without_overlap(runner: ScheduleRunner, plan: Schedule) -> tuple[str, str] | None:
+    """Play the same words one after the other. Return a signature and a text if that fails too.
+
+    A worker that is killed is then killed at the same call, before the others begin.
+    """
+    others = tuple(word for group in plan.during for word in group)
+    if plan.killed:
+        played = runner.play(replace(plan, during=((),) * len(plan.stops), after=others))
+        signature = charged_to("process kill", played.problem)
+    else:
+        played = runner.play(replace(plan, stops=(ANSWER,), during=((),), after=others))
+        signature = f"{effect_of(played.problem)}{THROUGH}two processes that take turns"
+    return (signature, explanation(played)) if played.problem else None
 
 
 def _signature(played: Played) -> str:

@@ -1,0 +1,227 @@
+"""Names the causes of a recording's bad crash states, and the fsyncs that the store lacks.
+
+Each cause rests on one bad state, which `crash.fix.blame` has made as small as possible. An fsync
+is blamed only if that same state is good once it has the changes that the fsync would force. If no
+fsync helps, the cause describes the smallest bad state, and no fix is suggested for it.
+
+The same search under the models of ext4, XFS and Btrfs says on which of them each cause does harm.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, field, replace
+from itertools import islice
+
+from lychgate_conformance.blackbox.examination import CrashCounts, CrashFailure, Examination
+from lychgate_conformance.blackbox.explain import effect
+from lychgate_conformance.blackbox.scope import role_of
+from lychgate_conformance.crash.fix import Blame, blame, within
+from lychgate_conformance.crash.micro_ops import (
+    ROOT,
+    Ack,
+    Change,
+    DataOp,
+    EntryAdd,
+    EntryDrop,
+    Rename,
+    Scope,
+    entry_of,
+)
+from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE
+from lychgate_conformance.crash.replay import Cut
+from lychgate_conformance.crash.timeline import Missing, Timeline, sync_for
+from lychgate_conformance.verdict import UNREPAIRED, cause_at, same_cause
+
+NO_FLUSH = "a missing flush before the acknowledgement"
+
+_AFTER = {EntryAdd: "a new entry", EntryDrop: "an unlink", Rename: "a rename"}
+_FATAL = ("hangs", "cannot be opened afterwards", "dies")
+_ROUNDS_MAX = 3
+_FILE_SYSTEM_STATES_MAX = 240
+
+
+@dataclass(slots=True)
+class Diagnosis:
+    """What is wrong with one recording under one model."""
+
+    examples: dict[str, CrashFailure] = field(default_factory=dict)
+    """The smallest bad state of each cause."""
+    syncs: list[Missing] = field(default_factory=list)
+    """The fsyncs that are missing."""
+    has_other_causes: bool = False
+    proof: CrashCounts | None = None
+    """The states that were tried with all these syncs, if none of them lacked another one."""
+
+
+def diagnose(
+    examination: Examination, tally: CrashCounts, known: Collection[str] = ()
+) -> tuple[dict[str, CrashFailure], str]:
+    """Return an example for each cause that is not `known`, and the suggested fix if there is one.
+
+    Both are empty if every crash state that was tried is good.
+    """
+    found = _search(examination, examination.timeline, examination.bounds.states_max, tally)
+    examples = {cause: it for cause, it in found.examples.items() if not _among(cause, known)}
+    if not examples:
+        return {}, ""
+    if examination.boot:
+        seen = {examination.bounds.model.name: found}
+        most = min(_FILE_SYSTEM_STATES_MAX, examination.bounds.states_max)
+        for name, model in FILE_SYSTEMS.items() if examination.bounds.model == PORTABLE else ():
+            timeline = Timeline(examination.replay, model)
+            seen[name] = _search(examination, timeline, most, CrashCounts())
+        for cause, failure in examples.items():
+            names = tuple(name for name, it in seen.items() if _among(cause, it.examples))
+            examples[cause] = replace(failure, file_systems=names)
+    return examples, _suggestion(examination, found)
+
+
+def _among(cause: str, others: Iterable[str]) -> bool:
+    return any(same_cause(cause, it) for it in others)
+
+
+def _search(
+    examination: Examination, timeline: Timeline, most: int, tally: CrashCounts
+) -> Diagnosis:
+    """Blame each kind of bad state, and list the states again with the syncs that were blamed."""
+    found = Diagnosis()
+    for _ in range(_ROUNDS_MAX):
+        before = timeline
+        enough = examination.bounds.failures_max
+        failures = list(islice(examination.failures(timeline, most, tally), enough))
+        for cut in _one_of_each_kind(examination, failures):
+            timeline = _blame(examination, timeline, cut, found)
+        if timeline is before:
+            found.proof = tally if len(failures) < enough else None
+            break
+        tally = CrashCounts()
+    return found
+
+
+def _one_of_each_kind(examination: Examination, failures: Iterable[CrashFailure]) -> list[Cut]:
+    """Return the earliest cut for each effect and each set of files that lose something."""
+    changes = examination.replay.changes
+    cuts: dict[object, Cut] = {}
+    for it in sorted(failures, key=lambda it: (it.cut.at, bool(it.cut.tear), len(it.cut.lost))):
+        losers = frozenset(sync_for(changes[number], 0) for number in it.cut.lost)
+        cuts.setdefault((it.acked, effect(it), losers, it.cut.tear is None), it.cut)
+    return list(cuts.values())
+
+
+def _blame(examination: Examination, timeline: Timeline, cut: Cut, found: Diagnosis) -> Timeline:
+    """Note the causes of one bad state. Return the timeline with the syncs that it lacked."""
+    while examination.is_bad(cut := within(timeline, cut, cut.at)):
+        blamed = Blame(timeline.losing(cut.at, ()), None)
+        if not examination.is_bad(blamed.cut):  # Otherwise the state need not lose anything.
+            blamed = blame(timeline, cut, examination.is_bad)
+        smallest = blamed.cut
+        if blamed.sync is None:
+            cause, smallest = _without_sync(examination, timeline, smallest)
+        else:
+            smallest, change = _needed_loss(examination, timeline, smallest, blamed.sync)
+            cause = _missing_sync(examination, change, blamed.sync)
+        failure = examination.failure_of(smallest)
+        assert failure is not None, "a state is shrunk only while it stays bad"
+        if not _among(cause, found.examples):
+            found.examples[cause] = failure
+        if blamed.sync is None:
+            found.has_other_causes = True
+            break
+        found.syncs.append(blamed.sync)
+        timeline = timeline.with_syncs([blamed.sync])
+    return timeline
+
+
+def _needed_loss(
+    examination: Examination, timeline: Timeline, cut: Cut, sync: Missing
+) -> tuple[Cut, Change]:
+    """Give a bad state back all that it need not lose of the changes that a sync would force.
+
+    Return that state, and the first of those changes that it still lacks.
+    """
+    changes = examination.replay.changes
+
+    def is_forced(op: Change) -> bool:
+        return op.index < sync.at and sync_for(op, sync.at) == sync
+
+    for number in sorted(it for it in cut.lost if is_forced(changes[it])):
+        if sync.scope is Scope.DIR:
+            smaller = timeline.keeping(cut.at, cut.lost, [number])._replace(tear=cut.tear)
+            if any(is_forced(changes[it]) for it in smaller.lost) and examination.is_bad(smaller):
+                cut = smaller
+    lacking = [changes[it] for it in sorted(cut.lost) if is_forced(changes[it])]
+    if not lacking:  # The state lacks the end of a torn write.
+        lacking = [it for it in changes if cut.tear is not None and it.call == cut.tear.call]
+    return cut, lacking[0]
+
+
+def _missing_sync(examination: Examination, change: Change, sync: Missing) -> str:
+    """Name a missing sync after the method that has made the change, so that cases agree."""
+    history = examination.history
+    maker = history.answered[min(history.acked(change.index), len(history.answered) - 1)]
+    method, waiter = maker.method, _method_at(examination, sync.at)
+    if maker.reply is None:
+        method = f"{method} that was killed"
+    if not isinstance(change, DataOp):
+        directory, name = entry_of(change)
+        what = f"a missing fsync of {_directory(examination, directory)}"
+        return cause_at(f"{what} after {_AFTER[type(change)]}", method, role_of(name))
+    if waiter in ("sync", "close") and examination.script.frequency:
+        method = waiter  # Tasks are batched, so it is this method that promises durability.
+    return cause_at("a missing fsync of a file", method, _name(examination, change.inode))
+
+
+def _name(examination: Examination, inode: int) -> str:
+    return role_of(examination.recording.disk.nodes[inode].first_name)
+
+
+def _directory(examination: Examination, inode: int) -> str:
+    if inode != ROOT:
+        return f"the directory {_name(examination, inode)}"
+    return "the parent directory" if examination.history.claims.uses_path else "the data directory"
+
+
+def _without_sync(examination: Examination, timeline: Timeline, cut: Cut) -> tuple[str, Cut]:
+    """Describe a bad state that no sync rules out. Return the cause and its smallest state."""
+    moments, log = examination.replay.moments, examination.recording.disk.log
+    place = moments.index(cut.at)
+    while place and examination.is_bad(earlier := timeline.losing(moments[place - 1], ())):
+        cut, place = earlier, place - 1
+    last = log[cut.at - 1] if cut.at else None
+    if isinstance(last, DataOp) and cut != timeline.losing(cut.at, ()):
+        failure = examination.failure_of(cut)
+        is_fatal = failure is not None and effect(failure) in _FATAL
+        what = "an unfinished write that it cannot read" if is_fatal else UNREPAIRED
+        return cause_at(what, _method_at(examination, cut.at), _name(examination, last.inode)), cut
+    if isinstance(last, Ack):
+        return NO_FLUSH, cut
+    return f"calls of {_method_at(examination, cut.at)} that are not atomic together", cut
+
+
+def _method_at(examination: Examination, at: int) -> str:
+    answered = examination.history.answered
+    return answered[min(examination.history.acked(at), len(answered) - 1)].method
+
+
+def _suggestion(examination: Examination, found: Diagnosis) -> str:
+    """Return the line that names the missing syncs, if a listing with all of them has proven it."""
+    if not found.syncs or found.proof is None:
+        return ""
+    places: dict[tuple[str, ...], list[str]] = {}
+    for sync in found.syncs:
+        what = f"fsync({_name(examination, sync.inode)})"
+        if sync.scope is Scope.DIR:
+            what = f"fsync of {_directory(examination, sync.inode)}"
+        method, step = _method_at(examination, sync.at), examination.recording.step_of(sync.at)
+        where = f"before {step.text} in {method}" if step else f"before {method} returns"
+        kind = what, method, step.call.name if step else ""
+        places.setdefault(kind, []).append(f"{what} {where}")
+    texts = [
+        f"{first} (one of {len(others) + 1} such places)" if others else first
+        for first, *others in places.values()
+    ]
+    states = f"{found.proof.states:,} crash states"
+    states += " that were tried" if found.proof.left_out else ""
+    rest = ", apart from the other faults" if found.has_other_causes else ""
+    return f"suggested fix: with {', and '.join(texts)}, all {states} are good{rest}"

@@ -1,0 +1,237 @@
+"""Levels 2 to 5: every operation of a profile, with every kind of interruption.
+
+The rows of the table are `OPERATIONS`, and its columns are the `INTERRUPTIONS` that have a number.
+A cell is tried by a scenario of `scenarios.toml` if one interrupts that operation in that way.
+Every other cell becomes a case of its own, so a new operation or interruption cannot be forgotten.
+The id of such a case is made of the level, the operation and the column: L4-TICK-103.
+
+A pause has a second operation, which another process does meanwhile. So the case for a pause tries
+every operation of the profile as the second one.
+"""
+
+from __future__ import annotations
+
+import tomllib
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from lychgate_conformance.blackbox import faults as plans
+from lychgate_conformance.cases.support.crash import crashes, real_kills, successions
+from lychgate_conformance.cases.support.faults import faults
+from lychgate_conformance.cases.support.queue_schedules import paused_queue
+from lychgate_conformance.cases.support.scenario import Scenario
+from lychgate_conformance.cases.support.schedules import paused
+from lychgate_conformance.harness.case import CaseGroup
+from lychgate_conformance.harness.context import Context
+
+
+@dataclass(frozen=True, slots=True)
+class Interruption:
+    """One way in which an operation is disturbed."""
+
+    level: int
+    needs: str
+    """The claims without which nothing is promised."""
+    play: Callable[[Context, Scenario], None]
+    number: int = 0
+    """The number of its column. It is 0 for a variant that only scenarios use."""
+    title: str = ""
+    """The title of its generated cases, with a place for the method."""
+
+
+_KILL = "survives_process_kill"
+_POWER_CUT = "survives_host_crash, uses_path"
+_ERROR = f"survives_restart, {_KILL}"
+_FILES = f"{_ERROR}, uses_path"
+_BOTH = f"{_FILES}, survives_host_crash"
+
+INTERRUPTIONS = {
+    "kill": Interruption(
+        2, f"{_KILL}, uses_path", partial(crashes, boot=0), 101, "a kill at every call of {}"
+    ),
+    "real kill": Interruption(2, _KILL, real_kills),
+    "power cut": Interruption(
+        3, _POWER_CUT, partial(crashes, boot=1), 102, "a power cut at every call of {}"
+    ),
+    "kill, successor, power cut": Interruption(3, f"{_POWER_CUT}, {_KILL}", successions),
+    "error": Interruption(
+        4, _ERROR, partial(faults, plan=plans.errors), 103, "each call of {} fails"
+    ),
+    "short write": Interruption(
+        4, _FILES, partial(faults, plan=plans.short_writes), 104, "each write of {} is cut short"
+    ),
+    "short read": Interruption(
+        4, _FILES, partial(faults, plan=plans.short_reads), 105, "each read of {} is cut short"
+    ),
+    "error, then power cut": Interruption(
+        4,
+        _BOTH,
+        partial(faults, plan=plans.failed_changes_and_syncs, power_cut=True),
+        106,
+        "each change or sync of {} fails, and then the power fails",
+    ),
+    "failed sync, then power cut": Interruption(
+        4, _BOTH, partial(faults, plan=plans.failed_syncs, power_cut=True)
+    ),
+    "failed change, then power cut": Interruption(
+        4, _BOTH, partial(faults, plan=plans.failed_changes, power_cut=True)
+    ),
+    "lasting error": Interruption(4, _ERROR, partial(faults, plan=plans.lasting_errors)),
+    "full disk": Interruption(4, _FILES, partial(faults, plan=plans.used_up)),
+    "short write, then the rest": Interruption(
+        4, _FILES, partial(faults, plan=partial(plans.short_writes, resumes=True))
+    ),
+    "error beside another process": Interruption(
+        4, f"{_ERROR}, multi_process", partial(faults, plan=plans.errors, other=True)
+    ),
+    "pause": Interruption(
+        5,
+        "multi_process, survives_restart",
+        paused,
+        107,
+        "another process does each operation while {} is paused",
+    ),
+    "pause and kill": Interruption(
+        5, f"multi_process, survives_restart, {_KILL}", partial(paused, killed=True)
+    ),
+}
+
+QUEUE_PAUSE = Interruption(
+    5,
+    "exclusive, survives_restart, uses_path",
+    paused_queue,
+    107,
+    "another process opens the queue while {} is paused",
+)
+"""A queue has one process at a time, so opening is all that another one can do meanwhile."""
+
+
+@dataclass(frozen=True, slots=True)
+class Operation:
+    """One method of a profile, and a short script that uses it on a store that is not empty."""
+
+    method: str
+    requires: str
+    word: str
+    then: str
+    """What follows, so that the script builds on whatever the interruption has left."""
+    first: str = ""
+    """What the same process does before, so that the method has work to do."""
+    other: str = ""
+    """The same method as another process calls it while the first one is paused."""
+
+    @property
+    def kind(self) -> str:
+        return self.word.partition(":")[0]
+
+
+OPERATIONS = {
+    "tasks": (
+        Operation("open", "D9, W2", "open", "pending list task:c dead:c", other="3/open 3/pending"),
+        Operation("close", "W3, W11", "close", "open pending", "task:c", other="2/close"),
+        Operation("add_task", "W1, W8", "task:c", "task:d", other="2/task:y"),
+        Operation("remove_task", "W1, W9", "done:a", "task:d", other="2/done:x"),
+        Operation("pending_tasks", "W7", "pending", "task:d", other="2/pending"),
+        Operation("add_dead_task", "D10, D17", "dead:c", "dead:d", other="2/dead:y"),
+        Operation("list_dead_tasks", "D16", "list", "dead:d", other="2/list"),
+        Operation("find_dead_task", "D16, D26", "find:b", "dead:d", other="2/find:a"),
+        Operation("remove_dead_tasks", "D12, D18", "drop:a", "dead:d", other="2/drop:b"),
+        Operation("sync", "D2, W3", "sync", "task:d sync", "task:c", other="2/sync"),
+        Operation("tick", "D1, W5", "tick", "task:d sync", "task:c done:a", other="2/tick"),
+    ),
+    "delivery": (
+        Operation("open", "L4, L10", "open", "items put:c"),
+        Operation("close", "L4, L10", "close", "open items", "put:c"),
+        Operation("enqueue", "L2, L4", "put:c", "put:d"),
+        Operation("claim", "L2, L5", "claim", "put:d"),
+        Operation("ack", "L2, L5", "ack:a", "put:d", "claim"),
+        Operation("retry", "L2, L5", "retry:a", "put:d", "claim"),
+        Operation("quarantine", "L2, L8", "quarantine:a", "put:d", "claim"),
+        Operation("items", "L1", "items", "put:d"),
+        Operation("recover", "L11", "recover", "items put:d", "put:c"),
+    ),
+}
+
+NOT_INTERRUPTED = {
+    "stats": "its counts are for people, and no guarantee depends on them",
+    "clock": "it sets the time for the suite, and is no operation of a real queue",
+}
+"""The methods that have no row, and why."""
+
+_CONTENTS = {"tasks": "task:a task:b dead:a dead:b", "delivery": "put:a put:b"}
+"""What the store holds when an operation begins."""
+
+
+def columns(profile: str) -> dict[str, Interruption]:
+    """Return the interruptions that every operation of a profile gets."""
+    return {name: interruption(name, profile) for name, it in INTERRUPTIONS.items() if it.number}
+
+
+def interruption(name: str, profile: str) -> Interruption:
+    return QUEUE_PAUSE if (name, profile) == ("pause", "delivery") else INTERRUPTIONS[name]
+
+
+def _written() -> dict[str, Scenario]:
+    text = Path(__file__).with_name("scenarios.toml").read_text(encoding="utf-8")
+    return {case_id: Scenario(**keys) for case_id, keys in tomllib.loads(text).items()}
+
+
+def _generated(written: dict[str, Scenario]) -> Iterator[tuple[str, Scenario]]:
+    """Yield the id and the scenario of each cell that no written scenario tries."""
+    for profile, operations in OPERATIONS.items():
+        for name, column in columns(profile).items():
+            alike = [
+                it for it in written.values() if (it.profile, it.interruption) == (profile, name)
+            ]
+            tried = {kind for it in alike if not it.small for kind in it.covered}
+            for operation in operations:
+                if name == "pause" or operation.kind not in tried:
+                    area = ("Q" if profile == "delivery" else "") + operation.kind.upper()
+                    case_id = f"L{column.level}-{area}-{column.number}"
+                    yield case_id, _cell(profile, operation, name)
+
+
+def _cell(profile: str, operation: Operation, name: str) -> Scenario:
+    """Return the scenario that interrupts one operation in one way."""
+    column, contents = interruption(name, profile), _CONTENTS[profile]
+    subject = f"a queue's {operation.method}" if profile == "delivery" else operation.method
+    cell = partial(
+        Scenario,
+        title=column.title.format(subject),
+        requires=operation.requires,
+        interruption=name,
+        profile=profile,
+        interrupts=[operation.kind],
+        batched=operation.kind in ("sync", "tick", "close"),
+    )
+    before, opening = "", f"open {contents} {operation.first}"
+    if operation.kind == "open":  # It finds what another process has left.
+        ending = "close" if name == "pause" else "exit"
+        before, opening = " ".join(f"4/{it}" for it in ("open", *contents.split(), ending)), ""
+    if name != "pause":
+        return cell(before=before, script=f"{opening} {operation.word} {operation.then}")
+    if profile == "delivery":
+        return cell(script=f"{before} {opening}", word=operation.word)
+    others = [it.other for it in OPERATIONS[profile]]
+    return cell(script=f"2/open 2/task:x {before} {opening}", word=operation.word, others=others)
+
+
+def _register(case_id: str, scenario: Scenario) -> None:
+    how = interruption(scenario.interruption, scenario.profile)
+    assert case_id[1] == str(how.level), f"{case_id} has an interruption of level {how.level}"
+    basis = "stores, caller_ids" if scenario.profile == "tasks" else ""
+    if scenario.profile == "delivery" and how.level == 4:
+        basis = "uses_path"  # A queue behind a connection is not tried with failing calls.
+    crashes_servers = scenario.interruption in ("kill", "power cut")
+    group = CaseGroup(f"{basis}, {how.needs}", scenario.profile, 240.0, crashes_servers)
+    group.add(case_id, scenario.title, scenario.requires, how.play, scenario, needs=scenario.needs)
+
+
+WRITTEN = _written()
+SCENARIOS = WRITTEN | dict(_generated(WRITTEN))
+"""Every case of levels 2 to 5, by id."""
+
+for _case_id, _scenario in SCENARIOS.items():
+    _register(_case_id, _scenario)

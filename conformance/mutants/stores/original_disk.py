@@ -1,0 +1,238 @@
+"""Rage's disk backend as it was published, with its bugs. It is a test subject for the suite.
+
+The dead-task store takes the steps of the design discussion in github.com/rage-rb/rage. The WAL
+behaves as the implementation did in December 2026. The suite must report each bug once, and must
+not fail the store for anything else. Comments that begin with "Bug" mark them.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import glob
+import json
+import os
+import secrets
+import time
+import zlib
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from io import BufferedRandom
+from typing import Any, ClassVar
+
+from lychgate_conformance.adapters.sqlite_store import dead_record
+
+_LOCK_TRIES, _LOCK_PAUSE_S = 2000, 0.005
+_CHUNK_BYTES = 4096
+
+
+def _sealed(body: bytes) -> bytes:
+    return b"%08x:%b\n" % (zlib.crc32(body), body)
+
+
+def _body(line: bytes) -> bytes | None:
+    """Return what a line holds, or None if it is unfinished or its checksum is wrong."""
+    return line[9:-1] if _sealed(line[9:-1]) == line else None
+
+
+def _fsync_directory(path: str) -> None:
+    fd = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(fd)
+    finally:
+        os.close(fd)
+
+
+class OriginalWal:
+    """Each process locks one log, and takes over the logs that nobody has locked."""
+
+    def __init__(self, start: str, fsync_frequency: float) -> None:
+        self._start, self._frequency = start, fsync_frequency
+        self.tasks: dict[str, bytes] = {}
+        logs = [log for name in sorted(glob.glob(f"{start}0-*")) if (log := self._locked(name))]
+        for log in logs:
+            self._replay(log)
+        self._log = logs[0] if logs else self._create()
+        if logs[1:]:
+            self._replace(logs)
+
+    def _locked(self, name: str) -> BufferedRandom | None:
+        log = open(name, "a+b")
+        try:
+            fcntl.flock(log, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            log.close()
+            return None
+        return log
+
+    def _create(self) -> BufferedRandom:
+        # Bug: nobody fsyncs the directory, so a power cut may take the name of a new log away.
+        while True:
+            name = f"{self._start}0-{time.strftime('%Y%m%d')}-{os.getpid()}-{secrets.token_hex(8)}"
+            if (log := self._locked(name)) is not None:
+                return log
+
+    def _replay(self, log: BufferedRandom) -> None:
+        # Bug: an unfinished last line stays, and the next line is joined to it.
+        log.seek(0)
+        for line in log:
+            # Bug: a line of exactly 12 bytes raises IndexError, and so stops every start.
+            if len(line) < 12 or line[12] != ord(":") or (body := _body(line)) is None:
+                continue
+            task_id = json.loads(body[4:])[0]
+            self.tasks.pop(task_id, None)
+            if body.startswith(b"add"):
+                self.tasks[task_id] = line
+
+    def add(self, task_id: str, task: object, publish_at: float | None) -> None:
+        line = _sealed(b"add:" + json.dumps([task_id, task, publish_at], allow_nan=False).encode())
+        self._append(line)
+        self.tasks[task_id] = line
+
+    def remove(self, task_id: str) -> None:
+        self._append(_sealed(b"rem:" + json.dumps([task_id]).encode()))
+        self.tasks.pop(task_id, None)
+
+    def _append(self, line: bytes) -> None:
+        self._log.write(line)  # Bug: the call returns while the line is in the process's buffer.
+        if self._frequency == 0:
+            self.sync()
+
+    def sync(self) -> None:
+        self._log.flush()
+        os.fsync(self._log.fileno())
+
+    def rotate(self) -> None:
+        self._replace([self._log])
+
+    def _replace(self, old_logs: list[BufferedRandom]) -> None:
+        """Copy the waiting tasks to a new log, and delete the old ones."""
+        self._log = self._create()
+        self._log.writelines(self.tasks.values())
+        self.sync()
+        for log in old_logs:
+            log.close()  # Bug: a process that starts now takes over a log that is then deleted.
+            os.unlink(log.name)
+
+    def close(self) -> None:
+        with self._log:
+            self.sync()
+
+
+class OriginalDisk:
+    """The facade, and the dead-task store."""
+
+    claims: ClassVar[Mapping[str, object]] = {
+        "survives_host_crash": True,
+        "uses_path": True,
+        "multi_thread": False,
+        "fork_safe": False,
+    }
+
+    def __init__(self, path: str, prefix: str, fsync_frequency: float) -> None:
+        self._directory = os.path.abspath(path)
+        os.makedirs(self._directory, exist_ok=True)  # Bug: nobody fsyncs its parent.
+        start = os.path.join(self._directory, prefix)
+        self._live = f"{start}dead_tasks-0"
+        self._lock = open(f"{start}dead_tasks.lock", "ab")
+        open(self._live, "ab").close()
+        _fsync_directory(self._directory)
+        self._wal = OriginalWal(start, fsync_frequency)
+
+    def add_task(
+        self, task: object, publish_at: float | None = None, task_id: str | None = None
+    ) -> str:
+        task_id = secrets.token_hex(12) if task_id is None else task_id
+        self._wal.add(task_id, task, publish_at)
+        return task_id
+
+    def remove_task(self, task_id: str) -> None:
+        self._wal.remove(task_id)
+
+    def pending_tasks(self) -> list[tuple[Any, ...]]:
+        return [tuple(json.loads(line[13:])) for line in self._wal.tasks.values()]
+
+    def sync(self) -> None:
+        """Do what the timer for fsyncs does."""
+        self._wal.sync()
+
+    def tick(self, now: float) -> None:
+        """Do what the timer for rotations does."""
+        self._wal.rotate()
+
+    def close(self) -> None:
+        with self._lock:
+            self._wal.close()
+
+    @contextmanager
+    def _locked(self) -> Iterator[None]:
+        for _ in range(_LOCK_TRIES):
+            try:
+                fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                break
+            except BlockingIOError:
+                time.sleep(_LOCK_PAUSE_S)
+        else:
+            raise TimeoutError("another process holds the lock of the dead tasks")
+        try:
+            yield
+        finally:
+            fcntl.flock(self._lock, fcntl.LOCK_UN)
+
+    def add_dead_task(
+        self, task_id: str, context: object, exception: object, task_class: str, attempts: int
+    ) -> None:
+        record = dead_record(task_id, context, exception, task_class, attempts)
+        line = _sealed(json.dumps(record, allow_nan=False).encode())
+        with self._locked(), open(self._live, "a+b") as live:
+            self._repair_tail(live)
+            live.write(line)
+            live.flush()
+            # Bug: if a removal died or failed after its rename, the name of this file is not
+            # durable, and a power cut takes the new record away with it.
+            os.fsync(live.fileno())
+
+    def _repair_tail(self, live: BufferedRandom) -> None:
+        """Cut the file off after its last newline."""
+        size = end = live.seek(0, os.SEEK_END)
+        while end > 0:
+            start = live.seek(max(0, end - _CHUNK_BYTES))
+            newline = live.read(end - start).rfind(b"\n")
+            end = start + newline + 1
+            if newline >= 0:
+                break
+        if end < size:
+            live.truncate(end)
+
+    def _records(self) -> Iterator[tuple[bytes, dict[str, Any]]]:
+        with open(self._live, "rb") as live:
+            for line in live:
+                if (body := _body(line)) is not None:
+                    yield line, json.loads(body)
+
+    def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[dict[str, Any]]:
+        with self._locked():
+            return [record for _, record in self._records()][offset:][:limit]
+
+    def find_dead_task(self, task_id: str) -> dict[str, Any] | None:
+        return next((it for it in self.list_dead_tasks()[::-1] if it["task_id"] == task_id), None)
+
+    def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
+        wanted, found = set(task_ids), set()
+        if not wanted:
+            return 0
+        with self._locked():
+            with open(f"{self._live}.tmp", "wb") as temporary:
+                for line, record in self._records():
+                    if record["task_id"] in wanted:
+                        found.add(record["task_id"])
+                    else:
+                        temporary.write(line)
+                temporary.flush()
+                if found:
+                    os.fsync(temporary.fileno())
+            if found:
+                os.rename(temporary.name, self._live)
+                _fsync_directory(self._directory)
+            else:
+                os.unlink(temporary.name)
+        return len(found)

@@ -1,0 +1,64 @@
+"""The suite reports each bug of the two designs that we follow once, and nothing else.
+
+These tests run a few cases of every level. With LYCHGATE_EXAMPLES above 100 they run all of them.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+
+import pytest
+
+from lychgate_conformance import Options, Verdict, load_target, run
+from lychgate_conformance.blackbox.strace import strace_path
+from lychgate_conformance.runner.answer import faults_of
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(strace_path() is None, reason="needs strace: install that package"),
+]
+
+EVERY_CASE = int(os.environ.get("LYCHGATE_EXAMPLES", "100")) > 100
+
+DISK_CASES = (
+    *("L0-FILE-002", "L0-FILE-005", "L0-FILE-018", "L1-KILL-003", "L1-OWN-002", "L2-CUT-003"),
+    *("L3-WAL-001", "L3-WAL-002", "L3-RECOVER-005", "L4-SHORT-002", "L5-TICK-107", "L5-TASK-107"),
+)
+DISK_BUGS = (
+    r"a missing flush before the acknowledgement",
+    r"an unfinished write that it does not repair in \w+ \(deferred-\*",
+    r"an unfinished write that it cannot read in \w+ \(deferred-\*",
+    r"fsync of the parent directory after a new entry in open",
+    r"fsync of the directory store after a new entry in \w+ \(deferred-\*",
+    r"fsync of the directory store after an unlink in \w+ \(deferred-\*",
+    r"fsync of the directory store after a rename in remove_dead_tasks that was killed",
+    r"a pause in tick",
+)
+QUEUE_CASES = (
+    *("L0-QPUT-003", "L0-QROOM-001", "L0-QROOM-003", "L0-QSEQ-001", "L1-QLOCK-004"),
+    *("L2-QCUT-003", "L3-QCRASH-002", "L4-QOPEN-105", "L4-QPUT-106", "L5-QCLOSE-107"),
+)
+QUEUE_BUGS = (
+    r"an unfinished write that it cannot read in \w+ \(segment",
+    r"fsync of the parent directory after a new entry in open",
+)
+
+
+@pytest.mark.parametrize(
+    ("spec", "case_ids", "bugs"),
+    [
+        ("original_disk:OriginalDisk", DISK_CASES, DISK_BUGS),
+        ("original_queue:OriginalQueue", QUEUE_CASES, QUEUE_BUGS),
+    ],
+    ids=["Rage", "DurableDeliveryQueue"],
+)
+def test_each_bug_is_reported_once(
+    spec: str, case_ids: tuple[str, ...], bugs: tuple[str, ...]
+) -> None:
+    options = Options(case_ids=() if EVERY_CASE else case_ids)
+    results = run(load_target(f"mutants.stores.{spec}"), options).results
+    assert {it.verdict for it in results} <= {Verdict.PASS, Verdict.FAIL, Verdict.NOT_CLAIMED}
+    faults = faults_of(results)
+    named = [[bug for bug in bugs if re.search(bug, it.cause)] for it in faults]
+    assert sorted(named) == sorted([bug] for bug in bugs), "\n".join(map(str, faults))

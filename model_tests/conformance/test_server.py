@@ -1,0 +1,94 @@
+"""`lychgate conform --server` crashes a real server, and copes with one that misbehaves."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from conformance.languages import processes_below
+from examples.third_party import servers
+from lychgate_conformance.blackbox.strace import strace_path
+from lychgate_tools.cli import main
+
+LISTENS = """
+import os, signal, socket, sys, time
+listener = socket.create_server(("127.0.0.1", int(sys.argv[2])))
+{}
+time.sleep(600)
+"""
+
+
+def listening(then: str) -> str:
+    return shlex.join([sys.executable, "-c", LISTENS.format(then), "{dir}", "{port}"])
+
+
+@pytest.mark.timed
+@pytest.mark.parametrize(
+    ("command", "said"),
+    [
+        ("no-such-server {dir} {port}", "no-such-server cannot be started"),
+        ("sh -c 'echo bad option; exit 3' {dir} {port}", "code 3; its last words: 'bad option'"),
+        ("sh -c 'exec sleep 600' {dir} {socket}", "not ready within 2 s (it does not listen)"),
+        ("sh -c 'setsid sleep 600 &' {dir} {port}", "run it in the foreground"),
+        (listening("signal.signal(signal.SIGTERM, signal.SIG_IGN)"), "did not end within 2 s"),
+        (listening("os.fork() or os.setsid()"), "it left processes behind"),
+    ],
+    ids=["missing", "fails", "never listens", "daemon", "ignores SIGTERM", "leaves a child"],
+)
+def test_a_server_that_misbehaves_gets_a_message_and_nothing_stays(
+    command: str,
+    said: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.setenv("MARK", str(tmp_path))
+    words = ["conform", "nil", "--case", "L0-NIL-001", "--start-limit", "2", "--server", command]
+    assert main(words) == 3
+    assert said in capsys.readouterr().err
+    assert processes_below(tmp_path) == []
+
+
+@pytest.mark.timed
+def test_the_server_ends_when_the_suite_is_interrupted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("MARK", str(tmp_path))
+    started = tmp_path / "started"
+    command = f"sh -c 'echo $0 > {started}; exec sleep 600' {{dir}} {{port}}"
+    words = [sys.executable, "-m", "lychgate_tools.cli", "conform", "nil", "--server", command]
+    with subprocess.Popen(words) as suite:
+        while not (started.exists() and started.read_text()):
+            assert suite.poll() is None
+            time.sleep(0.01)
+        suite.send_signal(signal.SIGINT)
+    assert suite.returncode == 130 and processes_below(tmp_path) == []
+    assert not Path(started.read_text().strip()).exists()
+
+
+def test_a_command_without_placeholders_is_rejected(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["conform", "nil", "--server", "redis-server"]) == 4
+    assert "needs {dir}" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(
+    not (strace_path() and shutil.which("beanstalkd")),
+    reason="needs strace and beanstalkd: install those packages",
+)
+@pytest.mark.parametrize(("option", "answer"), [("-f0", "safe"), ("-F", "loses tasks")])
+def test_a_power_cut_tells_a_server_that_syncs_from_one_that_does_not(
+    option: str, answer: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    command = f"{servers.BeanstalkdDefault.peer.server} {option}"
+    words = ["--server", command, "--model", "ext4", "--case", "L3-HANDOFF-001", "--json"]
+    main(["conform", f"{servers.__name__}:BeanstalkdAlways", *words])
+    assert json.loads(capsys.readouterr().out)["answer"]["power cut"].startswith(answer)

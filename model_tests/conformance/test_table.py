@@ -1,0 +1,83 @@
+"""The table of levels 2 to 5 has no hole, and its samples are even."""
+
+from __future__ import annotations
+
+import random
+from itertools import pairwise, product
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from lychgate_conformance import Options, all_cases, load_target, run
+from lychgate_conformance.adapters.python_adapter import METHODS
+from lychgate_conformance.blackbox.faults import Fault, ordered
+from lychgate_conformance.blackbox.strace import strace_path
+from lychgate_conformance.cases.support.sampling import evenly
+from lychgate_conformance.cases.support.scenario import words_in
+from lychgate_conformance.cases.table import NOT_INTERRUPTED, OPERATIONS, SCENARIOS, columns
+
+INTERRUPTIONS = {
+    *("kill", "power cut", "error", "short read", "short write"),
+    *("error, then power cut", "pause"),
+}
+
+
+def test_every_method_of_the_protocol_has_a_row_or_a_reason() -> None:
+    rows = {it.method for operations in OPERATIONS.values() for it in operations}
+    assert rows | NOT_INTERRUPTED.keys() == {"open", *METHODS}
+    assert rows.isdisjoint(NOT_INTERRUPTED) and all(NOT_INTERRUPTED.values())
+
+
+@pytest.mark.parametrize("profile", OPERATIONS)
+def test_every_operation_gets_every_interruption(profile: str) -> None:
+    assert columns(profile).keys() == INTERRUPTIONS
+    assert SCENARIOS.keys() == {it.id for it in all_cases() if it.level >= 2}
+    covered = {
+        (word.kind, it.interruption)
+        for it in SCENARIOS.values()
+        if it.profile == profile
+        for word in words_in(profile, it.word or it.script)
+        if word.kind in it.covered
+    }
+    assert set(product((it.kind for it in OPERATIONS[profile]), INTERRUPTIONS)) <= covered
+
+
+def test_every_ordered_pair_of_operations_meets() -> None:
+    pairs = {
+        (words_in("tasks", it.word)[0].kind, words_in("tasks", other.split()[0])[0].kind)
+        for it in SCENARIOS.values()
+        if (it.profile, it.interruption) == ("tasks", "pause")
+        for other in it.others
+    }
+    assert set(product([it.kind for it in OPERATIONS["tasks"]], repeat=2)) <= pairs
+
+
+@given(st.integers(1, 500), st.integers(1, 60), st.integers())
+def test_a_sample_leaves_no_large_gap(size: int, count: int, seed: int) -> None:
+    order = evenly(range(size), count, random.Random(seed))
+    assert sorted(order) == list(range(size))
+    gaps = [after - before for before, after in pairwise([-1, *order[:count], size])]
+    assert min(gaps) > 0 and max(gaps) <= size / count + 1
+
+
+@given(st.lists(st.integers(1, 30), min_size=1, max_size=8), st.integers())
+def test_the_first_faults_reach_every_word(sizes: list[int], seed: int) -> None:
+    faults = [
+        Fault("", (str(word), str(site)), word)
+        for word, size in enumerate(sizes)
+        for site in range(size)
+    ]
+    assert {it.word for it in ordered(faults, seed)[: len(sizes)]} == set(range(len(sizes)))
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(strace_path() is None, reason="needs strace: install that package")
+def test_a_budget_buys_a_larger_sample() -> None:
+    target = load_target("lychgate_conformance.mutants.stores.durable:Durable")
+    plain, whole = (
+        run(target, Options(case_ids=("L4-DEAD-002",), budget_s=it)).results[0]
+        for it in (None, 600.0)
+    )
+    assert plain.partial.startswith("32 of ") and plain.partial.endswith("faults were tried")
+    assert whole.verdict.value == "pass" and not whole.partial
