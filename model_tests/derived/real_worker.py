@@ -14,7 +14,7 @@ from typing import cast
 from derived.dead_letter_worker import HALF_LINE_BYTES, SteppedCall, Worker
 from lychgate.core import handoff, lock
 from lychgate.core.fs import Fs
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.disk.os_fs import OsFs
 from lychgate_tools.simulator.stepping import SteppingFs
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from lychgate.delivery.programs.lock import UNFINISHED_MARK, clean_mark
-from lychgate.delivery.programs.steps import ReadMark
+from lychgate.core.lines import LINE_BYTES_MAX, is_valid, seal
+from lychgate.core.lock import DIRTY_FLAG, clean_flag
 from lychgate.disk.format import (
     WalAdd,
     dead_line,
@@ -18,13 +18,12 @@ from lychgate.disk.format import (
     wal_add_line,
     wal_remove_line,
 )
-from lychgate.disk.lines import LINE_BYTES_MAX, seal, unseal
 from lychgate.disk.names import (
     VERSION,
     dead_data_name,
     dead_lock_name,
     is_wal_name,
-    staging_name,
+    temporary_name,
     wal_name,
 )
 from lychgate.records import ERROR_TEXT_MAX, JSON, Undecodable
@@ -57,7 +56,7 @@ class Raw:
 def test_wal_lines(text: str) -> None:
     """W1: every example is a valid line, and the engine writes exactly these bytes."""
     line = text.encode("utf-8")
-    assert unseal(line) is not None
+    assert is_valid(line + b"\n")
     record = parse_wal(line[9:])
     assert record is not None
     if isinstance(record, WalAdd):
@@ -73,12 +72,13 @@ def test_wal_lines(text: str) -> None:
 def test_dead_lines(text: str) -> None:
     """D8, D30: the same for dead tasks; the keys of the page's table are the keys of the line."""
     line = text.encode("ascii")
-    assert unseal(line) is not None
+    assert is_valid(line + b"\n")
     dead = parse_dead(JSON, line[9:])
     assert dead is not None and dead_line(JSON, dead) == line + b"\n"
     table = re.findall(r"^\| `(\w+)` \| (?:text|whole|time|the context)", PAGE, re.MULTILINE)
     keys = re.findall(r'[{,]"(\w+)":', text.partition('"context":')[0] + '"context":')
-    assert [key for key in keys if key not in ("codec", "data")] == table or '"codec"' in text
+    expected = [key for key in table if key != "traceback" or dead.traceback]
+    assert keys == expected or '"codec"' in text
 
 
 def test_names() -> None:
@@ -87,15 +87,15 @@ def test_names() -> None:
     assert is_wal_name("deferred-", wal)
     assert wal == wal_name("deferred-", "20260101", 4242, bytes.fromhex("0123456789abcdef"))
     assert (data, lock) == (dead_data_name("deferred-"), dead_lock_name("deferred-"))
-    assert staging == staging_name(data) and VERSION == "0"
+    assert staging == temporary_name(data) and VERSION == "0"
 
 
 def test_marks() -> None:
     """D32: both marks, 64 bytes each, blanks up to the newline."""
     clean, unfinished = examples("lock")
-    assert clean_mark(clean.removeprefix("clean ")) == clean.encode("ascii").ljust(63) + b"\n"
-    assert unfinished.encode("ascii").ljust(63) + b"\n" == UNFINISHED_MARK
-    assert "64 bytes" in PAGE and ReadMark.action == "ReadMark"
+    assert clean_flag(clean.removeprefix("clean ")) == clean.encode("ascii").ljust(63) + b"\n"
+    assert unfinished.encode("ascii").ljust(63) + b"\n" == DIRTY_FLAG
+    assert "64 bytes" in PAGE
 
 
 def test_numbers() -> None:

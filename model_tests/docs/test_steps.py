@@ -11,32 +11,46 @@ from docs.step_labels import Labels, differences, read_labels, spec_actions
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.page.calls import engine_steps
+from lychgate_tools.simulator.plan import RunPlan
+from lychgate_tools.simulator.run import SimulatedRun
+from lychgate_tools.simulator.steps import Step
+from lychgate_tools.simulator.target import SimulatedEngine
+from lychgate_tools.simulator.workload import parse_workload
 from lychgate_tools.tlc import toolchain
 
 ROOT = Path(__file__).resolve().parents[2]
-OLD_LOG = re.compile("Wal|^Claim|^Own")  # Wal.tla describes core/wal.py, and not these steps.
 
 
 def test_engine_spec_and_docs_agree() -> None:
     """A step that one of the three lacks, or calls by another name, is named."""
     spec = Spec(ROOT / "spec")
     known = manifest.load(spec)
-    actions = spec_actions(toolchain.find(), spec, known)
-    labels = read_labels(ROOT / "docs" / "steps.md")
-    # Lock.tla and DeadTasks.tla describe the core, with which `./dev walk` compares their steps.
-    old = {name for name, (module, _) in labels.steps.items() if module in ("Lock", "DeadTasks")}
-    others = labels.others | (old & actions["Delivery"])  # Delivery.tla still has the old flag.
     problems = differences(
-        {
-            name: calls
-            for name, calls in engine_steps().items()
-            if name not in old and not OLD_LOG.search(name)
-        },
-        actions,
-        Labels({name: it for name, it in labels.steps.items() if name not in old}, others),
+        engine_steps(),
+        spec_actions(toolchain.find(), spec, known),
+        read_labels(ROOT / "docs" / "steps.md"),
         known.unmodelled,
     )
     assert not problems, "\n" + "\n".join(problems)
+
+
+def test_the_simulator_calls_a_step_as_the_comment_on_its_line_does() -> None:
+    """A line that makes its call through a helper, such as `_repair_tail`, is not compared."""
+    workload = parse_workload("torn-old;0;add:a,remove:p,task:t,done:t,reopen")
+    run = SimulatedRun(SimulatedEngine(), RunPlan(workload))
+    while run.enabled():
+        run.take(0)
+    steps = [step for _, _, step in run.trace if isinstance(step, Step)]
+    assert {step.action for step in steps} <= set(engine_steps())
+    compared = set()
+    for step in steps:
+        if step.place is not None and step.call.name != "is_named":
+            path, number = step.place
+            line = (ROOT / "reference/lychgate" / path).read_text().splitlines()[number - 1]
+            if comment := re.search(r"  # (\w+)$", line):
+                assert step.action == comment[1], line
+                compared.add(step.action)
+    assert {"Lock", "Write", "Rename", "FsyncDir", "FsyncName", "FsyncMerge"} <= compared
 
 
 ENGINE: dict[str, tuple[str, ...]] = {"LockTry": ("try_lock",), "MakeDir": ("make_dir",)}

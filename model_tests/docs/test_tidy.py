@@ -19,7 +19,7 @@ ROOTS = ("reference", "conformance", "tools")
 OUTSIDE = {"os", "time", "random", "socket", "subprocess", "tempfile", "shutil", "fcntl", "secrets"}
 """What a decision of the engine may not depend on: the world comes in through the port."""
 OUTSIDE_ALLOWED = {
-    "delivery/programs/os_fs.py": "the port on the real system",
+    "disk/os_fs.py": "the port on the real system",
     "aio/threads.py": "hears of forks, and lets its threads run",
     "queue/clock.py": "the queue's clock and chance, behind an interface of their own",
     "sql/sqlite_files.py": "names of files, beside what SQLite itself does with them",

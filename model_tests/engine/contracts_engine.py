@@ -9,8 +9,19 @@ functions have no constant that a longer input could reach.
 
 from __future__ import annotations
 
-from lychgate.disk.lines import end_of_last_line, windows_backward
+from typing import cast
+
+from lychgate.core import lines
+from lychgate.core.fs import Fs
 from lychgate.ids import next_stamp
+
+
+class _OneFile:
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+
+    def read(self, fd: int, offset: int, size: int) -> bytes:
+        return self._data[offset : offset + size]
 
 
 def tail_scan(data: bytes, window: int) -> int:
@@ -20,23 +31,11 @@ def tail_scan(data: bytes, window: int) -> int:
     pre: len(data) <= 6
     post: __return__ == data.rfind(b"\n") + 1
     """
-    for offset, length in windows_backward(len(data), window):
-        end = end_of_last_line(data[offset : offset + length])
-        if end:
-            return offset + end
-    return 0
-
-
-def windows(size: int, window: int) -> list[tuple[int, int]]:
-    r"""Windows are neighbours, none is empty or too long, and together they cover the file (D11).
-
-    pre: 0 <= size <= 12 and 0 < window
-    post: sum(length for _, length in __return__) == size
-    post: all(0 < length <= window for _, length in __return__)
-    post: all(a[0] == b[0] + b[1] for a, b in zip(__return__, __return__[1:]))
-    post: not __return__ or (__return__[-1][0] == 0 and sum(__return__[0]) == size)
-    """
-    return list(windows_backward(size, window))
+    before, lines.TAIL_BYTES = lines.TAIL_BYTES, window
+    try:
+        return lines.end_of_last_line(cast(Fs, _OneFile(data)), 0, len(data))
+    finally:
+        lines.TAIL_BYTES = before
 
 
 def stamp(last: int, seconds: int) -> int:

@@ -8,7 +8,6 @@ plug, and a device that is slow must not decide how long the tests take.
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import fcntl
 import os
@@ -16,19 +15,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, TypeVar
 
-from lychgate.aio.driver import drive
+from lychgate import Disk
 from lychgate.core.fs import OpenMode, Status
-from lychgate.delivery.programs.driver import Execution, run
-from lychgate.delivery.programs.fs import Fs
-from lychgate.delivery.programs.mutex import Bell
-from lychgate.delivery.programs.op import Op, Program
-from lychgate.delivery.programs.os_fs import OsFs
-from lychgate.disk.backend import DiskPrograms
-from lychgate.records import JSON, Codec
+from lychgate.disk.os_fs import OsFs
+from lychgate_tools.simulator.stepping import SystemCall
+from lychgate_tools.simulator.steps import step_of
 
-P = ParamSpec("P")
 R = TypeVar("R")
 
 ERRNOS = (
@@ -61,6 +55,7 @@ class FaultyFs(OsFs):
     def __init__(self) -> None:
         super().__init__()
         self.calls: list[str] = []
+        self.steps: list[str] = []
         self.fault: Fault | None = None
         self._left = 0
 
@@ -79,12 +74,14 @@ class FaultyFs(OsFs):
         self._left -= 1
         return fault
 
-    def _call(self, name: str, call: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
+    def _call(self, name: str, call: Callable[..., R], *args: Any) -> R:
+        path = self._places[args[0]][0] if args[0] in self._places else str(args[0])
+        self.steps.append(step_of(SystemCall(name, path, args)).action)
         fault = self._due(name)
         if fault is None or fault.error is None:
-            return call(*args, **kwargs)
+            return call(*args)
         if fault.late or name == "close":
-            call(*args, **kwargs)
+            call(*args)
         raise fault.error
 
     def open(self, path: str, mode: OpenMode) -> int:
@@ -141,74 +138,59 @@ class FaultyFs(OsFs):
     def list_dir(self, path: str) -> list[str]:
         return self._call("list_dir", super().list_dir, path)
 
-    def sleep(self, seconds: float, bell: Bell | None = None) -> None:
-        self._call("sleep", super().sleep, seconds, bell)
-
-
-def run_through(program: Program[Any], fs: Fs, last: str) -> Execution[Op[Any], Any]:
-    """Drive a program until it has taken the step `last`, and leave it there."""
-    execution, result = Execution(program), None
-    while execution.resume(result):
-        result = execution.step.perform(fs)
-        if execution.step.action == last:
-            return execution
-    raise AssertionError(f"the call has ended without {last}")
+    def sleep(self, seconds: float) -> None:
+        self._call("sleep", super().sleep, seconds)
 
 
 class Store:
-    """The disk backend as programs on a `FaultyFs`, with a driver: sync or asyncio."""
+    """A `Disk` on a `FaultyFs`, with short names for its calls."""
 
     def __init__(
-        self,
-        path: Path,
-        *,
-        frequency: float = 0.0,
-        loop: asyncio.Runner | None = None,
-        codec: Codec = JSON,
-        prefix: str = "deferred-",
+        self, path: Path, *, frequency: float = 0.0, fs: FaultyFs | None = None, **options: Any
     ) -> None:
         self.path = path
-        self.fs = FaultyFs()
-        self.programs = DiskPrograms(path, prefix, frequency, codec, self.fs)
-        self.trace: list[str] = []
-        self._loop = loop
-
-    def _observe(self, op: Op[Any], result: object, error: BaseException | None) -> None:
-        self.trace.append(op.action)
-
-    def do(self, program: Program[R]) -> R:
-        self.trace = []
-        if self._loop is None:
-            return run(program, self.fs, self._observe)
-        return self._loop.run(drive(program, self.fs, self._observe))
+        self.fs = fs or FaultyFs()
+        self._options = {"fsync_frequency": frequency, **options}
 
     def open(self) -> Store:
-        self.do(self.programs.open())
+        """Open the store as a worker does, which adopts all orphans."""
+        self._disk = Disk(self.path, fs=self.fs, **self._options)
+        self._disk.set_running(True)
         return self
 
+    @property
+    def disk(self) -> Disk:
+        """The backend, for one call. `trace` then has the steps of that call."""
+        self.fs.steps.clear()
+        return self._disk
+
+    @property
+    def trace(self) -> list[str]:
+        return self.fs.steps
+
     def add(self, task: object, task_id: str | None = None) -> str:
-        return self.do(self.programs.add_task(task, None, task_id))
+        return self.disk.add_task(task, None, task_id)
 
     def remove(self, task_id: str) -> None:
-        self.do(self.programs.remove_task(task_id))
+        self.disk.remove_task(task_id)
 
     def pending(self) -> list[str]:
-        return [task_id for task_id, _, _ in self.do(self.programs.pending_tasks())]
+        return [task_id for task_id, _, _ in self.disk.pending_tasks()]
 
     def add_dead(self, task_id: str, context: object = None) -> None:
-        self.do(self.programs.add_dead_task(task_id, context, ValueError("no"), "Job", 3))
+        self.disk.add_dead_task(task_id, context, ValueError("no"), "Job", 3)
 
     def dead(self) -> list[str]:
-        return [dead.task_id for dead in self.do(self.programs.list_dead_tasks())]
+        return [dead.task_id for dead in self.disk.list_dead_tasks()]
 
     def remove_dead(self, *task_ids: str) -> int:
-        return self.do(self.programs.remove_dead_tasks(list(task_ids)))
+        return self.disk.remove_dead_tasks(list(task_ids))
 
     def stats(self) -> dict[str, int]:
-        return self.programs.stats()
+        return self._disk.stats()
 
     def close(self) -> None:
-        self.do(self.programs.close())
+        self.disk.close()
 
     def kill(self) -> None:
         """What is left of a process that died: nothing but the kernel's files."""
@@ -222,23 +204,31 @@ class Store:
     def lock_file(self) -> Path:
         return self.path / "deferred-dead_tasks.lock"
 
-    def staging_file(self) -> Path:
+    def temporary_file(self) -> Path:
         return self.path / "deferred-dead_tasks-0.tmp"
 
     def wal_files(self) -> list[Path]:
         return sorted(self.path.glob("deferred-0-*"))
 
     def check_clean(self) -> None:
-        """No lock or flag is taken, and the engine knows every descriptor that is open (F2)."""
-        held = self.programs._dead._lock._mine()
-        own = self.programs._wal._by_process.get(os.getpid())
-        assert not held.flag
-        known = {held.fd} if held.fd is not None else set()
-        if own is not None:
-            known |= {file.fd for file in own.retired}
-            known |= {own.file.fd} if own.file is not None else set()
-        assert self.fs._fds == known
+        """The lock is free, and only logs are open (F2)."""
+        paths = [self.fs._places[fd][0] for fd in self.fs._fds]
+        assert not [path for path in paths if "deferred-0-" not in path]
         assert not self.lock_file().exists() or is_free(self.lock_file())
+
+
+def stop_after(fs: FaultyFs, last: str, then: Callable[[], object]) -> None:
+    """Call `then`, once, as soon as the step `last` has been taken."""
+    make = fs._call
+
+    def make_and_stop(name: str, call: Callable[..., object], *args: Any) -> object:
+        result = make(name, call, *args)
+        if fs.steps[-1] == last:
+            delattr(fs, "_call")
+            then()
+        return result
+
+    setattr(fs, "_call", make_and_stop)
 
 
 def is_free(path: Path) -> bool:

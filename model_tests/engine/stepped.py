@@ -6,7 +6,7 @@
     worker.kill()           # SIGKILL: what it has written stays, what it has not is gone
 
 Rules of this file
-  * The process runs the engine's own programs on the real file system. It makes no call that it was
+  * The process runs the real `Disk` on the real file system. It makes no call that it was
     not told to make, so a machine decides how the steps of several processes are mixed.
   * Nothing waits: after a `Sleep` the worker stops and says so, and fsync is left out, for a killed
     process loses nothing that the kernel has.
@@ -21,17 +21,14 @@ import signal
 import socket
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from lychgate import DeadTasksLockTimeout
-from lychgate.delivery.programs import lock
-from lychgate.delivery.programs.os_fs import OsFs
-from lychgate.delivery.programs.steps import Sleep
-from lychgate.disk import wal
-from lychgate.disk.backend import DiskPrograms
-from lychgate.records import JSON
-from lychgate_tools.simulator.stepped import SteppedCall
+from lychgate import DeadTasksLockTimeout, Disk
+from lychgate.core import lock, wal
+from lychgate.disk.os_fs import OsFs
+from lychgate_tools.simulator.stepping import SteppedThread, SteppingFs
 
 LIFE_S = 120
 LOCK_ATTEMPTS = 4  # so that time-outs are met as well (D14)
@@ -48,10 +45,13 @@ class NoSync(OsFs):
     def fsync_dir(self, path: str) -> None:
         os.stat(path)
 
+    def sleep(self, seconds: float) -> None:
+        """The machine decides who goes on."""
+
 
 @dataclass(frozen=True)
 class Answer:
-    """Where a worker stands: before the step `at`, or at the end of its call."""
+    """Where a worker stands: before the system call `at`, or at the end of its call."""
 
     at: str | None
     result: Any = None
@@ -100,21 +100,21 @@ class SteppedWorker:
         self._link.close()
 
 
-def _step(call: SteppedCall, fs: OsFs, count: int) -> Answer:
+def _step(call: SteppedThread, count: int) -> Answer:
     """Take steps of a call, in the worker's process."""
     for _ in range(count):
-        if call.is_over:
+        if call.next_call is None:
             break
-        if isinstance(call.step, Sleep):
-            call.resume()
+        is_waiting = call.next_call.name == "sleep"
+        call.step()
+        if is_waiting:
             break
-        call.take_step(fs)
-    if not call.is_over:
-        return Answer(call.step.action)
-    if isinstance(call.result, DeadTasksLockTimeout):
+    if call.next_call is not None:
+        return Answer(call.next_call.name)
+    if isinstance(call.error, DeadTasksLockTimeout):
         return Answer(None, None, TIMED_OUT)
-    if isinstance(call.result, Exception):
-        return Answer(None, None, repr(call.result))
+    if call.error is not None:
+        return Answer(None, None, repr(call.error))
     return Answer(None, _plain(call.result))
 
 
@@ -127,18 +127,24 @@ def _plain(result: Any) -> Any:
 
 def _serve(link: socket.socket, path: Path, frequency: float) -> None:
     signal.alarm(LIFE_S)
-    setattr(lock, "LOCK_ATTEMPTS_MAX", LOCK_ATTEMPTS)
+    setattr(lock, "ATTEMPTS_MAX", LOCK_ATTEMPTS)
     setattr(wal, "ROTATE_BYTES", ROTATE_BYTES)
-    fs = NoSync()
-    programs = DiskPrograms(path, "deferred-", frequency, JSON, fs)
-    call: SteppedCall | None = None
+    fs, disk = SteppingFs(NoSync()), None
+
+    def open_disk() -> None:
+        nonlocal disk
+        disk = Disk(path, fsync_frequency=frequency, fs=fs)
+        disk.set_running(True)
+
+    call: SteppedThread | None = None
     with link.makefile("rw", encoding="utf-8") as lines:
         for line in lines:
             order, *arguments = json.loads(line)
             if order == "begin":
                 method, *rest = arguments
-                call = SteppedCall(getattr(programs, method)(*rest))
+                function = open_disk if method == "open" else getattr(disk, method)
+                call = SteppedThread(partial(function, *rest))
             assert call is not None
-            answer = _step(call, fs, arguments[0] if order == "step" else 0)
+            answer = _step(call, arguments[0] if order == "step" else 0)
             lines.write(json.dumps([answer.at, answer.result, answer.error]) + "\n")
             lines.flush()

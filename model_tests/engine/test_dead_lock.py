@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import os
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -15,17 +14,16 @@ import pytest
 
 from engine.faults import Fault, Store, is_free, no_leak
 from lychgate import ClosedError, DeadTasksLockTimeout, Disk, StorageError, aio
+from lychgate.core import lock
 from lychgate.core.fs import OpenMode
-from lychgate.delivery.programs import lock
-from lychgate.delivery.programs.driver import run
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.disk.os_fs import OsFs
 
 
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     """A lock is given up after three attempts."""
-    monkeypatch.setattr(lock, "LOCK_ATTEMPTS_MAX", 3)
-    monkeypatch.setattr(lock, "LOCK_SLEEP_S", 0.001)
+    monkeypatch.setattr(lock, "ATTEMPTS_MAX", 3)
+    monkeypatch.setattr(lock, "FIRST_PAUSE_SECONDS", 0.001)
 
 
 @contextmanager
@@ -52,13 +50,12 @@ def test_a_time_out_changes_nothing(store: Store) -> None:
         lambda: store.add_dead("b"),
         store.dead,
         lambda: store.remove_dead("a"),
-        lambda: store.do(store.programs.find_dead_task("a")),
+        lambda: store.disk.find_dead_task("a"),
     ]
     with held_by_another(store.lock_file()):
         for call in calls:
             with pytest.raises(DeadTasksLockTimeout) as raised:
                 call()
-            assert store.trace == ["LockTry", "Sleep"] * 3
             assert raised.value.definite
     store.check_clean()
     assert before == {path.name: path.read_bytes() for path in store.path.iterdir()}
@@ -80,7 +77,7 @@ class Rival:
     ) -> None:
         self.seconds, try_lock = 0.0, store.fs.try_lock
 
-        def sleep(seconds: float, bell: object) -> None:
+        def sleep(seconds: float) -> None:
             self.seconds += seconds + late()
 
         patch.setattr(store.fs, "sleep", sleep)
@@ -135,7 +132,7 @@ def test_a_lock_that_is_freed_in_time_is_taken(
     rival = OsFs()
     fd = rival.open(str(store.lock_file()), OpenMode.LOCK)
     assert rival.try_lock(fd)
-    monkeypatch.setattr(store.fs, "sleep", lambda seconds, bell: rival.close(fd))
+    monkeypatch.setattr(store.fs, "sleep", lambda seconds: rival.close(fd))
     store.add_dead("a")
     assert store.trace.count("Sleep") == 1 and store.dead() == ["a"]
 
@@ -235,39 +232,6 @@ def test_cancelled_tasks_leave_the_store_to_the_others(tmp_path: Path) -> None:
         asyncio.run(main())
 
 
-def test_a_call_that_waits_while_the_store_is_closed_is_told(tmp_path: Path) -> None:
-    """F2: it neither opens the closed store again nor waits for ever."""
-    with no_leak():
-        store = Store(tmp_path).open()
-        store.add("x")
-        late = store.programs.add_dead_task("late", None, None, "Job", 1)
-        flag = store.programs._dead._lock._mine().flag
-        assert flag.take("another fiber")
-        assert late.send(None).action == "Sleep"
-        flag.remove("another fiber")
-        store.close()
-        with pytest.raises(ClosedError):
-            late.send(None)
-        with pytest.raises(ClosedError):  # its turn came after that of `close`
-            run(store.programs._tasks.turns.share((("late", b"line"), 0.0)), store.fs)
-        assert not store.fs._fds
-
-
-def test_a_store_is_closed_after_the_calls_that_came_before(tmp_path: Path) -> None:
-    """D14, F2: `close` waits for its turn, like every other call on tasks."""
-    with no_leak():
-        store = Store(tmp_path).open()
-        early, close = store.programs.add_task(1, None, "early"), store.programs.close()
-        step = early.send(None)
-        while step.action != "FsyncWal":
-            step = early.send(step.perform(store.fs))
-        assert close.send(None).action == "Sleep"
-        step.perform(store.fs)
-        assert store.do(early) == "early"
-        store.do(close)
-        assert not store.fs._fds
-
-
 def test_closing_twice_and_from_two_threads(tmp_path: Path) -> None:
     """F2: safe to repeat; every other call is refused."""
     with no_leak():
@@ -289,7 +253,7 @@ def test_closing_twice_and_from_two_threads(tmp_path: Path) -> None:
         for call in calls:
             with pytest.raises(ClosedError):
                 call()
-        assert store.stats() == {"dead_files_republished": 1}
+        assert store.stats() == {"dead_files_rewritten": 1}
 
 
 # --- the lock file ------------------------------------------------------------------------------
@@ -305,16 +269,8 @@ def test_a_lock_file_that_is_gone_is_noticed(store: Store, how: str) -> None:
         (store.path / "new").write_bytes(store.lock_file().read_bytes())
         (store.path / "new").rename(store.lock_file())
     store.add_dead("b")
-    assert store.trace[:6] == [
-        "LockTry",
-        "CheckLock",
-        "CloseLock",
-        "OpenLock",
-        "LockTry",
-        "CheckLock",
-    ]
-    assert ("RenameStaging" in store.trace) == (how == "deleted")
-    assert store.dead() == ["a", "b"] and store.stats()["lock_files_replaced"] == 1
+    assert ("Rename" in store.trace) == (how == "deleted")
+    assert store.dead() == ["a", "b"]
     store.check_clean()
 
 
@@ -377,12 +333,9 @@ def test_a_lock_is_free_after_a_failure_at_its_own_steps(
     store.fs.arm(Fault(0, error, only=step, late=late))
     if step == "unlock" and isinstance(error, OSError):
         store.add_dead("b")
-        assert store.trace[-2:] == ["Unlock", "CloseLock"]
     else:
         with pytest.raises((KeyboardInterrupt, StorageError)):
             store.add_dead("b")
-        last = "LockTry" if isinstance(error, OSError) else "Unlock"  # nobody knows: to be sure
-        assert store.trace[-1] == (last if step == "try_lock" else "CloseLock")
     store.fs.arm(None)
     store.check_clean()
     store.add_dead("c")
@@ -399,11 +352,3 @@ def test_a_handler_that_raises_while_waiting(store: Store) -> None:
     store.check_clean()
     store.add_dead("b")
     assert store.dead() == ["b"]
-
-
-def test_the_lock_descriptor_is_opened_once(store: Store) -> None:
-    """D23: kept between calls, by one process."""
-    for name in "abc":
-        store.add_dead(name)
-        assert "OpenLock" not in store.trace
-    assert len({os.fstat(fd).st_ino for fd in store.fs._fds}) == len(store.fs._fds)

@@ -1,6 +1,6 @@
 """Every call of the disk backend fails, in every way, at every step (F2, D10, D17, D19, W9).
 
-For each call of the facade, each of its steps, each error and each driver: the caller gets a typed
+For each call of the facade, each of its steps and each error: the caller gets a typed
 error with the right `definite` (or none, where the failure is the engine's own business), no lock,
 flag or descriptor is left, nothing acknowledged is lost, now and after a restart, and the call
 works once the fault is gone.
@@ -8,7 +8,6 @@ works once the fault is gone.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import errno
 import os
@@ -21,7 +20,7 @@ import pytest
 
 from engine.faults import ERRNOS, Fault, Store, no_leak
 from lychgate import LychgateError, StorageError
-from lychgate.disk import wal
+from lychgate.core import wal
 
 Call = Callable[[Store], object]
 
@@ -33,11 +32,11 @@ CALLS: dict[str, Call] = {
     "pending": lambda store: store.pending(),
     "add_dead": lambda store: store.add_dead("d-new"),
     "dead": lambda store: store.dead(),
-    "find": lambda store: store.do(store.programs.find_dead_task("d0")),
+    "find": lambda store: store.disk.find_dead_task("d0"),
     "remove_dead": lambda store: store.remove_dead("d0"),
     "remove_dead unknown": lambda store: store.remove_dead("unknown"),
-    "sync": lambda store: store.do(store.programs.sync()),
-    "tick": lambda store: store.do(store.programs.tick(1e12)),
+    "sync": lambda store: store.disk.sync(),
+    "tick": lambda store: store.disk.tick(1e12),
     "close": lambda store: store.close(),
 }
 
@@ -75,13 +74,13 @@ class Expected:
             assert set(found) - self.perhaps == ids
 
 
-def populate(path: Path, loop: asyncio.Runner | None, torn: bool) -> Store:
+def populate(path: Path, torn: bool) -> Store:
     """Three tasks, three dead tasks; one of each was there before a restart."""
-    first = Store(path, loop=loop).open()
+    first = Store(path).open()
     first.add(0, "t0")
     first.add_dead("d0")
     first.close()
-    store = Store(path, loop=loop).open()
+    store = Store(path).open()
     for n in (1, 2):
         store.add(n, f"t{n}")
         store.add_dead(f"d{n}")
@@ -119,7 +118,7 @@ def judge(store: Store, call: str, expected: Expected) -> None:
 
 
 def steps_of(tmp_path: Path, call: str, torn: bool) -> int:
-    store = populate(tmp_path / "count", None, torn)
+    store = populate(tmp_path / "count", torn)
     store.fs.arm(None)
     CALLS[call](store)
     count = len(store.fs.calls)
@@ -128,9 +127,9 @@ def steps_of(tmp_path: Path, call: str, torn: bool) -> int:
 
 
 @contextlib.contextmanager
-def prepared(path: Path, loop: asyncio.Runner | None, torn: bool) -> Iterator[Store]:
+def prepared(path: Path, torn: bool) -> Iterator[Store]:
     with no_leak():
-        store = populate(path, loop, torn)
+        store = populate(path, torn)
         yield store
         store.kill()
     shutil.rmtree(path)
@@ -140,18 +139,16 @@ def prepared(path: Path, loop: asyncio.Runner | None, torn: bool) -> Iterator[St
 def tight(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> bool:
     """With "tight", each change of the WAL rotates its file and the dead-task tail is torn."""
     if request.param == "tight":
-        monkeypatch.setattr(wal, "ROTATE_BYTES", 40)
+        monkeypatch.setattr(wal, "ROTATE_BYTES", 20)
     return bool(request.param == "tight")
 
 
 @pytest.mark.parametrize("call", CALLS)
-def test_one_step_fails(
-    tmp_path: Path, call: str, loop: asyncio.Runner | None, tight: bool
-) -> None:
+def test_one_step_fails(tmp_path: Path, call: str, tight: bool) -> None:
     """F2: each step, each error of the list."""
     for step in range(steps_of(tmp_path, call, tight)):
-        for code in ERRNOS if loop is None else ERRNOS[step % len(ERRNOS) :][:1]:
-            with prepared(tmp_path / f"{step}-{code}", loop, tight) as store:
+        for code in ERRNOS:
+            with prepared(tmp_path / f"{step}-{code}", tight) as store:
                 expected = Expected()
                 store.fs.arm(Fault(step, OSError(code, os.strerror(code))))
                 error = attempt(store, call, expected)
@@ -160,13 +157,11 @@ def test_one_step_fails(
 
 
 @pytest.mark.parametrize("call", CALLS)
-def test_everything_fails_from_a_step_on(
-    tmp_path: Path, call: str, loop: asyncio.Runner | None, tight: bool
-) -> None:
+def test_everything_fails_from_a_step_on(tmp_path: Path, call: str, tight: bool) -> None:
     """F2: the clean-up as well."""
     for step in range(steps_of(tmp_path, call, tight)):
         for code in ERRNOS[:2]:
-            with prepared(tmp_path / f"{step}-{code}", loop, tight) as store:
+            with prepared(tmp_path / f"{step}-{code}", tight) as store:
                 expected = Expected()
                 store.fs.arm(Fault(step, OSError(code, os.strerror(code)), count=10_000))
                 attempt(store, call, expected)
@@ -174,56 +169,23 @@ def test_everything_fails_from_a_step_on(
 
 
 @pytest.mark.parametrize("late", [False, True], ids=["before", "after"])
-@pytest.mark.parametrize("interrupt", [KeyboardInterrupt, asyncio.CancelledError])
 @pytest.mark.parametrize("call", CALLS)
-def test_a_step_is_interrupted(
-    tmp_path: Path, call: str, interrupt: type[BaseException], late: bool, tight: bool
-) -> None:
-    """F2, D10: cancelled before a call, or when it is done. The change may have happened.
+def test_a_step_is_interrupted(tmp_path: Path, call: str, late: bool, tight: bool) -> None:
+    """F2, D10: interrupted before a call, or when it is done. The change may have happened.
 
     Opening and locking undo what they raise about (test_os_fs), so for them "after" is "before".
     """
     for step in range(steps_of(tmp_path, call, tight)):
-        with prepared(tmp_path / str(step), None, tight) as store:
+        with prepared(tmp_path / str(step), tight) as store:
             expected = Expected()
-            store.fs.arm(Fault(step, interrupt(), late=late))
+            store.fs.arm(Fault(step, KeyboardInterrupt(), late=late))
             if late:
                 _never_late(store)
-            with contextlib.suppress(interrupt):
+            with contextlib.suppress(KeyboardInterrupt):
                 CALLS[call](store)
                 pytest.fail("an interrupt is never swallowed")
             expected.did(call, False)
             judge(store, call, expected)
-
-
-@pytest.mark.parametrize("call", CALLS)
-def test_an_asyncio_task_is_cancelled(tmp_path: Path, call: str, tight: bool) -> None:
-    """D10, D31: for real, at each place where it waits for the disk."""
-    for place in range(10):
-        with asyncio.Runner() as loop, prepared(tmp_path / str(place), loop, tight) as store:
-            expected, waits = Expected(), 0
-
-            def cancel(result: object) -> None:
-                nonlocal waits
-                waits += 1
-                if waits == place + 1:
-                    (task,) = asyncio.all_tasks(loop.get_loop())
-                    loop.get_loop().call_soon_threadsafe(task.cancel)
-
-            setattr(store.fs, "fsync", cancel)
-            setattr(store.fs, "fsync_dir", cancel)
-            try:
-                CALLS[call](store)
-                expected.did(call, None)
-            except asyncio.CancelledError:
-                expected.did(call, False)
-            if waits <= place:
-                break
-            delattr(store.fs, "fsync")
-            delattr(store.fs, "fsync_dir")
-            judge(store, call, expected)
-    else:
-        pytest.fail("no call waits that often")
 
 
 def _never_late(store: Store) -> None:
@@ -240,16 +202,16 @@ def _never_late(store: Store) -> None:
 
 @pytest.mark.parametrize("code", ERRNOS[:2])
 @pytest.mark.parametrize("count", [1, 10_000])
-def test_opening_fails(tmp_path: Path, loop: asyncio.Runner | None, count: int, code: int) -> None:
+def test_opening_fails(tmp_path: Path, count: int, code: int) -> None:
     """F2: at each step of taking over a file and healing a store; nothing is lost."""
     step, finished = 0, False
     while not finished:
         path = tmp_path / str(step)
         with no_leak():
-            old = populate(path, None, torn=True)
+            old = populate(path, torn=True)
             old.kill()
             os.truncate(old.lock_file(), 0)
-            store = Store(path, loop=loop)
+            store = Store(path)
             store.fs.arm(Fault(step, OSError(code, os.strerror(code)), count=count))
             try:
                 store.open()
@@ -271,7 +233,7 @@ def test_a_directory_that_is_not_durable_is_not_taken_for_one(tmp_path: Path) ->
     for _ in range(2):
         store = Store(path)
         store.fs.arm(Fault(0, error, only="fsync_dir"))
-        with pytest.raises(StorageError, match="in FsyncParent"):
+        with pytest.raises(StorageError, match="in creating the directory"):
             store.open()
         store.kill()
     Store(path).open().close()

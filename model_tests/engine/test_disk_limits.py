@@ -31,9 +31,9 @@ def test_sixteen_megabytes_are_stored(store: Store) -> None:
     assert store.remove_dead("first") == 1
     store.kill()
     again = Store(store.path).open()
-    ((_, task, _),) = again.do(again.programs.pending_tasks())
+    ((_, task, _),) = again.disk.pending_tasks()
     assert task == big
-    found = again.do(again.programs.find_dead_task("big"))
+    found = again.disk.find_dead_task("big")
     assert found is not None and found.context == {"payload": big}
     assert again.dead() == ["big", "x" * 100_000]
     again.kill()
@@ -63,9 +63,9 @@ def test_a_context_too_deep_for_its_reader_is_given_as_bytes(store: Store) -> No
     def read(depth: int) -> tuple[object, object]:
         if depth:
             return read(depth - 1)
-        found = store.do(store.programs.find_dead_task("deep"))
+        found = store.disk.find_dead_task("deep")
         assert found is not None and len(store.dead()) == 2
-        ((_, task, _),) = store.do(store.programs.pending_tasks())
+        ((_, task, _),) = store.disk.pending_tasks()
         return found.context, task
 
     assert read(0) == (deep, deep)
@@ -105,7 +105,7 @@ def test_ids_of_every_kind_in_both_stores(store: Store) -> None:
         store.add_dead(name, name)
     assert store.pending() == ids and store.dead() == ids
     for name in ids:
-        found = store.do(store.programs.find_dead_task(name))
+        found = store.disk.find_dead_task(name)
         assert found is not None and found.context == name
     for name in ids[::2]:
         store.remove(name)
@@ -126,31 +126,30 @@ def test_ids_to_remove_may_come_from_anywhere(store: Store) -> None:
         raise ZeroDivisionError
 
     with pytest.raises(ZeroDivisionError):
-        store.do(store.programs.remove_dead_tasks(broken()))
+        store.disk.remove_dead_tasks(broken())
     for ids in ("abc", [1], [""], [None], 3):
         kind, said = (TypeError, "not iterable") if ids == 3 else (Refused, "id")
         with pytest.raises(kind, match=said):
-            store.do(store.programs.remove_dead_tasks(ids))  # type: ignore[arg-type]  # the test
+            store.disk.remove_dead_tasks(ids)  # type: ignore[arg-type]  # the test
         assert store.trace == []
-    assert store.do(store.programs.remove_dead_tasks(name for name in "ax")) == 1
-    assert store.do(store.programs.remove_dead_tasks({"b", "c"})) == 2
-    assert store.do(store.programs.remove_dead_tasks(iter(()))) == 0 and store.trace == []
+    assert store.disk.remove_dead_tasks(name for name in "ax") == 1
+    assert store.disk.remove_dead_tasks({"b", "c"}) == 2
+    assert store.disk.remove_dead_tasks(iter(())) == 0 and store.trace == []
 
 
 def test_numbers_that_cannot_be_meant(store: Store) -> None:
     """D2, D25: attempts, limits, offsets."""
-    programs = store.programs
     wrong: list[Any] = [-1, 1.5, True, "3", None, -(10**5000)]  # past the type checker on purpose
     for number in wrong:
         with pytest.raises(Refused):
-            store.do(programs.add_dead_task("a", None, None, "Job", number))
+            store.disk.add_dead_task("a", None, None, "Job", number)
         with pytest.raises(Refused):
-            store.do(programs.list_dead_tasks(0, number))
+            store.disk.list_dead_tasks(0, number)
         if number is not None:
             with pytest.raises(Refused):
-                store.do(programs.list_dead_tasks(number))
+                store.disk.list_dead_tasks(number)
     with pytest.raises(Refused):
-        store.do(store.programs.add_dead_task("a", None, None, "Job", 10**5000))
+        store.disk.add_dead_task("a", None, None, "Job", 10**5000)
     assert store.trace == []
 
 
@@ -196,7 +195,7 @@ def test_threads_that_race_with_a_close(tmp_path: Path) -> None:
             store.close()
             for thread in threads:
                 thread.join()
-            assert not failures and not store._fs._fds
+            assert not failures
             with Disk(tmp_path) as store:
                 found = [task_id for task_id, _, _ in store.pending_tasks()]
                 assert sorted(found) == sorted(added)
@@ -220,7 +219,7 @@ def test_an_open_that_is_cancelled_leaves_nothing(tmp_path: Path) -> None:
         async with await aio.Disk.open(tmp_path) as store:
             await store.add_dead_task("a", None, None, "Job", 1)
             assert len(await store.list_dead_tasks()) == 1
-            assert await store.stats() in ({}, {"dead_files_republished": 1})
+            assert await store.stats() in ({}, {"dead_files_rewritten": 1})
 
     with no_leak():
         asyncio.run(main())

@@ -25,7 +25,7 @@ from hypothesis.stateful import (
 
 from engine.faults import ERRNOS, Fault, Store
 from lychgate import LychgateError, StorageError
-from lychgate.disk import wal
+from lychgate.core import wal
 
 WORKERS = 2
 
@@ -147,7 +147,7 @@ class DiskMachine(RuleBasedStateMachine):
     @rule(worker=workers)
     def sync(self, worker: int) -> None:
         try:
-            self.stores[worker].do(self.stores[worker].programs.sync())
+            self.stores[worker].disk.sync()
         except StorageError:
             pass
 

@@ -25,9 +25,9 @@ from hypothesis.stateful import (
 )
 
 from engine.stepped import TIMED_OUT, Answer, NoSync, SteppedWorker
-from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.disk.backend import PREFIX
 from lychgate.disk.names import is_wal_name
+from lychgate.disk.os_fs import OsFs
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 
@@ -295,10 +295,10 @@ TestProcesses.settings = settings(max_examples=EXAMPLES, stateful_step_count=60,
 
 
 FAULTS: dict[str, tuple[str, Callable[..., object], str]] = {
-    "no-flock": ("try_lock", lambda fs, fd: True, "^lost: |StorageError.* in [A-Za-z]+Staging"),
+    "no-flock": ("try_lock", lambda fs, fd: True, "^lost: |StorageError.*dead_tasks-0\\.tmp"),
     "ack-before-write": ("append", lambda fs, fd, data: len(data), "^lost: "),
-    "staging-not-published": ("rename", lambda fs, old, new: None, "No such file .* in OpenData"),
-    "staging-kept": ("unlink", lambda fs, path: None, "File exists in CreateStaging"),
+    "copy-not-published": ("rename", lambda fs, old, new: None, "No such file .* in add_dead_task"),
+    "copy-kept": ("unlink", lambda fs, path: None, "File exists.*dead_tasks-0\\.tmp"),
 }
 """For each bug: the method of the port, its broken version, and a pattern of the failure."""
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import threading
 import time
 from pathlib import Path
 
@@ -79,7 +78,7 @@ def test_an_adoption_that_fails_is_made_again(tmp_path: Path, code: int) -> None
     while not finished:
         path = tmp_path / str(step)
         runs = Store(path).open()
-        runs.do(runs.programs.add_task("its own"))
+        runs.disk.add_task("its own")
         for number in range(2):
             with producer(path) as web:
                 web.add_task(number)
@@ -87,16 +86,16 @@ def test_an_adoption_that_fails_is_made_again(tmp_path: Path, code: int) -> None
         found: list[object] = []
         for _ in range(2):
             try:
-                found += [task for _, task, _ in runs.do(runs.programs.adopt_tasks())]
+                found += [task for _, task, _ in runs.disk.adopt_tasks()]
             except StorageError as error:
                 assert error.errno == code
         finished = len(runs.fs.calls) <= step
         runs.fs.arm(None)
-        found += [task for _, task, _ in runs.do(runs.programs.adopt_tasks())]
+        found += [task for _, task, _ in runs.disk.adopt_tasks()]
         assert sorted(map(str, found)) == ["0", "1"], f"a failure of call {step}"
         runs.kill()
         again = Store(path).open()
-        left = {task for _, task, _ in again.do(again.programs.pending_tasks())}
+        left = {task for _, task, _ in again.disk.pending_tasks()}
         assert left == {"its own", 0, 1}
         again.kill()
         step += 1
@@ -116,28 +115,3 @@ def test_the_depth_of_a_store(tmp_path: Path) -> None:
         web.set_running(False)
         assert len(runs.adopt_tasks()) == 2 and looks.depth()[:2] == (3, 2)
         assert looks.pending_tasks() == [], "looking takes nothing over"
-
-
-def test_a_task_that_comes_while_the_file_is_left(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """U10: another thread adds it to the next file, which must not wait for a third task."""
-    with producer(tmp_path) as web, worker(tmp_path) as runs:
-        wal = web._programs._wal
-        let_go = wal.let_go
-        adds = threading.Thread(target=web.add_task, args=("late",))
-
-        async def slow() -> str | None:
-            name = await let_go()
-            monkeypatch.undo()
-            adds.start()
-            return name
-
-        web.add_task("early")
-        monkeypatch.setattr(wal, "let_go", slow)
-        later = time.time() + HAND_OVER_S
-        web.tick(later)
-        adds.join()
-        web.tick(later + HAND_OVER_S)
-        files = [[task for _, task, _ in runs.adopt_tasks()] for _ in range(3)]
-        assert sorted(files) == [[], ["early"], ["late"]], "one file at a time, for other workers"

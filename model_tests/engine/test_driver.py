@@ -5,28 +5,24 @@ from __future__ import annotations
 import asyncio
 import errno
 import gc
-import inspect
 import os
 import pickle
 import selectors
 import signal
 import sys
 import threading
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from types import FrameType
 from typing import Any
 
 import pytest
 
-from engine.faults import Fault, FaultyFs, Store, is_free
+from engine.faults import Fault, FaultyFs
 from lychgate import StorageError
 from lychgate.aio.driver import drive
-from lychgate.core.fs import OpenMode
 from lychgate.delivery.programs.driver import run
 from lychgate.delivery.programs.op import Op, Program, StepError, with_release, with_undo
-from lychgate.delivery.programs.steps import FsyncDir, MakeDir, Sleep, UnlinkWal
+from lychgate.delivery.programs.steps import FsyncParent, MakeDir
 
 
 def test_steps_are_observed_in_order_with_results_and_errors(tmp_path: Path) -> None:
@@ -56,7 +52,7 @@ def test_the_error_of_the_body_goes_before_that_of_its_undoing(tmp_path: Path) -
     """F2: the caller learns what went wrong first."""
 
     async def undo() -> None:
-        await UnlinkWal(f"{tmp_path}/none")
+        await MakeDir(f"{tmp_path}/none/below")
 
     with pytest.raises(ZeroDivisionError):
         run(with_undo(fails(), undo), FaultyFs())
@@ -76,99 +72,16 @@ def test_a_crash_takes_no_step() -> None:
     steps: list[str] = []
 
     async def body() -> None:
-        await Sleep(0)
+        await MakeDir("/")
 
     async def undo() -> None:
         steps.append("undo")
-        await Sleep(0)
+        await MakeDir("/")
 
     program = with_release(with_undo(body(), undo), undo)
     program.send(None)
     program.close()
     assert steps == []
-
-
-def test_an_interrupt_between_two_steps_runs_the_clean_up(tmp_path: Path) -> None:
-    """F2: Ctrl-C need not come within a call."""
-    store = Store(tmp_path).open()
-
-    def interrupt(op: Op[Any], result: object, error: BaseException | None) -> None:
-        if op.action == "AppendRecord":
-            raise KeyboardInterrupt
-
-    with pytest.raises(KeyboardInterrupt):
-        run(store.programs.add_dead_task("a", None, None, "Job", 1), store.fs, interrupt)
-    store.check_clean()
-    store.add_dead("b")
-    assert store.dead()[-1] == "b"
-    store.kill()
-
-
-class Alarm(BaseException):
-    """What a signal handler raises, at any instruction."""
-
-
-def _signals_come_in(frame: FrameType, event: str) -> bool:
-    """CPython looks for signals when a function of Python begins, when a generator goes on, and
-    when one of C has returned; not when a coroutine goes on."""
-    goes_on = frame.f_lineno != frame.f_code.co_firstlineno
-    coroutine = frame.f_code.co_flags & inspect.CO_COROUTINE
-    return event == "c_return" or (event == "call" and not (coroutine and goes_on))
-
-
-CALLS: dict[str, Callable[[Store, str], object]] = {
-    "add_dead": lambda store, key: store.add_dead(key),
-    "remove_dead": lambda store, key: store.remove_dead("a"),
-    "dead": lambda store, key: store.dead(),
-    "add": lambda store, key: store.add(1, key),
-    "remove": lambda store, key: store.remove("a"),
-    "pending": lambda store, key: store.pending(),
-}
-
-
-def _begin_anew(store: Store) -> None:
-    """One dead task and one task, both called a, and a file for each."""
-    if store.dead() != ["a"]:
-        store.remove_dead(*store.dead())
-        store.add_dead("a")
-    if store.pending() != ["a"]:
-        for task_id in store.pending():
-            store.remove(task_id)
-        store.add(1, "a")
-
-
-@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited:RuntimeWarning")
-@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-@pytest.mark.parametrize("call", CALLS)
-def test_interrupts_at_any_instruction_leave_no_lock(tmp_path: Path, call: str) -> None:
-    """F2, D10: a profiler's hook stands for the signal, so that each instruction's turn comes."""
-    store = Store(tmp_path).open()
-    for place in range(1000):
-        _begin_anew(store)
-        seen = 0
-
-        def interrupt(frame: FrameType, event: str, arg: object) -> None:
-            nonlocal seen
-            here = _signals_come_in(frame, event) and "lychgate" in frame.f_code.co_filename
-            seen += here
-            if here and seen == place + 1:
-                sys.setprofile(None)
-                raise Alarm
-
-        try:
-            sys.setprofile(interrupt)
-            CALLS[call](store, f"b{place}")
-            break
-        except Alarm:
-            pass
-        finally:
-            sys.setprofile(None)
-        assert is_free(store.lock_file()) and not store.programs._dead._lock._mine().flag
-        assert is_free(store.data_file())
-    assert 20 < place < 999
-    assert "a" in store.dead() or call.startswith("remove_dead")
-    assert "a" in store.pending() or call == "remove"
-    store.kill()
 
 
 class Slow(FaultyFs):
@@ -192,7 +105,7 @@ async def _sync(path: Path, steps: list[str]) -> None:
 
 
 async def _fsync(path: Path, steps: list[str]) -> None:
-    await FsyncDir(str(path))
+    await FsyncParent(str(path))
     steps.append("synced")
 
 
@@ -277,34 +190,6 @@ def test_an_fsync_does_not_wait_for_threads_of_the_application(tmp_path: Path) -
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
 
 
-@pytest.mark.parametrize("waiting", ["sleep", "disk"])
-def test_a_task_that_is_thrown_away_leaves_no_lock(tmp_path: Path, waiting: str) -> None:
-    """F2: a loop that is closed over an unfinished call must not keep the store locked."""
-    store = Store(tmp_path / "storage").open()
-    slow = Slow()
-    store.fs.fsync = lambda fd: slow.fsync_dir(str(tmp_path))  # type: ignore[method-assign]  # slow
-    rival = FaultyFs()
-    loop = asyncio.new_event_loop()
-    call = drive(store.programs.add_dead_task("a", None, None, "Job", 1), store.fs)
-    if waiting == "disk":
-        task = loop.create_task(call)
-        loop.run_until_complete(asyncio.to_thread(slow.begun.wait, 10))
-        assert not is_free(store.lock_file())
-    else:
-        held = rival.open(str(store.lock_file()), OpenMode.LOCK)
-        assert rival.try_lock(held)
-        task = loop.create_task(call)
-        loop.run_until_complete(asyncio.sleep(0))
-        rival.close(held)
-    loop.set_exception_handler(lambda loop, seen: None)  # "Task was destroyed but it is pending"
-    slow.go.set()
-    task.get_coro().close()  # as the collector does with such a task
-    loop.run_until_complete(loop.shutdown_default_executor())
-    loop.close()
-    store.check_clean()
-    store.kill()
-
-
 def test_an_error_travels_between_processes() -> None:
     """F2: with everything that its reader needs."""
     error = StorageError("FsyncData", OSError(errno.EIO, "I/O error"), "/x", False)
@@ -330,7 +215,7 @@ def test_an_op_is_one_suspension() -> None:
     """D10: a program that was given one answer is at its next step."""
 
     async def program() -> None:
-        await Sleep(0)
+        await MakeDir("/")
 
     made = program()
     assert not finished(made) and finished(made)

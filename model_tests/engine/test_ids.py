@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from lychgate import Disk
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.disk.os_fs import OsFs
 from lychgate.ids import TaskIds, next_stamp
 
 
@@ -50,15 +50,15 @@ def test_ids_are_above_every_id_found_in_the_files() -> None:
 def test_a_restart_with_the_clock_set_back_gives_a_higher_id(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """W4: the same through a backend and its files, removed tasks included."""
+    """W4: the same through a backend and its files."""
     monkeypatch.setattr(OsFs, "now", lambda fs: 2e9)
     with Disk(tmp_path) as store:
-        kept, gone = store.add_task(1), store.add_task(2)
-        store.remove_task(gone)
+        first, second = store.add_task(1), store.add_task(2)
+        store.add_task(3, task_id="z, chosen by the caller")
     monkeypatch.setattr(OsFs, "now", lambda fs: 1e9)
     with Disk(tmp_path) as store:
         store.pending_tasks()  # one that only enqueues reads no files: its ids differ by chance
-        assert kept < gone < store.add_task(3)
+        assert first < second < store.add_task(3)
 
 
 @given(st.integers(0, 10**20), st.floats(0, 1e12))

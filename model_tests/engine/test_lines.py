@@ -1,146 +1,82 @@
-"""Lines: what is valid, and the scanner against the naive definition (D8, D11, D16, D28, F3)."""
+"""Checksummed lines, as the core reads them and as the operator's tools do (D11, D16, D28, F3)."""
 
 from __future__ import annotations
 
 import tracemalloc
-from itertools import pairwise
-from zlib import crc32
+from io import BytesIO
+from pathlib import Path
+from unittest import mock
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from lychgate.disk import lines as disk_lines
-from lychgate.disk.lines import (
-    Line,
-    LineScanner,
-    end_of_last_line,
-    seal,
-    unseal,
-    windows_backward,
-)
+from lychgate.core import lines
+from lychgate.core.fs import Fs, OpenMode
+from lychgate.core.lines import body_of, complete_lines, end_of_last_line, is_valid, seal
+from lychgate.disk.os_fs import OsFs
+from lychgate_tools.operate import lines as located
 
-bodies = st.binary(max_size=40).map(lambda data: data.replace(b"\n", b" "))
-pieces = st.one_of(
-    st.just(b"\n"),
-    bodies.map(seal),
-    bodies.map(lambda body: seal(body)[:-1]),
-    st.binary(max_size=12),
-    st.sampled_from([b"0000", b"00000000:", b"\0" * 20, b"deadbeef:x", b"DEADBEEF:x"]),
-)
-streams = st.lists(pieces, max_size=12).map(b"".join)
+BODIES = st.binary(max_size=40).map(lambda body: body.replace(b"\n", b" "))
+PIECES = BODIES.map(seal) | st.binary(max_size=30) | st.sampled_from([b"\n", bytes(50)])
+FILES = st.lists(PIECES, max_size=8).map(b"".join)
 
 
-def naive(data: bytes) -> tuple[list[Line], int]:
-    """The definition: split at newlines; a line is valid when its CRC is written in front."""
-    found: list[Line] = []
-    offset = 0
-    *lines, torn = data.split(b"\n")
-    for text in lines:
-        valid = text[:9] == b"%08x:" % crc32(text[9:])
-        found.append(Line(offset, len(text) + 1, text[9:] if valid else None))
-        offset += len(text) + 1
-    return found, len(torn)
+def file_with(data: bytes, most: int) -> Fs:
+    """Return a port whose one file has these bytes, and whose reads give at most `most` of them."""
+    return mock.Mock(read=lambda fd, offset, size: data[offset : offset + min(size, most)])
 
 
-def scan(chunks: list[bytes]) -> tuple[list[Line], int]:
-    scanner = LineScanner()
-    found = [line for chunk in chunks for line in scanner.feed(chunk)]
-    return found, scanner.torn_bytes
+def valid_lines(data: bytes) -> list[bytes]:
+    return [line for line in BytesIO(data) if line.endswith(b"\n") and is_valid(line)]
 
 
-@given(streams, st.lists(st.integers(0, 200)))
-def test_any_chunking_gives_the_lines_of_the_definition(data: bytes, cuts: list[int]) -> None:
-    """D8, D16: chunk borders are nobody's business."""
-    edges = sorted({0, len(data), *(cut for cut in cuts if cut < len(data))})
-    assert scan([data[start:end] for start, end in pairwise(edges)]) == naive(data)
+@given(FILES, st.integers(1, 100), st.integers(1, 100))
+def test_neither_chunks_nor_short_reads_change_the_lines(data: bytes, size: int, most: int) -> None:
+    with mock.patch.object(lines, "CHUNK_BYTES", size):
+        found = [it for some in complete_lines(file_with(data, most), 0, len(data)) for it in some]
+    assert len(found) == data.count(b"\n")
+    assert list(filter(is_valid, found)) == valid_lines(data)
 
 
-@given(bodies, st.integers(0, 50))
-def test_a_sealed_body_comes_back(body: bytes, cut: int) -> None:
-    """D8, D16: one body, one line, the same bytes, wherever the line is cut in two."""
-    sealed = seal(body)
-    lines, torn = scan([sealed[:cut], sealed[cut:]])
-    assert [line.body for line in lines] == [body] and torn == 0
+@given(FILES, st.integers(1, 100), st.integers(1, 100))
+def test_a_short_read_never_passes_for_a_torn_tail(data: bytes, size: int, most: int) -> None:
+    with mock.patch.object(lines, "TAIL_BYTES", size):
+        assert end_of_last_line(file_with(data, most), 0, len(data)) == data.rfind(b"\n") + 1
 
 
-@pytest.mark.parametrize("body", [b"", b"x", b"add:a:0:null", bytes(range(11, 40))])
-def test_any_change_of_one_byte_is_noticed(body: bytes) -> None:
-    """D16: every byte of a line, changed to every other value, makes it invalid or another file."""
-    line = seal(body)
-    for place in range(len(line)):
-        for value in range(256):
-            changed = line[:place] + bytes([value]) + line[place + 1 :]
-            if changed != line:
-                lines, _ = scan([changed])
-                assert all(found.body != body for found in lines)
-                assert all(found.body is None for found in lines)
+@given(FILES, st.integers(9, 100))
+def test_the_tools_find_the_same_lines_and_their_places(data: bytes, size: int) -> None:
+    with mock.patch.object(located, "CHUNK_BYTES", size):
+        found = list(located.lines_of(BytesIO(data)))
+    texts = [data[line.offset : line.offset + line.length] for line in found]
+    assert texts == BytesIO(data).readlines()
+    assert [line.is_torn for line in found] == [not text.endswith(b"\n") for text in texts]
+    assert [seal(line.body) for line in found if line.body is not None] == valid_lines(data)
 
 
-@pytest.mark.parametrize("body", [b"", b"add:a:0:null"])
-def test_any_cut_is_torn(body: bytes) -> None:
-    """D16: a last line without its newline is torn, even when its CRC is right."""
-    line = seal(body)
-    for size in range(len(line)):
-        assert scan([line[:size]]) == ([], size)
+@given(BODIES)
+def test_a_sealed_body_comes_back(body: bytes) -> None:
+    assert is_valid(seal(body)) and body_of(seal(body)) == body
 
 
-def test_upper_case_and_short_crcs_are_bad() -> None:
-    """D16: a CRC is written in one way only."""
-    crc = b"%08x" % crc32(b"body")
-    assert unseal(crc + b":body") == b"body"
-    assert crc.upper() == crc or unseal(crc.upper() + b":body") is None
-    assert unseal(b" " + crc[1:] + b":body") is None
-    assert unseal(b"") is None
+@given(BODIES, st.data())
+def test_any_change_of_one_byte_is_noticed(body: bytes, data: st.DataObject) -> None:
+    line = bytearray(seal(body))
+    line[data.draw(st.integers(0, len(line) - 2))] ^= data.draw(st.integers(1, 255))
+    assert not is_valid(bytes(line))
 
 
-@given(streams, st.integers(1, 50))
-def test_reading_windows_backward_finds_the_end_of_the_last_line(data: bytes, window: int) -> None:
-    """D11: the tail scan, window by window, is the naive `rfind`."""
-    seen: list[tuple[int, int]] = []
-    end = 0
-    for offset, length in windows_backward(len(data), window):
-        seen.append((offset, length))
-        found = end_of_last_line(data[offset : offset + length])
-        if found:
-            end = offset + found
-            break
-    assert end == end_of_last_line(data)
-    assert all(length <= window for _, length in seen)
-    assert sum(length for _, length in windows_backward(len(data), window)) == len(data)
-
-
-def test_200_megabytes_of_nuls_are_one_line_and_one_chunk_of_memory() -> None:
-    """D28, F3: a line that cannot be valid is not held."""
-    chunk = bytes(1024 * 1024)
-    scanner = LineScanner()
-    good = seal(b"after")
+def test_200_megabytes_of_zeros_need_little_memory(tmp_path: Path) -> None:
+    with open(tmp_path / "file", "wb") as file:
+        file.seek(200_000_000)
+        file.write(b"\n" + seal(b"after"))
+    fs = OsFs()
+    fd = fs.open(str(tmp_path / "file"), OpenMode.READ)
     tracemalloc.start()
     try:
-        for _ in range(200):
-            assert not list(scanner.feed(chunk))
-        (bad, line) = scanner.feed(b"\n" + good)
+        found = [line for some in complete_lines(fs, fd, fs.status(fd).size) for line in some]
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert bad == Line(0, 200 * 1024 * 1024 + 1, None)
-    assert line.body == b"after" and line.offset == bad.length
-    assert peak < 3 * len(chunk)
-
-
-def test_a_line_that_is_too_long_is_let_go(monkeypatch: pytest.MonkeyPatch) -> None:
-    """F3: memory is bounded also where a huge line begins like a valid one."""
-    monkeypatch.setattr(disk_lines, "LINE_BYTES_MAX", 100_000)
-    scanner = LineScanner()
-    assert not list(scanner.feed(b"00000000:"))
-    tracemalloc.start()
-    try:
-        for _ in range(1000):
-            chunk = b"".join((b"a" * 4000, b"b" * 96))  # a new object each time: 4 MB if kept
-            assert not list(scanner.feed(chunk))
-        _, peak = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
-    assert peak < 500_000
-    (line, good) = scanner.feed(b"\n" + seal(b"next"))
-    assert line.body is None and good.body == b"next"
+        fs.close(fd)
+    assert [is_valid(line) for line in found] == [False, True] and peak < 10 * lines.CHUNK_BYTES

@@ -15,7 +15,7 @@ from lychgate.disk.names import (
     dead_data_name,
     dead_lock_name,
     is_wal_name,
-    staging_name,
+    temporary_name,
     wal_name,
 )
 
@@ -50,7 +50,7 @@ randoms = st.binary(min_size=8, max_size=8)
 
 def dead_names(prefix: str) -> set[str]:
     data = dead_data_name(prefix)
-    return {data, dead_lock_name(prefix), staging_name(data)}
+    return {data, dead_lock_name(prefix), temporary_name(data)}
 
 
 @given(prefixes, prefixes)
@@ -96,7 +96,7 @@ def test_the_names_are_those_of_the_format() -> None:
     assert VERSION == "0"
     assert dead_data_name("p-") == "p-dead_tasks-0"
     assert dead_lock_name("p-") == "p-dead_tasks.lock"
-    assert staging_name("p-dead_tasks-0") == "p-dead_tasks-0.tmp"
+    assert temporary_name("p-dead_tasks-0") == "p-dead_tasks-0.tmp"
     assert wal_name("p-", "20261130", 7, bytes(8)) == "p-0-20261130-7-0000000000000000"
 
 

@@ -22,8 +22,8 @@ import pytest
 from engine.faults import is_free, no_leak
 from lychgate import DeliveryQueue, Disk, StorageError
 from lychgate.core.fs import OpenMode
-from lychgate.delivery.programs import os_fs
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.disk import os_fs
+from lychgate.disk.os_fs import OsFs
 
 
 @pytest.fixture
@@ -138,6 +138,8 @@ def test_what_somebody_else_put_at_a_name_is_not_written(
 
         if name == "wal":
             use()  # a file that cannot be taken over stays, and does not stop the store
+        elif (name, kind) == ("data", "hard link"):
+            use()  # The first opening only reads it, and gives the name to a copy.
         else:
             with pytest.raises(StorageError, match="move it away|remove") as raised:
                 use()
@@ -305,7 +307,7 @@ def test_no_descriptor_stands_for_a_standard_stream(tmp_path: Path) -> None:
     program = f"""
 import os
 from lychgate.core.fs import OpenMode
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.disk.os_fs import OsFs
 os.close(0); os.close(1); os.close(2)
 fs = OsFs()
 fds = [fs.open({str(tmp_path)!r} + "/" + str(n), OpenMode.CREATE_NEW) for n in range(4)]

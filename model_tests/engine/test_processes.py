@@ -12,14 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from engine.faults import is_free, no_leak, run_through
+from engine.faults import FaultyFs, Store, is_free, no_leak, stop_after
 from lychgate import Disk
 from lychgate.core.fs import OpenMode
-from lychgate.delivery.programs.op import Program
-from lychgate.delivery.programs.os_fs import OsFs
-from lychgate.disk.backend import DiskPrograms
-from lychgate.disk.turns import Turn
-from lychgate.records import JSON
+from lychgate.disk.os_fs import OsFs
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 
@@ -53,18 +49,18 @@ def dead(store: Disk) -> list[str]:
 
 
 @contextmanager
-def killed_at(
-    path: Path, make: Callable[[DiskPrograms], Program[object]], last: str
-) -> Iterator[int]:
+def killed_at(path: Path, call: Callable[[Store], object], last: str) -> Iterator[int]:
     """A process that has taken the step `last` of a call, and then does nothing but wait."""
     reading, writing = os.pipe()
 
-    def body() -> None:
-        fs = OsFs()
-        programs = DiskPrograms(path, "deferred-", 0.0, JSON, fs)
-        run_through(make(programs), fs, last)
+    def wait() -> None:
         os.write(writing, b".")
         time.sleep(WAIT_S_MAX)
+
+    def body() -> None:
+        store = Store(path).open()
+        stop_after(store.fs, last, wait)
+        call(store)
 
     pid = child(body)
     os.close(writing)
@@ -79,7 +75,7 @@ def killed_at(
 
 # --- kills --------------------------------------------------------------------------------------
 
-STEPS = ["LockTry", "SetMark", "OpenData", "AppendRecord", "FsyncData", "ClearMark"]
+STEPS = ["Lock", "Write", "SetFlag", "Fsync", "ClearFlag"]
 
 
 @pytest.mark.parametrize("last", STEPS)
@@ -87,27 +83,25 @@ def test_a_killed_holder_frees_the_lock_and_the_store_is_healed(tmp_path: Path, 
     """D10, D32: the kernel frees it; a time-out meanwhile changes nothing."""
     with Disk(tmp_path) as store:
         add_dead(store, "a")
-        with killed_at(
-            tmp_path, lambda programs: programs.add_dead_task("b", None, None, "Job", 1), last
-        ):
+        with killed_at(tmp_path, lambda other: other.add_dead("b"), last):
             assert not is_free(tmp_path / "deferred-dead_tasks.lock")
         add_dead(store, "c")
-        written = STEPS.index(last) >= STEPS.index("AppendRecord")
+        written = STEPS.index(last) >= STEPS.index("Write")
         assert dead(store) == (["a", "b", "c"] if written else ["a", "c"])
-        healed = store.stats().get("dead_files_republished", 0)
-        assert healed == (1 if last in ("LockTry", "ClearMark") else 2)
+        healed = store.stats().get("dead_files_rewritten", 0)
+        assert healed == (2 if last in ("SetFlag", "Fsync") else 1)
 
 
-@pytest.mark.parametrize("last", ["CreateStaging", "WriteStaging", "FsyncStaging", "RenameStaging"])
+@pytest.mark.parametrize("last", ["CreateCopy", "Copy", "FsyncCopy", "Rename"])
 def test_a_killed_compaction_loses_nothing(tmp_path: Path, last: str) -> None:
     """D12, D18: the old file or the new one; the orphan is removed."""
     with Disk(tmp_path) as store:
         for name in "abc":
             add_dead(store, name)
-        with killed_at(tmp_path, lambda programs: programs.remove_dead_tasks(["a"]), last):
+        with killed_at(tmp_path, lambda other: other.remove_dead("a"), last):
             pass
-        assert dead(store) == (["b", "c"] if last == "RenameStaging" else ["a", "b", "c"])
-        assert store.remove_dead_tasks(["a"]) == (0 if last == "RenameStaging" else 1)
+        assert dead(store) == (["b", "c"] if last == "Rename" else ["a", "b", "c"])
+        assert store.remove_dead_tasks(["a"]) == (0 if last == "Rename" else 1)
         assert dead(store) == ["b", "c"]
         assert not (tmp_path / "deferred-dead_tasks-0.tmp").exists()
 
@@ -147,15 +141,17 @@ def test_a_lock_held_at_fork_is_freed_by_the_parents_death(tmp_path: Path) -> No
     told, telling = os.pipe()
     go, going = os.pipe()
 
-    def parent() -> None:
-        fs = OsFs()
-        programs = DiskPrograms(tmp_path, "deferred-", 0.0, JSON, fs)
-        run_through(programs.add_dead_task("b", None, None, "Job", 1), fs, "LockTry")
+    def fork_and_die() -> None:
         if os.fork() == 0:
             os.write(telling, b".")
             os.read(go, 1)
             os._exit(0)
         os._exit(7)
+
+    def parent() -> None:
+        store = Store(tmp_path).open()
+        stop_after(store.fs, "Lock", fork_and_die)
+        store.add_dead("b")
 
     pid = child(parent)
     assert succeeded(pid)
@@ -205,23 +201,30 @@ def test_a_child_that_leaves_by_the_with_block_does_the_parent_no_harm(tmp_path:
         assert [found[0] for found in store.pending_tasks()] == [task_id]
 
 
-def test_a_call_that_another_thread_makes_at_fork_does_not_stop_the_child(tmp_path: Path) -> None:
-    """W13, D15: its flag and its turn are the parent's; the thread is not there."""
-    with Disk(tmp_path) as store:
-        programs = store._programs
-        store.add_task(1)
-        flag, turns = programs._dead._lock._mine().flag, programs._tasks.turns._by_process
-        assert flag.take("another fiber")
-        turns[os.getpid()].append(Turn([]))
+@pytest.mark.parametrize("is_dead", [False, True])
+def test_a_call_that_another_thread_makes_at_fork_does_not_stop_the_child(
+    tmp_path: Path, is_dead: bool
+) -> None:
+    """W13, D15: that thread has the turn, and does not exist in the child."""
+    fs, has_turn, forked = FaultyFs(), threading.Event(), threading.Event()
+    with Disk(tmp_path, fs=fs) as store:
 
-        def body() -> None:
-            store.add_task(2)
-            add_dead(store, "a")
+        def wait() -> None:
+            has_turn.set()
+            forked.wait(WAIT_S_MAX)
 
-        assert succeeded(child(body))
-        flag.remove("another fiber")
-        turns[os.getpid()].clear()
-        assert dead(store) == ["a"]
+        def call() -> None:
+            add_dead(store, "a") if is_dead else store.add_task(1)
+
+        stop_after(fs, "Write", wait)
+        thread = threading.Thread(target=call)
+        thread.start()
+        assert has_turn.wait(WAIT_S_MAX)
+        pid = child(call)
+        forked.set()
+        thread.join()
+        assert succeeded(pid)
+        assert (len(dead(store)) if is_dead else store.depth().waiting) == 2
 
 
 def test_forking_while_threads_work(tmp_path: Path) -> None:

@@ -24,10 +24,11 @@ from hypothesis import Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, rule, run_state_machine_as_test
 
-from engine.stepped import LIFE_S, NoSync
+from engine.faults import FaultyFs
+from engine.stepped import LIFE_S
 from lychgate import Disk, Limits, Queue, Registry, current
 from lychgate.backend import remove_task
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.disk.os_fs import OsFs
 from lychgate.queue import lifecycle
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
@@ -78,17 +79,15 @@ def work(path: Path, labels: list[str], fuse: int | None, retry: bool) -> None:
     """The life of a worker process."""
     signal.alarm(LIFE_S)
     logging.disable(logging.CRITICAL)
-    setattr(OsFs, "fsync", NoSync.fsync)
-    setattr(OsFs, "fsync_dir", NoSync.fsync_dir)
-    steps: list[None] = []
 
-    def observe(*step: object) -> None:
-        steps.append(None)
-        if len(steps) == fuse:
-            os.kill(os.getpid(), signal.SIGKILL)
+    class DyingFs(FaultyFs):
+        def _due(self, name: str) -> None:
+            self.calls.append(name)
+            if len(self.calls) - 1 == fuse:
+                os.kill(os.getpid(), signal.SIGKILL)
 
     tasks, targets = declare(path)
-    with Queue(Disk(path / "store", observe=observe), LIMITS, registry=tasks) as queue:
+    with Queue(Disk(path / "store", fs=DyingFs()), LIMITS, registry=tasks) as queue:
         if retry:
             queue.retry_all_dead()
         for label in labels:

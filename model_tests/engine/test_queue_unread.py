@@ -90,7 +90,7 @@ def test_a_read_that_fails_is_repeated(
     assert sorted(runs) == list(range(10)) and store.calls.count("read_tasks") >= 2
 
 
-def test_a_cut_file_costs_only_what_was_cut_off(
+def test_a_cut_file_costs_no_task(
     make_rig: MakeRig, tasks: Registry, store: Recorder, clock: FakeClock, tmp_path: Path
 ) -> None:
     """W16, D37: the worker is idle, so that no fsync notices the cut before the read does."""
@@ -99,7 +99,7 @@ def test_a_cut_file_costs_only_what_was_cut_off(
     @tasks.task(name="later")
     def later(number: int) -> None:
         runs.append(number)
-        if len(runs) == 9:
+        if len(runs) == 10:
             rig.stop()
 
     def cut() -> None:
@@ -112,8 +112,7 @@ def test_a_cut_file_costs_only_what_was_cut_off(
     store.before = {"read_tasks": cut, "tick": lambda: setattr(clock, "wrong", 3 * HOUR)}
     rig = make_rig(store, concurrency=1)
     rig.run(signals=False)
-    assert sorted(runs) == list(range(9)) and store.stats()["wal_tasks_lost"] == 1
-    assert not rig.queue._core.knows("t9")
+    assert sorted(runs) == list(range(10))
 
 
 def test_a_task_that_was_replaced_waits_for_its_new_time(

@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from lychgate import ConfigError, Refused
+from lychgate.core.lines import seal
 from lychgate.disk.format import (
     WalAdd,
     WalRemove,
@@ -24,7 +25,6 @@ from lychgate.disk.format import (
     wal_add_line,
     wal_remove_line,
 )
-from lychgate.disk.lines import seal
 from lychgate.records import (
     ERROR_TEXT_MAX,
     JSON,

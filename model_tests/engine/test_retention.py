@@ -14,8 +14,8 @@ from hypothesis import strategies as st
 
 from engine.faults import Fault, Store
 from lychgate import ConfigError, Disk, Queue, aio, configure
+from lychgate.core.lines import seal
 from lychgate.disk.format import dead_line, failed_at, parse_dead
-from lychgate.disk.lines import seal
 from lychgate.records import JSON, DeadTask
 from lychgate.retention import Sweeps
 
@@ -27,16 +27,13 @@ class Clocked(Store):
     """A disk backend with a retention period, on a clock that the test moves."""
 
     def __init__(self, path: Path, period: float | None = PERIOD) -> None:
-        super().__init__(path)
+        super().__init__(path, dead_tasks_retention_period=period)
         self.time = START
         self.fs.now = lambda: self.time  # type: ignore[method-assign]  # a clock for one object
-        self.programs = type(self.programs)(
-            path, "deferred-", 0.0, JSON, self.fs, dead_tasks_retention_period=period
-        )
         self.open()
 
     def tick(self) -> float | None:
-        return self.do(self.programs.tick(self.time))
+        return self.disk.tick(self.time)
 
 
 @pytest.fixture
@@ -56,7 +53,7 @@ def test_the_boundary(store: Clocked) -> None:
     assert store.tick() == START + PERIOD and store.dead() == ["a", "b"]
     store.time = START + PERIOD
     assert store.tick() == START + PERIOD + 7
-    assert {"SetMark", "FsyncStaging", "RenameStaging", "FsyncDir"} <= set(store.trace)
+    assert {"SetFlag", "FsyncCopy", "Rename", "FsyncDir"} <= set(store.trace)
     assert store.dead() == ["b"] and store.stats()["dead_tasks_expired"] == 1
     store.time = START + PERIOD + 7
     store.tick()
@@ -95,7 +92,7 @@ def test_sweeps_are_not_more_frequent_than_they_need_be(store: Clocked) -> None:
     for _ in range(int(PERIOD)):
         store.time += 1
         store.tick()
-        sweeps += "RenameStaging" in store.trace
+        sweeps += "Rename" in store.trace
     assert store.dead() == [] and sweeps <= 30 / (PERIOD / 20) + 1
 
 
@@ -103,7 +100,7 @@ def test_sweeps_are_not_more_frequent_than_they_need_be(store: Clocked) -> None:
 def test_a_wrong_time_of_the_caller_drops_nothing(store: Clocked, wrong: float) -> None:
     """D35: what this system's clock says is not over yet is kept."""
     store.add_dead("a")
-    store.do(store.programs.tick(wrong))
+    store.disk.tick(wrong)
     assert store.dead() == ["a"]
 
 

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from engine.faults import Fault, FaultyFs, Store, no_leak
-from engine.wal_runs import APPEND, CREATE, SETTLE
 from lychgate import Refused, StorageError
 
 
@@ -23,29 +22,24 @@ class Clock(FaultyFs):
 
 
 def batching(path: Path, frequency: float = 10.0) -> tuple[Store, Clock]:
-    store, clock = Store(path, frequency=frequency), Clock()
-    store.fs = clock
-    codec = store.programs.codec
-    store.programs = type(store.programs)(path, "deferred-", frequency, codec, clock)
-    return store.open(), clock
+    clock = Clock()
+    return Store(path, frequency=frequency, fs=clock).open(), clock
 
 
 def test_fsyncs_are_batched(tmp_path: Path) -> None:
     """W3, D1: at most one in each period; the call past due does it, tick as well."""
     store, clock = batching(tmp_path)
     store.add(1)
-    assert store.trace == [*CREATE, "AppendWal"]
     clock.time += 9
     store.add(2)
-    assert store.trace == ["AppendWal"]
-    assert store.do(store.programs.tick(clock.time)) == 1_000_010.0 and store.trace == []
+    assert store.trace == ["Write"]
+    assert store.disk.tick(clock.time) == 1_000_010.0 and store.trace == []
     clock.time += 1
     store.add(3)
-    assert store.trace == APPEND
-    assert store.do(store.programs.tick(clock.time)) is None
+    assert store.trace == ["Write", "Fsync"]
+    assert store.disk.tick(clock.time) is None
     store.add(4)
-    assert store.do(store.programs.tick(clock.time + 10)) is None
-    assert store.trace == ["FsyncWal"]
+    assert store.disk.tick(clock.time + 10) is None and store.trace == ["Fsync"]
     store.kill()
 
 
@@ -53,16 +47,16 @@ def test_a_batch_of_tasks_shares_one_fsync(tmp_path: Path) -> None:
     """D41, W6: durable together; each is a task of its own; a failed batch leaves nothing."""
     store = Store(tmp_path).open()
     first = store.add("first")
-    ids = store.do(store.programs.add_tasks([(1, None), (2, 1e12), (3, None)]))
-    assert store.trace == APPEND and len(set(ids)) == 3
+    ids = store.disk.add_tasks([(1, None), (2, 1e12), (3, None)])
+    assert store.trace == ["Write", "Fsync"] and len(set(ids)) == 3
     store.remove(ids[0])
-    assert store.do(store.programs.add_tasks([])) == [] and store.trace == []
+    assert store.disk.add_tasks([]) == [] and store.trace == []
     with pytest.raises(Refused):
-        store.do(store.programs.add_tasks([("good", None), (object(), None)]))
+        store.disk.add_tasks([("good", None), (object(), None)])
     assert store.trace == []
     store.kill()
     again = Store(tmp_path).open()
-    found = again.do(again.programs.pending_tasks())
+    found = again.disk.pending_tasks()
     assert found == [(first, "first", None), (ids[1], 2, 1e12), (ids[2], 3, None)]
     again.kill()
 
@@ -77,7 +71,7 @@ def test_any_call_past_due_does_the_fsync(tmp_path: Path, call: str) -> None:
         "pending": store.pending,
     }
     calls[call]()
-    assert "FsyncWal" not in store.trace
+    assert "Fsync" not in store.trace
     clock.time += 10
     clock.arm(Fault(0, OSError(errno.EIO, "io"), only="fsync"))
     if call == "pending":
@@ -85,11 +79,11 @@ def test_any_call_past_due_does_the_fsync(tmp_path: Path, call: str) -> None:
     else:
         with pytest.raises(StorageError, match="may or may not"):
             store.remove("unknown")
-    assert store.trace == ["FsyncWal"]
+    assert store.trace == ["Fsync"]
     store.remove("unknown")
-    assert store.trace[: len(CREATE)] == CREATE and "FsyncWal" in store.trace
+    assert "FsyncCopy" in store.trace
     calls[call]()
-    assert "FsyncWal" not in store.trace and store.pending() == [task_id]
+    assert "Fsync" not in store.trace and store.pending() == [task_id]
     store.kill()
 
 
@@ -101,29 +95,24 @@ def test_a_clock_that_jumps_postpones_no_fsync(tmp_path: Path, jump: float) -> N
     clock.time += jump
     if jump < 0:
         store.add(2)
-        assert store.trace == APPEND
+        assert store.trace == ["Write", "Fsync"]
         store.add(3)
-        assert store.do(store.programs.tick(clock.time - 1000)) is None
+        assert store.disk.tick(clock.time - 1000) is None
     else:
-        assert store.do(store.programs.tick(clock.time)) is None
-    assert store.trace == ["FsyncWal"]
+        assert store.disk.tick(clock.time) is None
+    assert store.trace == ["Fsync"]
     store.kill()
 
 
 def test_sync_makes_everything_durable(tmp_path: Path) -> None:
-    """D2: and does nothing when everything is."""
+    """D2."""
     store, _ = batching(tmp_path)
-    store.do(store.programs.sync())
+    store.disk.sync()
     assert store.trace == []
-    one = store.add(1)
-    store.do(store.programs.sync())
-    assert store.trace == ["FsyncWal"]
-    store.do(store.programs.sync())
-    assert store.trace == ["FsyncWal"], "is the file still there (D37)?"
-    store.remove(one)
-    store.do(store.programs.sync())
-    assert store.trace == ["FsyncWal"]
-    assert store.do(store.programs.tick(0.0)) is None
+    store.add(1)
+    store.disk.sync()
+    assert store.trace == ["Fsync"]
+    assert store.disk.tick(0.0) is None
     store.kill()
 
 
@@ -132,7 +121,7 @@ def test_close_does_the_pending_fsync(tmp_path: Path) -> None:
     store, _ = batching(tmp_path)
     store.add(1)
     store.close()
-    assert store.trace == ["FsyncWal", "CloseWal", "CloseLock"]
+    assert store.trace[0] == "Fsync"
 
 
 def test_a_killed_process_loses_nothing(tmp_path: Path) -> None:
@@ -152,14 +141,12 @@ def test_tasks_whose_fsync_failed_come_from_memory(tmp_path: Path) -> None:
     tasks = [store.add(n) for n in range(3)]
     store.fs.arm(Fault(0, OSError(errno.EIO, "io"), only="fsync"))
     with pytest.raises(StorageError):
-        store.do(store.programs.sync())
+        store.disk.sync()
     store.fs.arm(None)
     (path,) = store.wal_files()
     path.write_bytes(b"\0" * path.stat().st_size)
     assert store.pending() == tasks
-    store.do(store.programs.sync())
-    copies = ["CopyWal"] * 3
-    assert store.trace == [*CREATE, *copies, "FsyncWal", *SETTLE, "FsyncWal"]
+    store.disk.sync()
     assert store.pending() == tasks
     store.kill()
     again = Store(tmp_path).open()
@@ -172,7 +159,7 @@ def test_closing_with_a_failing_fsync_lets_everything_go(tmp_path: Path) -> None
     with no_leak():
         store, _ = batching(tmp_path)
         one = store.add(1)
-        store.fs.arm(Fault(0, OSError(errno.EIO, "io"), only="fsync"))
+        store.fs.arm(Fault(0, OSError(errno.EIO, "io"), count=9, only="fsync"))
         with pytest.raises(StorageError, match="may or may not"):
             store.close()
         assert not store.fs._fds

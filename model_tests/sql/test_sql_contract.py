@@ -146,6 +146,13 @@ def test_removal_of_many_dead_tasks(make: MakeSql) -> None:
     assert worker.remove_dead_tasks([f"d{n}" for n in range(1000)]) == 5
 
 
+def test_a_dead_task_keeps_its_traceback(make: MakeSql) -> None:
+    """D30."""
+    worker, text = make(), '  File "caf\u00e9.py", line 1\n\0'
+    worker.add_dead_task("d", 1, {"class": "KeyError", "traceback": text}, "c", 1)
+    assert [dead.traceback for dead in worker.list_dead_tasks()] == [text]
+
+
 def test_error_text_is_cut(make: MakeSql) -> None:
     """D25: a message of any length never fails the write."""
     worker = make()

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from lychgate import SchemaError, Sql, SqlError
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.disk.os_fs import OsFs
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import VERSION, apply, status
 from lychgate.sql.sqlite_files import APPLICATION_ID

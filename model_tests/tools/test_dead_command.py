@@ -14,8 +14,9 @@ from pathlib import Path
 import pytest
 
 from lychgate import Disk, Undecodable
-from lychgate.delivery.programs import lock as core_lock
+from lychgate.core import lock as core_lock
 from lychgate_tools.cli import main
+from lychgate_tools.operate.dead.records import from_export
 from lychgate_tools.ui import ExitCode
 from tools import dead_stores
 from tools.dead_stores import add_dead, backend, dead_ids, make, opened
@@ -94,6 +95,19 @@ def test_show_has_every_record_of_an_id(target: str, run: Run) -> None:
     code, lines = run("show", target, "a", "nobody")
     assert code == ExitCode.SHORT
     assert [line["error_message"] for line in lines] == ["first", "second"]
+
+
+def test_show_prints_the_traceback(target: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """D30: and an export keeps it."""
+    with pytest.raises(KeyError) as raised:
+        dict[str, str]()["address"]
+    add_dead(target, "a", error=raised.value)
+    capsys.readouterr()
+    assert main(["dead", "show", target, "a"]) == ExitCode.OK
+    shown = capsys.readouterr().out
+    assert "in test_show_prints_the_traceback\n" in shown and '["address"]' in shown
+    assert main(["dead", "show", target, "a", "--json"]) == ExitCode.OK
+    assert '["address"]' in from_export(capsys.readouterr().out).traceback
 
 
 def test_remove_and_purge(target: str, run: Run) -> None:
@@ -218,7 +232,7 @@ def test_a_lock_that_stays_taken(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """D14: the command waits as long as any caller, then says so; nothing is changed."""
-    monkeypatch.setattr(core_lock, "LOCK_ATTEMPTS_MAX", 3)
+    monkeypatch.setattr(core_lock, "ATTEMPTS_MAX", 3)
     target = make("disk", tmp_path)
     with open(tmp_path / "s" / "deferred-dead_tasks.lock", "rb+") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -9,10 +9,11 @@ from __future__ import annotations
 import math
 from dataclasses import replace
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
-from lychgate.disk import dead_tasks, lines
+from lychgate.core import dead_letters, lines
 from lychgate_conformance.mutants.patch import Edit
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import Spec
@@ -29,28 +30,25 @@ RUNS = {(m.part, m.workload, m.focus): m for m in MUTANTS}
 """One mutant for every run that leads to one: the engine goes the same way."""
 
 NOT_HERE = {
-    "LockDeletedWhileHeld": "no fault of the engine: the race that no check closes (D24)",
-    "DeadTasksGhostRename": "ghost-inode: the same fault, another way to lose",
-    "DeadTasksLockRestored": "no fault of the engine: somebody restores an old lock file (D24)",
-    "DeadTasksRepairOnly": "mark-ignored, with a repair in the place of the copy",
-    "DeadTasksRemountStale": "no fault of the engine: a limit (D29)",
-    "DeadTasksReaderBelieves": "no fault of the engine: a caller that believes too much (D34)",
-    "DeadTasksRenameNotAtomic": "an assumption gone (F1): model posix-min",
-    "DeadTasksFsyncLies": "an assumption gone (F1): knob +lying",
+    "LockDeletedWhileHeld": "no bug of the engine: the race that no check closes (D24)",
+    "LockForkLeaks": "the real port closes descriptors in a child, and test_os_fs checks that",
+    "DeadTasksGhostInode": "the design without a lock file; cached-data has its kept descriptor",
+    "DeadTasksGhostRename": "the same design, with another way to lose",
+    "DeadTasksNameNotDurable": "no-dir-fsync: one line fsyncs the directory for both",
+    "DeadTasksRepairOnly": "flag-ignored: the same bug, with another way to lose",
+    "DeadTasksLockRestored": "no bug of the engine: somebody restores an old lock file (D24)",
+    "DeadTasksRemountStale": "no bug of the engine, but a limit (D29)",
+    "DeadTasksReaderBelieves": "no bug of the engine: a caller believes too much (D34)",
+    "DeadTasksRenameNotAtomic": "an assumption is gone (F1), as in the model posix-min",
+    "DeadTasksFsyncLies": "an assumption is gone (F1), as with the knob +lying",
     "QueueUnwritten": "a memory without a store behind it; nothing was acknowledged (U1)",
     "QueueRunsTwice": "two runs at a time: the queue's own tests (U2)",
     "QueueDeadUnsynced": "no-fsync-data: the same fault, seen from above",
     "QueueStopCounts": "the simulator stops no worker so: a mutant of the state-graph test (U7)",
     "QueueStopParked": "the same",
     "QueueNoRestart": "liveness: TLC's business",
-    "WalNoFsync": "a step of core/wal.py, which derived/test_wal.py compares with the model",
-    "WalNoCopy": "the same",
-    "WalNoUnlink": "the same",
-    "WalNoMerge": "the same",
-    "WalNoFsyncMerge": "the same",
-    "WalNoLock": "the same",
-    "WalNeverAdopted": "liveness: TLC's business",
-    "WalTwins": "no fault of the engine: a limit (W12)",
+    "WalNeverAdopted": "recovers-nothing: the same bug, as a lack of progress",
+    "WalTwins": "no bug of the engine, but a limit (W12)",
 }
 """Negative models of the stores that no mutant of the list embodies, and why."""
 
@@ -69,13 +67,13 @@ def test_every_mutant_is_killed(mutant: EngineMutant) -> None:
     ("new", "said"),
     [
         ("no_such_name", "NameError"),
-        ("await FsyncData()", "TypeError"),
-        ("await self.no_such_method()", "AttributeError"),
+        ("write_all(self._fs)", "TypeError"),
+        ("self.no_such_method()", "AttributeError"),
     ],
 )
 def test_a_broken_patch_kills_nothing(new: str, said: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its exception is a finding, but does not show that the simulator notices a missing fsync."""
-    edit = Edit("disk.dead_tasks:DeadStore._append", "await FsyncData(fd)", new)
+    edit = Edit("core.dead_letters:DeadLetters.add", "self._fs.fsync(live)", new)
     broken = replace(find_mutant("no-fsync-data"), edits=(edit,))
     monkeypatch.setattr("lychgate_tools.simulator.target.find_mutant", lambda name: broken)
     kill = led(broken)
@@ -129,26 +127,27 @@ def test_no_mutant_writes_the_files_of_a_start() -> None:
 def test_a_mutant_is_put_in_and_taken_out() -> None:
     """The code is exchanged while it is injected, and only then."""
     mutant = find_mutant("repair-too-far")
+    fs = mock.Mock(read=lambda fd, offset, size: b"a\nb\n")
     before = lines.end_of_last_line.__code__
     with injected(mutant):
-        assert lines.end_of_last_line(b"a\nb\n") == 2
+        assert lines.end_of_last_line(fs, 0, 4) == 2
         # seen by whoever imported it
-        assert getattr(dead_tasks, "end_of_last_line")(b"a\nb\n") == 2
+        assert getattr(dead_letters, "end_of_last_line")(fs, 0, 4) == 2
     assert lines.end_of_last_line.__code__ is before
-    assert lines.end_of_last_line(b"a\nb\n") == 4
+    assert lines.end_of_last_line(fs, 0, 4) == 4
 
 
 @pytest.mark.parametrize(
     "edit, text",
     [
-        (Edit("disk.dead_tasks:DeadStore.add", "no such text", ""), "stands 0 times"),
+        (Edit("core.dead_letters:DeadLetters.add", "no such text", ""), "stands 0 times"),
         (
-            Edit("disk.dead_tasks:DeadStore.add", "await", ""),
-            "times in disk.dead_tasks:DeadStore.add, not once",
+            Edit("core.dead_letters:DeadLetters.add", "self", ""),
+            "times in core.dead_letters:DeadLetters.add, not once",
         ),
         (
-            Edit("disk.dead_tasks:DeadStore.gone", "await", ""),
-            "there is no disk.dead_tasks:DeadStore.gone any more",
+            Edit("core.dead_letters:DeadLetters.gone", "self", ""),
+            "there is no core.dead_letters:DeadLetters.gone any more",
         ),
     ],
 )

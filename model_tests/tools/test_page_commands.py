@@ -217,7 +217,7 @@ def test_a_plan_of_the_lab_becomes_a_page(
     """`lychgate replay` on a plan: the page shows the verdict that the replay gives."""
     plan = (
         '{"target":"no-fsync-data","model":"portable","workload":"new;0;add:a","fault":null,'
-        '"setting":{},"phases":[[["26x"],null,"kill"]]}'
+        '"setting":{},"phases":[[["12x"],null,"kill"]]}'
     )
     path = tmp_path / "plan.json"
     code, out, _ = said(["replay", plan, "--page", str(path)], capsys)

@@ -117,10 +117,10 @@ def test_mutants_are_told_in_a_table(capsys: pytest.CaptureFixture[str]) -> None
 
 def test_mutants_not_tried_and_survivors_fall_short(capsys: pytest.CaptureFixture[str]) -> None:
     """A budget that is over, or a search too short to find anything, is no success."""
-    assert main(["mutants", "engine", "no-flag", "--budget", "-1"]) == ExitCode.SHORT
+    assert main(["mutants", "engine", "shared-descriptor", "--budget", "-1"]) == ExitCode.SHORT
     assert "1 were not tried" in capsys.readouterr().out
-    assert main(["mutants", "engine", "no-flag", "--search", "1e-9"]) == ExitCode.SHORT
-    assert "SURVIVES: no-flag" in capsys.readouterr().out
+    assert main(["mutants", "engine", "shared-descriptor", "--search", "1e-9"]) == ExitCode.SHORT
+    assert "SURVIVES: shared-descriptor" in capsys.readouterr().out
 
 
 def test_a_mutant_is_replayed_by_its_name(capsys: pytest.CaptureFixture[str]) -> None:

@@ -13,7 +13,7 @@ from hypothesis import given, settings
 
 from lychgate.core.fs import OpenMode
 from lychgate.delivery.programs.fs import Fs
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.disk.os_fs import OsFs
 from lychgate_conformance.crash.state import (
     DIRECTORY,
     Content,

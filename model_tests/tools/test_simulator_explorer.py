@@ -8,19 +8,14 @@ from __future__ import annotations
 
 import errno
 import random
-from collections.abc import Iterator
-from contextlib import contextmanager
+import threading
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from dev.simulator.throughput import measure
 from lychgate import Disk
-from lychgate.delivery.programs import steps
-from lychgate.delivery.programs.fs import Fs
-from lychgate.delivery.programs.op import Op
 from lychgate_conformance.crash.enumerate import crash_states_after
 from lychgate_conformance.crash.models import MODELS, NUL, PORTABLE, find_model
 from lychgate_conformance.crash.state import CrashState
@@ -40,7 +35,7 @@ from lychgate_tools.simulator.workload import generate, parse_workload
 
 FEW = 3
 
-KILLED_AT = frozenset(("SetMark", "AppendRecord", "RenameStaging", "FsyncDir", "UnlinkWal"))
+KILLED_AT = frozenset(("SetFlag", "Write", "Rename", "FsyncDir", "Unlink"))
 """Where processes are killed here; a nightly run kills them everywhere."""
 
 
@@ -124,10 +119,10 @@ def test_a_second_crash_during_recovery_brings_nothing_back() -> None:
 
 
 def test_a_fault_that_meets_a_sleep_is_no_finding() -> None:
-    """F2: in another schedule, the call of that number is the sleep of a second thread."""
+    """F2: in another schedule, the call of that number is a sleep."""
     explorer = EngineExplorer(SimulatedEngine(), bounds=ExplorerBounds(1))
-    faults = [SimulatedFault(number, errno.EIO) for number in range(17, 22)]
-    explorer.explore(parse_workload("new;0;remove:a|remove:p"), faults)
+    faults = [SimulatedFault(number, errno.EIO) for number in range(17, 32)]
+    explorer.explore(parse_workload("new;0;remove:a/remove:p"), faults)
     assert not explorer.totals.findings
 
 
@@ -184,28 +179,9 @@ def test_what_a_bound_cuts_is_named() -> None:
 # --- broken engines ---------------------------------------------------------------------------
 
 
-class Silenced(SimulatedEngine):
-    """An engine in which one step does nothing; faults of more kinds are in
-    `test_engine_mutants`."""
-
-    def __init__(self, op: type[Op[Any]]) -> None:
-        super().__init__()
-        self.op = op
-        self.name = f"silent-{op.action}"
-
-    @contextmanager
-    def constants(self) -> Iterator[None]:
-        def perform(_op: Op[Any], _fs: Fs) -> None:
-            pass
-
-        with pytest.MonkeyPatch.context() as patch, super().constants():
-            patch.setattr(self.op, "perform", perform)
-            yield
-
-
 def test_a_finding_is_shrunk_and_replayed_by_one_command() -> None:
     """One command replays the smallest run; the replay shows every step and the crash state."""
-    target, bounds = Silenced(steps.FsyncData), ExplorerBounds(1)
+    target, bounds = SimulatedEngine("no-fsync-data"), ExplorerBounds(1)
     found = findings(target, "two;0;list,add:a/list", ExplorerBounds(0))
     small = shrink(next(f for f in found if f.kind == "acknowledged-add-lost"), target, bounds)
     assert str(small.plan.workload) == "new;0;add:a" and not any(small.plan.phases[0].choices)
@@ -214,7 +190,7 @@ def test_a_finding_is_shrunk_and_replayed_by_one_command() -> None:
     said: list[str] = []
     text = replay(parse_plan(str(small.plan)), target, said.append)
     assert text.startswith("acknowledged-add-lost")
-    assert any("AppendRecord" in entry for entry in said)
+    assert any("Write" in entry for entry in said)
     assert any("the host crashes and leaves state" in entry for entry in said)
     with pytest.raises(
         LookupError, match="no state .* is left by this crash"
@@ -222,27 +198,14 @@ def test_a_finding_is_shrunk_and_replayed_by_one_command() -> None:
         replay(small.plan, SimulatedEngine(), said.append)
 
 
-def test_clean_up_that_awaits_in_a_crash_is_caught() -> None:
-    """House rule: release is an explicit step, never run by a crash."""
-
-    class Careless(SimulatedEngine):
-        def make(self, facts: Any, frequency: float) -> Any:
-            backend = super().make(facts, frequency)
-            add = backend.add_dead_task
-
-            async def awaits_in_finally(*args: Any) -> None:
-                try:
-                    await add(*args)
-                finally:
-                    await steps.Sleep(0.0)
-
-            setattr(backend, "add_dead_task", awaits_in_finally)
-            return backend
-
-    kinds = {
-        found.kind for found in findings(Careless(), "new;0;add:a", ExplorerBounds(0, kills=1))
-    }
-    assert "clean-up-in-a-crash" in kinds
+def test_a_search_leaves_no_thread_behind() -> None:
+    """Runs end in the middle of calls: by a kill, by a finding, or in a state that is known."""
+    before = set(threading.enumerate())
+    bounds = ExplorerBounds(1, kills=1, focus=frozenset({"Write"}))
+    assert findings(SimulatedEngine("no-fsync-data"), "clean;0;add:a|list", bounds)
+    for thread in set(threading.enumerate()) - before:
+        thread.join(30)
+        assert not thread.is_alive()
 
 
 # --- workloads and plans ----------------------------------------------------------------------
@@ -275,7 +238,7 @@ def test_generation_is_complete_and_free_of_mirror_images() -> None:
 
 def test_a_plan_has_a_text_form() -> None:
     """The text fixes workload, fault, choices and images."""
-    found = findings(Silenced(steps.FsyncDir), "two;0;remove:p")
+    found = findings(SimulatedEngine("no-dir-fsync"), "two;0;remove:p")
     plan = found[0].plan
     assert parse_plan(str(plan)) == plan
     for bad in ("{}", "[]", '{"target":"engine"}'):

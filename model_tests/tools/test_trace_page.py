@@ -116,7 +116,7 @@ def test_it_finds_the_violation_and_switches_outcomes(lesson: Path, browser: Bro
 def test_three_lanes_moves_and_sources(lesson: Path, browser: Browser) -> None:
     document = made("rename-without-directory-fsync").document
     steps = [it["action"] for it in document["steps"]]
-    browser.open(lesson, f"?lanes#step={steps.index('RenameStaging')}")
+    browser.open(lesson, f"?lanes#step={steps.index('Rename')}")
     lanes = browser.js("[...document.querySelectorAll('.file:first-child h4')].length")
     assert lanes == 3
     assert "process memory → OS cache" in text(browser, ".file .moved")
@@ -124,7 +124,7 @@ def test_three_lanes_moves_and_sources(lesson: Path, browser: Browser) -> None:
     key(browser, "f")
     assert browser.js("document.querySelectorAll('.file').length") > shown
     browser.js("document.querySelector('#source button').click()")
-    assert "RenameStaging(w, f) ==" in text(browser, "#excerpt mark")
+    assert "Rename(w, f) ==" in text(browser, "#excerpt mark")
     assert browser.errors == []
 
 

@@ -15,7 +15,7 @@ Import from these two only: the modules inside may change. To read them, follow 
     queue/       runs tasks when they are due, retries failures, dead-letters what keeps failing
     backend.py   is the interface between the queue and any backend
     disk/        is the backend on plain files: a write-ahead log and a dead-letter file
-    core/        makes each system call of `disk/` and `delivery/`, as one named step
+    core/        holds the five protocols on which `disk/` is built
     sql/         is the backend on SQLite, PostgreSQL or MariaDB
     delivery/    is a queue of its own, which leases items to consumers
 """

@@ -39,7 +39,7 @@ class DeadTasksLockTimeout(LychgateError, TimeoutError):
 class StorageError(LychgateError, OSError):
     """A call on the file system failed (F2).
 
-    `action` is the step that failed, `errno` the system's reason, `filename` the file, and
+    `action` says what was being done, `errno` the system's reason, `filename` the file, and
     `definite` says whether the operation may have taken effect all the same.
     """
 

@@ -2,10 +2,10 @@
 
     {microseconds, 20 digits}-{16 hex digits}
 
-The first part is Lamport's clock: above the wall clock, above every id made here before, and above
-every id found in the files, so that it grows even when a clock goes backward. The second part is
+The first part is Lamport's clock. It is above the wall clock, above every id made here before, and
+above the id of every adopted task, so it grows even when a clock goes backward. The second part is
 random: two containers may have the same process id and the same clock on one volume, and a forked
-child starts from its parent's clock.
+child has its parent's clock.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 
-from lychgate.delivery.programs.fs import Facts
+from lychgate.core.fs import Fs
 
 _FORM = re.compile(r"([0-9]{20})-[0-9a-f]{16}", re.ASCII)
 
@@ -21,30 +21,31 @@ _FORM = re.compile(r"([0-9]{20})-[0-9a-f]{16}", re.ASCII)
 class TaskIds:
     """The ids of one backend object."""
 
-    def __init__(self, facts: Facts) -> None:
-        self._facts = facts
+    def __init__(self, fs: Fs) -> None:
+        self._fs = fs
         self._last = 0
 
     def next(self) -> str:
         """A fresh id."""
-        self._last = next_stamp(self._last, self._facts.now())
-        return f"{self._last:020d}-{self._facts.random(8).hex()}"
+        self._last = next_stamp(self._last, self._fs.now())
+        return f"{self._last:020d}-{self._fs.random(8).hex()}"
 
     def observe(self, task_id: str) -> None:
         """Note an id found in a file; ids that the caller chose say nothing about time."""
         if match := _FORM.fullmatch(task_id):
             self._last = max(self._last, int(match.group(1)))
 
+    def observe_all(self, keys: Collection[bytes]) -> None:
+        """Note the ids of an adopted log. Ours begin with their clock value, so they sort by it."""
+        for key in sorted(keys, reverse=True):
+            if _FORM.fullmatch(task_id := key.decode("latin-1")):
+                self.observe(task_id)
+                return
+
 
 def next_stamp(last: int, now: float) -> int:
     """The next clock value: microseconds of `now`, but always above `last`."""
     return max(last + 1, int(now * 1_000_000))
-
-
-def newest_id(task_ids: Collection[str]) -> str:
-    """The one with the highest clock value, "" if the caller chose them all."""
-    newest = max(task_ids, default="")  # the clock comes first, with as many digits in each id
-    return newest if _FORM.fullmatch(newest) else max(filter(_FORM.fullmatch, task_ids), default="")
 
 
 def added_at(task_id: str) -> float:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import json
 import math
 import re
+import traceback
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -23,6 +24,11 @@ RECORD_BYTES_MAX = 128 * 1024 * 1024
 
 ERROR_TEXT_MAX = 8192
 """Characters of an error message that are kept; the rest is cut (D25)."""
+
+TRACEBACK_TEXT_MAX = 4096
+"""At most this many characters are kept of a traceback, namely its end."""
+
+_FRAMES_MAX = 10
 
 _PAIR = re.compile("[\ud800-\udbff][\udc00-\udfff]")
 _CODEC_NAME = re.compile(r"[A-Za-z0-9_.+-]{1,64}", re.ASCII)
@@ -77,6 +83,8 @@ class DeadTask:
     error_message: str
     failed_at: float
     enqueued_at: float | None = None
+    traceback: str = ""
+    """The last lines of the traceback, as Python prints them. It is empty if there was none."""
 
 
 # --- ids --------------------------------------------------------------------------------------
@@ -192,6 +200,17 @@ def describe_error(exception: object) -> tuple[str, str]:
     kind = type(exception)
     name, module = kind.__qualname__, kind.__module__
     return name if module == "builtins" else public_name(f"{module}.{name}"), _text(exception)
+
+
+def traceback_of(exception: object) -> str:
+    """Return the last lines of an exception's traceback, or the `traceback` of a description."""
+    if isinstance(exception, dict):
+        text = exception.get("traceback")
+    elif isinstance(exception, BaseException):
+        text = "".join(traceback.format_tb(exception.__traceback__, limit=-_FRAMES_MAX))
+    else:
+        text = None
+    return text[-TRACEBACK_TEXT_MAX:] if isinstance(text, str) else ""
 
 
 def public_name(name: str) -> str:

@@ -31,6 +31,7 @@ from lychgate.records import (
     describe_error,
     encode_value,
     enqueued_at,
+    traceback_of,
     whole,
 )
 
@@ -94,7 +95,10 @@ class Memory:
         kind, message = describe_error(exception)
         key, runs = check_id(task_id), whole("attempts", attempts)
         since = enqueued_at(context)
-        dead = DeadTask(key, str(task_class), runs, None, kind, message, since or 0.0, since)
+        frames = traceback_of(exception)
+        dead = DeadTask(
+            key, str(task_class), runs, None, kind, message, since or 0.0, since, frames
+        )
         self._dead.append((dead, encode_value(self.codec, context)))
 
     def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[DeadTask]:
@@ -112,6 +116,7 @@ class Memory:
             dead.error_message,
             dead.failed_at,
             dead.enqueued_at,
+            dead.traceback,
         )
 
     def find_dead_task(self, task_id: str) -> DeadTask | None:

@@ -1,195 +1,132 @@
 ----------------------------- MODULE GroupCommit -----------------------------
 (***************************************************************************)
-(* Group commit (D41): callers of one process that wait at the same time   *)
-(* share one write and one fsync (lychgate/disk/turns.py).                 *)
+(* Threads of one process that wait at the same time share one write and   *)
+(* one fsync (D41).  The code is lychgate/disk/group_commit.py.            *)
 (*                                                                         *)
-(* Callers stand in a queue.  The first one leads: it takes the items of   *)
-(* the others along, writes all of them, syncs the file once, and only     *)
-(* then is every one of them acknowledged.  What the leader does with the  *)
-(* file is one call of DeadStore.add or Wal.append, whose steps DeadTasks  *)
-(* and Wal have; here they are two, Write and Sync.  So the file is        *)
-(* what the system shows (cache) and what a crash of the host leaves       *)
-(* (disk), each as the number of copies of each caller's item.             *)
+(* Each caller has one item.  While one batch is being written, the next   *)
+(* one collects the items of all callers that arrive.  The first of them   *)
+(* is the leader of that batch, and gives it its name.  The others are     *)
+(* followers, who wait until the leader has left, and get its result.      *)
 (*                                                                         *)
-(* The next write waits until the callers of the last one have left.  So   *)
-(* those that call again at once are part of it.                           *)
-(*                                                                         *)
-(* Any caller may time out or be interrupted (a cancelled asyncio task,    *)
-(* Ctrl-C), the leader may fail, and the host may crash.                   *)
-(*                                                                         *)
-(* Left out: batches (add_tasks), and an interrupted leader that cannot    *)
-(* sync what it has written.  The next one then writes those items again.  *)
+(* A write or an fsync may fail, a leader may time out, and an interrupt   *)
+(* such as Ctrl-C may end any caller.  What a write does to the files, and *)
+(* what a crash leaves of it, is the subject of DeadTasks and Wal.         *)
 (***************************************************************************)
-EXTENDS Naturals, Sequences, FiniteSets
+EXTENDS Naturals
 
-CONSTANTS Callers, FaultMax
+CONSTANTS Callers
 
 VARIABLES
-  queue,   \* callers whose turn has not come or not ended, the first one has the turn
-  group,   \* callers whose items the leader has taken, itself included
-  pc,      \* of the leader: "none", "write", "sync"
-  told,    \* per caller: what it knows
-  unsure,  \* callers whose leader was interrupted: they cannot know what it wrote
-  cache, disk,
-  waits,   \* per caller: syncs that ended while it stood in the queue
-  faults
-vars == <<queue, group, pc, told, unsure, cache, disk, waits, faults>>
-
-Waiting == {queue[k] : k \in 1..Len(queue)}
-Without(q, cs) == SelectSeq(q, LAMBDA c : c \notin cs)
-Leader == Head(queue)
-Unanswered == SelectSeq(queue, LAMBDA c : told[c] = "nothing")
-Zero == [c \in Callers |-> 0]
+  pc,      \* pc[c] is the next step of caller c.
+  batch,   \* batch[c] is the leader of the batch that c has joined last.
+  state,   \* state[l] says how far the batch of leader l has come.
+  told,    \* told[c] is the result that c has got.
+  copies,  \* copies[c] counts how often the item of c is in the file.
+  durable  \* These callers' items survive a power cut.
+vars == <<pc, batch, state, told, copies, durable>>
 
 Init ==
-  /\ queue = << >> /\ group = {} /\ pc = "none" /\ unsure = {} /\ faults = 0
+  /\ pc = [c \in Callers |-> "join"]
+  /\ batch = [c \in Callers |-> c]
+  /\ state = [c \in Callers |-> "unused"]
   /\ told = [c \in Callers |-> "nothing"]
-  /\ cache = Zero /\ disk = Zero /\ waits = Zero
+  /\ copies = [c \in Callers |-> 0]
+  /\ durable = {}
 
-Fault == faults < FaultMax /\ faults' = faults + 1
-Tell(cs, what) == told' = [c \in Callers |-> IF c \in cs /\ told[c] = "nothing" THEN what
-                                             ELSE told[c]]
-Rejection(c) == IF c \in unsure THEN "open" ELSE "failed"
+Goto(c, step) == pc' = [pc EXCEPT ![c] = step]
+Mark(l, new) == state' = [state EXCEPT ![l] = new]
 
------------------------------------------------------------------------------
-\* What any caller may do.
-Arrive(c) ==
-  /\ told[c] = "nothing" /\ c \notin Waiting
-  /\ queue' = Append(queue, c)
-  /\ UNCHANGED <<group, pc, told, unsure, cache, disk, waits, faults>>
-
-\* A caller that waits times out.  Once it is taken along, only an interrupt ends its wait.
-GiveUp(c) ==
-  /\ \E k \in 2..Len(Unanswered) : Unanswered[k] = c
-  /\ Fault
-  /\ queue' = Without(queue, {c})
-  /\ Tell({c}, IF c \in group THEN "open" ELSE Rejection(c))
-  /\ UNCHANGED <<group, pc, unsure, cache, disk, waits>>
-
-\* If the caller is held up, the next one takes it out of the queue.  So this step is fair.
-Leave(c) ==
-  /\ c \in Waiting /\ told[c] # "nothing"
-  /\ queue' = Without(queue, {c})
-  /\ UNCHANGED <<group, pc, told, unsure, cache, disk, waits, faults>>
+\* The result is "durable", "absent" (a definite error) or "unknown" (an indefinite one).
+Return(c, result) == Goto(c, "done") /\ told' = [told EXCEPT ![c] = result]
+TurnIsTaken == \E l \in Callers : pc[l] \in {"write", "fsync"}
+TakesItems(l) == state[l] = "collecting"
 
 -----------------------------------------------------------------------------
-\* The leader: Lead, Write, Sync.  However it ends, it leaves, and the others keep their places.
-HandOver == queue' = Tail(queue) /\ group' = {} /\ pc' = "none"
+\* A caller joins the batch that is collecting, or else begins one.
+Join(c) ==
+  /\ pc[c] = "join"
+  /\ IF \E l \in Callers : TakesItems(l)
+     THEN /\ batch' = [batch EXCEPT ![c] = CHOOSE l \in Callers : TakesItems(l)]
+          /\ Goto(c, "follow") /\ UNCHANGED state
+     ELSE /\ batch' = [batch EXCEPT ![c] = c]
+          /\ Goto(c, "begin") /\ Mark(c, "collecting")
+  /\ UNCHANGED <<told, copies, durable>>
 
-Lead ==
-  /\ pc = "none" /\ queue # << >> /\ told[Leader] = "nothing"
-  /\ group' = Waiting
-  /\ pc' = "write"
-  /\ UNCHANGED <<queue, told, unsure, cache, disk, waits, faults>>
+\* The leader gets the turn, and closes its batch.
+Begin(c) ==
+  /\ pc[c] = "begin" /\ ~TurnIsTaken
+  /\ Goto(c, "write") /\ Mark(c, "writing")
+  /\ UNCHANGED <<batch, told, copies, durable>>
 
-Write ==
-  /\ pc = "write"
-  /\ cache' = [c \in Callers |-> cache[c] + (IF c \in group THEN 1 ELSE 0)]
-  /\ pc' = "sync"
-  /\ UNCHANGED <<queue, group, told, unsure, disk, waits, faults>>
+Write(c) ==
+  /\ pc[c] = "write"
+  /\ copies' = [d \in Callers |-> IF batch[d] = c THEN copies[d] + 1 ELSE copies[d]]
+  /\ Goto(c, "fsync")
+  /\ UNCHANGED <<batch, state, told, durable>>
 
-\* One fsync, and as many acknowledgements as there are items.
-Synced ==
-  /\ pc = "sync" /\ HandOver
-  /\ disk' = cache
-  /\ waits' = [c \in Callers |-> IF c \in Waiting \ group THEN waits[c] + 1 ELSE waits[c]]
-  /\ UNCHANGED <<unsure, cache>>
-Sync == Synced /\ Tell(group, "durable") /\ UNCHANGED faults
+Fsync(c) ==
+  /\ pc[c] = "fsync"
+  /\ durable' = {d \in Callers : copies[d] > 0}
+  /\ Return(c, "durable") /\ Mark(c, "ended")
+  /\ UNCHANGED <<batch, copies>>
 
-(***************************************************************************)
-(* A write that fails may have completed its first items, here the         *)
-(* leader's.  So it is definite only for a caller that is alone.  A failed *)
-(* fsync leaves the question open.                                         *)
-(***************************************************************************)
-IsDefinite == pc = "write" /\ group = {Leader}
-Fail ==
-  /\ pc \in {"write", "sync"} /\ Fault /\ HandOver
-  /\ Tell(group, IF IsDefinite THEN Rejection(Leader) ELSE "open")
-  /\ \E whole \in {{}, {Leader}} \ {group} :
-       cache' = [c \in Callers |-> IF c \in whole THEN 1 ELSE cache[c]]
-  /\ UNCHANGED <<unsure, disk, waits>>
+LeaderHasLeft(c) == pc[batch[c]] = "done"
 
-\* A time-out or an interrupt is the leader's alone.  Here, another process has kept the lock.
-TimeOut ==
-  /\ pc = "write" /\ Fault /\ HandOver
-  /\ Tell({Leader}, Rejection(Leader))
-  /\ UNCHANGED <<unsure, cache, disk, waits>>
+\* The items of these batches are certainly not in the file, so their followers may try again.
+Unwritten == {"collecting", "abandoned"}
 
-Interrupt ==
-  /\ pc = "write" /\ Fault /\ HandOver
-  /\ Tell({Leader}, "open") /\ unsure' = unsure \cup group
-  /\ UNCHANGED <<cache, disk, waits>>
-
-\* After the write the items of the others are in the file, so the leader syncs before it ends.
-InterruptSync ==
-  /\ Synced /\ Fault
-  /\ told' = [c \in Callers |-> IF c = Leader THEN "open"
-                                ELSE IF c \in group \cap Waiting THEN "durable" ELSE told[c]]
+\* A follower shares the result of its leader, which is "unknown" after an interrupt.
+Wake(c) ==
+  /\ pc[c] = "follow" /\ LeaderHasLeft(c)
+  /\ IF state[batch[c]] \in Unwritten
+     THEN Goto(c, "join") /\ Mark(batch[c], "abandoned") /\ UNCHANGED told
+     ELSE /\ Return(c, IF told[batch[c]] = "nothing" THEN "durable" ELSE told[batch[c]])
+          /\ UNCHANGED state
+  /\ UNCHANGED <<batch, copies, durable>>
 
 -----------------------------------------------------------------------------
-\* What was not synced may be there or not, item by item.
-HostCrash ==
-  /\ Fault
-  /\ \E kept \in SUBSET Callers :
-       disk' = [c \in Callers |-> IF c \in kept THEN cache[c] ELSE disk[c]]
-  /\ cache' = disk'
-  /\ Tell(Waiting, "open")
-  /\ queue' = << >> /\ group' = {} /\ pc' = "none"
-  /\ UNCHANGED <<unsure, waits>>
+\* The store says whether its error is definite.  Here a write fails without any effect.
+Fail(c) ==
+  /\ pc[c] \in {"write", "fsync"}
+  /\ Return(c, IF pc[c] = "write" THEN "absent" ELSE "unknown") /\ Mark(c, "ended")
+  /\ UNCHANGED <<batch, copies, durable>>
 
-\* Nothing is left to do; keeps deadlock checking on.
-Done == queue = << >> /\ (\A c \in Callers : told[c] # "nothing") /\ UNCHANGED vars
+TimeOut(c) ==
+  /\ pc[c] = "begin" /\ TurnIsTaken
+  /\ Return(c, "absent") /\ Mark(c, "ended")
+  /\ UNCHANGED <<batch, copies, durable>>
 
-Work == Lead \/ Write \/ Sync \/ \E c \in Callers : Leave(c)
-Next == \/ \E c \in Callers : Arrive(c) \/ GiveUp(c)
-        \/ Work \/ Fail \/ TimeOut \/ Interrupt \/ InterruptSync \/ HostCrash \/ Done
-Spec == Init /\ [][Next]_vars /\ WF_vars(Work)
+\* An interrupted caller tells nobody, and its item stays in the batch.
+Interrupt(c) ==
+  /\ pc[c] \in {"begin", "write", "fsync", "follow"}
+  /\ Return(c, "unknown")
+  /\ UNCHANGED <<batch, state, copies, durable>>
+
+\* This step lets TLC report every other state without a successor as a deadlock.
+Done == (\A c \in Callers : pc[c] = "done") /\ UNCHANGED vars
+
+Work(c) == Join(c) \/ Begin(c) \/ Write(c) \/ Fsync(c) \/ Wake(c)
+Next == Done \/ \E c \in Callers : Work(c) \/ Fail(c) \/ TimeOut(c) \/ Interrupt(c)
+Spec == Init /\ [][Next]_vars /\ \A c \in Callers : WF_vars(Work(c))
 
 -----------------------------------------------------------------------------
 TypeOK ==
-  /\ Waiting \cup group \subseteq Callers /\ Len(queue) = Cardinality(Waiting)
-  /\ told \in [Callers -> {"nothing", "durable", "failed", "open"}]
-  /\ IF pc = "none" THEN group = {} ELSE queue # << >> /\ Leader \in group
-  /\ faults <= FaultMax
+  /\ pc \in [Callers -> {"join", "begin", "write", "fsync", "follow", "done"}]
+  /\ state \in [Callers -> {"unused", "collecting", "writing", "ended", "abandoned"}]
+  /\ \A c \in Callers : pc[c] = "done" <=> told[c] \in {"durable", "absent", "unknown"}
 
-\* D17, D41: acknowledged means durable, for each of them.
-AcknowledgedIsDurable == \A c \in Callers : told[c] = "durable" => disk[c] = 1
+\* D17 and D41.
+AcknowledgedIsDurable == \A c \in Callers : told[c] = "durable" => c \in durable
+FailedIsAbsent == \A c \in Callers : told[c] = "absent" => copies[c] = 0
+WrittenOnce == \A c \in Callers : copies[c] <= 1
 
-\* What a caller was told had failed has not happened, and nothing is written twice.
-FailedIsAbsent == \A c \in Callers : told[c] = "failed" => cache[c] = 0 /\ disk[c] = 0
-WrittenOnce == \A c \in Callers : cache[c] <= 1
+\* D14 and D15: one leader writes and one waits, so nobody waits for more than one other write.
+TwoBatchesAtMost ==
+  \A steps \in {{"begin"}, {"write", "fsync"}} :
+    \A c, d \in Callers : pc[c] \in steps /\ pc[d] \in steps => c = d
 
-\* D14: nobody who waits sees more than one sync go by, the one under way when it came.
-Fair == \A c \in Callers : waits[c] <= 1
-
-\* Every caller in the queue is told something in the end, and leaves.
-EveryoneIsTold == \A c \in Callers : c \in Waiting ~> told[c] # "nothing" /\ c \notin Waiting
-
-\* Every caller can join the queue.  None leaves it without an answer, and an answer is final.  If a
-\* write for one caller fails, it is definite.
-Joins ==
-  \A c \in Callers : told[c] = "nothing" /\ c \notin Waiting =>
-                        ENABLED (Arrive(c) /\ c \in Waiting')
-Answers ==
-  [][\A c \in Callers :
-       IF told[c] # "nothing" THEN told'[c] = told[c]
-       ELSE /\ c \in Waiting \ Waiting' => told'[c] # "nothing"
-            \* A caller that was taken along is acknowledged by the sync of its item.
-            /\ disk'[c] > disk[c] /\ c \in Waiting' => told'[c] = "durable"
-            \* A leader's time-out is its own: nobody who goes on waiting is refused.
-            /\ told'[c] = "failed" => c \notin Waiting'
-            /\ told'[c] = "open" /\ queue' # << >> =>
-                 cache[c] = 1 \/ c \in unsure' \/ (c \in group /\ group # {c})]_vars
-
-\* A leader hands over as soon as its write has ended.  A caller whose leader was interrupted is
-\* never told that nothing has happened.
-HandsOver == [][pc # "none" /\ pc' = "none" => Leader \notin Waiting']_vars
-UnsureStaysOpen == \A c \in unsure : told[c] # "failed"
-
-\* Only a write changes what is in the file, and a crash.
-OnlyWrites == [][cache' # cache => pc = "write" \/ cache' = disk']_vars
+EveryoneIsTold == <>(\A c \in Callers : pc[c] = "done")
 
 THEOREM Spec => [](TypeOK /\ AcknowledgedIsDurable /\ FailedIsAbsent /\ WrittenOnce)
-THEOREM Spec => []UnsureStaysOpen /\ HandsOver
-THEOREM Spec => [](Fair /\ Joins) /\ Answers /\ OnlyWrites /\ EveryoneIsTold
+THEOREM Spec => []TwoBatchesAtMost /\ EveryoneIsTold
 =============================================================================

@@ -6,6 +6,7 @@ what has no owner. `lychgate.Disk` waits with that until it knows its role, so i
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
 import lychgate
@@ -19,5 +20,6 @@ class Disk(lychgate.Disk):
         try:
             self.set_running(True)
         except BaseException:
-            self._fs.close_all()  # nobody gets this object, so its locks would keep the tasks
+            with suppress(lychgate.StorageError):
+                self.close()  # Nobody gets this object, so its locks would keep the tasks.
             raise

@@ -22,10 +22,9 @@ from urllib.parse import quote, urlsplit
 
 from lychgate import Sql
 from lychgate.backend import PendingTask
-from lychgate.delivery.programs.directory import make_directory
-from lychgate.delivery.programs.driver import run
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.disk.directory import make_directory
 from lychgate.disk.names import check_prefix
+from lychgate.disk.os_fs import OsFs
 from lychgate.records import check_id, checked_time, decode_value
 from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
@@ -98,7 +97,7 @@ class SqliteStore(SqlStore):
 def sqlite(path: str, prefix: str = "", fsync_frequency: float = 0.0) -> SqlStore:
     """A store in a file of this directory, with its tables."""
     directory = os.path.abspath(path)
-    run(make_directory(directory), OsFs())  # SQLite does not fsync this directory's entry
+    make_directory(OsFs(), directory)  # SQLite does not fsync this directory's entry
     url = f"sqlite:///{directory}/{check_prefix(prefix)}tasks.db"
     apply(driver_of(url, os.path.abspath))
     return SqliteStore(url)

@@ -12,10 +12,10 @@ from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DELAY_MS, LEASE_MS, DeliveryPrograms
 from lychgate.delivery.programs.driver import Observer
 from lychgate.delivery.programs.op import Program
-from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.delivery.queue import Delivery
 from lychgate.delivery.recovery import Truncation
 from lychgate.delivery.results import Claimed, Enqueued, ItemView, Payload
+from lychgate.disk.os_fs import OsFs
 
 R = TypeVar("R")
 

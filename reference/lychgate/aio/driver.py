@@ -2,10 +2,10 @@
 (`queue/driver.py`).
 
 Rules of this file
-  * Cancellation enters a program only while it sleeps or waits for the disk. A call that a thread
+  * Cancellation enters a program only while it waits for the disk. A call that a thread
     has begun is always waited for: its descriptor must not be closed under it.
-  * A second cancellation does not disturb the clean-up after the first one: other callers may
-    depend on its fsync (D41). Some libraries cancel a task again in every round of the loop.
+  * A second cancellation does not disturb the clean-up after the first one, because some
+    libraries cancel a task again in every round of the loop.
   * If an asyncio task is thrown away unfinished, the clean-up of its program still runs.
 """
 
@@ -23,7 +23,6 @@ from lychgate.aio.threads import in_thread
 from lychgate.delivery.programs.driver import Execution, Observer, run
 from lychgate.delivery.programs.fs import Fs
 from lychgate.delivery.programs.op import Op, Program
-from lychgate.delivery.programs.steps import Sleep
 from lychgate.errors import LychgateError
 from lychgate.queue.driver import Effect, run_here
 from lychgate.queue.driver import Program as QueueProgram
@@ -36,7 +35,7 @@ R = TypeVar("R")
 async def drive(program: Program[R], fs: Fs, observe: Observer | None = None) -> R:
     """Drive a program to its end under asyncio.
 
-    Only `Sleep` and the ops that wait for the disk (fsyncs, in a thread) let other tasks run; every
+    Only the ops that wait for the disk (fsyncs, in a thread) let other tasks run. Every
     other call is made in the loop, which it blocks for as long as the page cache takes.
     """
     execution = Execution(program)
@@ -47,9 +46,7 @@ async def drive(program: Program[R], fs: Fs, observe: Observer | None = None) ->
         op, is_cancelled = execution.step, is_cancelled or isinstance(error, asyncio.CancelledError)
         value, error = None, None
         try:
-            if isinstance(op, Sleep):
-                await _sleep(op)
-            elif op.waits_for_disk:
+            if op.waits_for_disk:
                 value = await _in_thread(op, fs, is_cancelled)
             else:
                 value = op.perform(fs)
@@ -66,28 +63,6 @@ async def drive(program: Program[R], fs: Fs, observe: Observer | None = None) ->
         if observe is not None:
             observe(op, value, error)
     return execution.result
-
-
-async def _sleep(op: Sleep) -> None:
-    if op.bell is None:
-        await asyncio.sleep(op.seconds)
-        return
-    loop, rung, thread = asyncio.get_running_loop(), asyncio.Event(), threading.get_ident()
-
-    def wake() -> None:
-        with suppress(RuntimeError):  # that loop is closed, and nobody sleeps in it any more
-            if threading.get_ident() == thread:
-                rung.set()  # spares a system call
-            else:
-                loop.call_soon_threadsafe(rung.set)
-
-    if op.bell.connect(wake):
-        timer = loop.call_later(op.seconds, rung.set)
-        try:
-            await rung.wait()
-        finally:
-            timer.cancel()
-    op.bell.rung = False
 
 
 async def _in_thread(op: Op[R], fs: Fs, is_cancelled: bool) -> R:

@@ -1,8 +1,8 @@
 """Threads of the engine's own, for calls that block under asyncio (U18).
 
 An application may fill the threads of `asyncio.to_thread` with work of its own. A heartbeat, an
-fsync or a claim must not wait behind that work, so it never runs there. No code of the application
-runs in these threads.
+fsync or a claim must not wait behind that work, so it never runs there. Of the application's code,
+only codecs run in these threads.
 """
 
 from __future__ import annotations

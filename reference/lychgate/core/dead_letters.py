@@ -91,16 +91,18 @@ class DeadLetters:
 
         The bytes before the last newline never change, so the reader needs no lock to read them.
         """
-        with LockFile(self._fs, self._lock_path) as lock, lock.held():
-            live = self._open_live(OpenMode.READ)
-            if live is None:
-                return None
-            try:
+        live = None
+        try:
+            with LockFile(self._fs, self._lock_path) as lock, lock.held():
+                if (live := self._open_live(OpenMode.READ)) is None:
+                    return None
                 size = self._fs.status(live).size
                 return Snapshot(live, end_of_last_line(self._fs, live, size), size)
-            except BaseException:
-                with closing(self._fs, live):
-                    raise
+        except BaseException:
+            if live is not None:
+                with suppress(OSError):
+                    self._fs.close(live)
+            raise
 
     # 2. TAIL REPAIR.
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import errno
 
+from lychgate.core.lock import DIRTY_FLAG, clean_flag
 from lychgate.delivery.errors import DeliveryLocked
 from lychgate.delivery.programs.fs import Facts
-from lychgate.delivery.programs.lock import UNFINISHED_MARK, clean_mark
 from lychgate.delivery.programs.op import StepError, with_undo
 from lychgate.delivery.programs.steps import (
     CheckLock,
@@ -47,7 +47,7 @@ class InstanceLock:
             named = await with_undo(self._attempt(self._fd), self.release)
             if named:
                 mark = await with_undo(self._read(self._fd), self.release)
-                self.is_trusted = mark == clean_mark(self._facts.boot())
+                self.is_trusted = mark == clean_flag(self._facts.boot())
                 self.is_used = mark.startswith(b"clean ")
                 return
             await self.release()
@@ -59,17 +59,17 @@ class InstanceLock:
         return await CheckLock(fd, self._path)
 
     async def _read(self, fd: int) -> bytes:
-        return await ReadMark(fd, 0, len(UNFINISHED_MARK))
+        return await ReadMark(fd, 0, len(DIRTY_FLAG))
 
     async def mark_unfinished(self) -> None:
         """Before the first change."""
         assert self._fd is not None
-        await _write(SetMark(self._fd, UNFINISHED_MARK))
+        await _write(SetMark(self._fd, DIRTY_FLAG))
 
     async def mark_clean(self) -> None:
         """After the last change is durable."""
         assert self._fd is not None
-        await _write(ClearMark(self._fd, clean_mark(self._facts.boot())))
+        await _write(ClearMark(self._fd, clean_flag(self._facts.boot())))
 
     async def release(self) -> None:
         """Closing the only descriptor frees the lock. Safe to repeat."""
@@ -84,5 +84,5 @@ class InstanceLock:
 
 async def _write(op: SetMark | ClearMark) -> None:
     """A flag that is written in part is dirty, and the instance must know."""
-    if await op != len(UNFINISHED_MARK):
+    if await op != len(DIRTY_FLAG):
         raise StepError(op.action, OSError(errno.EIO, "short write to the lock file"))

@@ -70,7 +70,7 @@ from lychgate.delivery.results import (
 from lychgate.delivery.segments import LOCK, Log, Segment
 from lychgate.delivery.state import ItemIndex, control_size
 from lychgate.delivery.steps import AppendEvent, CreateSegment, FsyncQueueDir, FsyncSegment
-from lychgate.disk.backend import _check_path
+from lychgate.disk.backend import check_path
 from lychgate.errors import ClosedError, StorageError
 from lychgate.stats import Stats
 
@@ -85,7 +85,7 @@ class DeliveryPrograms:
 
     def __init__(self, path: str | PurePath, limits: Capacity, facts: Facts) -> None:
         limits.check()
-        self._directory = facts.resolve(_check_path(path))
+        self._directory = facts.resolve(check_path(path))
         self._limits = limits
         self._facts = facts
         self._pid = facts.pid()

@@ -11,9 +11,9 @@ from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DELAY_MS, LEASE_MS, DeliveryPrograms
 from lychgate.delivery.programs.driver import Observer, run
 from lychgate.delivery.programs.op import Program
-from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.delivery.recovery import Truncation
 from lychgate.delivery.results import Claim, Claimed, Enqueued, ItemView, Payload
+from lychgate.disk.os_fs import OsFs
 
 R = TypeVar("R")
 

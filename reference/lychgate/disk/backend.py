@@ -1,31 +1,36 @@
-"""`Disk`: the facade of the seven methods over a WAL and a dead-task store (D2, D3).
+"""`Disk` offers the methods of a backend over a write-ahead log and a dead-letter file (D2, D3).
 
-`DiskPrograms` is the backend as programs; `Disk` drives them in the calling thread, `aio.Disk`
-under asyncio, the simulator on a simulated disk. A backend schedules nothing and owns no timer
-(D1): what needs time is done by `tick`, by the next call that is past due, and by `close`.
+It checks the arguments, encodes the values, and passes each call on to `tasks.py` or to
+`dead_tasks.py`. It owns no thread and no timer (D1): whatever needs time is done by `tick`, by the
+next call that comes too late, and by `close`.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import PurePath
-from typing import Self, TypeVar
+from typing import NamedTuple, Self
 
-from lychgate.backend import Depth, PendingTask
-from lychgate.delivery.programs.directory import make_directory
-from lychgate.delivery.programs.driver import Observer, run
-from lychgate.delivery.programs.fs import Facts
-from lychgate.delivery.programs.op import Program, StepError, with_release
-from lychgate.delivery.programs.os_fs import OsFs
-from lychgate.disk.dead_tasks import DeadStore
-from lychgate.disk.format import dead_line, failed_at, id_field, parse_dead, record_id
-from lychgate.disk.names import check_prefix
-from lychgate.disk.tasks import ADOPT_INTERVAL_S, Tasks
-from lychgate.disk.turns import NAPS_MAX, Turns
-from lychgate.disk.wal import Wal
+from lychgate.backend import UNREAD, Depth, PendingTask
+from lychgate.core.lines import body_of
+from lychgate.disk.dead_tasks import DeadTasks
+from lychgate.disk.directory import make_directory
+from lychgate.disk.failures import Reporting
+from lychgate.disk.format import (
+    WalAdd,
+    dead_line,
+    decode_payload,
+    parse_wal,
+    quote_id,
+    wal_add_line,
+    wal_remove_line,
+)
+from lychgate.disk.names import check_prefix, dead_data_name, dead_lock_name
+from lychgate.disk.os_fs import OsFs, ResolvingFs
+from lychgate.disk.tasks import ADOPT_INTERVAL_S, Change, Role, Tasks
 from lychgate.errors import ClosedError, ConfigError, DeadTasksLockTimeout, Refused, StorageError
-from lychgate.ids import TaskIds
 from lychgate.records import (
     JSON,
     Codec,
@@ -34,215 +39,25 @@ from lychgate.records import (
     check_codec,
     check_id,
     describe_error,
+    enqueued_at,
     id_text,
+    traceback_of,
     whole,
 )
-from lychgate.records import enqueued_at as when_enqueued
 from lychgate.retention import Sweeps, check_period
 from lychgate.stats import Stats
-
-R = TypeVar("R")
+from lychgate.threads import OsThreads, Threads
 
 PATH = "storage"
 PREFIX = "deferred-"
 FSYNC_FREQUENCY_S = 0.5
 
 
-class DiskPrograms:
-    """The disk backend as programs over ops; every method but `__init__` and `stats` is one."""
+class _Stores(NamedTuple):
+    """What one process has of the two stores."""
 
-    def __init__(
-        self,
-        path: str | PurePath,
-        prefix: str,
-        fsync_frequency: float,
-        codec: Codec,
-        facts: Facts,
-        dead_tasks_retention_period: float | None = None,
-    ) -> None:
-        self._directory = facts.resolve(_check_path(path))  # once: chdir does not move it (W14)
-        prefix = check_prefix(prefix)
-        self.codec = check_codec(codec)
-        self._facts = facts
-        self._stats = Stats()
-        self._ids = TaskIds(facts)
-        seconds = _check_frequency(fsync_frequency)
-        self._wal = Wal(self._directory, prefix, seconds, facts, self._ids, self._stats)
-        self._dead = DeadStore(self._directory, prefix, facts, self._stats)
-        self._dead_turns = Turns[bytes](facts, self._write_dead, NAPS_MAX)
-        period = check_period(dead_tasks_retention_period)
-        self._sweeps = None if period is None else Sweeps(period)
-        self._tasks = Tasks(self._wal, self.codec, facts, self._stats)
-        self._closed = False
-
-    async def open(self, takes_over: bool = True) -> None:
-        """Make the directory and the dead-letter store, and take over what other processes left;
-        without `takes_over` only when a call needs it: a producer's never do."""
-        try:
-            await make_directory(self._directory)
-        except StepError as error:
-            raise StorageError(error.action, error.cause, self._directory, True) from error.cause
-        try:
-            await self._dead.prepare()
-        except DeadTasksLockTimeout:
-            pass  # the holder of the lock prepares the store; each change looks again (D9)
-        if takes_over:
-            await self._tasks.start()
-
-    async def add_task(
-        self, task: object, publish_at: float | None = None, task_id: str | None = None
-    ) -> str:
-        self._check_open()
-        key = self._ids.next() if task_id is None else check_id(task_id)
-        await self._tasks.turns.share(self._tasks.added(key, task, publish_at))
-        return key
-
-    async def add_tasks(self, tasks: Iterable[tuple[object, float | None]]) -> list[str]:
-        self._check_open()
-        added = [self._tasks.added(self._ids.next(), task, at) for task, at in tasks]
-        if added:
-            await self._tasks.turns.share(*added)
-        return [task_id for (task_id, _), _ in added]
-
-    def _write_dead(self, lines: list[bytes], durable: Callable[[], None]) -> Program[None]:
-        return self._dead.add(b"".join(lines), durable)
-
-    async def remove_task(self, task_id: str) -> None:
-        self._check_open()
-        await self._tasks.turns.share(((check_id(task_id), None), math.inf))
-
-    async def pending_tasks(self, until: float = math.inf) -> list[PendingTask]:
-        self._check_open()
-        return await self._tasks.turns.take(lambda: self._tasks.pending(until))
-
-    async def set_running(self, running: bool) -> None:
-        self._check_open()
-        await self._tasks.turns.take(lambda: self._tasks.set_running(running))
-
-    async def adopt_tasks(self, until: float = math.inf) -> list[PendingTask]:
-        self._check_open()
-        return await self._tasks.turns.take(lambda: self._tasks.adopt(until))
-
-    async def read_tasks(self, task_ids: list[str]) -> list[PendingTask]:
-        return await self._tasks.turns.take(lambda: self._tasks.read(task_ids))
-
-    async def backlog(self, limit: int) -> int:
-        return min(limit, await self._tasks.turns.take(self._tasks.backlog))
-
-    async def depth(self) -> Depth:
-        return await self._tasks.turns.take(self._tasks.depth)
-
-    async def add_dead_task(
-        self, task_id: str, context: object, exception: object, task_class: str, attempts: int
-    ) -> None:
-        self._check_open()
-        error_class, error_message = describe_error(exception)
-        dead = DeadTask(
-            task_id=check_id(task_id),
-            task_class=str(task_class),
-            attempts=whole("attempts", attempts),
-            context=context,
-            error_class=error_class,
-            error_message=error_message,
-            failed_at=self._facts.now(),
-            enqueued_at=when_enqueued(context),
-        )
-        await self._dead_turns.share(dead_line(self.codec, dead))
-        if self._sweeps is not None:
-            try:
-                await self._sweep(self._sweeps, dead.failed_at)
-            except (StorageError, ClosedError):
-                self._stats.count("dead_sweeps_failed")  # the add is durable all the same
-
-    async def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[DeadTask]:
-        self._check_open()
-        wanted = None if limit is None else whole("limit", limit)
-        to_skip = whole("offset", offset)
-        found: list[DeadTask] = []
-
-        def visit(body: bytes) -> bool:
-            nonlocal to_skip
-            is_known = record_id(body) is not None
-            if is_known and to_skip > 0:
-                to_skip -= 1
-            elif is_known and (dead := parse_dead(self.codec, body)) is not None:
-                found.append(dead)
-            else:
-                self._stats.count("dead_lines_skipped")
-            return len(found) != wanted
-
-        if wanted != 0:
-            await self._dead.scan(visit, self._dead_turns.take)
-        return found
-
-    async def find_dead_task(self, task_id: str) -> DeadTask | None:
-        self._check_open()
-        key = id_text(check_id(task_id))
-        newest: DeadTask | None = None
-
-        def visit(body: bytes) -> bool:
-            nonlocal newest
-            newest = parse_dead(self.codec, body)
-            return newest is None
-
-        await self._dead.scan(visit, self._dead_turns.take, id_field(key))
-        return newest
-
-    async def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
-        self._check_open()
-        if isinstance(task_ids, str):
-            raise Refused("task_ids is a collection of ids; put the one id into a list")
-        ids = frozenset(id_text(check_id(key)) for key in task_ids)
-        return await self._dead_turns.take(lambda: self._dead.remove(ids)) if ids else 0
-
-    async def tick(self, now: float) -> float | None:
-        self._check_open()
-        due = await self._tasks.turns.take(lambda: self._tasks.tick(now))
-        if self._sweeps is None:
-            return due
-        await self._sweep(self._sweeps, now)
-        return self._sweeps.due_at if due is None else min(due, self._sweeps.due_at)
-
-    async def _sweep(self, sweeps: Sweeps, now: float) -> None:
-        """Drop the dead tasks whose time is over, if it is time to look (D35).
-
-        Both the caller's clock and this system's, which dated them, must say that it is over.
-        """
-        if not sweeps.begin(now):
-            return
-        end = min(now, self._facts.now()) - sweeps.period
-        oldest = math.inf
-
-        def is_over(body: bytes) -> bool:
-            nonlocal oldest
-            died = failed_at(body)
-            if died is not None and died > end:
-                oldest = min(oldest, died)
-            return died is not None and died <= end
-
-        try:
-            if not await self._dead.scan(lambda body: not is_over(body), self._dead_turns.take):
-                dropped = await self._dead_turns.take(lambda: self._dead.drop(is_over))
-                self._stats.count("dead_tasks_expired", dropped)
-        except DeadTasksLockTimeout:
-            self._stats.count("dead_sweeps_failed")  # the next sweep has them
-            return
-        sweeps.end(now, oldest)
-
-    async def sync(self) -> None:
-        self._check_open()
-        await self._tasks.turns.take(self._wal.sync)
-
-    def stats(self) -> dict[str, int]:
-        return self._stats.snapshot()
-
-    async def close(self) -> None:
-        self._closed = True
-        await with_release(self._tasks.turns.take(self._wal.close), self._dead.close)
-
-    def _check_open(self) -> None:
-        if self._closed:
-            raise ClosedError("this backend was closed; open a new one")
+    tasks: Tasks
+    dead: DeadTasks
 
 
 class Disk:
@@ -254,6 +69,7 @@ class Disk:
     codec            how tasks and contexts become bytes; JSON values by default
     dead_tasks_retention_period
                      seconds that a dead task is kept at least; None: for ever (D35)
+    fs, threads      the ports to the file system and to locks; tests pass in simulated ones
 
     Threads, several objects and several processes may use one path and prefix at once. A crash of
     the process loses nothing that a call returned for; a crash of the host may lose the WAL changes
@@ -270,103 +86,146 @@ class Disk:
         *,
         codec: Codec = JSON,
         dead_tasks_retention_period: float | None = None,
-        observe: Observer | None = None,
+        fs: ResolvingFs | None = None,
+        threads: Threads | None = None,
     ) -> None:
-        self._fs = OsFs()
-        self._observe = observe
-        self.codec = codec
-        self._programs = DiskPrograms(
-            path, prefix, fsync_frequency, codec, self._fs, dead_tasks_retention_period
-        )
-        try:
-            self._run(self._programs.open(takes_over=False))
-        except BaseException:
-            self._fs.close_all()  # with the descriptors go the locks
-            raise
-
-    def _run(self, program: Program[R]) -> R:
-        return run(program, self._fs, self._observe)
+        self._fs = fs or OsFs()
+        self._threads = threads or OsThreads()
+        self._prefix = check_prefix(prefix)
+        self._fsync_frequency = _check_frequency(fsync_frequency)
+        self.codec = check_codec(codec)
+        period = check_period(dead_tasks_retention_period)
+        self._sweeps = None if period is None else Sweeps(period)
+        # Paths are resolved once, so that a later chdir does not move the store (W14). The
+        # temporary file lies next to the target of a symlink, and the link stays one (D27).
+        self._directory = self._fs.resolve(check_path(path))
+        self._live_path = self._fs.resolve(f"{self._directory}/{dead_data_name(prefix)}")
+        self._lock_path = self._fs.resolve(f"{self._directory}/{dead_lock_name(prefix)}")
+        self._stats = Stats()
+        self._by_process = {self._fs.pid(): self._new_stores(Role.UNDECIDED)}
+        self._is_closed = False
+        with Reporting("creating the directory", self._directory):
+            make_directory(self._fs, self._directory)
+        with suppress(DeadTasksLockTimeout):  # Every change prepares the store if it must (D9).
+            self._stores().dead.prepare()
 
     def add_task(
         self, task: object, publish_at: float | None = None, task_id: str | None = None
     ) -> str:
-        """Store a task, to run at `publish_at` or at once; its id. A known id is replaced (U2).
-        Raises Refused (nothing written) and StorageError."""
-        return self._run(self._programs.add_task(task, publish_at, task_id))
+        """Store a task and return its id. The task runs at `publish_at`, or at once if that is
+        None. A known id is replaced (U2). Raises Refused (nothing is written) and StorageError."""
+        tasks = self._open_stores().tasks
+        task_id = tasks.ids.next() if task_id is None else check_id(task_id)
+        tasks.change([self._addition(task_id, task, publish_at)])
+        return task_id
 
     def add_tasks(self, tasks: Iterable[tuple[object, float | None]]) -> list[str]:
-        """Store tasks, each with its time, by one write and one fsync at most; their ids. If the
-        process dies before it returns, any of them may be stored. Raises what `add_task` raises."""
-        return self._run(self._programs.add_tasks(tasks))
+        """Store tasks, each with its time, and return their ids. They share at most one fsync. If
+        the process dies meanwhile, any of them may be stored. Raises what `add_task` raises."""
+        store = self._open_stores().tasks
+        by_id = {store.ids.next(): task for task in tasks}
+        if by_id:
+            store.change([self._addition(task_id, *task) for task_id, task in by_id.items()])
+        return list(by_id)
 
     def remove_task(self, task_id: str) -> None:
-        """Forget a task; an unknown id changes nothing (W10). Raises StorageError."""
-        self._run(self._programs.remove_task(task_id))
+        """Forget a task. An unknown id changes nothing (W10). Raises StorageError."""
+        tasks = self._open_stores().tasks
+        tasks.change([Change(quote_id(check_id(task_id)), wal_remove_line(task_id), None)])
 
     def pending_tasks(self, until: float = math.inf) -> list[PendingTask]:
-        """Every live task of the files that this process owns (W7). A task that is due after
-        `until` comes without its value, which `read_tasks` returns. Raises StorageError."""
-        return self._run(self._programs.pending_tasks(until))
+        """Return every task that this process holds (W7). A task that is due after `until` comes
+        without its value, which `read_tasks` returns. Raises StorageError."""
+        return self._decoded(self._open_stores().tasks.lines(), until)
 
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
     ) -> None:
-        """Store a dead task; it is durable when this returns (D17). `exception` is kept as class
-        name and text, `context` as a value of the codec. Raises Refused, DeadTasksLockTimeout
-        (both: nothing written) and StorageError."""
-        self._run(self._programs.add_dead_task(task_id, context, exception, task_class, attempts))
+        """Store a dead task, which is durable when this returns (D17). `context` is a value of the
+        codec. Of `exception`, the class name, the text and the end of the traceback are kept.
+        Raises Refused, DeadTasksLockTimeout (with both, nothing is written) and StorageError."""
+        store = self._open_stores().dead
+        error_class, error_message = describe_error(exception)
+        dead = DeadTask(
+            task_id=check_id(task_id),
+            task_class=str(task_class),
+            attempts=whole("attempts", attempts),
+            context=context,
+            error_class=error_class,
+            error_message=error_message,
+            failed_at=self._fs.now(),
+            enqueued_at=enqueued_at(context),
+            traceback=traceback_of(exception),
+        )
+        store.add([dead_line(self.codec, dead)])
+        try:
+            self._sweep_if_due(dead.failed_at)
+        except StorageError:
+            self._stats.count("dead_sweeps_failed")  # The add is durable all the same.
 
     def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[DeadTask]:
-        """A page of dead tasks in file order (D16): every one whose add has returned, and maybe
-        others (D34). Raises DeadTasksLockTimeout and StorageError."""
-        return self._run(self._programs.list_dead_tasks(limit, offset))
+        """Return a page of the dead tasks, in the order of the file (D16). Every task whose add has
+        returned is there, and others may be (D34). Raises DeadTasksLockTimeout and StorageError."""
+        store = self._open_stores().dead
+        limit = None if limit is None else whole("limit", limit)
+        offset = whole("offset", offset)
+        return [] if limit == 0 else store.page(self.codec, limit, offset)
 
     def find_dead_task(self, task_id: str) -> DeadTask | None:
-        """The newest dead task of this id (D26). Raises DeadTasksLockTimeout, StorageError."""
-        return self._run(self._programs.find_dead_task(task_id))
+        """Return the newest record of an id (D26). Raises DeadTasksLockTimeout and StorageError."""
+        return self._open_stores().dead.find(self.codec, id_text(check_id(task_id)))
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
-        """Drop every record of these ids; how many ids were there (D12). Durable when this returns.
-        Raises DeadTasksLockTimeout (nothing changed) and StorageError."""
-        return self._run(self._programs.remove_dead_tasks(task_ids))
+        """Drop every record of these ids durably, and return how many of the ids had one (D12).
+        Raises DeadTasksLockTimeout (nothing has changed) and StorageError."""
+        store = self._open_stores().dead
+        if isinstance(task_ids, str):
+            raise Refused("task_ids is a collection of ids; put the one id into a list")
+        ids = frozenset(id_text(check_id(task_id)) for task_id in task_ids)
+        return store.remove(ids) if ids else 0
 
     def tick(self, now: float) -> float | None:
-        """fsync the WAL if it is due at `now`, drop dead tasks whose retention period is over; when
-        to call again, None if nothing waits (D1). Raises StorageError."""
-        return self._run(self._programs.tick(now))
+        """Do what is due at `now`: fsync the log, and drop dead tasks whose retention period is
+        over. Return when to call again, or None if nothing waits (D1). Raises StorageError."""
+        due_at = self._open_stores().tasks.tick(now)
+        self._sweep_if_due(now)
+        if self._sweeps is not None:
+            due_at = min(due_at, self._sweeps.due_at)
+        return None if due_at == math.inf else due_at
 
     def sync(self) -> None:
-        """Make everything acknowledged so far durable. Raises StorageError."""
-        self._run(self._programs.sync())
+        """Make everything durable that was acknowledged so far. Raises StorageError."""
+        self._open_stores().tasks.sync()
 
     def set_running(self, running: bool) -> None:
-        """Whether this process runs tasks, which a queue says. One that does not leaves every task
-        to those that do, half a second after it was added at the latest (U10)."""
-        self._run(self._programs.set_running(running))
+        """Say whether this process runs tasks. One that does not leaves every task to those that
+        do, at the latest half a second after it was added (U10). Raises StorageError."""
+        self._open_stores().tasks.set_running(running)
 
     def adopt_tasks(self, until: float = math.inf) -> list[PendingTask]:
-        """Take over the tasks that no living process holds, and return them (W15)."""
-        return self._run(self._programs.adopt_tasks(until))
+        """Take over the tasks of one log that no living process holds, and return them (W15)."""
+        return self._decoded(self._open_stores().tasks.adopt_one(), until)
 
     def read_tasks(self, task_ids: list[str]) -> list[PendingTask]:
-        """Those of `pending_tasks` that have one of these ids (W16). Raises StorageError."""
-        return self._run(self._programs.read_tasks(task_ids))
+        """Return those of `pending_tasks` that have one of these ids (W16)."""
+        return self._decoded(self._open_stores().tasks.lines(map(quote_id, task_ids)), math.inf)
 
     def backlog(self, limit: int) -> int:
-        """How many tasks of this process are due and wait for a worker, up to `limit` (U5)."""
-        return self._run(self._programs.backlog(limit))
+        """Return how many due tasks of this process wait for a worker, up to `limit` (U5)."""
+        return min(limit, self._stores().tasks.backlog())
 
     def depth(self) -> Depth:
-        """How many tasks wait, of any process, and how many are due; reads the files (U17)."""
-        return self._run(self._programs.depth())
+        """Read all logs, and return how many tasks wait and how many of them are due (U17)."""
+        return self._stores().tasks.depth()
 
     def stats(self) -> dict[str, int]:
-        """What was skipped, repaired, truncated, dropped and counted (D33)."""
-        return self._programs.stats()
+        """Return the counters of what was skipped, repaired and dropped (D33)."""
+        return self._stats.snapshot()
 
     def close(self) -> None:
-        """Make everything durable and give the files back; safe to repeat."""
-        self._run(self._programs.close())
+        """Make everything durable, and leave the tasks to others. It is safe to call this again."""
+        self._is_closed = True
+        self._stores().tasks.close()
 
     def __enter__(self) -> Self:
         return self
@@ -374,8 +233,54 @@ class Disk:
     def __exit__(self, *raised: object) -> None:
         self.close()
 
+    def _open_stores(self) -> _Stores:
+        if self._is_closed:
+            raise ClosedError("this backend was closed; open a new one")
+        return self._stores()
 
-def _check_path(path: str | PurePath) -> str:
+    def _stores(self) -> _Stores:
+        """Return this process's stores. A forked child keeps nothing but the role (D23, W13)."""
+        pid = self._fs.pid()
+        if pid not in self._by_process:
+            parent = list(self._by_process.values())[-1]
+            self._by_process.setdefault(pid, self._new_stores(parent.tasks.role))
+        return self._by_process[pid]
+
+    def _new_stores(self, role: Role) -> _Stores:
+        fs, threads, stats = self._fs, self._threads, self._stats
+        return _Stores(
+            Tasks(fs, threads, self._directory, self._prefix, self._fsync_frequency, stats, role),
+            DeadTasks(fs, threads, self._live_path, self._lock_path, stats),
+        )
+
+    def _addition(self, task_id: str, task: object, publish_at: float | None) -> Change:
+        line = wal_add_line(self.codec, task_id, task, publish_at)
+        return Change(quote_id(task_id), line, publish_at or 0.0)
+
+    def _decoded(self, lines: list[bytes], until: float) -> list[PendingTask]:
+        found: list[PendingTask] = []
+        for line in lines:
+            if isinstance(record := parse_wal(body_of(line)), WalAdd):
+                task_id, due_at, payload = record
+                task = UNREAD if (due_at or 0) > until else decode_payload(self.codec, payload)
+                found.append((task_id, task, due_at))
+            else:
+                self._stats.count("wal_lines_skipped")
+        return found
+
+    def _sweep_if_due(self, now: float) -> None:
+        """Drop the dead tasks that are too old by the caller's clock and by our own (D35)."""
+        if self._sweeps is None or not self._sweeps.begin(now):
+            return
+        try:
+            oldest = self._stores().dead.expire(min(now, self._fs.now()) - self._sweeps.period)
+        except DeadTasksLockTimeout:
+            self._stats.count("dead_sweeps_failed")  # The next sweep will find these tasks.
+        else:
+            self._sweeps.end(now, oldest)
+
+
+def check_path(path: str | PurePath) -> str:
     text = str(path) if isinstance(path, (str, PurePath)) else ""
     if not text or "\0" in text:
         raise ConfigError("path must name a directory (a non-empty string or a pathlib path)")

@@ -8,7 +8,7 @@ Rules of this file
   * Ids are text of any kind. In the WAL `%`, `:` and control characters are percent-encoded; lone
     surrogates pass through (`surrogatepass`).
   * JSON is written as it is; any other codec's bytes are written in base64 behind its name.
-  * The checksum and the end of a line are the business of `lines.py`.
+  * The checksum and the end of a line are the business of `core/lines.py`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import re
 from base64 import b64decode, b64encode
 from typing import NamedTuple
 
-from lychgate.disk.lines import HEADER_BYTES, LINE_BYTES_MAX, seal
+from lychgate.core.lines import HEADER_BYTES, LINE_BYTES_MAX, body_of, seal
 from lychgate.errors import Refused
 from lychgate.records import (
     ERROR_TEXT_MAX,
@@ -143,6 +143,8 @@ def dead_line(codec: Codec, dead: DeadTask) -> bytes:
         )
     except ValueError as error:  # a number of thousands of digits
         raise Refused(f"this dead task cannot be encoded: {error}") from error
+    if dead.traceback:
+        head += f',"traceback":{json_text(dead.traceback)}'
     body = b"%b%b}" % (head.encode("ascii"), _context_fields(codec, dead.context))
     assert body.startswith(_ID_FIRST), "record_id reads the id from the front"
     return _fits(seal(body))
@@ -166,9 +168,23 @@ def record_id(body: bytes) -> bytes | None:
     return found[1] if found else None
 
 
-def id_starts(lines: list[bytes]) -> list[bytes]:
-    """The stored id of each of these lines, cut at its first quote: quicker than `record_id`."""
-    return [line[_ID_AT : line.find(b'"', _ID_AT)] for line in lines]
+class IdFilter:
+    """Recognises the dead-task lines of some stored ids, and notes in `found` which it has seen."""
+
+    def __init__(self, ids: frozenset[bytes]) -> None:
+        self._ids = ids
+        self._starts = {task_id.partition(b'"')[0] for task_id in ids}
+        self.found: set[bytes] = set()
+
+    def matches(self, line: bytes) -> bool:
+        # The bytes up to the first quote rule out most lines, at a third of the cost of the id.
+        if line[_ID_AT : line.find(b'"', _ID_AT)] not in self._starts:
+            return False
+        task_id = record_id(body_of(line))
+        if task_id not in self._ids:
+            return False
+        self.found.add(task_id)
+        return True
 
 
 def parse_dead(codec: Codec, body: bytes) -> DeadTask | None:
@@ -190,6 +206,7 @@ def parse_dead(codec: Codec, body: bytes) -> DeadTask | None:
             error_message=str(fields["error_message"]),
             failed_at=float(fields["failed_at"]),
             enqueued_at=None if enqueued_at is None else float(enqueued_at),
+            traceback=str(fields.get("traceback", "")),
         )
     except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
         return None

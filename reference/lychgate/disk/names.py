@@ -1,7 +1,7 @@
 """File names: who owns which file in a directory that several backends may share (D6, D7).
 
     {prefix}dead_tasks-{VERSION}        dead-task data
-    {prefix}dead_tasks-{VERSION}.tmp    staging
+    {prefix}dead_tasks-{VERSION}.tmp    the temporary file of a copy
     {prefix}dead_tasks.lock             lock
     {prefix}{VERSION}-{8 digits}-{digits}-{16 hex digits}    a WAL file: date, process id, random
 
@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import re
 
+from lychgate.core.wal import NAME_PATTERN
 from lychgate.errors import ConfigError
 
 VERSION = "0"
@@ -21,7 +22,6 @@ VERSION = "0"
 
 _NAME_BYTES_MAX = 255
 _TAIL_BYTES_MAX = 64  # the longest thing that any name puts after the prefix
-_WAL_TAIL = rf"{VERSION}-\d{{8}}-\d+-[0-9a-f]{{16}}"
 
 
 def check_prefix(prefix: str) -> str:
@@ -47,7 +47,7 @@ def dead_lock_name(prefix: str) -> str:
     return f"{prefix}dead_tasks.lock"
 
 
-def staging_name(data_name: str) -> str:
+def temporary_name(data_name: str) -> str:
     return f"{data_name}.tmp"
 
 
@@ -62,4 +62,4 @@ def is_wal_name(prefix: str, name: str) -> bool:
     """Whether `name` is a WAL file of exactly this prefix and this version."""
     if not name.startswith(prefix):
         return False
-    return re.fullmatch(_WAL_TAIL, name[len(prefix) :], re.ASCII) is not None
+    return re.fullmatch(NAME_PATTERN, name[len(prefix) :]) is not None

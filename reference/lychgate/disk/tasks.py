@@ -1,168 +1,304 @@
-"""The tasks of a disk store: what a call writes into the WAL, and which process its tasks are for.
+"""The waiting tasks of a disk store: when `core/wal.py` is fsynced, and which process has a task.
 
-    producer   add, add, …; half a second after the first one: fsync, close
-    worker     every second, while a thread is free: take over files that nobody owns, one by one
-
-Rules of this file
-  * A producer lets go of its file only when all of it is durable, and never touches it again. Its
-    next task begins a new file. So a worker finds exactly what a process that ended has left, and
-    takes it over by the same steps (`wal.py`, U10, W15).
-  * It lets go while tasks keep coming, too: a worker that tries the lock once a second would never
-    win it from a busy producer.
-  * Where no worker runs, files would pile up. Past FILES_MAX the producer merges them into one.
-  * Without a queue nobody says which role a process has. It then takes over what others have left
-    before its first call on tasks, and keeps what it adds.
+A *worker* keeps its log, and adopts the logs that nobody holds. A *producer* runs no tasks. Half a
+second after its first task it closes its log, which a worker then adopts exactly as if the producer
+had ended (U10, W15). It does so while tasks keep coming, too, because a worker that tries the lock
+once a second would never win it from a busy producer.
 """
 
 from __future__ import annotations
 
+import enum
+import errno
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import NamedTuple
 
-from lychgate.backend import UNREAD, Depth, PendingTask
-from lychgate.delivery.programs.fs import Facts
-from lychgate.delivery.programs.op import Program
-from lychgate.disk.format import WalAdd, decode_payload, parse_wal, wal_add_line
-from lychgate.disk.lines import unseal
-from lychgate.disk.turns import Turns
-from lychgate.disk.wal import Change, Wal
-from lychgate.disk.wal_file import Visit
-from lychgate.errors import StorageError
-from lychgate.records import Codec
+from lychgate.backend import Depth
+from lychgate.core.fs import Fs, OpenMode, closing
+from lychgate.core.lines import body_of
+from lychgate.core.wal import Replay, Wal, replay
+from lychgate.disk.failures import Reporting
+from lychgate.disk.format import WalAdd, parse_wal
+from lychgate.disk.group_commit import GroupCommit
+from lychgate.errors import ClosedError, StorageError
+from lychgate.ids import TaskIds, added_at
 from lychgate.stats import Stats
+from lychgate.threads import Threads
 
 HAND_OVER_S = 0.5
-"""Seconds from the first task in a producer's file to the moment when workers may have it."""
+"""Seconds from the first task in a producer's log to the moment when workers may have it."""
 
 ADOPT_INTERVAL_S = 1.0
-"""Seconds between two looks of a worker at the files that nobody owns (W15)."""
+"""Seconds between two looks of a worker at the logs that nobody holds (W15)."""
 
 FILES_MAX = 50
-"""WAL files in the store from which on a producer merges those that nobody owns."""
+"""Where no worker runs, logs pile up. Above this number a producer merges them into one."""
 
-_TURN_S_MAX = 1.0  # a caller whose time is further behind has another clock
 
-Request = tuple[Change, float]
-"""A change of the WAL, and when its task is due; never, if it is removed."""
+class Role(enum.Enum):
+    UNDECIDED = "undecided"  # No queue has said. The first call on tasks makes this a worker.
+    WORKER = "worker"
+    PRODUCER = "producer"
+
+
+class Change(NamedTuple):
+    """A line for the log, the key of its task, and when the task is due. A removal has no time."""
+
+    key: bytes
+    line: bytes
+    due_at: float | None
+
+
+class Timer:
+    """A period that begins with the first change. Times are seconds of the wall clock."""
+
+    _SLACK_S = 1.0  # The caller of `tick` may have read the clock before it waited for its turn.
+
+    def __init__(self, period: float) -> None:
+        self._period = period
+        self.due_at = math.inf
+
+    def start(self, now: float) -> None:
+        """Begin the period, unless it has begun already."""
+        if self.due_at == math.inf:
+            self.due_at = now + self._period
+
+    def stop(self) -> None:
+        self.due_at = math.inf
+
+    def is_due(self, now: float) -> bool:
+        """Return True if the period is over, or may be because the clock was set back (U11)."""
+        began = self.due_at - self._period
+        return self.due_at < math.inf and not began - self._SLACK_S <= now < self.due_at
 
 
 class Tasks:
-    """The tasks of one backend object. Its coroutines are programs."""
+    """The log of one process. Any thread may call any method, and they raise `StorageError`."""
 
-    def __init__(self, wal: Wal, codec: Codec, facts: Facts, stats: Stats) -> None:
-        self._wal = wal
-        self._codec = codec
-        self._facts = facts
+    def __init__(
+        self,
+        fs: Fs,
+        threads: Threads,
+        directory: str,
+        prefix: str,
+        fsync_frequency: float,
+        stats: Stats,
+        role: Role,
+    ) -> None:
+        self._fs = fs
+        self._directory = directory
         self._stats = stats
-        self.turns = Turns[Request](facts, self._write)
-        """Every call on tasks takes its turn here, so that one at a time changes what follows."""
-        self._is_running: bool | None = None  # as the queue says
-        self._started = False
-        # of a producer:
-        self._since: float | None = None  # when the first task came into the own file
-        self._due = 0  # tasks in the own file that do not wait for a later time
-        self._left: dict[str, int] = {}  # the same for each file that was let go
+        self.role = role
+        self.ids = TaskIds(fs)
+        self._wal = Wal(fs, directory, prefix)
+        self._writers = GroupCommit[Change](threads, self._write)
+        self._fsync_timer = Timer(fsync_frequency)
+        self._hand_over_timer = Timer(HAND_OVER_S)
+        self._due_here = 0  # A producer has added this many due tasks to its present log.
+        self._due_in_closed_logs: dict[str, int] = {}
+        self._is_closed = False
 
-    async def start(self) -> None:
-        """Take over what other processes have left (W2), except in a process that runs no tasks."""
-        if not self._started and self._is_running is not False:
-            await self._wal.start()
-            self._started = True
+    def change(self, changes: list[Change]) -> None:
+        """Add and remove tasks. The kernel has the lines when this returns (W8)."""
+        self._writers.submit(changes)
 
-    def added(self, task_id: str, task: object, publish_at: float | None) -> Request:
-        """The request for `turns.share` that stores a task (D41). Raises Refused."""
-        return (task_id, wal_add_line(self._codec, task_id, task, publish_at)), publish_at or 0.0
+    def lines(self, keys: Iterable[bytes] | None = None) -> list[bytes]:
+        """Return the lines of all waiting tasks, or of those that have one of these keys (W7)."""
 
-    async def _write(self, requests: list[Request], durable: Callable[[], None]) -> None:
-        await self.start()
-        await self._wal.append(*[change for change, _ in requests])
-        if self._is_running is False:
-            now = self._facts.now()
-            self._since = now if self._since is None else self._since
-            self._due += sum(due <= now for _, due in requests)
-            if self._wait_s(now) == 0:
-                try:
-                    await self._hand_over()
-                except StorageError:
-                    self._stats.count("wal_handovers_failed")  # the next call tries again
+        def collect() -> list[bytes]:
+            self._begin_call()
+            with suppress(StorageError):  # A reader needs no fsync, and the next writer is told.
+                self._sync_if_due(self._fs.now())
+            waiting = self._wal.waiting
+            if keys is None:
+                return list(waiting.values())
+            return [waiting[key] for key in dict.fromkeys(keys) if key in waiting]
 
-    async def pending(self, until: float) -> list[PendingTask]:
-        await self.start()
-        return await self._decoded(self._wal.pending, until)
+        return self._writers.alone(collect)
 
-    async def adopt(self, until: float) -> list[PendingTask]:
-        """Take over one file with tasks that no living process holds, and return them."""
-        await self._wal.start(only_one=True)
-        return await self._decoded(lambda visit: self._wal.pending(visit, only_new=True), until)
+    def adopt_one(self) -> list[bytes]:
+        """Adopt one orphan that has tasks, and return their lines. Other workers may be idle."""
 
-    async def read(self, task_ids: Collection[str]) -> list[PendingTask]:
-        return await self._decoded(lambda visit: self._wal.read(visit, task_ids), math.inf)
+        def adopt() -> list[bytes]:
+            self._check_open()
+            for path in self._paths():
+                if (orphan := self._adopt(path)) and orphan.tasks:
+                    return list(orphan.tasks.values())
+            return []
 
-    async def _decoded(
-        self, show: Callable[[Visit], Program[None]], until: float
-    ) -> list[PendingTask]:
-        """The tasks whose lines `show` visits. Those due after `until` stay UNREAD (W16)."""
-        found: list[PendingTask] = []
+        return self._writers.alone(adopt)
 
-        def visit(line: bytes) -> None:
-            record = parse_wal(unseal(line[:-1]) or b"")
-            if isinstance(record, WalAdd):
-                task_id, due, payload = record
-                task = UNREAD if (due or 0) > until else decode_payload(self._codec, payload)
-                found.append((task_id, task, due))
-            else:
-                self._stats.count("wal_lines_skipped")
+    def set_running(self, running: bool) -> None:
+        """Become a worker, or become a producer and leave all tasks to the workers."""
 
-        await show(visit)
-        return found
+        def change_role() -> None:
+            self._check_open()
+            if not running:
+                self.role = Role.PRODUCER
+                self._hand_over_timer.start(self._fs.now())  # A `tick` repeats a failed attempt.
+                self._hand_over()
+            elif self.role is not Role.WORKER:
+                self.role, self._due_here = Role.UNDECIDED, 0
+                self._hand_over_timer.stop()
+                self._begin_call()
 
-    async def set_running(self, running: bool) -> None:
-        """Become a worker or a producer."""
-        self._is_running, self._since, self._due = running, None, 0
-        if running:
-            await self.start()
-        else:
-            self._started = False
-            await self._hand_over()
+        self._writers.alone(change_role)
 
-    async def tick(self, now: float) -> float | None:
-        """fsync the batch, or hand over the file, if it is time; when to call again (D1)."""
-        if 0 < (waited_s := self._facts.now() - now) < _TURN_S_MAX:
-            now += waited_s  # else a batch that began meanwhile would look like a clock set back
-        due = await self._wal.tick(now)
-        wait_s = self._wait_s(now)
-        if wait_s == 0:
-            await self._hand_over()
-        elif wait_s is not None:
-            due = now + wait_s if due is None else min(due, now + wait_s)
-        return due
+    def tick(self, now: float) -> float:
+        """Do what is due at `now`. Return when to call again, or infinity (D1)."""
 
-    def _wait_s(self, now: float) -> float | None:
-        """Seconds until a producer lets go of its file, 0 too when the clock was set back."""
-        if self._since is None:
-            return None
-        passed = now - self._since
-        return max(HAND_OVER_S - passed, 0.0) if passed >= 0 else 0.0
+        def do_what_is_due() -> float:
+            self._sync_if_due(now)
+            if self._hand_over_timer.is_due(now):
+                self._hand_over()
+            return min(self._fsync_timer.due_at, self._hand_over_timer.due_at)
 
-    async def _hand_over(self) -> None:
-        """Make the own file durable, and leave it to the workers."""
-        merges = len(await self._wal.files()) > FILES_MAX
-        due = await self.backlog() if merges else self._due
-        if merges:
-            await self._wal.start()
-        name = await self._wal.let_go()
-        self._since, self._due = None, 0
-        if name is not None:
-            self._left[name] = due
+        return self._writers.alone(do_what_is_due)
 
-    async def depth(self) -> Depth:
-        """What all processes have, read without their locks (U17)."""
-        now, times = self._facts.now(), await self._wal.due_times()
-        ages = [now - at for at in times.values() if at <= now]
+    def sync(self) -> None:
+        self._writers.alone(self._sync)
+
+    def backlog(self) -> int:
+        """Return how many due tasks this producer has added that no worker has adopted (U5)."""
+        return self._writers.alone(self._backlog)
+
+    def depth(self) -> Depth:
+        """Count the tasks of all processes, whose logs are read without their locks (U17)."""
+        times: dict[str, float] = {}
+        for path in self._paths():
+            log = self._read(path)
+            for line in log.tasks.values() if log else ():
+                if isinstance(record := parse_wal(body_of(line)), WalAdd):
+                    times[record.task_id] = record.publish_at or added_at(record.task_id)
+        now = self._fs.now()
+        ages = [now - due_at for due_at in times.values() if due_at <= now]
         return Depth(len(times), len(ages), max(ages, default=None))
 
-    async def backlog(self) -> int:
-        """How many tasks of this producer are due and were not yet taken over (U5)."""
-        there = set(await self._wal.files()) if self._left else set()
-        self._left = {name: due for name, due in self._left.items() if name in there}
-        return self._due + sum(self._left.values())
+    def close(self) -> None:
+        def close_log() -> None:
+            self._is_closed = True
+            try:
+                with suppress(StorageError):  # `Wal.close` tries again, with a new file.
+                    self._sync()
+            finally:
+                with Reporting("close", self._directory, is_definite=lambda: False):
+                    self._wal.close()
+
+        self._writers.alone(close_log)
+
+    # The thread that calls one of the following methods has the turn.
+
+    def _check_open(self) -> None:
+        if self._is_closed:
+            raise ClosedError("this backend was closed; open a new one")
+
+    def _begin_call(self) -> None:
+        """Adopt all orphans before the first call of a process that is no producer (W2)."""
+        self._check_open()
+        if self.role is Role.UNDECIDED:
+            for path in self._paths():
+                self._adopt(path)
+            self.role = Role.WORKER
+
+    def _write(self, changes: list[Change]) -> None:
+        self._begin_call()
+        added = {change.key for change in changes if change.due_at is not None}
+        # The removal of an unknown task needs no line (W10).
+        lines = [line for key, line, _ in changes if key in added or key in self._wal.waiting]
+        if lines:
+            self._append(lines)
+        elif self._wal.needs_rewrite:
+            self._sync()  # This may repeat a removal whose fsync has failed (W9).
+        now = self._fs.now()
+        if lines:
+            self._fsync_timer.start(now)
+        self._sync_if_due(now)
+        if self.role is Role.PRODUCER:
+            self._due_here += sum(it.due_at is not None and it.due_at <= now for it in changes)
+            self._hand_over_timer.start(now)
+            if self._hand_over_timer.is_due(now):
+                try:
+                    self._hand_over()
+                except StorageError:  # The tasks are stored, and the next call tries again.
+                    self._stats.count("wal_handovers_failed")
+
+    def _append(self, lines: list[bytes]) -> None:
+        # A write that fails leaves its last line torn, but it may have completed earlier ones.
+        with Reporting("writing the log", self._directory, is_definite=lambda: len(lines) == 1):
+            try:
+                self._wal.append(lines)
+            except OSError:
+                self._stats.count("wal_appends_failed")
+                raise
+
+    def _sync_if_due(self, now: float) -> None:
+        if self._fsync_timer.is_due(now):  # W3
+            self._sync()
+
+    def _sync(self) -> None:
+        with Reporting("the fsync of the log", self._directory, is_definite=lambda: False):
+            try:
+                self._wal.sync()
+            except OSError as error:
+                if error.errno != errno.ESTALE:
+                    self._stats.count("wal_fsyncs_failed")
+                    raise
+                self._stats.count("wal_files_displaced")
+                self._wal.sync()  # This writes the tasks from memory to a new file (D37).
+        self._fsync_timer.stop()
+
+    def _adopt(self, path: str) -> Replay | None:
+        with Reporting("adopting a log", self._directory):
+            try:
+                orphan = self._wal.adopt(path)
+            except OSError:
+                if self._read(path) is not None:
+                    raise  # The error was not the orphan's, and would hit the next one as well.
+                self._stats.count("wal_files_unreadable")  # It must not stop the others (W14).
+                return None
+        if orphan is not None:
+            self.ids.observe_all(orphan.tasks)
+            self._stats.count("wal_files_merged")
+            self._stats.count("wal_lines_skipped", orphan.skipped)
+        return orphan
+
+    def _hand_over(self) -> None:
+        """Make the log durable, and leave it to the workers."""
+        paths = self._paths()
+        if len(paths) > FILES_MAX:
+            for path in paths:
+                if self._adopt(path) is not None:
+                    self._due_here += self._due_in_closed_logs.pop(path, 0)
+        self._sync()  # If this fails, memory keeps the tasks for the next attempt.
+        if self._wal.own_path is not None:
+            self._due_in_closed_logs[self._wal.own_path] = self._due_here
+        self._due_here = 0
+        self._hand_over_timer.stop()
+        self._forget_adopted_logs({*paths, self._wal.own_path or ""})
+        with Reporting("closing the log", self._directory, is_definite=lambda: False):
+            self._wal.close()
+
+    def _backlog(self) -> int:
+        if self._due_in_closed_logs:
+            self._forget_adopted_logs(set(self._paths()))
+        return self._due_here + sum(self._due_in_closed_logs.values())
+
+    def _forget_adopted_logs(self, existing: set[str]) -> None:
+        for path in self._due_in_closed_logs.keys() - existing:
+            del self._due_in_closed_logs[path]
+
+    # These two only read, and need no turn.
+
+    def _paths(self) -> list[str]:
+        with Reporting("listing the logs", self._directory):
+            return self._wal.paths()
+
+    def _read(self, path: str) -> Replay | None:
+        """Read a log without locking it. Return None if it is gone or unreadable."""
+        try:
+            with closing(self._fs, self._fs.open(path, OpenMode.READ)) as fd:
+                return replay(self._fs, fd)
+        except OSError:
+            return None

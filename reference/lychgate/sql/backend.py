@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Self, TypeVar
 
 from lychgate.backend import Depth, PendingTask
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.disk.os_fs import OsFs
 from lychgate.errors import ClosedError, Refused
 from lychgate.ids import TaskIds
 from lychgate.records import (

@@ -21,6 +21,7 @@ from lychgate.records import (
     enqueued_at,
     id_text,
     public_name,
+    traceback_of,
     whole,
 )
 from lychgate.sql.driver import Row
@@ -78,6 +79,7 @@ def dead_row(
         failure_class=stored(failure),
         failure_message=stored(message[:ERROR_TEXT_MAX]),
         enqueued_at=enqueued_at(context),
+        failure_traceback=stored(traceback_of(exception)),
     )
 
 
@@ -111,7 +113,7 @@ def _given_up(row: TaskRow, value: object, kind: str, message: str) -> DeadRow:
 
 def dead_task(codec: Codec, row: Row) -> DeadTask:
     """A row of `Statements.dead` as the facade gives it."""
-    key, kind, attempts, data, name, failure, message, failed_at, enqueued = row
+    key, kind, attempts, data, name, failure, message, failed_at, enqueued, traceback = row
     return DeadTask(
         task_id=shown(key),
         task_class=shown(kind),
@@ -121,4 +123,5 @@ def dead_task(codec: Codec, row: Row) -> DeadTask:
         error_message=shown(message),
         failed_at=failed_at,
         enqueued_at=enqueued,
+        traceback=shown(traceback or ""),
     )

@@ -58,6 +58,7 @@ CREATE TABLE lychgate_dead_tasks (
   failed_execution_count bigint NOT NULL,
   failure_class {text} NOT NULL,
   failure_message {text} NOT NULL,
+  failure_traceback {text},
   failed_at double precision NOT NULL,
   enqueued_at double precision,
   created_at double precision NOT NULL
@@ -97,6 +98,7 @@ CREATE TABLE IF NOT EXISTS lychgate_dead_tasks (
   failed_execution_count bigint NOT NULL,
   failure_class longtext CHARACTER SET ascii NOT NULL,
   failure_message longtext CHARACTER SET ascii NOT NULL,
+  failure_traceback longtext CHARACTER SET ascii,
   failed_at double NOT NULL,
   enqueued_at double,
   created_at double NOT NULL,

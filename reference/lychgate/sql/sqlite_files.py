@@ -29,7 +29,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 from lychgate.core.fs import OpenMode
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.disk.os_fs import OsFs
 
 APPLICATION_ID = 0x4C796368
 """Marks a database file as one that was made here ("Lych"; PRAGMA application_id)."""

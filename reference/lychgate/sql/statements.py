@@ -51,11 +51,12 @@ class DeadRow:
     failure_class: str
     failure_message: str
     enqueued_at: float | None
+    failure_traceback: str = ""
 
 
 _DEAD_COLUMNS = (
     "task_id, task_class, failed_execution_count, serialized_task, codec, failure_class, "
-    "failure_message, failed_at, enqueued_at"
+    "failure_message, failed_at, enqueued_at, failure_traceback"
 )
 
 
@@ -265,6 +266,7 @@ class Statements:
             "attempts": row.attempts,
             "failure": row.failure_class,
             "message": row.failure_message,
+            "traceback": row.failure_traceback,
             "enqueued": row.enqueued_at,
         }
         db.change(self._dead_letter, values)
@@ -387,6 +389,6 @@ WHERE """.replace("{due}", DUE)
 _DEAD_LETTER = """
 INSERT INTO lychgate_dead_tasks
   (task_id, task_class, serialized_task, codec, owner_id, publish_at, failed_execution_count,
-   failure_class, failure_message, failed_at, enqueued_at, created_at)
+   failure_class, failure_message, failure_traceback, failed_at, enqueued_at, created_at)
 VALUES (:id, :class, :data, :codec, :owner, :publish, :attempts,
-        :failure, :message, {now}, :enqueued, {now})"""
+        :failure, :message, :traceback, {now}, :enqueued, {now})"""

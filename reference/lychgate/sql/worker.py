@@ -29,7 +29,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from lychgate.backend import ClaimLost
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.disk.os_fs import OsFs
 from lychgate.records import Codec
 from lychgate.sql.driver import Connection
 from lychgate.sql.errors import SchemaError, SqlError

@@ -18,7 +18,7 @@ from pathlib import Path
 from dev.bench import (
     delivery,
     designs,
-    goals,
+    loads,
     peers,
     programs,
     sql,
@@ -34,8 +34,9 @@ from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, table, 
 
 EXAMPLE = "./dev bench dead-add compaction --path /srv/queue --size 100000"
 BENCHES: dict[str, Callable[[Plan], list[Figure]]] = {
-    "goals": goals.goals,
-    "callers": goals.callers,
+    "callers": loads.callers,
+    "lives": loads.lives,
+    "retry-all": loads.retry_all,
     "dead-add": store.dead_add,
     "wal-add": store.wal_add,
     "compaction": store.compaction,

@@ -19,6 +19,7 @@ from dev.bench.child import SEGMENTS_MAX
 from dev.bench.measure import Figure, Side, compare, in_child, timed
 from dev.bench.store import Plan, read_files, scratch
 from lychgate import DeliveryQueue
+from lychgate.core.lock import clean_flag
 from lychgate.delivery.format import (
     FORMAT_MARKER,
     ItemBody,
@@ -32,9 +33,8 @@ from lychgate.delivery.format import (
     item_body,
 )
 from lychgate.delivery.limits import Capacity
-from lychgate.delivery.programs.lock import clean_mark
-from lychgate.delivery.programs.os_fs import OsFs
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, parse_segment_name, segment_name
+from lychgate.disk.os_fs import OsFs
 
 PAYLOAD = b"x" * 100
 _ROUNDS = 3
@@ -91,7 +91,7 @@ def write_queue(directory: Path, waiting: int, done: int = 0) -> Path:
     (directory / segment_name(0, number)).write_bytes(data)
     (directory / FORMAT).write_bytes(FORMAT_MARKER)
     (directory / MANIFEST).write_bytes(encode_manifest(Manifest(0, 0, 0, 0)))
-    (directory / LOCK).write_bytes(clean_mark(OsFs().boot()))
+    (directory / LOCK).write_bytes(clean_flag(OsFs().boot()))
     return directory
 
 

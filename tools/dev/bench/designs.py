@@ -20,12 +20,10 @@ from pathlib import Path
 
 from dev.bench.measure import Figure, Side, compare, timed, together
 from dev.bench.store import Plan, read_files, scratch, write_dead
-from lychgate.delivery.programs.lock import LOCK_SLEEP_S, sleeps
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.core.lock import FIRST_PAUSE_SECONDS
 
 _LINE = b"x" * 299 + b"\n"
 _ROUNDS = 3
-_FACTS = OsFs()
 
 
 def designs(plan: Plan) -> list[Figure]:
@@ -124,9 +122,10 @@ def _writers(plan: Plan, second_lock: bool) -> float:
 
 
 def _lock(fd: int, is_needed: Callable[[], bool] = lambda: True) -> None:
-    seconds = sleeps(_FACTS)
+    seconds = FIRST_PAUSE_SECONDS
     while is_needed():
         try:
             return fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            time.sleep(next(seconds, LOCK_SLEEP_S))
+            time.sleep(seconds)
+            seconds = max(0.95 * seconds, 0.05 * FIRST_PAUSE_SECONDS)  # The core pauses so, too.

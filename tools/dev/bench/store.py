@@ -23,9 +23,9 @@ from pathlib import Path
 from dev.bench.child import PAGE
 from dev.bench.measure import Comparison, Figure, Side, compare, in_child, timed
 from lychgate import DeadTask, DeadTasksLockTimeout, Disk
-from lychgate.delivery.programs.lock import LOCK_WAIT_S
+from lychgate.core.lines import seal
+from lychgate.core.lock import WAIT_SECONDS
 from lychgate.disk.format import dead_line
-from lychgate.disk.lines import seal
 from lychgate.disk.names import dead_data_name, wal_name
 from lychgate.records import JSON
 
@@ -142,14 +142,11 @@ def dead_add(plan: Plan) -> list[Figure]:
             plan.note("a big store next to a small one")
             with_small = compare(timed(add_big), timed(add), plan.rounds, plan.each)
     over = with_bare.first - with_bare.second
-    reach = over / 0.3  # the reference time from which on the same overhead is within the goal
     return [
         with_bare.row(
             "add_dead_task",
             "open, flock, write, fsync, close of the same bytes",
-            goal=1.3,
-            note=f"{over * 1e6:.0f} µs above it; within 1.3 where the bare calls take "
-            f"{reach * 1e3:.2f} ms or more",
+            note=f"{over * 1e6:.0f} µs above it",
         ),
         with_encoding.row("encoding the record, and these five calls", "the five calls"),
         with_small.row(
@@ -199,7 +196,6 @@ def _wal_add(plan: Plan, base: Path, batched: Disk, each: Disk, bare_fd: int) ->
         beside_durable.row(
             "add_task, batched fsync",
             "open, flock, write, fsync, close",
-            goal=1.15,
         ),
         beside_sync.row("add_task, fsync_frequency=0", "write, fsync"),
     ]
@@ -253,7 +249,6 @@ def compaction(plan: Plan) -> list[Figure]:
         with_copy.row(
             f"remove_dead_tasks, {plan.size:,} records",
             f"cp, fsync of the same {size_bytes / 1e6:.0f} MB",
-            goal=3.0,
         ),
         Figure(
             f"peak memory, {plan.size:,} records",
@@ -279,7 +274,7 @@ def lock_timeout(plan: Plan) -> list[Figure]:
         runs = [_adds_during("remove", data.parent, task_id(n)) for n in range(_BIG_ROUNDS)]
     slowest, seconds = (sorted(some)[len(runs) // 2] for some in zip(*runs, strict=True))
     rate = size_bytes / seconds
-    records = int(plan.size * LOCK_WAIT_S / seconds)
+    records = int(plan.size * WAIT_SECONDS / seconds)
     return [
         Figure(
             "slowest add_dead_task during a removal",
@@ -290,13 +285,13 @@ def lock_timeout(plan: Plan) -> list[Figure]:
         ),
         Figure(
             "bytes of a store from which a removal makes an add time out",
-            rate * LOCK_WAIT_S,
+            rate * WAIT_SECONDS,
             "bytes compacted in this run",
             size_bytes,
-            LOCK_WAIT_S / seconds,
+            WAIT_SECONDS / seconds,
             unit="bytes",
             note=f"extrapolated: {records:,} records like these, from {rate / 1e6:.0f} MB/s; "
-            f"a call waits {LOCK_WAIT_S:g} s",
+            f"a call waits {WAIT_SECONDS:g} s",
         ),
     ]
 

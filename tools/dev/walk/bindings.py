@@ -19,14 +19,13 @@ from dev.walk import (
     delivery,
     delivery_leases,
     delivery_space,
-    group_commit,
     queue,
     sql,
     sql_graph,
 )
 from dev.walk.compare import EngineBinding
 from dev.walk.graph import Graph
-from lychgate.disk.wal import ROTATE_BYTES
+from lychgate.core.wal import ROTATE_BYTES
 from lychgate_tools.check.manifest import TlcModel
 from lychgate_tools.simulator.target import ENGINE, SimulatedEngine
 from lychgate_tools.tlc import cfg
@@ -34,7 +33,6 @@ from lychgate_tools.tlc import cfg
 SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
     "MCLock": dead_letters.DeadLettersBinding,
     "MCDeadTasks": dead_letters.DeadLettersBinding,
-    "GroupCommit": group_commit.GroupCommitBinding,
     "Queue": queue.QueueBinding,
     "Sql": sql.SqlBinding,
     "Delivery": delivery.DeliveryBinding,
@@ -45,6 +43,7 @@ SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
 
 MACHINES = {
     "DeadLetter": "derived.test_dead_letter:DeadLetter",
+    "GroupCommit": "derived.test_group_commit:GroupCommit",
     "Wal": "derived.test_wal:Wal",
 }
 """The modules that have a twin in model_tests/derived/, whose rules then take the steps."""

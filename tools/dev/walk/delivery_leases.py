@@ -18,6 +18,7 @@ from typing import Any
 from dev.walk.compare import EngineBinding, Mismatch, compare_views
 from dev.walk.delivery_cells import STANDINGS
 from dev.walk.graph import Graph
+from lychgate.core.lock import clean_flag
 from lychgate.delivery.errors import DeliveryPoisoned, Result
 from lychgate.delivery.format import (
     FORMAT_MARKER,
@@ -32,7 +33,6 @@ from lychgate.delivery.format import (
 from lychgate.delivery.limits import Capacity
 from lychgate.delivery.operations import DeliveryPrograms
 from lychgate.delivery.programs.driver import run
-from lychgate.delivery.programs.lock import clean_mark
 from lychgate.delivery.programs.op import Program
 from lychgate.delivery.results import Claim, Claimed, Enqueued
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, segment_name
@@ -80,7 +80,7 @@ class LeasesWorld:
         high = self._side.value(state, "next") - 1
         manifest = Manifest(1, 1, len(data), high) if data else Manifest(1, 0, 0, high)
         files: dict[str, bytes] = {
-            LOCK: clean_mark(BOOT),
+            LOCK: clean_flag(BOOT),
             FORMAT: FORMAT_MARKER,
             MANIFEST: encode_manifest(manifest),
         }

@@ -22,8 +22,8 @@ from dev.walk.delivery_cells import (
     whole,
 )
 from dev.walk.graph import Graph
+from lychgate.core.lock import DIRTY_FLAG, clean_flag
 from lychgate.delivery.format import Manifest
-from lychgate.delivery.programs.lock import UNFINISHED_MARK, clean_mark
 from lychgate.delivery.programs.op import Op
 from lychgate.delivery.segments import FORMAT, LOCK, Log
 from lychgate.delivery.state import ItemIndex
@@ -154,8 +154,8 @@ class DeliveryModel(EngineBinding):
         said = self.value(state, "mark")
         if said == "lost":
             closed = state % 2 and FORMAT in self.files(state)
-            return clean_mark(f"boot-{boot - 1}") if closed else b""
-        marks = {"new": None, "unfinished": UNFINISHED_MARK, "clean": clean_mark(f"boot-{boot}")}
+            return clean_flag(f"boot-{boot - 1}") if closed else b""
+        marks = {"new": None, "unfinished": DIRTY_FLAG, "clean": clean_flag(f"boot-{boot}")}
         return marks[said]
 
     def cells_of(self, name: str, data: bytes, files: Mapping[str, bytes]) -> Cells:
@@ -235,7 +235,7 @@ class DeliveryModel(EngineBinding):
         """Files, mark and next step of the engine; `rest` says how it stands between calls."""
         labels, found = InodeLabels(), dict[str, object]()
         inodes, files = machine.directory(PATH).entries, files_on(machine)
-        found["mark is clean"] = files.pop(LOCK, None) == clean_mark(machine.boot)
+        found["mark is clean"] = files.pop(LOCK, None) == clean_flag(machine.boot)
         named = sorted((name_of(name), name) for name in files)
         for name, real in named:
             found[name] = labels.of(inodes[real]), self.cells_of(name, files[real], files)

@@ -10,10 +10,13 @@ import argparse
 import os
 
 from lychgate import ConfigError, LychgateError, Sql
-from lychgate.delivery.programs.driver import run as drive
-from lychgate.delivery.programs.os_fs import OsFs
-from lychgate.disk.backend import FSYNC_FREQUENCY_S, PREFIX, DiskPrograms
-from lychgate.records import JSON
+from lychgate.backend import Depth
+from lychgate.disk.backend import FSYNC_FREQUENCY_S, PREFIX
+from lychgate.disk.names import check_prefix
+from lychgate.disk.os_fs import OsFs
+from lychgate.disk.tasks import Role, Tasks
+from lychgate.stats import Stats
+from lychgate.threads import OsThreads
 from lychgate_tools.ui import ExitCode, UserError, plain, print_json
 
 EXAMPLE = "lychgate depth storage --late 60"
@@ -38,9 +41,7 @@ def run(args: argparse.Namespace) -> int:
             with Sql(args.store, pool_size=1) as backend:
                 found = backend.depth()
         elif os.path.isdir(args.store):
-            fs = OsFs()
-            programs = DiskPrograms(args.store, args.prefix, FSYNC_FREQUENCY_S, JSON, fs)
-            found = drive(programs.depth(), fs)  # never opened: it makes no file
+            found = _depth_on_disk(args.store, args.prefix)
         else:
             raise UserError(f"there is no directory {plain(args.store)}", ExitCode.USAGE)
     except ConfigError as error:
@@ -54,3 +55,11 @@ def run(args: argparse.Namespace) -> int:
         age = "" if found.oldest_s is None else f", the oldest for {found.oldest_s:,.1f} s"
         print(f"waiting: {found.waiting:,}\ndue: {found.due:,}{age}")
     return ExitCode.SHORT if is_late else ExitCode.OK
+
+
+def _depth_on_disk(path: str, prefix: str) -> Depth:
+    """Read the logs without opening a `Disk`, which would create the dead-letter file."""
+    fs = OsFs()
+    directory, prefix = fs.resolve(path), check_prefix(prefix)
+    tasks = Tasks(fs, OsThreads(), directory, prefix, FSYNC_FREQUENCY_S, Stats(), Role.PRODUCER)
+    return tasks.depth()

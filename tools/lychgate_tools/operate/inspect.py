@@ -18,6 +18,7 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+from lychgate.core.lock import DIRTY_FLAG
 from lychgate.delivery.format import (
     FORMAT_MARKER,
     MAGIC,
@@ -34,10 +35,9 @@ from lychgate.delivery.format import (
     parse_manifest,
     parse_retry,
 )
-from lychgate.delivery.programs.lock import UNFINISHED_MARK
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, parse_segment_name
 from lychgate.disk.format import WalAdd, parse_wal, record_id
-from lychgate.disk.lines import LineScanner
+from lychgate_tools.operate.lines import lines_of
 from lychgate_tools.ui import ExitCode, UserError, print_json, table
 
 EXAMPLE = "lychgate inspect outbox/segment-00000000000000000001.log"
@@ -199,30 +199,23 @@ def _manifest(data: bytes) -> Row:
 
 def _mark(data: bytes) -> Row:
     text = data.decode("latin-1").strip()
-    if text.startswith("clean ") and len(data) == len(UNFINISHED_MARK):
+    if text.startswith("clean ") and len(data) == len(DIRTY_FLAG):
         return Row(0, len(data), "mark", f"the last change ended well, in boot {text[6:]}")
-    known = data in (b"", UNFINISHED_MARK)
+    known = data in (b"", DIRTY_FLAG)
     what = "in use, or the last holder died, failed, or lost power" if known else shown(data)
     return Row(0, len(data), "mark", what, known)
 
 
 def _lines(path: Path, kind: str) -> Iterator[Row]:
-    scanner, size = LineScanner(), 0
     with path.open("rb") as file:
-        while chunk := file.read(_CHUNK_BYTES):
-            size += len(chunk)
-            for line in scanner.feed(chunk):
-                what = None if line.body is None else _line(line.body, kind)
-                yield Row(
-                    line.offset,
-                    line.length,
-                    "bad line" if what is None else what[0],
-                    "the checksum or the form is wrong; skipped" if what is None else what[1],
-                    what is not None,
-                )
-    if scanner.torn_bytes:
-        start = size - scanner.torn_bytes
-        yield Row(start, scanner.torn_bytes, "torn line", "no newline; the next add cuts it", False)
+        for offset, length, body, is_torn in lines_of(file):
+            if is_torn:
+                yield Row(offset, length, "torn line", "no newline; the next add cuts it", False)
+            elif body is not None and (what := _line(body, kind)) is not None:
+                yield Row(offset, length, *what)
+            else:
+                detail = "the checksum or the form is wrong; skipped"
+                yield Row(offset, length, "bad line", detail, False)
 
 
 def _line(body: bytes, kind: str) -> tuple[str, str] | None:

@@ -11,6 +11,7 @@ from unittest import mock
 from lychgate.delivery import steps as delivery_steps
 from lychgate.delivery.programs import steps as core_steps
 from lychgate.delivery.programs.op import Op
+from lychgate_tools.simulator.steps import NAMINGS
 
 _PORT = {
     "open": ("open", "open(2)"),
@@ -41,19 +42,7 @@ _OTHERS = {
     **{name: ("crash", "") for name in ("PowerCut", "HostCrash", "JHostCrash", "Crash", "Remount")},
     **{name: ("start", "fork(2)") for name in ("Fork", "ForkSharing")},
     **{name: ("name", "unlink(2)") for name in ("DeleteLock", "DeleteHeldLock", "JUnlink")},
-    # the steps of the core in Lock.tla and DeadTasks.tla
-    **{name: _PORT["open"] for name in ("OpenLive", "CreateCopy")},
-    **{name: _PORT["close"] for name in ("CloseLive", "CloseCopy")},
-    **{name: _PORT["overwrite"] for name in ("SetFlag", "ClearFlag")},
-    **{name: _PORT["append"] for name in ("Write", "Copy")},
-    **{name: _PORT["fsync"] for name in ("Fsync", "FsyncCopy")},
-    **{name: _PORT["unlink"] for name in ("UnlinkCopy", "UnlinkLock")},
-    "Lock": _PORT["try_lock"],
-    "ReadFlag": _PORT["read"],
-    "StatLive": _PORT["status"],
-    "Repair": _PORT["truncate"],
-    "SetOwner": _PORT["set_owner"],
-    "Rename": _PORT["rename"],
+    "UnlinkLock": _PORT["unlink"],
     # the journal alternative, which is not the engine's way (Journal.tla)
     "JRepair": ("write", "ftruncate(2)"),
     "JAppend": ("write", "write(2) with O_APPEND"),
@@ -70,8 +59,8 @@ _OTHERS = {
 
 @functools.cache
 def engine_steps() -> dict[str, tuple[str, ...]]:
-    """Each op class of the engine and the calls on the port that one `perform` makes."""
-    found: dict[str, tuple[str, ...]] = {}
+    """Each step of the core and of the delivery queue, with the calls that it makes on the port."""
+    found: dict[str, tuple[str, ...]] = {it.action: (it.call,) for it in NAMINGS}
     table = {name: (one, m) for m in (core_steps, delivery_steps) for name, one in vars(m).items()}
     for name, (one, module) in sorted(table.items()):
         if not inspect.isclass(one) or not issubclass(one, Op) or one.__module__ != module.__name__:
@@ -84,11 +73,16 @@ def engine_steps() -> dict[str, tuple[str, ...]]:
     return found
 
 
+def described(call: str, action: str) -> tuple[str, str]:
+    """Return the kind of a step that makes this call on the port, and its system call."""
+    if call == "open" and action.startswith("Create"):
+        return "name", "open(2) with O_CREAT | O_EXCL"
+    return _PORT[call]
+
+
 @functools.cache
 def _kinds() -> dict[str, tuple[str, str]]:
-    found = {name: _PORT[calls[0]] for name, calls in engine_steps().items()}
-    created = ("CreateStaging", "CreateWal", "CreateSegment")
-    found |= {name: ("name", "open(2) with O_CREAT | O_EXCL") for name in created if name in found}
+    found = {name: described(calls[0], name) for name, calls in engine_steps().items()}
     return found | _OTHERS
 
 

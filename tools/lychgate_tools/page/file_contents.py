@@ -11,8 +11,8 @@ import re
 from collections.abc import Sequence
 from itertools import groupby
 
+from lychgate.core.lines import body_of, is_valid
 from lychgate.disk.format import WalAdd, parse_dead, parse_wal, record_id
-from lychgate.disk.lines import unseal
 from lychgate.records import JSON
 from lychgate_tools.page.document import Piece, Pieces, piece
 
@@ -58,9 +58,9 @@ def _of_line(line: bytes) -> list[Piece]:
         whole, nuls = line.rstrip(b"\0"), len(line) - len(line.rstrip(b"\0"))
         torn = [piece("torn", _torn(whole), _raw(whole))] if whole else []
         return [*torn, *([_nul(nuls)] if nuls else [])]
-    sealed = unseal(line[:-1])
-    if sealed is None:
+    if not is_valid(line):
         return [piece("bad", _torn(line[:-1]), _raw(line))]
+    sealed = body_of(line)
     wal = parse_wal(sealed)
     if wal is not None:
         return [piece("record" if isinstance(wal, WalAdd) else "removal", wal.task_id, _raw(line))]

@@ -7,12 +7,11 @@ processes, and every crash state of a host crash at this moment, each by the sim
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 from functools import partial
-from typing import Any
 
-from lychgate.delivery.programs.op import Op
 from lychgate_conformance.crash.state import CrashState, cached_state
-from lychgate_tools.page.calls import call_of, kind_of
+from lychgate_tools.page.calls import described
 from lychgate_tools.page.disk import DiskObserver
 from lychgate_tools.page.document import (
     BROKEN,
@@ -26,12 +25,12 @@ from lychgate_tools.page.document import (
     piece,
 )
 from lychgate_tools.page.file_contents import bytes_said, of_file
-from lychgate_tools.page.sources import place_of
 from lychgate_tools.simulator.oracle import StoreOracle
 from lychgate_tools.simulator.plan import RunPlan
 from lychgate_tools.simulator.recovery import RecoveryOutcome
 from lychgate_tools.simulator.replay import Playback, command
 from lychgate_tools.simulator.run import SimulatedRun
+from lychgate_tools.simulator.steps import Step, module_of
 from lychgate_tools.simulator.target import SimulatedEngine
 
 STRIP = (
@@ -72,7 +71,9 @@ class RunPage(Playback):
                 self._worker(worker.number)
             begin = PageStep("Begin", "begin", says="what stands on the disk at first")
             self._show(begin, self.run.oracle)
-            said = finding_in_words(self.follow(plan.phases)).capitalize() or "Nothing is broken"
+            with closing(self):
+                broken = self.follow(plan.phases)
+        said = finding_in_words(broken).capitalize() or "Nothing is broken"
         made.meta |= {"holds": not self.broken, "verdict": f"{said}.", "begin": opening_ends(made)}
 
     def reboot(self, state: CrashState) -> None:
@@ -81,9 +82,7 @@ class RunPage(Playback):
         self._observer = DiskObserver(self.made, self.enumerator, of_file, boot)
 
     def take(self, choice: int) -> None:
-        run, able = self.run, self.run.enabled()
-        running = able[choice].program if choice < len(able) else None
-        self._place = None if running is None else place_of(running.program)
+        run = self.run
         before, told = run.oracle.clone(), len(run.trace)
         super().take(choice)
         for number, entry in enumerate(run.trace[told:], told + 1):
@@ -121,10 +120,10 @@ class RunPage(Playback):
 
     def _step(self, worker: int, action: str, what: object) -> PageStep:
         who = self._worker(worker)
-        if isinstance(what, Op):
-            says = _arguments(what)
-            links = self.made.sources.links(action, place=self._place)
-            return PageStep(action, kind_of(action), who, call_of(action), says, links=links)
+        if isinstance(what, Step):
+            kind, call = described(what.call.name, action)
+            links = self.made.sources.links(action, module_of(what), what.place)
+            return PageStep(action, kind, who, call, _arguments(what), links=links)
         if action.endswith((" returns", " fails")):
             call = action.rpartition(" ")[0].rstrip(":")
             shown = f"{call.replace(':', '(', 1)})" if ":" in call else call
@@ -160,7 +159,7 @@ class RunPage(Playback):
 
     def _enabled(self, run: SimulatedRun) -> Iterator[tuple[str, str]]:
         for thread in run.enabled():
-            ahead = "a call" if thread.op is None else thread.op.action
+            ahead = "a call" if thread.step is None else thread.step.action
             yield f"w{thread.worker.number + 1}", ahead
         if run.kills_left:
             yield "", "a kill"
@@ -180,9 +179,9 @@ class RunPage(Playback):
                 if run.machine.locks.get(number) is description:
                     owners[number] = f"{owners[number]} and {who}" if number in owners else who
         for thread in run.threads:
-            data, at = getattr(thread.op, "data", None), getattr(thread.op, "fd", None)
-            found = thread.worker.fs.descriptors().get(at) if isinstance(at, int) else None
-            if isinstance(data, bytes) and found is not None and thread.worker.alive:
+            if thread.step is None or (data := thread.step.data) is None:
+                continue
+            if found := thread.worker.fs.descriptors().get(thread.step.call.arguments[0]):
                 number = found.node.number
                 name = found.node.label.rpartition("#")[0]
                 memory.setdefault(number, []).extend(
@@ -200,18 +199,14 @@ def _found(outcome: RecoveryOutcome) -> str:
     return f"a new process finds {listed}"
 
 
-def _arguments(op: Op[Any]) -> str:
+def _arguments(step: Step) -> str:
     """The arguments of a step that a person wants to see."""
-    found = []
-    for name in ("path", "staging", "live", "size", "data"):
-        value = getattr(op, name, None)
-        if isinstance(value, bytes):
-            found.append(bytes_said(len(value)))
-        elif isinstance(value, str):
-            found.append(value.rpartition("/")[2] or value)
-        elif isinstance(value, int) and name == "size" and op.action.startswith("Trunc"):
-            found.append(f"to {bytes_said(value)}")
-    return " -> ".join(found) if op.action.startswith("Rename") else ", ".join(found)
+    arguments = step.call.arguments
+    if step.data is not None:
+        return bytes_said(len(step.data))
+    if step.call.name == "truncate":
+        return f"to {bytes_said(arguments[1])}"
+    return " -> ".join(it.rpartition("/")[2] or it for it in arguments if isinstance(it, str))
 
 
 def _short(value: object) -> str:

@@ -125,7 +125,7 @@ SOURCES: dict[str, FromMutant | FromEngine | FromModel | FromLitmus] = {
     "fibers-sharing-a-lock": FromModel("LockNoFlag"),
     "unlinked-lock-file": FromModel("LockUnlinkedOnRelease"),
     "fork-with-a-lock": FromModel("LockForkShares"),
-    "fsync-failure": FromMutant("mark-not-set-by-add"),
+    "fsync-failure": FromMutant("flag-not-set-by-add"),
     "journal-without-recovery": FromModel("JournalNoRecovery"),
     "journal-with-recovery": FromModel(
         "Journal",

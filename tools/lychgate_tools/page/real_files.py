@@ -18,18 +18,16 @@ import os
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 from lychgate.core.fs import OpenMode, Status
-from lychgate.delivery.programs.fs import Fs
-from lychgate.delivery.programs.mutex import Bell
-from lychgate.delivery.programs.op import Op
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.disk.os_fs import OsFs
 from lychgate_conformance.crash.state import cached_state
 from lychgate_tools.litmus.on_disk import RealDirectory
 from lychgate_tools.litmus.program import Litmus
 from lychgate_tools.page.file_contents import bytes_said
 from lychgate_tools.simulator.run import SimulatedRun
+from lychgate_tools.simulator.steps import Step
 from lychgate_tools.tlc.output import TraceState
 from lychgate_tools.tlc.values import mapping
 from lychgate_tools.ui import ExitCode, UserError
@@ -89,7 +87,7 @@ class _RealPort:
         """Modes only: who runs this may not give files away."""
         self.fs.set_owner(self.fds[fd], mode, os.getuid(), os.getgid())
 
-    def sleep(self, seconds: float, bell: Bell | None = None) -> None:
+    def sleep(self, seconds: float) -> None:
         """Nobody is waited for: the order of steps is given."""
 
     def copied(self) -> _RealPort:
@@ -109,7 +107,7 @@ def run_again(run: SimulatedRun, root: Path, say: Say) -> None:
     workers: dict[int, _RealPort] = {}
     for number, action, what in run.trace:
         worker = workers.setdefault(number, _RealPort(root))
-        if isinstance(what, Op):
+        if isinstance(what, Step):
             say(f"worker {number + 1}  {_took(worker, what)}")
         elif action.startswith("SIGKILL"):
             worker.fs.close_all()
@@ -125,13 +123,13 @@ def run_again(run: SimulatedRun, root: Path, say: Say) -> None:
         raise UserError(f"real files differ from the simulator's: {', '.join(other)}")
 
 
-def _took(worker: _RealPort, op: Op[Any]) -> str:
+def _took(worker: _RealPort, step: Step) -> str:
     try:
-        result = op.perform(cast(Fs, worker))
+        result = getattr(worker, step.call.name)(*step.call.arguments)
     except OSError as error:
-        return f"{op.action}: {errno.errorcode.get(error.errno or 0, '?')}"
+        return f"{step.action}: {errno.errorcode.get(error.errno or 0, '?')}"
     said = "" if result is None or isinstance(result, (bytes, Status)) else f": {result}"
-    return f"{op.action}{said}"
+    return f"{step.action}{said}"
 
 
 # --- traces of TLC ----------------------------------------------------------------------------

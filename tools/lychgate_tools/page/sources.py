@@ -1,8 +1,8 @@
 """Excerpts of spec and engine that a step links to, so that a page needs nothing but itself.
 
-A step of the engine is linked to the place where its program awaits it: in a run that is known
-exactly, elsewhere it is the first place that names the step. A step of the spec is linked to its
-definition, with the comment above it.
+A step of the engine is linked to the line that takes it. A run of the simulator knows that line.
+Elsewhere it is the first line whose comment names the step, or that awaits it. A step of the spec
+is linked to its definition, with the comment above it.
 """
 
 from __future__ import annotations
@@ -40,6 +40,7 @@ class Sources:
             found["spec"] = spec
         if place := place or _first_use(action):
             name, line = place
+            line = min(line, len(_engine_lines(name)))  # A mutant may have made its file longer.
             first = max(1, line - _AROUND)
             shown = _engine_lines(name)[first - 1 : line + _AROUND]
             found["engine"] = self._keep("engine", f"reference/lychgate/{name}", line, first, shown)
@@ -81,8 +82,8 @@ def _engine_lines(name: str) -> tuple[str, ...]:
 
 @functools.lru_cache(512)
 def _first_use(action: str) -> tuple[str, int] | None:
-    """Where the engine first awaits a step, or hands it on to be awaited."""
-    used = re.compile(rf"(?:\b{action}\(|\({action},)")
+    """Where the core names a step in a comment, or else where the delivery queue awaits it."""
+    used = re.compile(rf"  # (?:\w+, )*{action}(?:, \w+)*$|await {action}\(|\({action},")
     for path in sorted(_ENGINE.rglob("*.py"), key=lambda it: ("delivery" in it.parts, it)):
         if path.name == "steps.py":
             continue
@@ -91,17 +92,3 @@ def _first_use(action: str) -> tuple[str, int] | None:
             if used.search(line):
                 return name, number
     return None
-
-
-def place_of(program: Any) -> tuple[str, int] | None:
-    """Where a suspended program of the engine stands: file and line of the await."""
-    found: tuple[str, int] | None = None
-    while program is not None:
-        frame = getattr(program, "cr_frame", None)
-        if frame is not None:
-            path = Path(frame.f_code.co_filename)
-            name = path.relative_to(_ENGINE).as_posix() if _ENGINE in path.parents else ""
-            if name and name not in ("delivery/programs/op.py", "delivery/programs/io.py"):
-                found = name, min(frame.f_lineno, len(_engine_lines(name)))
-        program = getattr(program, "cr_await", None)
-    return found

@@ -80,7 +80,7 @@ class Game(Playback):
         for thread in able:
             call = thread.call if thread.calls is not None else None
             name = f"{call.kind}:{call.key}".rstrip(":") if call else str(thread.steps[0][1])
-            found.append(Choice(thread.worker.number, name, str(thread.op or "")))
+            found.append(Choice(thread.worker.number, name, str(thread.step or "")))
         if able:
             for keeps in self.run.kinds_of_kill(able[0]):
                 found.append(replace(found[0], killed=True, keeps=keeps))
@@ -108,6 +108,7 @@ class Game(Playback):
         if not self.moves:
             raise ValueError("there is no move to take back")
         moves = self.moves[:-1]
+        self.close()
         self._start(self.plan)
         for move in moves:
             self.play(move)

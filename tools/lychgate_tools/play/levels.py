@@ -8,6 +8,7 @@ level is the store as it is: no cut does damage there.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from dataclasses import dataclass
 
 from lychgate_tools.page.calls import call_of, kind_of
@@ -77,21 +78,24 @@ def first_damage(game: Game) -> tuple[int, Left] | None:
             return len(game.moves), bad
         if not game.choices():
             return None
+        told = len(game.run.trace)
         game.play(0)
-        is_changed = kind_of(game.run.trace[-1][1].partition("(")[0]) not in _LOOKS
+        is_changed = any(kind_of(action) not in _LOOKS for _, action, _ in game.run.trace[told:])
 
 
 def play(first: int, words: Iterator[str], say: Say) -> int:
     """The levels from a number on; the words are those of a person."""
     for number, level in enumerate(LEVELS[first - 1 :], start=first):
-        damage = first_damage(level.game())
+        with closing(level.game()) as rehearsal:
+            damage = first_damage(rehearsal)
         game = level.game()
         length = len(game.moves) if damage is None else damage[0]
         for _ in range(max(0, length - _BEFORE)):
             game.play(0)
         say("", f"Level {number} of {len(LEVELS)}. You have one power cut.", *wrapped(level.goal))
-        if not _round(game, words, say):
-            return ExitCode.OK
+        with closing(game):
+            if not _round(game, words, say):
+                return ExitCode.OK
         _told(game, level, damage, say)
     say("", "That was the last level. `lychgate explain --list` has the reasons.")
     return ExitCode.OK
@@ -155,6 +159,7 @@ def _told(game: Game, level: Level, damage: tuple[int, Left] | None, say: Say) -
         for _ in range(damage[0]):
             again.play(0)
         last = _words(again.run.trace[-1][1]) if again.run.trace else "the start"
+        again.close()
         say(
             *wrapped(
                 f"cut the power after {last}. A new process then sees "

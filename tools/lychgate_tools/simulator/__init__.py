@@ -1,7 +1,8 @@
 """The simulator runs the engine on a simulated disk, and crashes it at every step.
 
-    fs, process    are the engine's port and its processes, simulated
-    stepped        takes a program of the engine one step at a time
+    fs, threads, process    are the engine's two ports and its processes, simulated
+    stepping, steps   run the engine one system call at a time, and name each call
+    stepped        takes a program of the queue or the delivery queue one step at a time
     workload, starts   say what the processes do, and which files exist at the start
     target, calls, queue_calls   make the calls of the engine, or of a mutant
     run            is one run, fixed by a list of choices

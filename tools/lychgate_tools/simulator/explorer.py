@@ -179,18 +179,15 @@ class EngineExplorer:
             self.totals.runs += 1
             run, choices = SimulatedRun(self.target, plan, reboot), list[int]()
             try:
-                try:
-                    for spent in self._follow(run, prefix, choices, seen):
-                        if not run.workers[0].fs.awaits_fault:  # else the run without it was here
-                            self._judge(plan, run, tuple(choices))
-                        todo.extend(bytes([*choices, it]) for it in self._alternatives(run, spent))
-                    run.check_end()
-                except Violated as found:
-                    self._report(plan, RunPhase(tuple(choices)), str(found))
-                finally:
-                    run.abandon()
-            except Violated as found:  # a program has cleaned up while it was abandoned
+                for spent in self._follow(run, prefix, choices, seen):
+                    if not run.workers[0].fs.awaits_fault:  # else the run without it was here
+                        self._judge(plan, run, tuple(choices))
+                    todo.extend(bytes([*choices, it]) for it in self._alternatives(run, spent))
+                run.check_end()
+            except Violated as found:
                 self._report(plan, RunPhase(tuple(choices)), str(found))
+            finally:
+                run.abandon()
 
     def _follow(
         self, run: SimulatedRun, prefix: bytes, choices: list[int], seen: _Seen
@@ -221,8 +218,9 @@ class EngineExplorer:
         able = run.enabled()
         if not able:
             return
-        free, op = able[0] is not run.current, able[0].op
-        if self.bounds.focus and not free and (op is None or op.action not in self.bounds.focus):
+        free, step = able[0] is not run.current, able[0].step
+        focus = self.bounds.focus
+        if focus and not free and (step is None or step.action not in focus):
             return
         if free or spent < self.bounds.preemptions:
             yield from range(1, len(able))

@@ -20,6 +20,7 @@ from lychgate_tools.simulator.faults import (
 )
 from lychgate_tools.simulator.plan import RunPlan
 from lychgate_tools.simulator.run import SimulatedRun
+from lychgate_tools.simulator.steps import Step
 from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import Workload
 
@@ -39,7 +40,7 @@ def calls_made(target: SimulatedEngine, workload: Workload) -> list[tuple[str, i
         while run.enabled():
             run.take(0)
         run.abandon()
-    steps = [action for who, action, what in run.trace if who == 0 and hasattr(what, "perform")]
+    steps = [action for who, action, what in run.trace if who == 0 and isinstance(what, Step)]
     return [(name, size, step) for (name, size), step in zip(made, steps, strict=True)]
 
 

@@ -18,7 +18,6 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from lychgate.core.fs import OpenMode, Status
-from lychgate.delivery.programs.mutex import Bell
 from lychgate_conformance.crash.enumerate import read_free
 from lychgate_conformance.crash.file_states import assemble
 from lychgate_conformance.crash.micro_ops import Node, OpKind, Scope
@@ -103,6 +102,10 @@ class SimFs:
     def descriptors(self) -> dict[int, Description]:
         """What is open here, for code that looks at a run."""
         return dict(self._fds)
+
+    def path_of(self, fd: int) -> str:
+        """Return the path by which a descriptor was opened, or "" if it is not open."""
+        return self._fds[fd].path if fd in self._fds else ""
 
     def open_descriptors(self) -> int:
         """How many descriptors are open: none may leak."""
@@ -300,7 +303,7 @@ class SimFs:
         self._enter("list_dir")
         return sorted(self._machine.directory(path).entries)
 
-    def sleep(self, seconds: float, bell: Bell | None = None) -> None:
+    def sleep(self, seconds: float) -> None:
         with suppress(OSError):  # a fault is placed by its number, and a sleep cannot fail
             self._enter("sleep")
 
@@ -308,9 +311,6 @@ class SimFs:
 
     def resolve(self, path: str) -> str:
         return self._machine.resolve(path)
-
-    def is_resized(self, fd: int) -> bool:
-        return False  # no workload changes a WAL file in place
 
     def now(self) -> float:
         return self._machine.clock

@@ -1,30 +1,61 @@
-"""Processes of a run, their threads, and the programs that make their calls."""
+"""The processes of a run, their threads, and the calls that these make on a `Disk`."""
 
 from __future__ import annotations
 
+import threading
+from asyncio import CancelledError
 from collections.abc import Callable
-from typing import Any
+from copy import deepcopy
+from typing import Any, cast
 
-from lychgate.delivery.programs.driver import Execution
-from lychgate.delivery.programs.mutex import Bell
-from lychgate.delivery.programs.op import Op
-from lychgate.disk.backend import DiskPrograms
+from lychgate import Disk
+from lychgate.disk.os_fs import ResolvingFs
 from lychgate.queue.scheduler import Core
+from lychgate.records import JSON
 from lychgate_tools.simulator.calls import Calls, FacadeCall, calls_of
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.oracle import Change, StoreOracle
 from lychgate_tools.simulator.queue_calls import SimClock, new_queue, queue_calls
-from lychgate_tools.simulator.starts import DEAD_CLASS
+from lychgate_tools.simulator.starts import DEAD_CLASS, open_disk
+from lychgate_tools.simulator.stepping import FACTS, SteppedThread, SystemCall
+from lychgate_tools.simulator.steps import Step, step_of
+from lychgate_tools.simulator.threads import must_wait
 from lychgate_tools.simulator.workload import QUEUE_KINDS, WorkloadStep
+
+Trace = list[tuple[int, str, object]]
+"""The number of a process, what it has done, and the `Step` or the result that belongs to it."""
+
+_PRIVATE = frozenset(
+    ("CheckLock", "ReadFlag", "CloseLock", "OpenLive", "StatLive", "ReadTail", "CloseLive")
+    + ("SetOwner", "CloseCopy", "CheckLog", "StatLog", "ReadLog")
+)
+"""No thread stops before these steps, because each switch of threads costs time. They change no
+byte and no name, and they look only at what the caller has locked."""
+
+
+class _Port:
+    """The port of one process. It stops the calling thread, and notes each call and its result."""
+
+    def __init__(self, process: SimulatedProcess) -> None:
+        self._process = process
+
+    def __getattr__(self, name: str) -> Any:
+        if name in FACTS:
+            return getattr(self._process.fs, name)
+        return lambda *arguments: self._process.make(name, arguments)
 
 
 class SimulatedProcess:
     """One process and its backend."""
 
-    def __init__(self, number: int, fs: SimFs, backend: DiskPrograms) -> None:
+    def __init__(self, number: int, fs: SimFs, trace: Trace) -> None:
         self.number = number
         self.fs = fs
-        self.backend = backend
+        self._port = cast(ResolvingFs, _Port(self))
+        self._trace = trace
+        self.backend: Disk | None = None
+        self.running: SimulatedThread | None = None
+        """The thread that was let run last."""
         self.is_open = False
         self.alive = True
         self.history = 0
@@ -37,6 +68,41 @@ class SimulatedProcess:
         self.queue: Core | None = None
         """The memory of its queue, from the first step that needs one."""
 
+    def open(self, frequency: float) -> None:
+        self.queue = None
+        self.backend = open_disk(self._port, frequency)
+
+    def inherit(self, parent: SimulatedProcess) -> None:
+        """Take a copy of the parent's backend, as a fork does."""
+        self.backend = deepcopy(parent.backend, {id(parent._port): self._port, id(JSON): JSON})
+        self.is_open = True
+
+    def make(self, name: str, arguments: tuple[Any, ...]) -> object:
+        """Make one system call for the thread that runs, when the run lets it."""
+        thread, stepped = self.running, threading.current_thread()
+        assert thread is not None and isinstance(stepped, SteppedThread)
+        call = SystemCall(name, self._path_of(arguments[0]), arguments)
+        step = thread.step = step_of(call)
+        stepped.reach(call)
+        self._trace.append((self.number, step.action, step))
+        outcome: object = None
+        try:
+            outcome = getattr(self.fs, name)(*arguments)
+            return outcome
+        except OSError as error:
+            outcome = error.errno, error.filename
+            raise
+        finally:
+            shown = tuple(outcome) if isinstance(outcome, list) else outcome
+            self.history = hash((self.history, thread.number, step.action, shown))
+            if self.fs.is_cancelled:
+                raise CancelledError  # The caller learns neither the result nor the error.
+
+    def _path_of(self, argument: object) -> str:
+        if isinstance(argument, int):
+            return self.fs.path_of(argument)
+        return argument if isinstance(argument, str) else ""
+
     def calls_of(self, step: WorkloadStep, serial: int) -> Calls:
         """The facade calls of a step."""
         if step.kind not in QUEUE_KINDS:
@@ -47,18 +113,21 @@ class SimulatedProcess:
 
 
 class SimulatedThread:
-    """One thread or asyncio task of a worker."""
+    """One thread of a worker."""
 
-    def __init__(self, worker: SimulatedProcess, steps: list[tuple[int, WorkloadStep]]) -> None:
+    def __init__(
+        self, number: int, worker: SimulatedProcess, steps: list[tuple[int, WorkloadStep]]
+    ) -> None:
+        self.number = number
         self.worker = worker
         self.steps = steps  # each with its serial
         self.calls: Calls | None = None
         self.call: FacadeCall | None = None
         self.change: Change | None = None
-        self.program: Execution[Op[Any], Any] | None = None  # of the call under way
-        self.op: Op[Any] | None = None
+        self.stepped: SteppedThread | None = None  # It makes the call that is under way.
+        self.step: Step | None = None
+        """The system call before which it stands. That is None while it waits for a thread."""
         self.parked = False
-        self.bell: Bell | None = None  # what it sleeps for, if that is its turn
         self.naps = 0  # sleeps since somebody gave something back
         self.turns = 0  # how often it went
 
@@ -66,36 +135,65 @@ class SimulatedThread:
     def done(self) -> bool:
         return not self.worker.alive or (self.calls is None and not self.steps)
 
+    @property
+    def blocked_by(self) -> SystemCall | None:
+        """The call with which it waits for a lock that another thread of its process holds."""
+        call = self.stepped.next_call if self.stepped else None
+        return call if call is not None and must_wait(call) else None
+
+    def begin(self, function: Callable[[], object]) -> None:
+        self.worker.running = self
+        self.stepped = SteppedThread(function, self._stops_at)
+
+    def go_on(self) -> None:
+        assert self.stepped is not None
+        self.worker.running = self
+        self.stepped.step()
+
+    def kill(self) -> None:
+        stepped, self.stepped = self.stepped, None
+        if stepped is not None:
+            self.worker.running = self
+            stepped.kill()
+        self.step = None
+
+    def _stops_at(self, call: SystemCall) -> bool:
+        if call.name == "acquire":
+            self.step = None
+            return must_wait(call)
+        assert self.step is not None
+        return self.step.action not in _PRIVATE
+
 
 def started(
     oracle: StoreOracle, worker: SimulatedProcess, call: FacadeCall, owned: frozenset[str] | None
-) -> tuple[Change, Any]:
-    """The program that makes a call, and the change by which the oracle knows it.
+) -> tuple[Change, Callable[[], object]]:
+    """Return the change by which the oracle knows a call, and the function that makes the call.
 
     `owned` are the tasks that the worker surely owns, None for all.
     """
+    if call.kind == "open":
+        return oracle.start_read(), lambda: worker.open(oracle.frequency)
     backend: Any = worker.backend
     key = call.key
     if call.kind == "add":
         change = oracle.start_add((key, call.serial))
         args = call.args or (None, None, DEAD_CLASS, call.serial)
-        return change, backend.add_dead_task(key, *args)
+        return change, lambda: backend.add_dead_task(key, *args)
     if call.kind == "remove":
-        return oracle.start_remove(key, call.handoff), backend.remove_dead_tasks([key])
+        return oracle.start_remove(key, call.handoff), lambda: backend.remove_dead_tasks([key])
     if call.kind == "task":
         foreign = key in oracle.tasks and owned is not None and key not in owned
         change = oracle.start_task(key, call.serial, worker.number, foreign)
-        return change, backend.add_task(*(call.args or (call.serial, None)), key)
+        return change, lambda: backend.add_task(*(call.args or (call.serial, None)), key)
     if call.kind == "done":
-        change = oracle.start_done(key, worker.number, call.handoff)
-        return change, backend.remove_task(key)
+        return oracle.start_done(key, worker.number, call.handoff), lambda: backend.remove_task(key)
     reads: dict[str, Callable[[], Any]] = {
-        "list": lambda: backend.list_dead_tasks(),
+        "list": backend.list_dead_tasks,
         "find": lambda: backend.find_dead_task(key),
-        "pending": lambda: backend.pending_tasks(),
-        "sync": lambda: backend.sync(),
+        "pending": backend.pending_tasks,
+        "sync": backend.sync,
         "tick": lambda: backend.tick(worker.fs.now() + 1e6),
-        "close": lambda: backend.close(),
-        "open": lambda: backend.open(),
+        "close": backend.close,
     }
-    return oracle.start_read(), reads[call.kind]()
+    return oracle.start_read(), reads[call.kind]

@@ -19,7 +19,6 @@ from dataclasses import dataclass
 from functools import lru_cache, partial
 from itertools import product
 
-from lychgate.delivery.programs.driver import run
 from lychgate.errors import LychgateError
 from lychgate_conformance.crash.state import Content, CrashState, cached_state
 from lychgate_conformance.crash.state_sets import Family
@@ -27,7 +26,7 @@ from lychgate_tools.simulator.calls import Violated
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.oracle import Record
-from lychgate_tools.simulator.starts import PREFIX
+from lychgate_tools.simulator.starts import PREFIX, open_disk
 from lychgate_tools.simulator.target import SimulatedEngine, dead_record, task_record
 
 _CHECKED = 20
@@ -188,11 +187,10 @@ class Recoverer:
 
     def _open_and_read(self, machine: Machine) -> tuple[RecoveryOutcome, set[int]]:
         fs = SimFs(machine)
-        backend = self.target.make(fs, 0.0)
         try:
-            run(backend.open(), fs)
-            tasks = run(backend.pending_tasks(), fs)
-            dead = run(backend.list_dead_tasks(), fs)
+            disk = open_disk(fs, 0.0)
+            tasks = disk.pending_tasks()
+            dead = disk.list_dead_tasks()
         except LychgateError as error:
             return RecoveryOutcome((), (), f"recovery-failed: {error!r}"), fs.seen
         except Exception as error:  # a bug of the target, to be reported like any other violation

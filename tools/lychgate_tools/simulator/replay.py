@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from dataclasses import replace
 from functools import cache, partial
 
-from lychgate.delivery.programs.op import Op
 from lychgate_conformance.crash.enumerate import Enumerator
 from lychgate_conformance.crash.models import find_model
 from lychgate_conformance.crash.state import CrashState, cached_state
@@ -18,6 +18,7 @@ from lychgate_tools.simulator.oracle import StoreOracle
 from lychgate_tools.simulator.plan import RunPhase, RunPlan
 from lychgate_tools.simulator.recovery import Recoverer, RecoveryOutcome, part_of
 from lychgate_tools.simulator.run import SimulatedRun
+from lychgate_tools.simulator.steps import Step
 from lychgate_tools.simulator.target import SimulatedEngine
 
 
@@ -72,8 +73,8 @@ class Playback:
         except Violated as found:
             self.broken = str(found)
         for number, (worker, action, what) in enumerate(self.run.trace[told:], told):
-            indent = "" if what is None or isinstance(what, Op) else "  "
-            shown = "" if what is None else what
+            indent = "" if what is None or isinstance(what, Step) else "  "
+            shown = what.call.path if isinstance(what, Step) else "" if what is None else what
             self._say(f"{number:4}  worker {worker}  {indent}{action}  {shown}")
 
     def check_end(self) -> None:
@@ -114,12 +115,17 @@ class Playback:
 
     def reboot(self, state: CrashState) -> None:
         """The host starts again on the state with which it has ended."""
+        self.run.abandon()
         self.run = SimulatedRun(self.run.target, self.plan, (state, self.run.oracle))
+
+    def close(self) -> None:
+        """End the threads that stand in the middle of a call."""
+        self.run.abandon()
 
 
 def replay(
     plan: RunPlan, target: SimulatedEngine, say: Callable[[str], None] = lambda _: None
 ) -> str:
     """Run a plan again, telling every step; the violation, empty when there is none."""
-    with target.constants():
-        return Playback(plan, target, say).follow(plan.phases)
+    with target.constants(), closing(Playback(plan, target, say)) as playback:
+        return playback.follow(plan.phases)

@@ -5,9 +5,10 @@ Rules of this file
     next that can go), 1, 2, … one of the others, and the numbers behind those kill the process of
     the thread that is about to go: at once, or after 1, half, or all but one byte of the write that
     it is about to make. A run is a function of its choices, so a list of integers replays it.
-  * A thread that has slept waits until somebody gave something back (an unlock, a close, the end of
-    an operation): before that it would only sleep again, or time out. Where one attempt is all that
-    there is, it may go on at once and does time out.
+  * A thread that has slept waits until somebody gave something back (an unlock, or the end of an
+    operation): before that it would only sleep again, or time out. Where one attempt is all that
+    there is, it may go on at once and does time out. The same holds for a thread that waits for
+    another thread of its process.
   * An operation starts, for the oracle, with its first step and ends with its last.
 """
 
@@ -15,12 +16,8 @@ from __future__ import annotations
 
 from asyncio import CancelledError
 from collections.abc import Sequence
-from copy import deepcopy
 
-from lychgate.delivery.programs.driver import Execution
-from lychgate.delivery.programs.steps import Sleep
 from lychgate.errors import LychgateError, StorageError
-from lychgate.records import JSON
 from lychgate_conformance.crash.micro_ops import history_of
 from lychgate_conformance.crash.models import Order, find_model
 from lychgate_conformance.crash.state import CrashState
@@ -31,9 +28,8 @@ from lychgate_tools.simulator.judge import judge, owned_twice
 from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.oracle import MAYBE, NO, StoreOracle
 from lychgate_tools.simulator.plan import RunPlan
-from lychgate_tools.simulator.process import SimulatedProcess, SimulatedThread, started
+from lychgate_tools.simulator.process import SimulatedProcess, SimulatedThread, Trace, started
 from lychgate_tools.simulator.starts import LOCK, PATH, find_start, happen
-from lychgate_tools.simulator.stepped import perform
 from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import (
     EVENTS,
@@ -41,11 +37,6 @@ from lychgate_tools.simulator.workload import (
     WorkloadStep,
     parse_workload,
     steps_of,
-)
-
-_GIVES_BACK = frozenset(("Unlock", "CloseLock", "CloseWal"))
-_WRITES = frozenset(
-    ("AppendRecord", "WriteStaging", "AppendWal", "CopyWal", "SetMark", "ClearMark")
 )
 
 Reboot = tuple[CrashState, StoreOracle]
@@ -79,7 +70,7 @@ class SimulatedRun:
         self.workers: list[SimulatedProcess] = []
         self.threads: list[SimulatedThread] = []
         self.current: SimulatedThread | None = None
-        self.trace: list[tuple[int, str, object]] = []
+        self.trace: Trace = []
         self.failures = 0
         """Calls that raised."""
         self._objects: dict[str, int] = {}
@@ -90,12 +81,14 @@ class SimulatedRun:
 
     def _spawn(self, threads: Sequence[ThreadSteps], serial: int) -> None:
         """A new process. Its steps are numbered from `serial` on, with ten for each thread."""
-        fs = SimFs(self.machine)
-        backend = self.target.make(fs, self.workload.frequency)
-        self.workers.append(worker := SimulatedProcess(len(self.workers), fs, backend))
+        worker = SimulatedProcess(len(self.workers), SimFs(self.machine), self.trace)
+        self.workers.append(worker)
         for place, steps in enumerate(threads):
             numbered = list(enumerate(steps, serial + 10 * place))
-            self.threads.append(SimulatedThread(worker, numbered if place else _OPEN + numbered))
+            self._add_thread(worker, numbered if place else _OPEN + numbered)
+
+    def _add_thread(self, worker: SimulatedProcess, steps: list[tuple[int, WorkloadStep]]) -> None:
+        self.threads.append(SimulatedThread(len(self.threads), worker, steps))
 
     # --- choices --------------------------------------------------------------------------------
 
@@ -106,25 +99,30 @@ class SimulatedRun:
             for f in self.threads
             if not f.done and (f.worker.is_open or f.calls is not None or f.steps[:1] == _OPEN)
         ]
-        awake = [f for f in able if not f.parked]
-        if not awake:
-            for thread in able:
+        runnable = [thread for thread in able if not thread.blocked_by]
+        if all(thread.parked for thread in runnable):
+            for thread in runnable:
                 thread.parked = False
-            awake = able
-        last = 0 if self.current is None else self.threads.index(self.current)
-        start = sum(self.threads.index(thread) < last for thread in awake)
-        return awake[start:] + awake[:start] + [f for f in able if f.parked and self._gives_up(f)]
+        awake = [thread for thread in runnable if not thread.parked]
+        last = 0 if self.current is None else self.current.number
+        start = sum(thread.number < last for thread in awake)
+        return awake[start:] + awake[:start] + [f for f in able if self._gives_up(f)]
 
     def _gives_up(self, thread: SimulatedThread) -> bool:
-        """Whether a thread that sleeps may time out before anybody gives anything back."""
-        return self.target.lock_attempts == 1 and thread.naps == 1
+        """Whether a thread that waits may time out before anybody gives anything back."""
+        if self.target.lock_attempts > 1:
+            return False
+        if call := thread.blocked_by:
+            _, timeout = call.arguments
+            return bool(timeout != -1)
+        return thread.parked and thread.naps == 1
 
     def kinds_of_kill(self, thread: SimulatedThread) -> list[int]:
         """How many bytes of its next write a thread may leave when it is killed."""
         if not self.kills_left:
             return []
-        if thread.op is not None and thread.op.action in _WRITES:
-            size = len(getattr(thread.op, "data"))
+        if thread.step is not None and thread.step.data is not None:
+            size = len(thread.step.data)
             return sorted({0, 1, size // 2, size - 1})
         return [0]
 
@@ -143,46 +141,32 @@ class SimulatedRun:
     def _advance(self, thread: SimulatedThread) -> None:
         self.current = thread
         thread.turns += 1
-        if thread.program is None:
+        told = len(self.trace)
+        if thread.stepped is None:
             self._begin(thread)
-        op = thread.op
-        if op is None:
-            return  # the call ended without a step
-        worker = thread.worker
-        result, error = perform(op, worker.fs)
-        action = op.action
-        outcome = result if error is None else repr(error)
-        self.trace.append((worker.number, action, op))
-        shown = tuple(outcome) if isinstance(outcome, list) else outcome
-        worker.history = hash((worker.history, self.threads.index(thread), action, shown))
-        if isinstance(op, Sleep):
-            thread.bell = op.bell
-            thread.parked = op.bell is None or not op.bell.heard()
-            thread.naps += 1
-        elif action in _GIVES_BACK:
-            self._wake()
-        self._resume(thread, result, error)
+            if thread.stepped is not None and thread.stepped.next_call and not thread.blocked_by:
+                thread.go_on()
+        else:
+            thread.go_on()
+        for _, action, _ in self.trace[told:]:
+            if action == "Sleep":
+                thread.parked = True
+                thread.naps += 1
+            elif action == "Unlock":
+                self._wake()
+        if thread.stepped is not None and thread.stepped.next_call is None:
+            self._end(thread, thread.stepped.result, thread.stepped.error)
 
-    def _resume(self, thread: SimulatedThread, result: object, error: BaseException | None) -> None:
-        program = thread.program
-        outcome: _Failure | None = None
-        assert program is not None
-        try:
-            if program.resume(result, error):
-                thread.op = program.step
-                return
-        except (LychgateError, CancelledError) as raised:
-            outcome = raised
-            if self.fault is None and isinstance(raised, StorageError):
-                raise Violated(f"error-without-cause: {raised} out of {thread.call}") from raised
-        except Exception as raised:
-            raise Violated(f"unexpected-error: {raised!r} out of {thread.call}") from raised
-        self._finish(thread, None if outcome else program.result, outcome)
+    def _end(self, thread: SimulatedThread, result: object, error: BaseException | None) -> None:
+        if error is not None and not isinstance(error, _Failure):
+            raise Violated(f"unexpected-error: {error!r} out of {thread.call}") from error
+        if self.fault is None and isinstance(error, StorageError):
+            raise Violated(f"error-without-cause: {error} out of {thread.call}") from error
+        self._finish(thread, result, error)
 
     def _wake(self) -> None:
         for thread in self.threads:
-            if thread.bell is None or thread.bell.heard():
-                thread.parked, thread.naps, thread.bell = False, 0, None
+            thread.parked, thread.naps = False, 0
 
     def _begin(self, thread: SimulatedThread) -> None:
         """Start the next call of a thread."""
@@ -192,7 +176,7 @@ class SimulatedRun:
             try:
                 thread.call = next(thread.calls)
             except StopIteration:
-                thread.calls = thread.op = None  # a step with nothing to do
+                thread.calls = None  # a step with nothing to do
                 return
         call = thread.call
         assert call is not None
@@ -203,12 +187,8 @@ class SimulatedRun:
             self._happen(thread, call.kind)
             return
         worker = thread.worker
-        if call.kind == "open" and worker.is_open:
-            worker.backend = self.target.make(worker.fs, self.workload.frequency)
-            worker.queue = None
-        thread.change, program = started(self.oracle, worker, call, self._owned(worker))
-        thread.program, thread.op = Execution(program), None
-        self._resume(thread, None, None)
+        thread.change, function = started(self.oracle, worker, call, self._owned(worker))
+        thread.begin(function)
 
     def _happen(self, thread: SimulatedThread, kind: str) -> None:
         """Something that is no call of the backend."""
@@ -223,21 +203,20 @@ class SimulatedRun:
         has work of its own."""
         parent = thread.worker
         fs = parent.fs.fork(self.target.closes_at_fork)
-        backend = deepcopy(parent.backend, {id(parent.fs): fs, id(JSON): JSON})
-        child = SimulatedProcess(len(self.workers), fs, backend)
-        child.is_open = True
+        child = SimulatedProcess(len(self.workers), fs, self.trace)
+        child.inherit(parent)
         self.workers.append(child)
-        self.threads.append(SimulatedThread(child, list(enumerate(CHILD, 100 * child.number + 50))))
+        self._add_thread(child, list(enumerate(CHILD, 100 * child.number + 50)))
         self.trace.append((parent.number, f"fork: worker {child.number}", None))
         parent.history = hash((parent.history, "fork"))
-        thread.calls = thread.op = None
+        thread.calls = None
 
     # --- the end of a call ----------------------------------------------------------------------
 
     def _finish(self, thread: SimulatedThread, result: object, error: _Failure | None) -> None:
         call, change, calls = thread.call, thread.change, thread.calls
         assert call is not None and change is not None and calls is not None
-        thread.program = thread.op = None
+        thread.stepped = thread.step = None
         self._wake()
         if error is not None:
             self.failures += 1
@@ -279,10 +258,10 @@ class SimulatedRun:
         """SIGKILL for the thread's process, in the middle of its next write when `keep` says so."""
         worker = thread.worker
         self.kills_left -= 1
-        if keep and thread.op is not None:
+        if keep and thread.step is not None:
             fs = worker.fs
             fs.inject(SimulatedFault(at=fs.calls + 1, keep=keep))
-            thread.op.perform(fs)
+            getattr(fs, thread.step.call.name)(*thread.step.call.arguments)
         what = f"SIGKILL after {keep} bytes" if keep else "SIGKILL"
         self.trace.append((worker.number, what, None))
         worker.alive = False
@@ -290,25 +269,17 @@ class SimulatedRun:
         worker.history = hash((worker.history, "kill", keep))
         for other in self.threads:
             if other.worker is worker:
-                if other.change is not None and other.program is not None:
+                if other.change is not None and other.stepped is not None:
                     self.oracle.finish(other.change, MAYBE)  # it may have happened or not
-                self._close(other)
+                other.kill()
         self._wake()
         if self.revival:
             self._spawn([self.revival], 900)
 
-    def _close(self, thread: SimulatedThread) -> None:
-        program, thread.program, thread.op = thread.program, None, None
-        if program is not None:
-            try:
-                program.close()
-            except RuntimeError as raised:
-                raise Violated(f"clean-up-in-a-crash: {thread.call} awaited a step") from raised
-
     def abandon(self) -> None:
-        """Give the whole run up."""
+        """Give the whole run up, and end its threads."""
         for thread in self.threads:
-            self._close(thread)
+            thread.kill()
 
     @property
     def cache_was_lost(self) -> bool:
@@ -323,6 +294,8 @@ class SimulatedRun:
         makes no later call fail (F2). Raises Violated."""
         if self.enabled():
             return
+        if any(thread.blocked_by for thread in self.threads):
+            raise Violated("deadlock: a thread waits for a lock that nobody will free")
         fault = self.fault
         if fault is not None and fault.lasting is Lasting.ONCE and len(self.threads) == 1:
             if self.failures > 1:
@@ -360,7 +333,7 @@ class SimulatedRun:
                 (nodes[inode].label, *(worker.fs.has(held) for worker in self.workers))
                 for inode, held in self.machine.locks.items()
             ),
-            None if self.current is None else self.threads.index(self.current),
+            None if self.current is None else self.current.number,
             (self.machine.clock, self.machine.wrong),
             tuple((thread.turns, thread.parked, thread.naps) for thread in self.threads),
             self.oracle.signature(),

@@ -10,10 +10,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import cache
 
-from lychgate.delivery.programs.driver import run
-from lychgate.disk.backend import DiskPrograms
+from lychgate import Disk
 from lychgate.disk.format import wal_add_line, wal_remove_line
-from lychgate.disk.names import dead_data_name, dead_lock_name, is_wal_name, staging_name
+from lychgate.disk.names import dead_data_name, dead_lock_name, is_wal_name, temporary_name
+from lychgate.disk.os_fs import ResolvingFs
 from lychgate.records import JSON
 from lychgate_conformance.crash.micro_ops import BLOCK_BYTES
 from lychgate_conformance.crash.state import (
@@ -26,6 +26,7 @@ from lychgate_conformance.crash.state import (
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.oracle import Record
+from lychgate_tools.simulator.threads import SimThreads
 from lychgate_tools.simulator.workload import CLOCK_SET
 
 PATH = "/s"
@@ -38,7 +39,7 @@ _DIR = PATH.strip("/")
 DATA = f"{_DIR}/{dead_data_name(PREFIX)}"
 LOCK = f"{_DIR}/{dead_lock_name(PREFIX)}"
 OTHER = f"{_DIR}/other"
-STAGING = f"{_DIR}/{staging_name(dead_data_name(PREFIX))}"
+TEMPORARY = f"{_DIR}/{temporary_name(dead_data_name(PREFIX))}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,17 +51,21 @@ class Start:
     tasks: tuple[Record, ...] = ()
 
 
+def open_disk(fs: ResolvingFs, frequency: float) -> Disk:
+    """Open the simulated store as a worker does, which adopts all orphans."""
+    disk = Disk(PATH, PREFIX, frequency, fs=fs, threads=SimThreads())
+    disk.set_running(True)
+    return disk
+
+
 def _made(boot: str, dead: tuple[Record, ...], tasks: tuple[Record, ...]) -> Start:
     machine = Machine(boot=boot)
     machine.pids = 500  # other names than any run will make
-    fs = SimFs(machine)
-    backend = DiskPrograms(PATH, PREFIX, 0.0, JSON, fs)
-    run(backend.open(), fs)
-    for key, serial in dead:
-        run(backend.add_dead_task(key, None, None, DEAD_CLASS, serial), fs)
-    for key, serial in tasks:
-        run(backend.add_task(serial, None, key), fs)
-    run(backend.close(), fs)
+    with open_disk(SimFs(machine), 0.0) as disk:
+        for key, serial in dead:
+            disk.add_dead_task(key, None, None, DEAD_CLASS, serial)
+        for key, serial in tasks:
+            disk.add_task(serial, None, key)
     return Start(cached_state(machine.disk), dead, tasks)
 
 
@@ -78,10 +83,10 @@ def _sound(boot: str = BOOT) -> Start:
 
 
 def _changed(start: Start, **changes: Callable[[bytes], bytes | None]) -> Start:
-    """The start with its data, lock, staging or wal file changed; None removes a file."""
+    """The start with its data, lock, temporary or wal file changed; None removes a file."""
     files: dict[str, Content] = dict(start.state.files())
     wals = [path for path in files if part_is_wal(path)]
-    paths = {"data": [DATA], "lock": [LOCK], "staging": [STAGING], "wal": wals}
+    paths = {"data": [DATA], "lock": [LOCK], "temporary": [TEMPORARY], "wal": wals}
     for name, change in changes.items():
         for path in paths[name]:
             old = files.pop(path, b"")
@@ -126,7 +131,7 @@ def _twins() -> Start:
 
 def part_is_wal(path: str) -> bool:
     """Whether a path of a start is a WAL file's."""
-    return path not in (DATA, LOCK, STAGING, OTHER)
+    return path not in (DATA, LOCK, TEMPORARY, OTHER)
 
 
 def _hiding(start: Start) -> Start:
@@ -154,7 +159,7 @@ STARTS: dict[str, Callable[[], Start]] = {
     "empty": lambda: Start(
         _changed(_sound(), data=lambda _: b"", lock=lambda _: b"", wal=lambda _: b"").state
     ),
-    "orphan": lambda: _changed(_sound("boot-0"), staging=lambda _: b"half of a li"),
+    "orphan": lambda: _changed(_sound("boot-0"), temporary=lambda _: b"half of a li"),
     "edge": lambda: _changed(_sound(), data=_at_an_edge, wal=_at_an_edge),
     "aligned": lambda: _changed(_made(BOOT, (_P,), ()), data=_aligned),
     "long-tail": lambda: _changed(_sound(), data=lambda data: data + b"y" * 5000),

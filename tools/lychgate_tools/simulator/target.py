@@ -1,8 +1,5 @@
 """The system that a run drives: the engine, or a mutant of it.
 
-A target creates a backend, given the facts of the process that runs it. Its methods are programs
-over ops (`lychgate.delivery.programs.op`), so that a run can stop between any two steps.
-
 The constants that a run needs small (attempts on a lock, the size at which a WAL is rotated) are
 set while `constants` is entered and put back afterwards.
 """
@@ -15,13 +12,10 @@ import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 
-from lychgate.delivery.programs import lock
-from lychgate.delivery.programs.fs import Facts
-from lychgate.disk import wal
-from lychgate.disk.backend import DiskPrograms
-from lychgate.records import JSON, DeadTask
+from lychgate.core import lock, wal
+from lychgate.records import DeadTask
 from lychgate_tools.simulator.mutant import find_mutant, injected
-from lychgate_tools.simulator.starts import DEAD_CLASS, PATH, PREFIX
+from lychgate_tools.simulator.starts import DEAD_CLASS
 
 ROTATE_NEVER = 1 << 40
 ATTEMPTS = 3
@@ -44,22 +38,18 @@ class SimulatedEngine:
         self.closes_at_fork = self.mutant is None or self.mutant.closes_at_fork
         """Whether a child drops its parent's descriptors, as the real port's hook does (D23)."""
 
-    def make(self, facts: Facts, frequency: float) -> DiskPrograms:
-        """A backend for one process, not opened yet."""
-        return DiskPrograms(PATH, PREFIX, frequency, JSON, facts)
-
     @contextmanager
     def constants(self) -> Iterator[None]:
         """Small limits, a silent queue and the mutant's fault, for as long as a run lasts."""
         log = logging.getLogger("lychgate.queue")
-        before = lock.LOCK_ATTEMPTS_MAX, wal.ROTATE_BYTES
+        before = lock.ATTEMPTS_MAX, wal.ROTATE_BYTES
         was_silent, log.disabled = log.disabled, True
-        lock.LOCK_ATTEMPTS_MAX, wal.ROTATE_BYTES = self.lock_attempts, self.rotate_bytes
+        lock.ATTEMPTS_MAX, wal.ROTATE_BYTES = self.lock_attempts, self.rotate_bytes
         try:
             with injected(self.mutant) if self.mutant else nullcontext():
                 yield
         finally:
-            lock.LOCK_ATTEMPTS_MAX, wal.ROTATE_BYTES = before
+            lock.ATTEMPTS_MAX, wal.ROTATE_BYTES = before
             log.disabled = was_silent
 
 

@@ -306,6 +306,9 @@ def _block(dead: DeadTask, codec: Codec) -> str:
     for name, value in fields.items():
         if value:
             lines += wrapped(f"{name}: {plain(value)}", "  ", "    ")
+    if dead.traceback:
+        lines.append("  traceback (most recent call last):")
+        lines += [f"  {plain(line)}" for line in dead.traceback.rstrip("\n").split("\n")]
     return "\n".join(lines)
 
 

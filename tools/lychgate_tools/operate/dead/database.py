@@ -34,7 +34,7 @@ _PAGE = 200
 
 _COLUMNS = (
     "id, task_id, task_class, failed_execution_count, serialized_task, codec, failure_class, "
-    "failure_message, failed_at, enqueued_at"
+    "failure_message, failed_at, enqueued_at, failure_traceback"
 )
 _TABLE = "lychgate_dead_tasks"
 _INT_MAX = 2**63 - 1
@@ -156,6 +156,7 @@ def _values(dead: DeadTask) -> dict[str, object]:
         "attempts": dead.attempts,
         "failure": stored(dead.error_class),
         "message": stored(dead.error_message),
+        "traceback": stored(dead.traceback),
         "failed": dead.failed_at,
         "enqueued": dead.enqueued_at,
     }
@@ -164,5 +165,6 @@ def _values(dead: DeadTask) -> dict[str, object]:
 _INSERT = f"""
 INSERT INTO {_TABLE}
   (task_id, task_class, serialized_task, codec, failed_execution_count, failure_class,
-   failure_message, failed_at, enqueued_at, created_at)
-VALUES (:id, :class, :data, :codec, :attempts, :failure, :message, :failed, :enqueued, {{now}})"""
+   failure_message, failure_traceback, failed_at, enqueued_at, created_at)
+VALUES (:id, :class, :data, :codec, :attempts, :failure, :message, :traceback,
+        :failed, :enqueued, {{now}})"""

@@ -1,10 +1,9 @@
 """The dead tasks of the disk backend, for commands that run next to its workers.
 
 Rules of this file
-  * Records are read from a snapshot, as the engine reads them (`DeadStore.open_snapshot`): a list
+  * Records are read from a snapshot, as the engine reads them (`DeadTasks.snapshot`): a list
     of a million records keeps no worker waiting.
-  * Changes go through the engine's own programs (`DeadStore.add`, `DeadStore.drop`, `Wal`), with
-    their steps and guarantees.
+  * Changes go through the engine's own `DeadTasks` and `Tasks`, and have their guarantees.
   * The WAL files of dead workers are left to the next start of a worker: a command that took them
     over would have them in its hands while that worker starts.
   * Nothing is made or written by a command that only reads, but for an empty lock file where there
@@ -17,19 +16,22 @@ import errno
 import os
 import shlex
 from collections.abc import Iterator, Sequence
+from itertools import takewhile
 
 from lychgate import Codec, DeadTask, StorageError
-from lychgate.delivery.programs.driver import run
-from lychgate.delivery.programs.os_fs import OsFs
+from lychgate.core.dead_letters import Snapshot
+from lychgate.core.fs import OpenMode
+from lychgate.core.lines import body_of, end_of_last_line, is_valid
 from lychgate.disk.backend import PREFIX
-from lychgate.disk.dead_tasks import CHUNK_BYTES, DeadStore, Snapshot
-from lychgate.disk.format import dead_line, parse_dead, wal_add_line
-from lychgate.disk.lines import Line, LineScanner, unseal
+from lychgate.disk.dead_tasks import DeadTasks
+from lychgate.disk.failures import Reporting
+from lychgate.disk.format import dead_line, parse_dead, quote_id, wal_add_line
 from lychgate.disk.names import check_prefix, dead_data_name, dead_lock_name
-from lychgate.disk.wal import Wal
-from lychgate.ids import TaskIds
+from lychgate.disk.os_fs import OsFs
+from lychgate.disk.tasks import Change, Role, Tasks
 from lychgate.records import checked_time
 from lychgate.stats import Stats
+from lychgate.threads import OsThreads
 from lychgate_tools.operate.dead.records import (
     AS_STORED,
     BadRecord,
@@ -38,6 +40,7 @@ from lychgate_tools.operate.dead.records import (
     fault,
     mark_of,
 )
+from lychgate_tools.operate.lines import Line, lines_of
 from lychgate_tools.ui import ExitCode, UserError
 
 _SYNC_S = 3600.0  # `sync` says when; a batch must not wait for a clock
@@ -64,11 +67,11 @@ class DiskDeadLetters:
                 ExitCode.USAGE,
             )
         self._lock_path = self._fs.resolve(f"{self._directory}/{dead_lock_name(prefix)}")
-        stats = Stats()
-        self._dead = DeadStore(self._directory, prefix, self._fs, stats)
-        self._ids = TaskIds(self._fs)
-        self._wal = Wal(self._directory, prefix, _SYNC_S, self._fs, self._ids, stats)
-        self._snapshot = Snapshot()
+        threads, stats = OsThreads(), Stats()
+        self._dead = DeadTasks(self._fs, threads, self._live, self._lock_path, stats)
+        # As a worker that has started already, this adopts no log and keeps its own until the end.
+        self._tasks = Tasks(self._fs, threads, self._directory, prefix, _SYNC_S, stats, Role.WORKER)
+        self._snapshot: Snapshot | None = None
         self.damaged = 0
 
     # --- reading ------------------------------------------------------------------------------
@@ -76,11 +79,18 @@ class DiskDeadLetters:
     def _open(self, lock: bool) -> None:
         self._forget()
         try:
-            run(self._dead.open_snapshot(self._snapshot, lock), self._fs)
+            self._snapshot = self._dead.snapshot("reading") if lock else self._unlocked_snapshot()
         except StorageError as error:
-            if error.errno not in _NO_LOCK or error.action != "OpenLock":
+            if error.errno not in _NO_LOCK or error.filename != self._lock_path:
                 raise
-            run(self._dead.open_snapshot(self._snapshot, locks=False), self._fs)
+            self._snapshot = self._unlocked_snapshot()
+
+    def _unlocked_snapshot(self) -> Snapshot:
+        """Open the file without the lock. A change at the same time may make this fail."""
+        with Reporting("reading", self._live):
+            fd = self._fs.open(self._live, OpenMode.READ)
+            size = self._fs.status(fd).size
+            return Snapshot(fd, end_of_last_line(self._fs, fd, size), size)
 
     def records(self) -> Iterator[DeadRecord]:
         self.damaged = 0
@@ -90,13 +100,13 @@ class DiskDeadLetters:
             if line.body is None or dead is None:
                 self.damaged += 1
                 continue
-            self._ids.observe(dead.task_id)
+            self._tasks.ids.observe(dead.task_id)
             yield DeadRecord(dead, Ref(mark_of(line.body), line.offset, line.length))
 
     def load(self, ref: Ref) -> DeadRecord | None:
-        assert self._snapshot.fd is not None, "load follows records"
-        body = unseal(os.pread(self._snapshot.fd, ref.size - 1, ref.place))
-        dead = None if body is None else parse_dead(AS_STORED, body)
+        assert self._snapshot is not None, "load follows records"
+        line = os.pread(self._snapshot.fd, ref.size, ref.place)
+        dead = parse_dead(AS_STORED, body_of(line)) if is_valid(line) else None
         return None if dead is None else DeadRecord(dead, ref)
 
     def verify(self) -> Iterator[BadRecord]:
@@ -104,8 +114,8 @@ class DiskDeadLetters:
         for line in _lines(self._snapshot):
             if what := _wrong(line.body):
                 yield BadRecord(self._live, line.offset, line.length, what)
-        end, size = self._snapshot.end, self._snapshot.size
-        if end < size:
+        if self._snapshot is not None and self._snapshot.end < self._snapshot.size:
+            _, end, size = self._snapshot
             what = "torn line: no newline; the next add cuts it"
             yield BadRecord(self._live, end, size - end, what)
 
@@ -113,43 +123,38 @@ class DiskDeadLetters:
 
     def remove(self, refs: Sequence[Ref]) -> int:
         marks = {ref.mark for ref in refs}
-        return run(self._dead.drop(lambda body: mark_of(body) in marks), self._fs) if marks else 0
+        return self._dead.drop(lambda line: mark_of(body_of(line)) in marks) if marks else 0
 
     def check(self, dead: DeadTask) -> None:
         dead_line(AS_STORED, dead)
 
     def restore(self, batch: Sequence[DeadTask]) -> None:
-        lines = b"".join(dead_line(AS_STORED, dead) for dead in batch)
-        run(self._dead.add(lines), self._fs)
+        self._dead.add([dead_line(AS_STORED, dead) for dead in batch])
 
     def add_task(self, codec: Codec, task: object, publish_at: object) -> str:
-        task_id = self._ids.next()
-        line = wal_add_line(codec, task_id, task, checked_time(publish_at))
-        run(self._wal.append((task_id, line)), self._fs)
+        task_id, due_at = self._tasks.ids.next(), checked_time(publish_at)
+        line = wal_add_line(codec, task_id, task, due_at)
+        self._tasks.change([Change(quote_id(task_id), line, due_at or 0.0)])
         return task_id
 
     def sync(self) -> None:
-        run(self._wal.sync(), self._fs)
+        self._tasks.sync()
 
     def close(self) -> None:
         self._forget()
-        run(self._wal.close(), self._fs)
-        run(self._dead.close(), self._fs)
+        self._tasks.close()
 
     def _forget(self) -> None:
-        snapshot, self._snapshot = self._snapshot, Snapshot()
-        if snapshot.fd is not None:
+        snapshot, self._snapshot = self._snapshot, None
+        if snapshot is not None:
             self._fs.close(snapshot.fd)
 
 
-def _lines(snapshot: Snapshot) -> Iterator[Line]:
-    scanner, offset = LineScanner(), 0
-    while snapshot.fd is not None and offset < snapshot.end:
-        chunk = os.pread(snapshot.fd, min(CHUNK_BYTES, snapshot.end - offset), offset)
-        if not chunk:
-            return  # somebody who is not the engine cut the file
-        offset += len(chunk)
-        yield from scanner.feed(chunk)
+def _lines(snapshot: Snapshot | None) -> Iterator[Line]:
+    """Yield the lines that were complete when the snapshot was taken."""
+    if snapshot is not None:
+        with open(snapshot.fd, "rb", closefd=False) as file:
+            yield from takewhile(lambda line: line.offset < snapshot.end, lines_of(file))
 
 
 def _wrong(body: bytes | None) -> str | None:

@@ -229,6 +229,8 @@ def to_export(dead: DeadTask) -> dict[str, object]:
         "failed_at": dead.failed_at,
         "enqueued_at": dead.enqueued_at,
     }
+    if dead.traceback:
+        fields["traceback"] = dead.traceback
     context = dead.context
     if isinstance(context, Json) and _reads_back(context):
         return {**fields, "context": context.value()}
@@ -261,6 +263,7 @@ def from_export(text: str) -> DeadTask:
         error_message=_text(fields, "error_message"),
         failed_at=_time(fields, "failed_at"),
         enqueued_at=None if fields.get("enqueued_at") is None else _time(fields, "enqueued_at"),
+        traceback=_text(fields, "traceback") if "traceback" in fields else "",
     )
     if len(dead.error_message) > ERROR_TEXT_MAX:
         raise ValueError(f"error_message has more than {ERROR_TEXT_MAX} characters")

@@ -12,7 +12,7 @@ import shlex
 import stat
 from collections import defaultdict
 
-from lychgate.delivery.programs.lock import UNFINISHED_MARK
+from lychgate.core.lock import DIRTY_FLAG
 from lychgate.disk.names import VERSION
 from lychgate_tools.operate.doctor.check import FAILS, NOTE, OK, WARNING, Check
 
@@ -122,7 +122,7 @@ def _mark(path: str) -> str:
     """What the lock file says (docs/formats.md)."""
     try:
         with open(path, "rb") as file:
-            mark = file.read(len(UNFINISHED_MARK) + 1)
+            mark = file.read(len(DIRTY_FLAG) + 1)
         with open("/proc/sys/kernel/random/boot_id", encoding="ascii") as file:
             boot = file.read().strip()
     except OSError:

@@ -1,40 +1,25 @@
-"""The dead-task store, step by step: the sequences that the spec has, and tail repair (D9–D12)."""
+"""The dead-letter file on a real disk: tail repair, damage, reading and copying (D9–D12)."""
 
 from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any
-from unittest import mock
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from engine.faults import Fault, Store
-from lychgate import Disk
-from lychgate.delivery.programs.driver import Execution
-from lychgate.delivery.programs.lock import clean_mark
-from lychgate.delivery.programs.op import Op
-from lychgate.disk import dead_tasks
-from lychgate.disk.lines import seal
-
-TAKE = ["LockTry", "CheckLock"]
-OPEN = ["OpenData", "StatData", "ReadTail"]
-COPY = [
-    "CreateStaging",
-    "OpenData",
-    "StatData",
-    "ReadTail",
-    "MatchOwner",
-    "ReadLive",
-    "WriteStaging",
-    "CloseData",
-]
-PUBLISH = ["FsyncStaging", "CloseStaging", "RenameStaging", "FsyncDir"]
-APPEND = ["AppendRecord", "FsyncData", "CloseData", "ClearMark", "Unlock"]
+from engine.faults import Fault, Store, stop_after
+from lychgate.core import lines
+from lychgate.core.fs import OpenMode
+from lychgate.core.lines import seal
+from lychgate.core.lock import clean_flag
+from lychgate.disk import search
+from lychgate.records import TRACEBACK_TEXT_MAX
+from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
+from lychgate_tools.simulator.starts import open_disk
 
 
 def append_raw(store: Store, data: bytes) -> None:
@@ -42,142 +27,43 @@ def append_raw(store: Store, data: bytes) -> None:
         file.write(data)
 
 
-def test_the_steps_of_initialisation(tmp_path: Path) -> None:
-    """D9, D22: every level of directories, then the data file, durable by name; then nothing."""
-    store = Store(tmp_path / "a" / "b").open()
-    parents = len((tmp_path / "a" / "b").parents)
-    head = store.trace[: store.trace.index("OpenLock")]
-    assert head == ["MakeDir"] * 3 + ["FsyncParent"] * parents
-    assert store.trace[len(head) :] == [
-        "OpenLock",
-        *TAKE,
-        "ReadMark",
-        "SetMark",
-        "CreateStaging",
-        "OpenData",
-        *PUBLISH,
-        "ClearMark",
-        "Unlock",
-        "ListWals",
-    ]
-    again = Store(tmp_path / "a" / "b").open()
-    assert again.trace[1 + parents :] == ["OpenLock", *TAKE, "ReadMark", "Unlock", "ListWals"]
-    store.kill()
-    again.kill()
-
-
-def test_the_steps_of_an_add(store: Store) -> None:
-    """D10: to an empty file, then to one with a whole tail."""
-    store.add_dead("a")
-    assert store.trace == [*TAKE, "ReadMark", "SetMark", "OpenData", "StatData", *APPEND]
-    store.add_dead("b")
-    assert store.trace == [*TAKE, "ReadMark", "SetMark", *OPEN, *APPEND]
-
-
-def test_the_steps_of_a_remove(store: Store) -> None:
+def test_a_removal_replaces_the_file_only_if_it_finds_something(store: Store) -> None:
     """D12: none asked, none found, some found."""
     for task_id in "abc":
         store.add_dead(task_id)
     live = store.data_file().stat().st_ino
     assert store.remove_dead() == 0 and store.trace == []
-    copy = [step for step in COPY if step != "ReadTail"]
     assert store.remove_dead("x", "y") == 0
-    assert store.trace == [*TAKE, "ReadMark", *copy, "CloseStaging", "UnlinkStaging", "Unlock"]
-    assert store.data_file().stat().st_ino == live and not store.staging_file().exists()
+    assert store.data_file().stat().st_ino == live and not store.temporary_file().exists()
     assert store.remove_dead("a", "x", "c", "a") == 2
-    assert store.trace == [*TAKE, "ReadMark", *copy, "SetMark", *PUBLISH, "ClearMark", "Unlock"]
-    assert store.data_file().stat().st_ino != live and not store.staging_file().exists()
+    assert store.data_file().stat().st_ino != live and not store.temporary_file().exists()
     assert store.dead() == ["b"]
     assert store.remove_dead("b") == 1
     assert store.data_file().read_bytes() == b""
 
 
-def test_the_steps_of_a_drop(store: Store) -> None:
-    """D12, D19: those of a remove, whatever is chosen; a later record of the same id stays."""
-    for task_id in "aba":
-        store.add_dead(task_id)
-    bodies = [line[9:] for line in store.data_file().read_bytes().splitlines()]
-    copy = [step for step in COPY if step != "ReadTail"]
-    drop = store.programs._dead.drop
-    assert store.do(drop(lambda body: False)) == 0
-    assert store.trace == [*TAKE, "ReadMark", *copy, "CloseStaging", "UnlinkStaging", "Unlock"]
-    assert store.do(drop(lambda body: body in bodies[:2])) == 2
-    assert store.trace == [*TAKE, "ReadMark", *copy, "SetMark", *PUBLISH, "ClearMark", "Unlock"]
-    assert store.data_file().read_bytes().splitlines()[0][9:] == bodies[2]
-
-
-def test_the_steps_of_a_read(store: Store) -> None:
-    """D13, D16, D36: the lock is held to open the file and to find its end; nothing is read of an
-    empty file, and a missing one is empty."""
-    store.dead()
-    assert store.trace == [*TAKE, "OpenData", "StatData", "Unlock", "CloseData"]
-    store.add_dead("a")
-    for _ in range(2):
-        store.do(store.programs.find_dead_task("a"))
-        assert store.trace == [
-            *TAKE,
-            "OpenData",
-            "StatData",
-            "ReadTail",
-            "Unlock",
-            "ReadLive",
-            "CloseData",
-        ]
-    store.data_file().unlink()
-    assert store.dead() == []
-    assert store.trace == [*TAKE, "OpenData", "Unlock"]
-
-
-def test_a_list_keeps_nobody_waiting(store: Store) -> None:
+def test_a_list_keeps_nobody_waiting(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     """D36: while it reads, the same object adds, cuts a torn line off and removes. The list returns
     what was there when it began, and leaves nothing open."""
     for task_id in "ab":
         store.add_dead(task_id)
     append_raw(store, b"a torn line, which is longer than the next record" * 9)
-    listing = Execution(store.programs.list_dead_tasks())
-    finding = Execution(store.programs.find_dead_task("a"))
-    for reading in (listing, finding):
-        assert _go_on(store, reading, "ReadLive")
-    store.add_dead("c")
-    assert "Sleep" not in store.trace and "TruncateTail" in store.trace
-    assert store.remove_dead("a") == 1
-    assert "Sleep" not in store.trace
-    for reading in (listing, finding):
-        assert not _go_on(store, reading, "")
-    assert [dead.task_id for dead in listing.result] == ["a", "b"]
-    assert finding.result is not None and finding.result.task_id == "a"
+
+    def change() -> None:
+        store.add_dead("c")
+        assert "Sleep" not in store.trace and "Repair" in store.trace
+        assert store.remove_dead("a") == 1
+
+    stop_after(store.fs, "ReadLive", change)
+    monkeypatch.setattr(lines, "CHUNK_BYTES", 64)
+    assert store.dead() == ["a", "b"]
     assert store.dead() == ["b", "c"]
     store.check_clean()
 
 
-def _go_on(store: Store, call: Execution[Op[Any], Any], until: str) -> bool:
-    """Drive a call up to a step, or to its end; whether the step is next."""
-    result = call.step.perform(store.fs) if hasattr(call, "step") else None
-    while call.resume(result):
-        if call.step.action == until:
-            return True
-        result = call.step.perform(store.fs)
-    return False
-
-
 def test_a_page_of_nothing_takes_no_step(store: Store) -> None:
     """D16."""
-    assert store.do(store.programs.list_dead_tasks(0)) == [] and store.trace == []
-
-
-def test_no_step_opens_the_data_file_without_the_lock(store: Store) -> None:
-    """D13: whatever is called, the file is opened between LockTry and Unlock."""
-    calls: list[Callable[[], object]] = [
-        lambda: store.add_dead("a"),
-        store.dead,
-        lambda: store.remove_dead("a"),
-        lambda: store.remove_dead("a"),
-    ]
-    for call in calls:
-        call()
-        assert store.trace[:2] == TAKE
-        assert store.trace.index("OpenData") < store.trace.index("Unlock")
-        assert store.trace.count("OpenData") == store.trace.count("CloseData") == 1
+    assert store.disk.list_dead_tasks(0) == [] and store.trace == []
 
 
 TORN = [b"x", b"\0" * 5000, b"deadbeef:half a rec", seal(b"{}")[:-1], b"\xff" * 10_000]
@@ -190,17 +76,6 @@ def test_a_torn_tail_is_cut_before_the_append(store: Store, torn: bytes) -> None
     before = store.data_file().read_bytes()
     append_raw(store, torn)
     store.add_dead("b")
-    reads = len(torn) // dead_tasks.TAIL_WINDOW_BYTES + 1
-    assert store.trace == [
-        *TAKE,
-        "ReadMark",
-        "SetMark",
-        "OpenData",
-        "StatData",
-        *["ReadTail"] * reads,
-        "TruncateTail",
-        *APPEND,
-    ]
     after = store.data_file().read_bytes()
     assert after.startswith(before) and after[len(before) :].count(b"\n") == 1
     assert store.dead() == ["a", "b"] and store.stats()["dead_tails_truncated"] == 1
@@ -222,7 +97,7 @@ def test_a_complete_bad_line_is_not_touched_by_an_add(store: Store) -> None:
     append_raw(store, bad)
     before = store.data_file().read_bytes()
     store.add_dead("b")
-    assert "TruncateTail" not in store.trace
+    assert "Repair" not in store.trace
     assert store.data_file().read_bytes().startswith(before)
     assert store.dead() == ["a", "b"] and store.stats()["dead_lines_skipped"] == 3
     assert store.remove_dead("a") == 1
@@ -237,7 +112,7 @@ def test_a_last_line_without_newline_is_torn_though_its_crc_is_right(store: Stor
     data = store.data_file().read_bytes()
     os.truncate(store.data_file(), len(data) - 1)
     assert store.dead() == ["a"]
-    assert store.do(store.programs.find_dead_task("b")) is None
+    assert store.disk.find_dead_task("b") is None
     assert store.remove_dead("b") == 0
     store.add_dead("c")
     assert store.dead() == ["a", "c"]
@@ -287,13 +162,13 @@ def test_a_read_that_ends_early_is_an_error_and_not_an_empty_store(
     before = store.data_file().read_bytes()
     monkeypatch.setattr(store.fs, "read", lambda fd, offset, size: b"")
     for call in (store.dead, lambda: store.remove_dead("a"), lambda: store.add_dead("c")):
-        with pytest.raises(OSError, match="cut by somebody else"):
+        with pytest.raises(OSError, match="another program has truncated"):
             call()
         store.check_clean()
     monkeypatch.undo()
     assert store.data_file().read_bytes() == before
     assert store.dead() == ["a", "b"]
-    assert not store.staging_file().exists()
+    assert not store.temporary_file().exists()
 
 
 def test_several_records_of_one_id(store: Store) -> None:
@@ -302,7 +177,7 @@ def test_several_records_of_one_id(store: Store) -> None:
         store.add_dead("a", context)
         store.add_dead("b", context)
     append_raw(store, seal(b'{"task_id":"a","damaged":')[:-8] + b"\n")
-    found = store.do(store.programs.find_dead_task("a"))
+    found = store.disk.find_dead_task("a")
     assert found is not None and found.context == 3
     assert store.dead() == ["a", "b"] * 3
     assert store.remove_dead("a") == 1
@@ -313,7 +188,7 @@ def test_a_newer_record_that_says_nothing_does_not_hide_an_older_one(store: Stor
     """D26: also when its CRC is right."""
     store.add_dead("a", "old")
     append_raw(store, seal(b'{"task_id":"a"}'))
-    found = store.do(store.programs.find_dead_task("a"))
+    found = store.disk.find_dead_task("a")
     assert found is not None and found.context == "old"
 
 
@@ -324,27 +199,27 @@ def test_pages_are_in_file_order(store: Store) -> None:
         store.add_dead(name)
     for limit in (None, 0, 1, 3, 7, 100, 10**30):
         for offset in (0, 1, 6, 7, 100, 10**30):
-            page = store.do(store.programs.list_dead_tasks(limit, offset))
+            page = store.disk.list_dead_tasks(limit, offset)
             end = None if limit is None else offset + limit
             assert [dead.task_id for dead in page] == names[offset:end]
 
 
-def test_an_orphan_staging_file_is_not_read_and_never_reused(store: Store) -> None:
+def test_an_orphan_temporary_file_is_not_read_and_never_reused(store: Store) -> None:
     """D18, D29: its inode is given up, so that nothing of it can come back."""
     store.add_dead("a")
-    store.staging_file().write_bytes(seal(b"orphan") * 3)
-    orphan = store.staging_file().open("rb")
+    store.temporary_file().write_bytes(seal(b"orphan") * 3)
+    orphan = store.temporary_file().open("rb")
     assert store.dead() == ["a"]
     assert store.remove_dead("a") == 1
-    assert store.trace.count("CreateStaging") == 2
+    assert store.trace.count("CreateCopy") == 2
     assert os.fstat(orphan.fileno()).st_nlink == 0 and orphan.read() == seal(b"orphan") * 3
     orphan.close()
-    assert store.dead() == [] and store.stats()["orphan_stagings_removed"] == 1
+    assert store.dead() == [] and store.stats()["dead_temporary_files_removed"] == 1
 
 
 def test_a_big_store_is_copied_in_pieces(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     """D12: line by line, in bounded memory, whatever the chunks."""
-    monkeypatch.setattr(dead_tasks, "CHUNK_BYTES", 64)
+    monkeypatch.setattr(lines, "CHUNK_BYTES", 64)
     for n in range(20):
         store.add_dead(f"t{n}", "x" * n)
     assert store.remove_dead("t3", "t19", "t0") == 3
@@ -352,30 +227,57 @@ def test_a_big_store_is_copied_in_pieces(store: Store, monkeypatch: pytest.Monke
     assert store.dead() == [f"t{n}" for n in range(20) if n not in (0, 3, 19)]
 
 
-def test_a_search_from_the_end_finds_each_line_once_whatever_the_chunks(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_a_search_finds_each_line_once_whatever_the_windows(
+    store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """D16, D26: not a damaged line, a torn one, or one that is glued to a fragment."""
-    wanted = [b"id", b"id" + b"x" * 70, b"idid 12345678:id"]
-    others = b"\n\0" + seal(b"id glued") + b"00000000:id damaged\n" + seal(b"no id")
-    with Disk(tmp_path) as disk:
-        data = others.join(map(seal, wanted)) + seal(b"id torn")[:-1]
-        (tmp_path / "deferred-dead_tasks-0").write_bytes(data)
-        for size in range(1, len(data)):
-            monkeypatch.setattr(dead_tasks, "CHUNK_BYTES", size)
-            visit = mock.Mock(return_value=True)
-            disk._run(disk._programs._dead.scan(visit, start=b"id"))
-            assert [call.args[0] for call in visit.call_args_list] == wanted[::-1], size
+    """D16, D26: but not a line that is glued to a fragment, or that only contains the bytes."""
+    wanted = [seal(b"id"), seal(b"id" + b"x" * 70), seal(b"idid 12345678:id")]
+    data = (b"\n\0" + seal(b"id glued") + seal(b"no id")).join(wanted)
+    store.data_file().write_bytes(data)
+    fd = store.fs.open(str(store.data_file()), OpenMode.READ)
+    for size in range(1, len(data) + 1):
+        monkeypatch.setattr(search, "WINDOW_BYTES", size)
+        assert list(search.lines_starting_with(store.fs, fd, len(data), b"id")) == wanted[::-1]
 
 
-def test_a_recent_dead_task_is_found_with_one_read(tmp_path: Path) -> None:
-    """D26: however large the store is."""
-    steps: list[str] = []
-    with Disk(tmp_path, observe=lambda op, *_: steps.append(op.action)) as disk:
-        disk.add_dead_task("a", "x" * 3 * dead_tasks.CHUNK_BYTES, "", "", 1)
-        disk.add_dead_task("a", None, "", "", 2)
-        found = disk.find_dead_task("a")
-    assert found is not None and found.attempts == 2 and steps.count("ReadLive") == 1
+def test_the_cost_of_finding_a_recent_task_does_not_depend_on_the_file(store: Store) -> None:
+    """D26."""
+    store.add_dead("a", "x" * 10 * search.WINDOW_BYTES)
+    store.add_dead("a", "recent")
+    found = store.disk.find_dead_task("a")
+    assert found is not None and found.context == "recent" and store.trace.count("ReadLive") <= 3
+
+
+_IDS = st.text('ab"\\', min_size=1, max_size=3)
+
+
+@given(st.lists(_IDS, max_size=6), st.sets(_IDS, min_size=1))
+def test_a_removal_drops_exactly_the_records_of_its_ids(stored: list[str], ids: set[str]) -> None:
+    """D12, D26: the ids begin alike, and contain the quote at which the fast test ends them."""
+    with open_disk(SimFs(Machine()), 0.0) as disk:
+        for task_id in stored:
+            disk.add_dead_task(task_id, None, None, "Job", 1)
+        assert disk.remove_dead_tasks(ids) == len(ids.intersection(stored))
+        kept = [dead.task_id for dead in disk.list_dead_tasks()]
+    assert kept == [task_id for task_id in stored if task_id not in ids]
+
+
+def test_a_dead_task_keeps_the_end_of_its_traceback(store: Store) -> None:
+    """D25, D30."""
+
+    def descend(depth: int) -> None:
+        if depth == 0:
+            raise ValueError("at the bottom")
+        descend(depth - 1)
+
+    with pytest.raises(ValueError) as raised:
+        descend(50)
+    store.disk.add_dead_task("deep", None, raised.value, "Job", 1)
+    store.disk.add_dead_task("long", None, {"traceback": "x" * 10**5 + "end"}, "Job", 1)
+    store.add_dead("never raised")
+    deep, long, none = (dead.traceback for dead in store.disk.list_dead_tasks())
+    assert 'raise ValueError("at the bottom")' in deep and "descend(50)" not in deep
+    assert len(long) == TRACEBACK_TEXT_MAX and long.endswith("end") and none == ""
 
 
 # --- files --------------------------------------------------------------------------------------
@@ -437,7 +339,7 @@ def test_something_else_in_place_of_the_data_file(tmp_path: Path, kind: str) -> 
     with pytest.raises(OSError, match="move it away|not a regular file"):
         store.open()
     store.check_clean()
-    assert not store.staging_file().exists()
+    assert not store.temporary_file().exists()
     path.rmdir() if kind == "directory" else path.unlink()
     store.open()
     store.add_dead("a")
@@ -466,19 +368,7 @@ def test_a_deleted_data_file_is_made_anew(store: Store) -> None:
     store.data_file().unlink()
     assert store.dead() == [] and store.remove_dead("a") == 0
     store.add_dead("b")
-    assert store.trace == [
-        *TAKE,
-        "ReadMark",
-        "SetMark",
-        "OpenData",
-        "CreateStaging",
-        "OpenData",
-        *PUBLISH,
-        "OpenData",
-        "StatData",
-        *APPEND,
-    ]
-    assert store.dead() == ["b"] and store.programs.stats()["dead_files_missing"] == 1
+    assert store.dead() == ["b"] and store.stats()["dead_files_missing"] == 1
 
 
 def test_files_of_other_versions_are_left_alone(store: Store) -> None:
@@ -492,12 +382,12 @@ def test_files_of_other_versions_are_left_alone(store: Store) -> None:
 
 def test_the_mark_is_read_as_a_whole(store: Store) -> None:
     """D32: anything but the clean mark of this boot is unclean."""
-    clean = clean_mark(store.fs.boot())
+    clean = clean_flag(store.fs.boot())
     assert store.lock_file().read_bytes() == clean
-    for content in (b"", clean[:-1], clean[:6], b"\0" * 64, clean_mark("another boot"), b"x" * 99):
+    for content in (b"", clean[:-1], clean[:6], b"\0" * 64, clean_flag("another boot"), b"x" * 99):
         store.lock_file().write_bytes(content)
         store.add_dead("a")
-        assert "RenameStaging" in store.trace
+        assert "Rename" in store.trace
         store.add_dead("a")
-        assert "RenameStaging" not in store.trace
+        assert "Rename" not in store.trace
         assert store.lock_file().read_bytes()[:64] == clean

@@ -1,8 +1,8 @@
 """The `Fs` port on the real system. The only module of the engine that talks to it.
 
 Rules of this file
-  * One method, one call, as `fs.py` says. Errors pass through as `OSError`. A method that raises
-    has done nothing, also when it was interrupted (Ctrl-C) after its call.
+  * One method, one call, as `core/fs.py` says. Errors pass through as `OSError`. A method that
+    raises has done nothing, also when it was interrupted (Ctrl-C) after its call.
   * Every descriptor is close-on-exec, and a fork closes it in the child: an inherited lock
     descriptor would keep a dead parent's lock taken for as long as the child lives (D23, W13).
     No other thread can fork between a call and the note that is taken of its descriptor.
@@ -25,9 +25,9 @@ import weakref
 from collections.abc import Callable
 from contextlib import suppress
 from io import BytesIO
+from typing import Protocol
 
-from lychgate.core.fs import OpenMode, Status
-from lychgate.delivery.programs.mutex import Bell
+from lychgate.core.fs import Fs, OpenMode, Status
 from lychgate.errors import StorageError, UnsupportedPlatform
 
 try:
@@ -51,6 +51,13 @@ _LINKS_MAX = 40  # as in the kernel; a longer chain is left as it is, and fails 
 
 _RESIZED = "the file was extended or cut by somebody else"
 _F_FULLFSYNC = 51  # <sys/fcntl.h> of macOS
+
+
+class ResolvingFs(Fs, Protocol):
+    """The core's port, and the one further method that a store needs when it is opened."""
+
+    def resolve(self, path: str) -> str:
+        """Return the absolute path with every symlink followed, whether it exists or not."""
 
 
 class OsFs:
@@ -103,7 +110,7 @@ class OsFs:
         return os.pwrite(fd, data, offset)
 
     def truncate(self, fd: int, size: int) -> None:
-        if self.is_resized(fd):
+        if os.fstat(fd).st_size != self._sizes[fd]:
             raise OSError(errno.ESTALE, _RESIZED, self._places[fd][0])
         os.ftruncate(fd, size)
         self._sizes[fd] = size
@@ -123,11 +130,6 @@ class OsFs:
             raise OSError(errno.ESTALE, "another file was put in the file's place", path)
         if found.st_size != self._sizes[fd]:
             raise OSError(errno.ESTALE, _RESIZED, path)
-
-    def is_resized(self, fd: int) -> bool:
-        with suppress(OSError):  # the next step reports it
-            return os.fstat(fd).st_size != self._sizes[fd]
-        return False
 
     def status(self, fd: int) -> Status:
         found = os.fstat(fd)
@@ -185,11 +187,8 @@ class OsFs:
     def list_dir(self, path: str) -> list[str]:
         return sorted(os.listdir(path))
 
-    def sleep(self, seconds: float, bell: Bell | None = None) -> None:
-        if bell is None:
-            time.sleep(seconds)
-        else:
-            bell.wait(seconds)
+    def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
 
     def resolve(self, path: str) -> str:
         """`os.path.realpath`, except that a link of somebody else is an error and not followed.

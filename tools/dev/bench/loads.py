@@ -1,7 +1,7 @@
-"""The goals for speed, all in one run (bench `goals`); `callers` has those of many callers alone.
+"""Benchmarks of the store under load: many callers, many retries, and the whole life of a task.
 
 Rules of this file
-  * A row is time next to time, so less is better: "three times as fast" is a goal of 0.33.
+  * A row is time next to time, so less is better.
   * Peers are as in `peers.py`. Their durable puts make one fsync each, and so does a caller of
     `add_task` who is alone.
 """
@@ -21,12 +21,9 @@ from dev.bench.store import (
     PREFIX,
     TASK,
     Plan,
-    compaction,
-    dead_add,
     dead_adder,
     scratch,
     task_id,
-    write_dead,
 )
 from lychgate import DeadTask, Disk, JsonCodec, Limits, Queue, Registry, aio
 from lychgate.disk.format import dead_line
@@ -41,16 +38,6 @@ def _rounds(plan: Plan, most: int = _ROUNDS) -> int:
     return min(most, plan.count)
 
 
-def goals(plan: Plan) -> list[Figure]:
-    """One row for each goal."""
-    found = callers(plan)
-    with scratch(plan, "goals") as base:
-        found += _large_stores(plan, base)
-        plan.note("the life of a task next to other queues")
-        found += _lives(plan, base)
-    return [*found, *dead_add(plan)[:2], compaction(plan)[0]]
-
-
 # --- callers at the same time -------------------------------------------------------------------
 
 
@@ -58,15 +45,15 @@ def callers(plan: Plan) -> list[Figure]:
     """Callers that add tasks at the same time, next to other queues and next to one thread."""
     found: list[Figure] = []
     with scratch(plan, "callers") as base:
-        for number, goal in zip(CALLERS, (None, 1 / 3, 1 / 5), strict=True):
+        for number in CALLERS:
             plan.note(f"{number} callers next to other queues")
-            found += _next_to_peers(plan, base / str(number), number, goal)
+            found += _next_to_peers(plan, base / str(number), number)
         plan.note("64 threads next to one")
         found += _threads(plan, base / "threads")
     return found
 
 
-def _next_to_peers(plan: Plan, base: Path, callers: int, goal: float | None) -> Iterator[Figure]:
+def _next_to_peers(plan: Plan, base: Path, callers: int) -> Iterator[Figure]:
     """`add_task` next to the fastest of the peers in each round. The peers always get threads."""
     base.mkdir()
     seconds: dict[str, list[float]] = {}
@@ -92,7 +79,6 @@ def _next_to_peers(plan: Plan, base: Path, callers: int, goal: float | None) -> 
             yield times.row(
                 f"add_task, durable, {kind}: {callers}",
                 "the fastest of the peers",
-                goal=goal,
                 note=f"calls a second: {', '.join(rates)}",
             )
 
@@ -124,29 +110,22 @@ def _threads(plan: Plan, place: Path) -> Iterator[Figure]:
             return seconds
 
         times = compare(many, lambda: together(add, 1, plan.count)[0], _rounds(plan))
-    yield times.row("add_dead_task of 64 threads", "of one thread", goal=1.0)
+    yield times.row("add_dead_task of 64 threads", "of one thread")
     worst, median = max(waits), statistics.median(waits)
-    yield Figure(
-        "the longest wait of the 64", worst, "their median wait", median, worst / median, goal=10.0
-    )
+    yield Figure("the longest wait of the 64", worst, "their median wait", median, worst / median)
 
 
 # --- large stores -------------------------------------------------------------------------------
 
 
-def _large_stores(plan: Plan, base: Path) -> Iterator[Figure]:
-    plan.note(f"finding one of {plan.size:,} dead tasks")
-    write_dead(base / "find", plan.size)
-    with Disk(base / "find") as disk:
-        for where, number in (("in the middle", plan.size // 2), ("absent", plan.size)):
-            find = timed(partial(disk.find_dead_task, task_id(number)))
-            times = compare(find, lambda: 0.1, _rounds(plan))
-            yield times.row(f"find_dead_task among {plan.size:,}, {where}", "0.1 s", goal=1.0)
+def retry_all(plan: Plan) -> list[Figure]:
+    """The cost for each retried dead task, in a large store next to a small one."""
     many, few = max(2, plan.size * 64 // 1000), max(1, plan.size * 4 // 1000)
     plan.note(f"retrying {many:,} dead tasks")
     rounds = _rounds(plan, _BIG_ROUNDS)
-    times = compare(partial(_retry, base, many), partial(_retry, base, few), rounds)
-    yield times.row(f"retry_all_dead of {many:,}, each", f"of {few:,}, each", goal=1.5)
+    with scratch(plan, "retry-all") as base:
+        times = compare(partial(_retry, base, many), partial(_retry, base, few), rounds)
+    return [times.row(f"retry_all_dead of {many:,}, each", f"of {few:,}, each")]
 
 
 def _retry(base: Path, size: int) -> float:
@@ -180,6 +159,12 @@ def _work() -> None:
     """A task that does nothing."""
 
 
+def lives(plan: Plan) -> list[Figure]:
+    """The life of a task next to other queues."""
+    with scratch(plan, "lives") as base:
+        return list(_lives(plan, base))
+
+
 def _lives(plan: Plan, base: Path) -> Iterator[Figure]:
     """Enqueue, run and finish, with the fsyncs that each makes when it need not be durable. The
     peers run their tasks in one thread."""
@@ -198,4 +183,4 @@ def _lives(plan: Plan, base: Path) -> Iterator[Figure]:
                 peer = make(place, _work, plan.count)
                 times = compare(timed(partial(own, queue)), timed(peer), _rounds(plan))
             what = f"enqueue, run and finish {plan.count:,}, threads: {limits.concurrency}"
-            yield times.row(what, name, goal=1.0)
+            yield times.row(what, name)

@@ -1,0 +1,148 @@
+"""An interrupt such as Ctrl-C may come anywhere, and leaves no lock held (D10, D15, F2)."""
+
+from __future__ import annotations
+
+import sys
+import threading
+from collections.abc import Callable
+from itertools import count
+from pathlib import Path
+from types import FrameType
+from typing import Any
+
+import pytest
+
+from engine.faults import Store, is_free, stop_after
+from engine.stepped import NoSync
+from lychgate import Disk, StorageError
+from lychgate.core.dead_letters import DeadLetters
+from lychgate.core.lines import seal
+
+pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+
+LIVE, LOCK = "deferred-dead_tasks-0", "deferred-dead_tasks.lock"
+
+
+class Alarm(BaseException):
+    """A signal handler has raised this."""
+
+
+def interrupt(
+    call: Callable[[], object], place: int, install: Callable[[Any], None], events: set[str]
+) -> bool:
+    """Raise `Alarm` at the engine's event with this number. Return False if there are fewer."""
+    seen = count()
+    has_raised = False
+
+    def hook(frame: FrameType, event: str, argument: object) -> object:
+        nonlocal has_raised
+        path = frame.f_code.co_filename
+        # The real port has one mutex for the whole process. No signal can skip its release, but a
+        # line event can, and later tests would then hang. So the port gets only real places.
+        is_port_line = event == "line" and path.endswith("os_fs.py")
+        if event in events and "/reference/lychgate/" in path and not is_port_line:
+            if next(seen) == place:
+                has_raised = True
+                raise Alarm
+        return hook
+
+    before = sys.gettrace() if install is sys.settrace else sys.getprofile()
+    try:
+        install(hook)
+        call()
+    except Alarm:
+        pass
+    finally:
+        install(before)
+    return has_raised
+
+
+DEAD_CALLS: dict[str, Callable[[DeadLetters, Disk], object]] = {
+    "core prepare": lambda core, _: core.prepare(),
+    "core add": lambda core, _: core.add(seal(b"new")),
+    "core remove": lambda core, _: core.remove(lambda line: b'"b"' in line),
+    "core snapshot": lambda core, _: core.snapshot(),
+    "add": lambda _, disk: disk.add_dead_task("c", None, None, "Job", 1),
+    "remove": lambda _, disk: disk.remove_dead_tasks(["b"]),
+    "list": lambda _, disk: disk.list_dead_tasks(),
+    "find": lambda _, disk: disk.find_dead_task("a"),
+}
+
+
+@pytest.mark.parametrize("is_clean", [True, False], ids=["clean", "dirty"])
+@pytest.mark.parametrize("name", DEAD_CALLS)
+def test_an_interrupt_at_any_line_leaves_the_lock_file_free(
+    tmp_path: Path, name: str, is_clean: bool
+) -> None:
+    """That includes the lines at which a `with` block ends, whose clean-up is then skipped."""
+    with Disk(tmp_path) as disk:
+        for task_id in "ab":
+            disk.add_dead_task(task_id, None, None, "Job", 1)
+    live, flag = (tmp_path / LIVE).read_bytes(), (tmp_path / LOCK).read_bytes()
+    for place in count():
+        fs = NoSync()
+        core = DeadLetters(fs, str(tmp_path / LIVE), str(tmp_path / LOCK))
+        disk = Disk(tmp_path, fs=fs)
+        (tmp_path / LIVE).write_bytes(live + b"torn")
+        (tmp_path / LOCK).write_bytes(flag if is_clean else b"")
+        has_raised = interrupt(lambda: DEAD_CALLS[name](core, disk), place, sys.settrace, {"line"})
+        assert is_free(tmp_path / LOCK), f"the lock is held after an interrupt at line {place}"
+        assert Disk(tmp_path, fs=fs).find_dead_task("a") is not None
+        fs.close_all()
+        if not has_raised:
+            break
+    assert place > 40
+
+
+CALLS: dict[str, Callable[[Disk], object]] = {
+    "add_dead_task": lambda disk: disk.add_dead_task("b", None, None, "Job", 1),
+    "remove_dead_tasks": lambda disk: disk.remove_dead_tasks(["b"]),
+    "list_dead_tasks": lambda disk: disk.list_dead_tasks(),
+    "add_task": lambda disk: disk.add_task(1, None, "b"),
+    "remove_task": lambda disk: disk.remove_task("b"),
+    "pending_tasks": lambda disk: disk.pending_tasks(),
+}
+
+
+@pytest.mark.parametrize("name", CALLS)
+def test_all_threads_can_go_on_after_a_signal(tmp_path: Path, name: str) -> None:
+    """CPython runs a handler when a Python function begins, and when a C function has returned."""
+    disk = Disk(tmp_path, fsync_frequency=0, fs=NoSync())
+    disk.add_task(1, None, "a")
+    disk.add_dead_task("a", None, None, "Job", 1)
+    finished: list[None] = []
+
+    def use() -> None:
+        for call in ("remove_dead_tasks", "add_dead_task", "add_task"):
+            CALLS[call](disk)
+        finished.append(None)
+
+    use()
+    for place in count():
+        if not interrupt(lambda: CALLS[name](disk), place, sys.setprofile, {"call", "c_return"}):
+            break
+        finished.clear()
+        other = threading.Thread(target=use, daemon=True)
+        other.start()
+        other.join(30)
+        use()
+        assert len(finished) == 2, f"another thread hangs after an interrupt at place {place}"
+    disk.close()
+    with Disk(tmp_path) as again:
+        assert place > 20 and again.find_dead_task("a") and again.read_tasks(["a"])
+
+
+@pytest.mark.parametrize("name", ["add_task", "add_dead_task"])
+def test_a_signal_handler_does_not_wait_for_the_call_that_it_has_interrupted(
+    store: Store, name: str
+) -> None:
+    errors = []
+
+    def handler() -> None:
+        with pytest.raises(StorageError, match="let a signal handler set a flag") as raised:
+            CALLS[name](store.disk)
+        errors.append(raised.value.definite)
+
+    stop_after(store.fs, "Write", handler)
+    CALLS[name](store.disk)
+    assert errors == [True] and store.pending() + store.dead() == ["b"]

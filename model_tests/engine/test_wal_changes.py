@@ -1,0 +1,211 @@
+"""The WAL of one process: steps, batching, tails, rotation (W1–W3, W5–W10)."""
+
+from __future__ import annotations
+
+import errno
+
+import pytest
+
+from engine.faults import Fault, Store
+from lychgate import StorageError
+from lychgate.core import wal
+from lychgate.core.lines import seal
+
+
+@pytest.fixture
+def small(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Files are rotated past 300 bytes: three lines of 86 fit."""
+    monkeypatch.setattr(wal, "ROTATE_BYTES", 300)
+
+
+# --- steps --------------------------------------------------------------------------------------
+
+
+def test_a_file_comes_with_the_first_task_and_goes_with_the_last(store: Store) -> None:
+    """W2."""
+    assert store.wal_files() == []
+    one = store.add(1)
+    two = store.add(2)
+    store.remove(one)
+    store.remove(two)
+    assert store.pending() == [] and store.trace == []
+    (path,) = store.wal_files()
+    assert path.read_bytes().count(b"\n") == 4
+    store.close()
+    assert store.wal_files() == []
+
+
+def test_a_file_with_live_tasks_stays(store: Store) -> None:
+    """W7."""
+    store.add(1)
+    store.close()
+    assert len(store.wal_files()) == 1
+
+
+def test_an_unknown_id_changes_nothing(store: Store) -> None:
+    """W10: before there is a file, after it was removed, and again."""
+    store.remove("unknown")
+    assert store.trace == []
+    one = store.add(1)
+    before = store.wal_files()[0].read_bytes()
+    store.remove("unknown")
+    assert store.trace == [] and store.wal_files()[0].read_bytes() == before
+    store.remove(one)
+    after = store.wal_files()[0].read_bytes()
+    store.remove(one)
+    assert store.wal_files()[0].read_bytes() == after
+    assert store.stats() == {"dead_files_rewritten": 1}
+
+
+def test_a_retry_under_the_same_id_replaces(store: Store) -> None:
+    """U2, W12: the last record decides, here and after a restart."""
+    store.add("old", "id")
+    store.add("other")
+    store.add("new", "id")
+    found = store.disk.pending_tasks()
+    assert [task for _, task, _ in found] == ["other", "new"]
+    store.close()
+    again = Store(store.path).open()
+    assert [task for _, task, _ in again.disk.pending_tasks()] == ["other", "new"]
+    again.remove("id")
+    assert len(again.pending()) == 1
+    again.kill()
+
+
+def test_looking_twice_changes_nothing(store: Store) -> None:
+    """W7."""
+    for n in range(3):
+        store.add(n)
+    before = store.wal_files()[0].read_bytes()
+    assert store.pending() == store.pending()
+    assert store.wal_files()[0].read_bytes() == before
+
+
+def test_delays_of_years_are_kept(store: Store) -> None:
+    """W14."""
+    far = 1_900_000_000.123456
+    store.disk.add_task("t", far)
+    store.close()
+    again = Store(store.path).open()
+    assert again.disk.pending_tasks()[0][2] == far
+    again.kill()
+
+
+# --- failures -----------------------------------------------------------------------------------
+
+
+def test_a_short_write_is_written_on(store: Store) -> None:
+    """F2, W1."""
+    store.fs.arm(Fault(0, short=7))
+    one = store.add("x" * 40)
+    assert store.trace.count("Write") > 5
+    assert store.pending() == [one]
+    store.fs.arm(None)
+    store.close()
+    again = Store(store.path).open()
+    assert again.pending() == [one] and "wal_lines_skipped" not in again.stats()
+    again.kill()
+
+
+def test_a_failed_append_harms_no_later_task(store: Store) -> None:
+    """W6: the next line goes to a new file."""
+    one = store.add(1)
+    append = store.fs.append
+
+    def fails_half_way(fd: int, data: bytes) -> int:
+        if len(data) > 10:
+            return append(fd, data[:-10])
+        raise OSError(errno.ENOSPC, "full")
+
+    store.fs.append = fails_half_way  # type: ignore[method-assign]  # an injected fault
+    with pytest.raises(StorageError, match="nothing was changed"):
+        store.add(2)
+    store.fs.append = append  # type: ignore[method-assign]  # ends the fault
+    two = store.add(3)
+    store.kill()
+    again = Store(store.path).open()
+    assert again.pending() == [one, two] and "wal_lines_skipped" not in again.stats()
+    again.kill()
+
+
+@pytest.mark.parametrize("then", ["add", "remove", "remove again", "sync", "tick", "close"])
+def test_after_a_failed_fsync_nothing_is_promised_before_a_new_file(
+    store: Store, then: str
+) -> None:
+    """W9, F2: what the next call acknowledges, it has put into a new inode, durable by name."""
+    one, two = store.add(1), store.add(2)
+    old = store.wal_files()
+    store.fs.arm(Fault(0, OSError(errno.EIO, "io"), only="fsync"))
+    with pytest.raises(StorageError, match="may or may not") as raised:
+        store.remove(one)
+    assert not raised.value.definite
+    store.fs.arm(None)
+    assert store.pending() == [two]
+    match then:
+        case "add":
+            store.add(3)
+        case "remove":
+            store.remove(two)
+        case "remove again":
+            store.remove(one)  # finds nothing, and must not pretend
+        case "sync":
+            store.disk.sync()
+        case "tick":
+            store.disk.tick(1e12)
+        case "close":
+            store.close()
+    assert len(store.wal_files()) == 1
+    assert not set(store.wal_files()) & set(old)
+
+
+def test_a_task_whose_add_was_interrupted_can_be_removed(store: Store) -> None:
+    """W9, W10: memory does not know the task, but its line is in the file."""
+    store.add(1, "a")
+    store.fs.arm(Fault(0, KeyboardInterrupt(), only="append", late=True))
+    with pytest.raises(KeyboardInterrupt):
+        store.add(2, "b")
+    store.remove("b")
+    store.kill()
+    again = Store(store.path).open()
+    assert again.pending() == ["a"]
+    again.kill()
+
+
+# --- rotation -----------------------------------------------------------------------------------
+
+
+@pytest.mark.usefixtures("small")
+def test_a_full_log_is_rotated(store: Store) -> None:
+    """W5: the new file replaces the old one."""
+    tasks = [store.add("x" * 30) for _ in range(3)]
+    old = store.wal_files()
+    store.remove(tasks.pop(0))
+    store.remove(tasks.pop(0))
+    assert store.pending() == tasks
+    assert len(store.wal_files()) == 1 and store.wal_files() != old
+
+
+@pytest.mark.usefixtures("small")
+def test_many_live_tasks_do_not_rotate_for_ever(store: Store) -> None:
+    """W5, W10: the limit grows where the live tasks alone would reach it."""
+    tasks, files = [], set()
+    for _ in range(100):
+        tasks.append(store.add("x" * 30))
+        files.update(store.wal_files())
+    assert 2 <= len(files) <= 8
+    assert store.pending() == tasks
+    for task_id in tasks[:-1]:
+        store.remove(task_id)
+    for n in range(150):
+        store.remove(store.add(n))
+    assert store.pending() == tasks[-1:]
+    assert store.wal_files()[0].stat().st_size < 2_000
+
+
+def test_a_line_is_what_the_format_says(store: Store) -> None:
+    """W1."""
+    store.disk.add_task({"a": "é\n"}, 2.5, "i:d\n%")
+    store.remove("i:d\n%")
+    assert store.wal_files()[0].read_bytes() == (
+        seal(b'add:i%3Ad%0A%25:2.5:{"a":"\\u00e9\\n"}') + seal(b"rem:i%3Ad%0A%25")
+    )

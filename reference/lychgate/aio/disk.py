@@ -1,0 +1,102 @@
+"""`lychgate.aio.Disk`: the disk backend as coroutines.
+
+Each call runs in a thread of the engine's own, so none blocks the event loop (D31, U18). A call
+that is cancelled after its thread has begun it goes on to its end, and its guarantees hold.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from pathlib import PurePath
+from typing import Any, Self
+
+from lychgate.aio.threads import in_thread
+from lychgate.backend import Depth, PendingTask
+from lychgate.disk import backend
+from lychgate.records import DeadTask
+
+
+class Disk:
+    """`lychgate.Disk` as coroutines; see there for what each method does and raises."""
+
+    claim_interval = backend.Disk.claim_interval
+
+    def __init__(self, inner: backend.Disk) -> None:
+        self._inner = inner
+        self.codec = inner.codec
+
+    @classmethod
+    async def open(
+        cls,
+        path: str | PurePath = backend.PATH,
+        prefix: str = backend.PREFIX,
+        fsync_frequency: float = backend.FSYNC_FREQUENCY_S,
+        **options: Any,
+    ) -> Self:
+        """Open or create the store in a directory. `options` are those of `lychgate.Disk`."""
+        # A store that was only opened holds no file, so a cancelled call leaves nothing to close.
+        return cls(await in_thread(backend.Disk, path, prefix, fsync_frequency, **options))
+
+    async def add_task(
+        self, task: object, publish_at: float | None = None, task_id: str | None = None
+    ) -> str:
+        return await in_thread(self._inner.add_task, task, publish_at, task_id)
+
+    async def add_tasks(self, tasks: Iterable[tuple[object, float | None]]) -> list[str]:
+        return await in_thread(self._inner.add_tasks, tasks)
+
+    async def remove_task(self, task_id: str) -> None:
+        await in_thread(self._inner.remove_task, task_id)
+
+    async def pending_tasks(self, until: float = math.inf) -> list[PendingTask]:
+        return await in_thread(self._inner.pending_tasks, until)
+
+    async def add_dead_task(
+        self, task_id: str, context: object, exception: object, task_class: str, attempts: int
+    ) -> None:
+        await in_thread(
+            self._inner.add_dead_task, task_id, context, exception, task_class, attempts
+        )
+
+    async def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[DeadTask]:
+        return await in_thread(self._inner.list_dead_tasks, limit, offset)
+
+    async def find_dead_task(self, task_id: str) -> DeadTask | None:
+        return await in_thread(self._inner.find_dead_task, task_id)
+
+    async def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
+        return await in_thread(self._inner.remove_dead_tasks, task_ids)
+
+    async def tick(self, now: float) -> float | None:
+        return await in_thread(self._inner.tick, now)
+
+    async def sync(self) -> None:
+        await in_thread(self._inner.sync)
+
+    async def set_running(self, running: bool) -> None:
+        await in_thread(self._inner.set_running, running)
+
+    async def adopt_tasks(self, until: float = math.inf) -> list[PendingTask]:
+        return await in_thread(self._inner.adopt_tasks, until)
+
+    async def read_tasks(self, task_ids: list[str]) -> list[PendingTask]:
+        return await in_thread(self._inner.read_tasks, task_ids)
+
+    async def backlog(self, limit: int) -> int:
+        return await in_thread(self._inner.backlog, limit)
+
+    async def depth(self) -> Depth:
+        return await in_thread(self._inner.depth)
+
+    async def stats(self) -> dict[str, int]:
+        return self._inner.stats()
+
+    async def close(self) -> None:
+        await in_thread(self._inner.close)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *raised: object) -> None:
+        await self.close()

@@ -1,0 +1,40 @@
+"""Creates the directory of a store so that it survives a power cut (D22)."""
+
+from __future__ import annotations
+
+import errno
+from posixpath import dirname
+
+from lychgate.core.fs import Fs
+
+_NOT_OURS = (errno.EACCES, errno.EPERM, errno.EROFS, errno.EINVAL, errno.ENOTSUP)
+"""With these errors a directory that we did not create needs no fsync. It belongs to somebody else,
+or lies on a file system that never changes or has no such call."""
+
+
+def make_directory(fs: Fs, path: str) -> None:
+    """Create an absolute path and its missing parents, and fsync each into its own parent.
+
+    Every level is fsynced, because the process that created an existing one may have died early.
+    """
+    created = _create(fs, path)
+    while path != "/":
+        try:
+            fs.fsync_dir(dirname(path))
+        except OSError as error:
+            if path in created or error.errno not in _NOT_OURS:
+                raise
+        path = dirname(path)
+
+
+def _create(fs: Fs, path: str, with_parents: bool = True) -> set[str]:
+    """Return the directories that had to be created."""
+    try:
+        fs.make_dir(path)
+    except (FileExistsError, IsADirectoryError):
+        return set()
+    except FileNotFoundError:
+        if not with_parents or path == "/":
+            raise
+        return _create(fs, dirname(path)) | _create(fs, path, with_parents=False)
+    return {path}

@@ -1,0 +1,134 @@
+"""Threads that wait at the same time share one write and one fsync (D41).
+
+While one batch is being written, the next one collects the items of all callers that arrive. The
+first of these callers is the *leader* of that batch: it waits for its turn and writes. The others
+are *followers*, who wait for the leader and get its result. The idea is that of `DBImpl::Write` in
+LevelDB. Specification: spec/dead-letters/GroupCommit.tla, whose actions the comments name.
+
+An interrupt such as Ctrl-C may end a leader anywhere. So followers wait for a lock that the leader
+holds in a `with` block, and need no message from it.
+"""
+
+from __future__ import annotations
+
+import enum
+import errno
+from collections.abc import Callable
+from copy import copy
+from typing import Generic, TypeVar
+
+from lychgate.errors import DeadTasksLockTimeout, LychgateError, StorageError
+from lychgate.threads import Lock, Threads
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+
+class State(enum.Enum):
+    COLLECTING = "collecting"
+    WRITING = "writing"
+    ENDED = "ended"  # The items are durable, unless the batch has an error.
+    ABANDONED = "abandoned"  # The leader was interrupted before it began to write.
+
+
+class Batch(Generic[T]):
+    """The items of one write."""
+
+    def __init__(self, led: Lock) -> None:
+        self.led = led  # The leader holds this lock until it leaves.
+        self.items: list[T] = []
+        self.state = State.COLLECTING
+        self.error: LychgateError | None = None
+
+
+class GroupCommit(Generic[T]):
+    """Gives the threads of one process their turns at one store (D15).
+
+    `write` stores a list of items, or raises a `LychgateError`. A caller that has waited
+    `wait_seconds` for its turn gets `DeadTasksLockTimeout`; with -1 it waits for ever (D14).
+    """
+
+    def __init__(
+        self, threads: Threads, write: Callable[[list[T]], None], wait_seconds: float = -1
+    ) -> None:
+        self._threads = threads
+        self._write = write
+        self._wait_seconds = wait_seconds
+        self._turn = threads.lock()
+        self._joining = threads.lock()  # Nobody joins a batch while its leader closes it.
+        self._newest: Batch[T] | None = None
+        self._callers: set[int] = set()
+
+    def submit(self, items: list[T]) -> None:
+        """Return when this thread or another one has written the items, or raise its error."""
+        self._unless_nested(lambda: self._submit(items))
+
+    def alone(self, function: Callable[[], R]) -> R:
+        """Call a function while no other thread has the turn."""
+        return self._unless_nested(lambda: self._in_turn(function))
+
+    def _submit(self, items: list[T]) -> None:
+        while True:
+            mine: Batch[T] = Batch(self._threads.lock())
+            with mine.led:
+                batch = self._join(items, mine)  # Join
+                if batch is mine:
+                    return self._lead(batch)
+            with batch.led:  # Wake
+                if batch.state is State.COLLECTING:
+                    batch.state = State.ABANDONED
+            if batch.state is State.WRITING:
+                cause = OSError(errno.EINTR, "the thread that wrote for this one was interrupted")
+                raise StorageError("a shared write", cause, "", definite=False)
+            if batch.state is State.ENDED:
+                if batch.error is not None:
+                    raise copy(batch.error)
+                return None
+
+    def _join(self, items: list[T], mine: Batch[T]) -> Batch[T]:
+        """Add the items to the batch that is collecting, or else to `mine`. Return that batch."""
+        with self._joining:
+            if self._newest is None or self._newest.state is not State.COLLECTING:
+                self._newest = mine
+            self._newest.items += items
+            return self._newest
+
+    def _lead(self, batch: Batch[T]) -> None:
+        try:
+            self._in_turn(lambda: self._close_and_write(batch))
+        except LychgateError as error:  # Fail, TimeOut
+            batch.error = error
+            batch.state = State.ENDED
+            raise
+        batch.state = State.ENDED
+
+    def _close_and_write(self, batch: Batch[T]) -> None:
+        with self._joining:
+            batch.state = State.WRITING  # Begin
+        self._write(batch.items)  # Write, Fsync
+
+    def _in_turn(self, function: Callable[[], R]) -> R:
+        try:
+            if not self._turn.acquire(timeout=self._wait_seconds):
+                raise DeadTasksLockTimeout(
+                    f"other threads used the store for {self._wait_seconds:g} s; call again"
+                )
+            return function()
+        finally:
+            # An interrupt may hide whether we have got the lock, but the lock knows its holder.
+            try:
+                self._turn.release()
+            except RuntimeError:
+                pass
+
+    def _unless_nested(self, function: Callable[[], R]) -> R:
+        """Reject the call of a signal handler that has interrupted another call of its thread."""
+        caller = self._threads.current()
+        if caller in self._callers:
+            cause = OSError(errno.EDEADLK, "this thread is in another call on the same store")
+            raise StorageError("a nested call", cause, "", definite=True)
+        try:
+            self._callers.add(caller)
+            return function()
+        finally:
+            self._callers.discard(caller)

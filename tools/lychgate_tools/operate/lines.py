@@ -1,0 +1,32 @@
+"""Reads the lines of a log or a dead-letter file together with their places, for people."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import BinaryIO, NamedTuple
+
+from lychgate.core.lines import CHUNK_BYTES, HEADER_BYTES, LINE_BYTES_MAX, body_of, is_valid
+
+
+class Line(NamedTuple):
+    """The offset and length of a line in bytes, and its body if its checksum is right."""
+
+    offset: int
+    length: int
+    body: bytes | None
+    is_torn: bool
+
+
+def lines_of(file: BinaryIO) -> Iterator[Line]:
+    """Yield the lines of a file from its start. One that cannot be valid is not kept in memory."""
+    offset = file.seek(0)
+    while piece := file.readline(CHUNK_BYTES):
+        line, length = bytearray(piece), len(piece)
+        while not piece.endswith(b"\n") and (piece := file.readline(CHUNK_BYTES)):
+            length += len(piece)
+            if line[HEADER_BYTES - 1 : HEADER_BYTES] == b":" and length <= LINE_BYTES_MAX:
+                line += piece
+        text = bytes(line)
+        is_sound = text.endswith(b"\n") and is_valid(text)
+        yield Line(offset, length, body_of(text) if is_sound else None, not piece.endswith(b"\n"))
+        offset += length

@@ -1,0 +1,134 @@
+"""Gives each system call of the engine the name of its TLA+ action. docs/steps.md explains them.
+
+The name follows from the call and from the kind of file that it touches. Where one call on one file
+serves several actions, the function of the core that makes it decides.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+import lychgate
+from lychgate.core.wal import NAME_PATTERN
+from lychgate_tools.simulator.stepping import SystemCall
+
+LOCK, LIVE, COPY, LOG, DIRECTORY = "lock", "live", "copy", "log", "directory"
+
+_ENGINE = f"{Path(lychgate.__file__).parent}/"
+_LOG_NAME = re.compile(f"{NAME_PATTERN}$")
+_HELPERS = ("core/fs.py", "core/lines.py")
+
+
+class Naming(NamedTuple):
+    """One row of the table. `inside` is a function of the engine, or empty for any."""
+
+    action: str
+    call: str
+    kind: str
+    inside: str = ""
+
+
+NAMINGS = (
+    Naming("OpenLock", "open", LOCK),
+    Naming("Lock", "try_lock", LOCK),
+    Naming("CheckLock", "is_named", LOCK),
+    Naming("Sleep", "sleep", DIRECTORY),
+    Naming("Unlock", "unlock", LOCK),
+    Naming("CloseLock", "close", LOCK),
+    Naming("ReadFlag", "read", LOCK),
+    Naming("SetFlag", "overwrite", LOCK, "set_dirty"),
+    Naming("ClearFlag", "overwrite", LOCK),
+    Naming("OpenLive", "open", LIVE),
+    Naming("StatLive", "status", LIVE),
+    Naming("ReadTail", "read", LIVE, "end_of_last_line"),
+    Naming("ReadLive", "read", LIVE),
+    Naming("Repair", "truncate", LIVE),
+    Naming("Write", "append", LIVE),
+    Naming("Fsync", "fsync", LIVE),
+    Naming("CloseLive", "close", LIVE),
+    Naming("CreateCopy", "open", COPY),
+    Naming("UnlinkCopy", "unlink", COPY),
+    Naming("SetOwner", "set_owner", COPY),
+    Naming("Copy", "append", COPY),
+    Naming("FsyncCopy", "fsync", COPY),
+    Naming("Rename", "rename", COPY),
+    Naming("CloseCopy", "close", COPY),
+    Naming("MakeDir", "make_dir", DIRECTORY),
+    Naming("FsyncParent", "fsync_dir", DIRECTORY, "make_directory"),
+    Naming("FsyncDeletion", "fsync_dir", DIRECTORY, "_delete_old_files"),
+    Naming("FsyncName", "fsync_dir", DIRECTORY, "_rewrite"),
+    Naming("FsyncDir", "fsync_dir", DIRECTORY),
+    Naming("ListLogs", "list_dir", DIRECTORY),
+    Naming("Create", "open", LOG, "_create"),
+    Naming("OpenLog", "open", LOG),
+    Naming("Own", "try_lock", LOG, "_create"),
+    Naming("Claim", "try_lock", LOG),
+    Naming("CheckLog", "is_named", LOG),
+    Naming("StatLog", "status", LOG),
+    Naming("ReadLog", "read", LOG),
+    Naming("Copy", "append", LOG, "_rewrite"),
+    Naming("Merge", "append", LOG, "adopt"),
+    Naming("Write", "append", LOG),
+    Naming("FsyncCopy", "fsync", LOG, "_rewrite"),
+    Naming("FsyncMerge", "fsync", LOG, "adopt"),
+    Naming("Fsync", "fsync", LOG),
+    Naming("Unlink", "unlink", LOG, "_delete_old_files"),
+    Naming("Discard", "unlink", LOG),
+    Naming("CloseLog", "close", LOG),
+)
+"""The first row that fits gives the name."""
+
+
+class Step(NamedTuple):
+    """A system call, its action, and the file and line of the engine that has made it."""
+
+    action: str
+    call: SystemCall
+    place: tuple[str, int] | None
+
+    @property
+    def data(self) -> bytes | None:
+        """The bytes that the call writes, if it is a write."""
+        return self.call.arguments[-1] if self.call.name in ("append", "overwrite") else None
+
+    def __str__(self) -> str:
+        return f"{self.action}({self.call.path.rpartition('/')[2]})"
+
+
+def step_of(call: SystemCall) -> Step:
+    """Name a call that this thread is about to make. A mutant's other calls keep their own name."""
+    functions: set[str] = set()
+    place = None
+    frame = inspect.currentframe()
+    while frame is not None:
+        code = frame.f_code
+        if code.co_filename.startswith(_ENGINE):
+            functions.add(code.co_name)
+            name = code.co_filename.removeprefix(_ENGINE)
+            if place is None and name.startswith("core/") and name not in _HELPERS:
+                place = name, frame.f_lineno
+        frame = frame.f_back
+    for naming in _namings(call.name, _kind_of(call.path)):
+        if not naming.inside or naming.inside in functions:
+            return Step(naming.action, call, place)
+    return Step(call.name, call, place)
+
+
+def module_of(step: Step) -> str:
+    """Return "Wal" for a step of the log, whose names also occur among the dead letters' steps."""
+    return "Wal" if step.place is not None and step.place[0] == "core/wal.py" else ""
+
+
+@cache
+def _namings(call: str, kind: str) -> list[Naming]:
+    return [naming for naming in NAMINGS if (naming.call, naming.kind) == (call, kind)]
+
+
+def _kind_of(path: str) -> str:
+    if "dead_tasks" not in path.rpartition("/")[2]:
+        return LOG if _LOG_NAME.search(path) else DIRECTORY
+    return LOCK if path.endswith(".lock") else COPY if path.endswith(".tmp") else LIVE
