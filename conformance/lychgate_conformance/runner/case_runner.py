@@ -34,6 +34,8 @@ from lychgate_conformance.verdict import (
     signature_of,
 )
 
+_SERVER_SLOWDOWN = 4
+"""A case gets this many times its time if it may have to start a server again and again."""
 _DISTURBED = r"L1-(Q?KILL|OWN|RACE|THR)-"
 """The cases of level 1 that can also be run without their kills and races."""
 _ELSEWHERE = "not claimed: uses_path"
@@ -111,7 +113,8 @@ class CaseRunner:
                 prefix="lychgate-run-", dir=self.options.path, ignore_cleanup_errors=True
             )
         seed = f"{self.options.seed}:{case.id}"
-        clock = CaseClock(case.limit_s, self.options.call_limit_s, share_s)
+        limit_s = case.limit_s * (1 if self.target.server is None else _SERVER_SLOWDOWN)
+        clock = CaseClock(limit_s, self.options.call_limit_s, share_s)
         context = Context(self.target, self._host, self._pool, self._base.name, seed, clock)
         context.undisturbed = undisturbed
         context.model = VERDICT_MODELS[self.options.model]
