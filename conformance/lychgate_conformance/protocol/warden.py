@@ -28,6 +28,7 @@ def _start(user: str, command: list[str]) -> int:
     try:
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
         os.dup2(2, 1)
+        os.get_exec_path()  # It imports a module, which the other user may be unable to read.
         if user:
             account = pwd.getpwnam(user)
             os.setgroups([])

@@ -25,7 +25,8 @@ from lychgate_conformance.harness.context import Context
 from lychgate_conformance.verdict import Failed, Inconclusive, NotClaimed, NotMeasured, charged_to
 
 FAULTS_MAX = 32
-"""The number of faults that one case tries without --budget."""
+"""The number of faults that one case tries without --budget. If its script makes more kinds of
+calls than that, it tries up to twice as many, so that each kind fails once."""
 POWER_CUT_FAULTS_MAX = 16
 """The same for a case in which the power fails after each fault."""
 BOUNDS = Bounds(states_max=60, further_max=1)
@@ -61,7 +62,9 @@ def faults(
             raise unseen(context.claims, ", ".join(sorted(scenario.interrupted)), lazy=True)
         if not planned:
             raise NotClaimed("nothing to try: it makes no call that can be interrupted in this way")
-        needed = POWER_CUT_FAULTS_MAX if power_cut else FAULTS_MAX
+        kinds_of_calls = len({it.kind[:3] for it in planned})
+        needed = max(FAULTS_MAX, min(kinds_of_calls, 2 * FAULTS_MAX))
+        needed = POWER_CUT_FAULTS_MAX if power_cut else needed
         _try_each(context, faulter, script, choose, sample(context, planned, needed, "faults"))
         context.notes.append(_tally(faulter, len(planned)))
         if not faulter.happened:
