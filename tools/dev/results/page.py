@@ -225,6 +225,7 @@ def _worst(held: ListedStore, question: str) -> tuple[Observation, bool] | None:
     for found, claimed in ((held.observations, True), (held.beyond, False)):
         for it in found:
             if it.case_id.startswith(QUESTIONS[question]) and it.verdict == "fail":
+                claimed = claimed and effect_of(it.what) not in _peer(held).allows
                 return it, claimed and (durable or not it.case_id.startswith("L4-"))
     return None
 
