@@ -146,7 +146,7 @@ class ServerPlace:
 
     def _last_words(self) -> str:
         lines = (self.base / "log").read_text(errors="replace").strip().splitlines()
-        return f"; its last words: {ascii(' | '.join(lines[-2:])[-300:])}" if lines else ""
+        return f"; its last words: {ascii(lines[-1][:300])}" if lines else ""
 
     def stop(self) -> str:
         """Stop the server and all that it has started. Return what went wrong, or ""."""
