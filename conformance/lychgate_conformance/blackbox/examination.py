@@ -146,7 +146,8 @@ class Examination:
         tally.moments += len(moments)
         tally.moments_left_out += len(self.moments) - len(moments)
         listing = Listing(timeline, most, moments, self.bounds.seed)
-        states = ((cut, without_memory(it, self.recording.rebuilt)) for cut, it in listing)
+        rebuilt = self.recording.rebuilt
+        states = ((cut, without_memory(it, rebuilt)) for cut, it in listing if self._is_real(cut))
         kinds: set[object] = set()
         written: Counter[int] = Counter()
         while batch := list(islice(states, 1 if self._checker.server else _BATCH)):
@@ -164,6 +165,18 @@ class Examination:
                 else:
                     self.good.setdefault(kind, (state, acked))
         tally.sampled |= listing.coverage.sampled
+
+    def _is_real(self, cut: Cut) -> bool:
+        """Rule out a kill in the middle of a page that is overwritten.
+
+        Linux looks for signals only between the pages of a write, and PostgreSQL relies on that
+        for its control file. An append may still end anywhere, as it does on a full disk.
+        """
+        if self.boot or cut.tear is None:
+            return True
+        write = self.recording.disk.writes[cut.tear.call]
+        end = write.offset + cut.tear.length
+        return end >= write.before or end % self.recording.disk.unit == 0
 
     def failure_of(self, cut: Cut) -> CrashFailure | None:
         """Judge one crash state, and also write to the store in it."""
