@@ -134,7 +134,7 @@ def test_a_lock_that_is_freed_in_time_is_taken(
     assert rival.try_lock(fd)
     monkeypatch.setattr(store.fs, "sleep", lambda seconds: rival.close(fd))
     store.add_dead("a")
-    assert store.trace.count("Sleep") == 1 and store.dead() == ["a"]
+    assert store.trace.count("Lock") == 2 and store.dead() == ["a"]
 
 
 # --- fibers -------------------------------------------------------------------------------------

@@ -203,11 +203,19 @@ def describe_error(exception: object) -> tuple[str, str]:
 
 
 def traceback_of(exception: object) -> str:
-    """Return the last lines of an exception's traceback, or the `traceback` of a description."""
+    """Return the last lines of an exception's traceback, or the `traceback` of a description.
+
+    Our own frames are left out, because they tell the author of a task nothing.
+    """
     if isinstance(exception, dict):
         text = exception.get("traceback")
     elif isinstance(exception, BaseException):
-        text = "".join(traceback.format_tb(exception.__traceback__, limit=-_FRAMES_MAX))
+        frames = [
+            (frame, line)
+            for frame, line in traceback.walk_tb(exception.__traceback__)
+            if not str(frame.f_globals.get("__name__")).startswith("lychgate.")
+        ]
+        text = "".join(traceback.StackSummary.extract(frames[-_FRAMES_MAX:]).format())
     else:
         text = None
     return text[-TRACEBACK_TEXT_MAX:] if isinstance(text, str) else ""

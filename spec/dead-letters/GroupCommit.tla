@@ -114,6 +114,7 @@ TypeOK ==
   /\ pc \in [Callers -> {"join", "begin", "write", "fsync", "follow", "done"}]
   /\ state \in [Callers -> {"unused", "collecting", "writing", "ended", "abandoned"}]
   /\ \A c \in Callers : pc[c] = "done" <=> told[c] \in {"durable", "absent", "unknown"}
+  /\ \A c \in durable : copies[c] > 0
 
 \* D17 and D41.
 AcknowledgedIsDurable == \A c \in Callers : told[c] = "durable" => c \in durable

@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import closing
 
 from lychgate_conformance.crash.models import MODELS
 from lychgate_tools.play import levels
@@ -64,10 +65,11 @@ def run(args: argparse.Namespace) -> int:
     words = typed if args.moves is None else iter(args.moves.split())
     if args.json and args.moves is None:
         words = (line.strip() for line in sys.stdin)
-    talk.show()
-    for word in words:
-        if not talk.hear(word):
-            break
+    with closing(game):
+        talk.show()
+        for word in words:
+            if not talk.hear(word):
+                break
     if args.json:
         seen = None if game.seen is None else seen_text(game.seen)
         found = {"moves": game.moves, "broken": game.broken or None, "seen": seen}
