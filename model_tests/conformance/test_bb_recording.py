@@ -28,6 +28,7 @@ from lychgate_conformance.crash.micro_ops import EntryAdd, Scope, Sync, UnitWrit
 from lychgate_conformance.crash.models import find_model
 from lychgate_conformance.crash.replay import Cut, Replayer
 from lychgate_conformance.crash.state import Symlink, crash_state_of
+from lychgate_conformance.crash.timeline import Timeline
 
 pytestmark = pytest.mark.skipif(
     strace.strace_path() is None, reason="needs strace: install the package of that name"
@@ -273,6 +274,26 @@ def test_an_answer_stands_before_what_it_caused(tmp_path: Path) -> None:
     found = record(events, world, crash_state_of({}), ["pipe:[7]"], str(world))
     assert [type(it).__name__ for it in found.disk.log] == ["Ack", "EntryAdd"]
     assert [(it.adapter, it.line, it.at) for it in found.spoken] == [(0, b"{", 0)]
+
+
+def test_a_sync_counts_when_it_returns_and_covers_what_came_before_it(tmp_path: Path) -> None:
+    """Another thread writes and reports while the fsync runs."""
+    world, here = tmp_path, "".join(f"\\x{byte:02x}" for byte in bytes(tmp_path / "a"))
+    (world / "a").write_text("12")
+    pipe = "".join(f"\\x{byte:02x}" for byte in b"pipe:[7]")
+    opens = f'openat(AT_FDCWD, "{here}", O_WRONLY|O_APPEND) = 3<{here}>'
+    write = f'write(3<{here}>, "\\x31", 1) = 1'
+    first = lines_of(1, (1, 2, opens), (3, 4, write), (10, 90, f"fsync(3<{here}>) = 0"))
+    report = f'write(1<{pipe}>, "\\x0a", 1) = 1'
+    second = lines_of(2, (5, 6, opens), (20, 21, write.replace("x31", "x32")), (30, 31, report))
+    events = [*parse(first), *parse(second)]
+    found = record(events, world, crash_state_of({"a": b""}), ["pipe:[7]"], str(world))
+    replay = Replayer(found.disk)
+    timeline = Timeline(replay, find_model("portable"))
+    durable = [
+        timeline.losing(at, timeline.numbers) for at in (*replay.reports, replay.moments[-1])
+    ]
+    assert [replay.files(it).get("a") for it in durable] == [b"", b"1"]
 
 
 def test_nothing_is_read_through_what_an_adapter_leaves(tmp_path: Path) -> None:

@@ -179,6 +179,8 @@ GOOD_SAVE = "echo new > t; sync t; mv t f; sync .; "
         ("echo new > t; sync t; mv t f; echo nearly; sync .", ["--reports", "^ok"], 0, "No damage"),
         ("echo new > ../t; sync ../t; mv ../t f; sync .", [], 0, "No damage"),
         ("echo new > ../t; mv ../t f; sync .", [], 1, "f may be EMPTY"),
+        ("echo new > t; sync t; mv t f; (while kill -0 $$; do :; done; sync .) &", [], 1, "OLD"),
+        ("rm f", [], 0, "A removed file that is back"),
         ("cp f g; rm f; sync g .", [], 1, "f may be LOST"),
         ("cp f g; sync g .; rm f", [], 0, "No damage"),
         ("cp f g; : > f; sync f g .", [], 1, "f may be LOST"),

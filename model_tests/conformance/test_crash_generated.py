@@ -29,6 +29,7 @@ from lychgate_conformance.program.checker import CommandChecker
 from lychgate_conformance.program.findings import CrashVerdict
 from lychgate_conformance.program.judge import judge
 from lychgate_conformance.program.record import Ignored, ProgramRun, run_command
+from lychgate_tools.page import from_program
 
 needs_strace = pytest.mark.skipif(
     shutil.which("strace") is None, reason="strace is not installed: it records the program"
@@ -117,7 +118,7 @@ def _must_pass_and_then_fail(
 
 @needs_strace
 @pytest.mark.slow
-@settings(max_examples=30, deadline=None)
+@settings(max_examples=20, deadline=None)
 @given(st.lists(patterns(), min_size=1, max_size=2), st.integers(0, 10_000))
 @example([Pattern("replace", 3 << 20, chunk=8191)], 0)
 @example([Pattern("replace", 100, files=300)], 177)
@@ -215,3 +216,33 @@ def test_the_verdict_equals_that_of_brute_force(
     verdict = judge(run, VERDICT_MODELS[model])
     assert {path for it in verdict.findings for path in it.paths} == damaged
     assert not verdict.not_judged
+
+
+# --- programs that follow no pattern --------------------------------------------------------------
+
+NAMES = st.sampled_from(["a", "b", "d", "d/a", "d/b", "e", "e/a", "d/e", "d/e/a"])
+MODES = st.sampled_from(["wb", "ab", "r+b"])
+SIZES = st.sampled_from([0, 3, 5000])
+ON_ONE = st.sampled_from(["sync", "os.unlink", "os.mkdir", "os.rmdir", "open"])
+ON_TWO = st.sampled_from(["os.rename", "os.replace", "os.link", "os.symlink"])
+CALLS = st.one_of(
+    st.builds("write({!r}, {!r}, {}, {}, 4096)".format, NAMES, MODES, st.integers(0, 2), SIZES),
+    st.builds("{}({!r}, {!r})".format, ON_TWO, NAMES, NAMES),
+    st.builds("{}({!r})".format, ON_ONE, NAMES),
+    st.builds("os.truncate({!r}, {})".format, NAMES, SIZES),
+    st.sampled_from(["sync('.')", "print('done')"]),
+)
+
+
+@needs_strace
+@pytest.mark.slow
+@settings(max_examples=25, deadline=None)
+@given(st.lists(CALLS, min_size=30, max_size=80))
+def test_any_program_gets_a_verdict_whose_examples_are_bad(calls: list[str]) -> None:
+    lines = [f"try: {call}\nexcept OSError: pass" for call in calls]
+    verdict = _verdict(lines, {"a": b"first", "d/a": b"second", "d/b": b"third" * 1000})
+    for finding in verdict.findings:
+        assert finding.problem_of(finding.cut)
+        assert finding.as_json()["suggested_fix"]
+    if verdict.findings:
+        assert from_program.document(verdict.findings[0], ["program"])

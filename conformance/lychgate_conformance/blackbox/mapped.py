@@ -48,9 +48,9 @@ class MappedEvent:
     pages: dict[int, bytes]
     synced: range | None = None
 
-    def as_call(self, path: str) -> Syscall:
+    def as_call(self) -> Syscall:
         name = "store to the map of" if self.synced is None else "msync"
-        return Syscall(self.tid, name, (path,), 0, "", self.time_ns, self.time_ns, 0)
+        return Syscall(self.tid, name, (), 0, "", self.time_ns, self.time_ns, 0)
 
 
 def apply_mapped(effects: Effects, event: MappedEvent) -> None:

@@ -2,8 +2,8 @@
 
 Rules of this file
   * Calls are applied in the order in which they were entered: strace notes that before a call can
-    do anything, and its end perhaps after others have acted on it. A sync so covers what had begun
-    before it, not what came while it ran.
+    do anything, and its end perhaps after others have acted on it. A sync covers what had begun
+    before it, and counts only when it has returned, since other threads may go on meanwhile.
   * A line on an adapter's standard output is an acknowledgement. It stands in the log where the
     write that completed it was entered: its reader may act, and make another process act, before
     the write is left. All that its writer did before was left by then.
@@ -37,8 +37,9 @@ from lychgate_conformance.blackbox.strace import (
     path_of,
     size_of,
 )
+from lychgate_conformance.blackbox.syscalls import files_of
 from lychgate_conformance.claims import REBUILT
-from lychgate_conformance.crash.micro_ops import Recorder
+from lychgate_conformance.crash.micro_ops import Recorder, Sync
 from lychgate_conformance.crash.state import (
     DIRECTORY,
     Content,
@@ -49,6 +50,8 @@ from lychgate_conformance.crash.state import (
     groups_of,
     inodes_of,
 )
+
+EXITED = "exit code 0"
 
 
 class Unexplained(RecordingError):
@@ -63,6 +66,8 @@ class Step:
     begin: int
     end: int
     text: str
+    paths: tuple[str, ...] = ()
+    """The files of the call, relative to the world if they are inside."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,6 +124,7 @@ def record(
     mapped: Sequence[MappedEvent] | None = None,
     is_ignored: Callable[[str], bool] = lambda _path: False,
     is_report: Callable[[bytes], bool] = lambda _line: True,
+    reports_exit: int | None = None,
 ) -> Recording:
     """Apply a trace to the crash state that the world had at first.
 
@@ -126,7 +132,8 @@ def record(
     is where they were started. Without `is_there`, the world is gone by now: nothing is compared
     with it. `rebuilt`: ends of the names of files that the store rebuilds. `mapped` holds what
     was written through shared maps, if somebody has watched them. Other processes may change the
-    paths that `is_ignored` accepts. Raises RecordingError if the trace cannot be followed.
+    paths that `is_ignored` accepts. If the process `reports_exit` ends with exit code 0, that is
+    an acknowledgement. Raises RecordingError if the trace cannot be followed.
     """
     effects = Effects(start.mount(), str(world), Processes(events, directory))
     effects.rebuilt, effects.follows_maps = rebuilt, mapped is not None
@@ -135,16 +142,22 @@ def record(
         effects.inherit(process)
     found = Recording(effects.disk, rebuilt=rebuilt)
     rests = [b""] * len(stdouts)
+    syncing: dict[int, tuple[Sync, Step]] = {}
     for event in _in_order(events, mapped or ()):
         begin = len(effects.disk.log)
-        if isinstance(event, Gone):
+        if isinstance(event, _Returned):
+            if event.pid in syncing:
+                _finish_sync(found, *syncing.pop(event.pid))
+        elif isinstance(event, Gone):
             effects.processes.gone(event.pid)
+            if event.pid == reports_exit and event.how == "exited with 0":
+                found.disk.ack(EXITED)
         elif isinstance(event, MappedEvent):
             apply_mapped(effects, event)
             if len(effects.disk.log) > begin:
-                call = event.as_call(effects.inside(event.path) or event.path)
-                text = f"{call.name}({call.args[0]})"
-                found.steps.append(Step(call, begin, len(effects.disk.log), text))
+                call, paths = event.as_call(), (_relative(effects, event.path),)
+                text = f"{call.name}({paths[0]})"
+                found.steps.append(Step(call, begin, len(effects.disk.log), text, paths))
         elif (adapter := _speaker(event, stdouts)) is not None:
             said = rests[adapter] + data_of(event)[: event.result]
             *lines, rests[adapter] = said.split(b"\n")
@@ -155,13 +168,47 @@ def record(
             apply(effects, event)
             end = len(effects.disk.log)
             if end > begin or (event.injected and event.error):
-                found.steps.append(Step(event, begin, end, _text(event, effects)))
+                step = Step(event, begin, end, _text(event, effects), _paths(event, effects))
+                if _is_sync(event) and isinstance(sync := found.disk.log[-1], Sync):
+                    syncing[event.pid] = sync, step
+                    found.disk.log.pop()
+                else:
+                    found.steps.append(step)
     effects.outside.finish(str(world))
     found.elsewhere = effects.outside.changed()
     found.first_read, found.appended = effects.first_read, effects.appended
     if is_there:
         _compare(effects, world, is_ignored)
     return found
+
+
+def _is_sync(call: Syscall) -> bool:
+    return call.name in ("fsync", "fdatasync", "sync", "syncfs") and call.worked
+
+
+def _finish_sync(found: Recording, sync: Sync, step: Step) -> None:
+    at = len(found.disk.log)
+    found.disk.sync(
+        sync.scope, sync.inode, sync.hollow, began=None if at == step.begin else step.begin
+    )
+    found.steps.append(replace(step, begin=at, end=at + 1))
+
+
+def _paths(call: Syscall, effects: Effects) -> tuple[str, ...]:
+    if call.name == "sync" or call.error:
+        return ()
+    if call.name in ("copy_file_range", "splice"):
+        named = [descriptor_of(call.args[2]).path]
+    elif call.name == "ioctl" or not any(path is not None for _, path in files_of(call.name)):
+        named = [descriptor_of(call.args[0]).path]
+    else:
+        named = effects.paths(call)
+    return tuple(_relative(effects, it) for it in named)
+
+
+def _relative(effects: Effects, path: str) -> str:
+    below = effects.inside(path)
+    return path if below is None else below[1:] or "."
 
 
 def _speaker(call: Syscall, stdouts: Sequence[str]) -> int | None:
@@ -172,7 +219,18 @@ def _speaker(call: Syscall, stdouts: Sequence[str]) -> int | None:
     return stdouts.index(path) if path in stdouts else None
 
 
-def _in_order(events: Sequence[Event], mapped: Sequence[MappedEvent]) -> list[Event | MappedEvent]:
+@dataclass(frozen=True, slots=True)
+class _Returned:
+    """The end of a thread's sync."""
+
+    pid: int
+    left: int
+
+
+_Happening = Event | MappedEvent | _Returned
+
+
+def _in_order(events: Sequence[Event], mapped: Sequence[MappedEvent]) -> list[_Happening]:
     """Return events by their beginning, which strace notes before the call can do anything.
 
     The end may be noted late: on a busy machine another process, traced by another strace, has
@@ -189,8 +247,8 @@ def _in_order(events: Sequence[Event], mapped: Sequence[MappedEvent]) -> list[Ev
     for times in closes.values():
         times.sort()
 
-    def place(event: Event | MappedEvent) -> tuple[int, int]:
-        if isinstance(event, Gone):
+    def place(event: _Happening) -> tuple[int, int]:
+        if isinstance(event, (Gone, _Returned)):
             return event.left, 0
         if isinstance(event, MappedEvent):  # It was seen while a call was held, and comes first.
             calls = begins[event.tid, event.held]
@@ -202,7 +260,11 @@ def _in_order(events: Sequence[Event], mapped: Sequence[MappedEvent]) -> list[Ev
                 return max((event.entered, 0), (times[number - 1], 1))
         return event.entered, 0
 
-    everything: list[Event | MappedEvent] = [*events, *mapped]
+    everything: list[_Happening] = [*mapped]
+    for event in events:
+        everything.append(event)
+        if isinstance(event, Syscall) and _is_sync(event):
+            everything.append(_Returned(event.pid, event.left))
     return sorted(everything, key=place)
 
 

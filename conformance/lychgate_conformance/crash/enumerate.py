@@ -196,7 +196,7 @@ def read_free(disk: Recorder, upto: int, model: Model) -> FreeState:
 
 
 def _force(state: FreeState, sync: Sync, model: Model, unit: int) -> None:
-    if sync.span is not None:
+    if sync.inode in state.files and (sync.span, sync.began) != (None, None):
         state.files[sync.inode].force_span(sync, unit)
         return
     everything = sync.scope is Scope.ALL

@@ -118,15 +118,19 @@ class Sync(_Logged):
     `hollow`: of a directory, after one that failed, with nothing changed since. On btrfs it makes
     nothing durable.
 
-    `span` holds the offsets of the only bytes that it covers, as after a write with O_DSYNC."""
+    `span` holds the offsets of the only bytes that it covers, as after a write with O_DSYNC.
+    `began` is the length of the log when it was called, if other threads went on while it ran."""
 
     scope: Scope
     inode: int
     hollow: bool = False
     span: range | None = None
+    began: int | None = None
 
     def covers(self, op: UnitWrite | SizeSet, unit: int) -> bool:
         """Return True if this sync of a file asks for an earlier change of that file."""
+        if self.began is not None and op.index >= self.began:
+            return False
         if self.span is None:
             return True
         if isinstance(op, SizeSet):
@@ -373,10 +377,15 @@ class Recorder:
     # --- syncs and outputs ----------------------------------------------------------------------
 
     def sync(
-        self, scope: Scope, inode: int = ROOT, hollow: bool = False, span: range | None = None
+        self,
+        scope: Scope,
+        inode: int = ROOT,
+        hollow: bool = False,
+        span: range | None = None,
+        began: int | None = None,
     ) -> None:
         """A sync that returned success."""
-        self.log.append(Sync(len(self.log), self._call(), scope, inode, hollow, span))
+        self.log.append(Sync(len(self.log), self._call(), scope, inode, hollow, span, began))
 
     def sync_failed(
         self,

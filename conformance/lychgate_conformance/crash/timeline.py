@@ -108,9 +108,8 @@ class Timeline:
     def pending(self, at: int) -> list[int]:
         """Return the changes that a crash at a moment may keep or lose."""
         if not self._all_settled_at:
-            self._all_settled_at = list(
-                accumulate((self.settled_at[it] for it in self.numbers), max)
-            )
+            moments = (self.settled_at[it] for it in self.numbers)
+            self._all_settled_at = list(accumulate(moments, max))
         first = bisect_right(self._all_settled_at, at)
         issued = self.numbers[first : bisect_left(self.numbers, self.replay.issued(at))]
         return [it for it in issued if self.settled_at[it] > at]
@@ -274,10 +273,11 @@ class _Syncs:
                 self._discard(op)
             elif self._model.forces(op, self._disk.log):
                 asked: Iterable[int]
+                covered = issued if op.began is None else timeline.replay.issued(op.began)
                 if op.scope is Scope.ALL:
-                    asked, all_synced = range(all_synced, issued), issued
+                    asked, all_synced = range(all_synced, covered), max(all_synced, covered)
                 else:
-                    asked = self._asked_for(op)
+                    asked = [it for it in self._asked_for(op) if it < covered]
                 for number in asked:
                     _settle(timeline.needs, self.settled_at, number, op.index + 1)
         if self._model.order is Order.ALL:

@@ -221,7 +221,7 @@ class _Checked:
     def _cause(self, found: Blame) -> tuple[object, ...]:
         """Return the kind of sync that is missing, and the kind of call before which it is."""
         step = self.run.recording.step_of(found.cut.at - 1)
-        verb = "" if step is None else short(step.text).partition(" ")[0]
+        verb = "" if step is None else short(step).partition(" ")[0]
         return (None,) if found.sync is None else (found.sync.scope, verb)
 
     def _finding(self, found: Blame, kinds: dict[str, list[Cut]]) -> Finding:

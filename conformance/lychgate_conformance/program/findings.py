@@ -5,15 +5,17 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import groupby
 from typing import Any
 
+from lychgate_conformance.blackbox.recording import EXITED, Step
 from lychgate_conformance.crash.fix import Fix
 from lychgate_conformance.crash.listing import Coverage
 from lychgate_conformance.crash.micro_ops import Ack, Scope
 from lychgate_conformance.crash.models import FILE_SYSTEMS
 from lychgate_conformance.crash.replay import Cut
 from lychgate_conformance.crash.timeline import Missing, Timeline
-from lychgate_conformance.program.record import EXITED, ProgramRun
+from lychgate_conformance.program.record import RETURNED, ProgramRun
 
 _CALLS_SHOWN = 4
 _SYNCS_SHOWN = 3
@@ -60,7 +62,7 @@ class Finding:
         if cut.at and not isinstance(replay.disk.log[cut.at - 1], Ack):
             notes.setdefault(recording.steps_before(cut.at), "")
         return [
-            {"number": number, "call": short(recording.steps[number - 1].text), "note": note}
+            {"number": number, "call": short(recording.steps[number - 1]), "note": note}
             for number, note in sorted(notes.items())
         ]
 
@@ -77,10 +79,13 @@ class Finding:
         else:
             outcome = "That rules out this crash state. Others were not tried."
         syncs = [_missing(self.run, it) for it in self.fix.syncs[:_SYNCS_SHOWN]]
-        texts = [f"{it['call']} before {it['before']}" for it in syncs]
+        texts = [
+            f"{listed(it['call'] for it in group)} before {before}"
+            for before, group in groupby(syncs, lambda it: it["before"])
+        ]
         if (more := len(self.fix.syncs) - len(syncs)) > 0:
             texts.append(f"{more} more such calls")
-        return f"Add {listed(texts)}. {outcome}"
+        return f"Add {', and '.join(texts)}. {outcome}"
 
     def as_json(self) -> dict[str, Any]:
         reports = self.run.reports(self.cut.at)
@@ -168,10 +173,10 @@ def moment(run: ProgramRun, at: int) -> str:
 
 
 def _report(run: ProgramRun, at: int) -> str:
-    text = run.reports(at)[-1]
-    if at == len(run.replay.disk.log) and text in (EXITED, "returned"):
-        return "the program's exit" if text == EXITED else "the return"
-    return f"the report {text[:60]!r}"
+    op = run.replay.disk.log[at - 1]
+    if isinstance(op, Ack) and op.what in (EXITED, RETURNED):
+        return "the program's exit" if op.what == EXITED else "the return"
+    return f"the report {run.reports(at)[-1][:60]!r}"
 
 
 def _missing(run: ProgramRun, sync: Missing) -> dict[str, Any]:
@@ -198,14 +203,11 @@ def some(paths: Sequence[str]) -> str:
 
 
 _VERBS = {"creat": "open", "pwrite64": "write", "writev": "write", "pwritev": "write"}
-_NO_PATH = re.compile(r"-?\d+|\d+ bytes|0x[0-9a-f]+|AT_FDCWD|NULL|\w+_[A-Z_|0-9]+|\[.*|\{.*")
 
 
-def short(text: str) -> str:
+def short(step: Step) -> str:
     """Return a recorded call as a verb and its files: `rename a.tmp -> a`."""
-    name, _, rest = text.partition("(")
-    words = rest.rpartition(")")[0].split(", ")
-    paths = [word.lstrip("/") or "." for word in words if not _NO_PATH.fullmatch(word)]
+    name = step.call.name
     verb = _VERBS.get(name, re.sub(r"at2?$", "", name))
-    flag = " with O_TRUNC" if "O_TRUNC" in rest else ""
-    return f"{verb} {' -> '.join(paths)}{flag}"
+    flag = " with O_TRUNC" if "O_TRUNC" in step.text else ""
+    return f"{verb} {' -> '.join(step.paths)}{flag}".rstrip()

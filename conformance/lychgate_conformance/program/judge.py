@@ -67,7 +67,9 @@ class FileRule:
             return Cause.REPORTED
         if image is None:
             return Cause.REMOVED
-        first = history.versions[next(history.versions_of(image.inode, cut.at)).grown_from].how
+        last = next(history.versions_of(image.inode, cut.at), None)
+        # A file that never had this path has come with a directory that was renamed.
+        first = How.RENAMED if last is None else history.versions[last.grown_from].how
         causes = {How.REWRITTEN: Cause.REWRITTEN, How.RENAMED: Cause.RENAMED}
         return causes.get(first, Cause.REPORTED)
 
@@ -100,11 +102,10 @@ class MoveRule:
         later = copy.current(self._removal.begin) + 1
         if image is None:
             return any(it.image is None for it in copy.versions[later : copy.current(cut.at) + 1])
-        is_newer = any(
-            it.begin > self._removal.begin
-            for it in copy.versions_of(image.inode, cut.at)
-            if it.how is not How.APPENDED
+        rewrites = (
+            it for it in copy.versions_of(image.inode, cut.at) if it.how is not How.APPENDED
         )
+        is_newer = any(it.begin > self._removal.begin for it in rewrites)
         return is_newer or whole is None or copy.begins_with(image, whole)
 
     def word_for(self, cut: Cut) -> str:
@@ -154,18 +155,15 @@ class _Copies:
         if len(links) > 1 or opened is None:
             return links
         equal = self._by_content.get(hash(self._replay.content(original)), [])
-        if found := self._paths(
-            [it for it in equal[:_COPIES_MAX] if it != original.inode], removal
-        ):
+        twins = [it for it in equal[:_COPIES_MAX] if it != original.inode]
+        if found := self._paths(twins, removal):
             return found[:1]
         last = bisect_left(self._stretches, (removal, 0))
         recent = {it for _, it in self._stretches[max(0, last - _COPIES_MAX) : last]}
-        written = [
-            it for it in sorted(recent - {original.inode}) if self._is_written(it, opened, removal)
-        ]
-        return self._paths(
-            [it for it in written if it not in self._recording.appended] or written, removal
-        )
+        recent.discard(original.inode)
+        written = [it for it in sorted(recent) if self._is_written(it, opened, removal)]
+        not_logs = [it for it in written if it not in self._recording.appended]
+        return self._paths(not_logs or written, removal)
 
     def _is_written(self, inode: int, begin: int, end: int) -> bool:
         own, issued = self._replay.of_file[inode], self._replay.issued
@@ -200,12 +198,7 @@ class _Search:
         }
         seen: set[int] = set()
         for stage, cut in Cuts(self.timeline, moments_of(self.timeline)):
-            is_enough = Cause.IN_PLACE in self.bad or (
-                stage is not Stage.PREFIX
-                and any(len(it) >= _BAD_MAX for it in self.bad.values())
-                and (stage is not Stage.DURABLE or len(cut.lost) > _BAD_MAX)
-            )
-            if is_enough or (stage not in EVERY_MOMENT and budgets[stage] <= 0):
+            if self._has_enough(stage, cut) or (stage not in EVERY_MOMENT and budgets[stage] <= 0):
                 self.coverage.stop_in(stage)
                 break
             built = replay.bytes_built
@@ -218,6 +211,19 @@ class _Search:
             if stage in budgets:
                 budgets[stage] -= 1 + len(cut.lost) / 16 + (replay.bytes_built - built) / 32_768
         return self
+
+    def _has_enough(self, stage: Stage, cut: Cut) -> bool:
+        """Once many states are bad, only the cheap states of the first two stages are worth trying,
+        for the sake of other causes."""
+        is_cheap = stage in EVERY_MOMENT and len(cut.lost) <= _BAD_MAX
+        is_full = any(len(it) == _BAD_MAX for it in self.bad.values())
+        return Cause.IN_PLACE in self.bad or (is_full and not is_cheap)
+
+    def may_undo_last_name(self) -> bool:
+        """Return True if a power cut after the run may bring the file back, or make it vanish."""
+        replay, timeline = self.timeline.replay, self.timeline
+        cuts = Cut(replay.moments[-1]), timeline.losing(replay.moments[-1], timeline.numbers)
+        return len({replay.look_up(self.rule.path, it) is None for it in cuts}) == 2
 
     def is_bad(self, cause: Cause) -> Callable[[Cut], bool]:
         return lambda cut: self.rule.broken_by(cut) is cause
@@ -248,7 +254,7 @@ def judge(
     share = min((most or STATES) // max(1, len(rules)), most or STATES // 10)
     timeline_of = cache(lambda it: Timeline(replay, it))
     groups: dict[tuple[Cause, bool, object], _Group] = {}
-    in_place = []
+    in_place, tolerated = [], []
     for rule in rules:
         search = _Search(rule, timeline_of(model).only(rule.changes)).run(share)
         verdict.states += search.states
@@ -257,6 +263,8 @@ def judge(
             in_place.append(rule.path)
         else:
             verdict.coverage.sampled |= search.coverage.sampled
+        if not search.bad and search.may_undo_last_name():
+            tolerated.append(rule.path)
         for cause in search.bad:
             _add_to_group(groups, search, cause, timeline_of)
     for (cause, _, _), group in groups.items():
@@ -271,6 +279,11 @@ def judge(
         verdict.not_judged.append(f"The program left no changed file in {run.files}.")
     if temporary := [it.path for it in files if it.is_temporary]:
         verdict.notes.append(f"Files that came and went count as temporary: {some(temporary)}.")
+    if tolerated and not run.exit_code:
+        verdict.notes.append(
+            "A removed file that is back, or a new empty file that is missing, does not count as "
+            f"damage. That can happen to {some(sorted(set(tolerated)))}."
+        )
     if ignored := [path for path in changed if run.is_ignored(path)]:
         verdict.notes.append(f"Changes of {some(ignored)} were ignored.")
     return verdict.complete(run)

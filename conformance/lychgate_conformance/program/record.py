@@ -50,7 +50,7 @@ BYTES_MAX = 256 * 1024 * 1024
 ALWAYS_IGNORED = ("__pycache__", f"*{SHARED_MEMORY}")
 """Python and SQLite make these anew when they need them."""
 
-EXITED = "exit code 0"
+RETURNED = "returned"
 
 _PR_SET_PTRACER = 0x59616D61
 _ANY = ctypes.c_ulong(-1)
@@ -148,12 +148,11 @@ def run_command(
             mapped=mapped,
             is_ignored=is_ignored,
             is_report=lambda line: reports.search(_text(line)) is not None,
+            reports_exit=first[0] if first else None,
         )
     except Unexplained as error:
         advice = "If another process writes that file, leave it out with --ignore"
         raise NotMeasured(f"{error}. {advice}") from error
-    if exit_code == 0:
-        recording.disk.ack(EXITED)
     return ProgramRun(recording, files, is_ignored, exit_code, bool(mapped))
 
 
@@ -259,7 +258,7 @@ def run_function(
     recording = record(
         events, files, start, [], directory, inherited=inherited, is_ignored=is_ignored
     )
-    recording.disk.ack("returned")
+    recording.disk.ack(RETURNED)
     return ProgramRun(recording, files, is_ignored)
 
 

@@ -124,7 +124,7 @@ class PathHistory:
             is_empty = kind is OpKind.FILE and not self._replay.size(promised.image)
             return is_empty and since > 0  # A new empty file is most likely a lock.
         own = self._of_inode[image.inode]
-        if promised.how is How.REMOVED and own[0] < since:
+        if promised.how is How.REMOVED and own and own[0] < since:
             return True
         inside = range(bisect_left(own, window.start), bisect_left(own, window.stop))
         if inside:
@@ -186,7 +186,7 @@ class PathHistory:
             return "OLD"
         if not self._replay.size(image):
             return "EMPTY"
-        whole = next(self.versions_of(image.inode, at)).image
+        whole = next((it.image for it in self.versions_of(image.inode, at)), None)
         content, full = self._replay.content(image), self._replay.content(whole or image)
         is_cut = isinstance(content, bytes) and isinstance(full, bytes) and full.startswith(content)
         return "CUT OFF" if is_cut else "DAMAGED"

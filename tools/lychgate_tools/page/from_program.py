@@ -92,6 +92,6 @@ def _step(finding: Finding, at: int, worker: str) -> PageStep:
     step = finding.run.recording.step_of(at - 1)
     if step is None:
         return PageStep("Report", "return", worker, says="the program reports success")
-    call = short(step.text)
+    call = short(step)
     name = call.partition(" ")[0]
     return PageStep(name, kind_of(name), worker, f"{name}(2)", call)
