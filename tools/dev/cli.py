@@ -30,6 +30,8 @@ DEV = Program(
                 "soak.command", "test a database under load while workers are killed"
             ),
             "litmus": Subcommand("litmus.command", "compare real file systems with their models"),
+            "crash-results": Subcommand("crash.results", "repeat docs/crash-results.md"),
+            "crash-scale": Subcommand("crash.scale", "time `lychgate crash` on ever larger runs"),
             "results": Subcommand(
                 "results.command", "test other stores, and write docs/results.md"
             ),

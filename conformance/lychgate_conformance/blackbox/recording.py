@@ -172,6 +172,11 @@ def record(
                 if _is_sync(event) and isinstance(sync := found.disk.log[-1], Sync):
                     syncing[event.pid] = sync, step
                     found.disk.log.pop()
+                elif event.name.startswith(("rename", "link")) and end > begin + 1:
+                    # The file has come from outside, with earlier writes that were not synced.
+                    write, source = replace(event, name="write"), step.paths[:1]
+                    found.steps.append(Step(write, begin, end - 1, f"write({source[0]})", source))
+                    found.steps.append(replace(step, begin=end - 1))
                 else:
                     found.steps.append(step)
     effects.outside.finish(str(world))

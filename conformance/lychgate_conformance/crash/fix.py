@@ -22,6 +22,7 @@ IsBad = Callable[[Cut], bool]
 
 SYNCS_MAX = 250
 """The search for a fix ends after this many syncs."""
+_ROUNDS_MAX = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +129,7 @@ def suggest(
 ) -> Fix:
     """Return syncs with which none of these bad states, nor what remains of them, is bad.
 
-    That is no proof for other states. To get one, list `timeline.with_syncs(fix.syncs)` again.
+    That is no proof for other states. `prove` gives one.
     """
     syncs: list[Missing] = []
     fixed = timeline
@@ -139,7 +140,31 @@ def suggest(
                 return Fix(tuple(syncs), found.cut, found.sync is not None)
             syncs.append(found.sync)
             fixed = fixed.with_syncs([found.sync])
-    return Fix(tuple(syncs), None)
+    return Fix(tuple(sorted(syncs, key=lambda it: it.at)), None)
+
+
+def prove(
+    timeline: Timeline,
+    bad: Iterable[Cut],
+    is_bad: IsBad,
+    search: Callable[[Timeline], tuple[list[Cut], int]],
+    syncs_max: int = SYNCS_MAX,
+) -> tuple[Fix, int]:
+    """Suggest syncs until a new search finds no bad state with them.
+
+    `search` returns the bad states of a timeline, and the number of states that it has judged.
+    That number is returned with the fix. It is 0 if the fix is not proven.
+    """
+    known = list(bad)
+    for _ in range(_ROUNDS_MAX):
+        fix = suggest(timeline, known, is_bad, syncs_max)
+        if fix.left is not None:
+            return fix, 0
+        more, states = search(timeline.with_syncs(fix.syncs))
+        if not more:
+            return fix, states
+        known += more
+    return Fix(fix.syncs, known[-1], is_cut_short=True), 0
 
 
 def file_systems(

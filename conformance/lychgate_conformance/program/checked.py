@@ -15,12 +15,12 @@ from dataclasses import replace
 from itertools import chain, islice, zip_longest
 
 from lychgate_conformance.blackbox.recording import without_memory
-from lychgate_conformance.crash.fix import Blame, Fix, blame, can_happen, suggest
+from lychgate_conformance.crash.fix import Blame, Fix, blame, can_happen, prove, suggest
 from lychgate_conformance.crash.listing import Coverage, Identities, Listing, moments_of
 from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE, Model
 from lychgate_conformance.crash.replay import Cut
 from lychgate_conformance.crash.state import crash_state_of
-from lychgate_conformance.crash.timeline import Missing, Timeline
+from lychgate_conformance.crash.timeline import Timeline
 from lychgate_conformance.program.checker import CommandChecker, Question
 from lychgate_conformance.program.findings import CrashVerdict, Finding, short, some
 from lychgate_conformance.program.record import ProgramRun
@@ -33,7 +33,6 @@ RECOVERIES = 6
 
 _BAD_MAX = 300
 _KINDS_MAX = 12
-_PROOF_ROUNDS = 3
 _SYNCS_MAX = 20
 
 
@@ -219,10 +218,15 @@ class _Checked:
         return lambda cut: bool(problem := self.problem_of(cut)) and _kind(problem) in kinds
 
     def _cause(self, found: Blame) -> tuple[object, ...]:
-        """Return the kind of sync that is missing, and the kind of call before which it is."""
+        """Return the kind of sync that is missing, and the kind of call before which it is.
+
+        All states for which no sync helps have one cause, which is the order of the changes.
+        """
+        fix = suggest(self._timeline, [found.cut], lambda it: bool(self.problem_of(it)), _SYNCS_MAX)
+        if found.sync is None or (fix.left is not None and not fix.is_cut_short):
+            return (None,)
         step = self.run.recording.step_of(found.cut.at - 1)
-        verb = "" if step is None else short(step).partition(" ")[0]
-        return (None,) if found.sync is None else (found.sync.scope, verb)
+        return found.sync.scope, "" if step is None else short(step).partition(" ")[0]
 
     def _finding(self, found: Blame, kinds: dict[str, list[Cut]]) -> Finding:
         bad = list(chain.from_iterable(kinds.values()))
@@ -242,17 +246,11 @@ class _Checked:
         )
 
     def _proven(self, bad: list[Cut], is_bad: Callable[[Cut], bool]) -> tuple[Fix, int]:
-        syncs: tuple[Missing, ...] = ()
-        for _ in range(_PROOF_ROUNDS):
-            fix = suggest(self._timeline.with_syncs(syncs), bad, is_bad, _SYNCS_MAX)
-            syncs += fix.syncs
-            if fix.left is not None:
-                return Fix(syncs, fix.left, fix.is_cut_short), 0
-            judged = list(self._judged(self._listing(self._timeline.with_syncs(syncs))))
-            bad = [cut for cut, problem in judged if problem and is_bad(cut)]
-            if not bad:
-                return Fix(syncs, None), len(judged)
-        return Fix(syncs, bad[0], is_cut_short=True), 0
+        def search_again(timeline: Timeline) -> tuple[list[Cut], int]:
+            judged = list(self._judged(self._listing(timeline)))
+            return [cut for cut, problem in judged if problem and is_bad(cut)], len(judged)
+
+        return prove(self._timeline, bad, is_bad, search_again, _SYNCS_MAX)
 
     def file_systems(self, bad: list[Cut], is_bad: Callable[[Cut], bool]) -> list[str]:
         """Return the file systems that can leave a bad state at the moments of these states."""

@@ -245,6 +245,8 @@ def _kill(process: subprocess.Popen[bytes]) -> None:
 def _last_words(process: subprocess.Popen[bytes], output: IO[bytes]) -> str:
     output.seek(0)
     lines = output.read().decode("utf-8", "replace").strip().splitlines()
+    if process.returncode < 0:
+        return f"the checker was ended by signal {-process.returncode}"
     return lines[-1] if lines else f"the checker ended with exit code {process.returncode}"
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
@@ -36,7 +37,10 @@ class Finding:
     proof: int = 0
     """The number of crash states that were judged with the fix, and none of which was bad."""
     cause: str = ""
-    advice: str = ""
+    advice: str = (
+        "No fsync alone prevents this. Replace the file by a rename, or order the changes so that "
+        "a reader copes with every step."
+    )
     """What to do if no sync helps."""
     paths: list[str] = field(default_factory=list)
     first_cut: tuple[ProgramRun, Cut] | None = None
@@ -47,17 +51,19 @@ class Finding:
     def calls(self) -> list[dict[str, Any]]:
         """Return the calls that the example loses, and the last call before the power cut."""
         recording, replay, cut = self.run.recording, self.run.replay, self.cut
-        notes = {
-            recording.steps_before(replay.changes[it].index + 1): "is not yet on the disk"
-            for it in sorted(cut.lost)
-        }
+        lost = Counter(recording.steps_before(replay.changes[it].index + 1) for it in cut.lost)
+        notes = {}
+        for number, count in lost.items():
+            step = recording.steps[number - 1]
+            is_whole = count == replay.issued(step.end) - replay.issued(step.begin)
+            notes[number] = "is not yet on the disk" if is_whole else "is only partly on the disk"
         if cut.tear is not None:
             own = replay.of_file[replay.disk.writes[cut.tear.call].inode]
             index = next(op.index for it in own if (op := replay.changes[it]).call == cut.tear.call)
             notes[recording.steps_before(index + 1)] = f"is torn after {cut.tear.length:,} bytes"
         if len(notes) > _CALLS_SHOWN:
             *first, last = sorted(notes)
-            more = f"and {len(notes) - _CALLS_SHOWN:,} calls before it are not yet on the disk"
+            more = f"and {len(notes) - _CALLS_SHOWN:,} calls before it are not wholly on the disk"
             notes = {it: notes[it] for it in first[: _CALLS_SHOWN - 1]} | {last: more}
         if cut.at and not isinstance(replay.disk.log[cut.at - 1], Ack):
             notes.setdefault(recording.steps_before(cut.at), "")
@@ -73,7 +79,7 @@ class Finding:
         if self.fix.is_cut_short:
             outcome = "More of this kind are missing, and the search has ended there."
         elif self.fix.left is not None:
-            return self.advice or "No fsync prevents this. The order of the changes has to differ."
+            return self.advice
         elif self.proof:
             outcome = f"With that, the damage was in none of {self.proof:,} crash states."
         else:
@@ -141,7 +147,7 @@ class CrashVerdict:
     notes: list[str] = field(default_factory=list)
 
     def complete(self, run: ProgramRun) -> CrashVerdict:
-        """Add what is true of a run whoever has judged it, and put real file systems first."""
+        """Add what is true of a run with or without a checker, and put real file systems first."""
         self.findings.sort(key=lambda it: -len(it.file_systems))
         if run.exit_code:
             how = f"exit code {run.exit_code}" if run.exit_code > 0 else f"signal {-run.exit_code}"

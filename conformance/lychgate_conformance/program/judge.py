@@ -16,12 +16,12 @@ from dataclasses import dataclass, field
 from functools import cache
 from itertools import groupby
 
-from lychgate_conformance.crash.fix import Fix, blame, can_happen, suggest
+from lychgate_conformance.crash.fix import blame, can_happen, prove, suggest
 from lychgate_conformance.crash.listing import EVERY_MOMENT, Coverage, Cuts, Stage, moments_of
 from lychgate_conformance.crash.micro_ops import DataOp, Rename
 from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE, Model
 from lychgate_conformance.crash.replay import Cut, Image, Replayer
-from lychgate_conformance.crash.timeline import Missing, Timeline
+from lychgate_conformance.crash.timeline import Timeline
 from lychgate_conformance.program.findings import CrashVerdict, Finding, listed, some
 from lychgate_conformance.program.record import ProgramRun
 from lychgate_conformance.program.versions import How, PathHistory, histories
@@ -32,7 +32,6 @@ STATES = 20_000
 _STATES_FOR_A_CHANGE = 12
 _BAD_MAX = 300
 _WORDS_TRIED = 40
-_PROOF_ROUNDS = 5
 _COPIES_MAX = 4
 _WORDS = ("LOST", "MISSING", "EMPTY", "CUT OFF", "DAMAGED", "OLD")
 _REPLACE = (
@@ -315,7 +314,12 @@ def _add_to_group(
 def _finding(run: ProgramRun, cause: Cause, group: _Group, share: int) -> Finding:
     search = group.example
     rule, is_bad = search.rule, search.is_bad(cause)
-    fix, proof = _proven_fix(search, cause, share)
+
+    def search_again(timeline: Timeline) -> tuple[list[Cut], int]:
+        again = _Search(rule, timeline).run(share)
+        return again.bad.get(cause, []), again.states
+
+    fix, proof = prove(search.timeline, search.bad[cause], is_bad, search_again)
     earliest = min(search.bad[cause], key=lambda it: (it.tear is not None, it.at, -len(it.lost)))
     paths = [rule.path, *sorted(set(group.paths) - {rule.path})]
     words = listed((it for it in _WORDS if it in group.words), "or")
@@ -337,18 +341,3 @@ def _finding(run: ProgramRun, cause: Cause, group: _Group, share: int) -> Findin
         advice=_REPLACE,
         paths=paths,
     )
-
-
-def _proven_fix(search: _Search, cause: Cause, share: int) -> tuple[Fix, int]:
-    """Add syncs until the rule finds no such damage. Also return the states of that last search."""
-    syncs: tuple[Missing, ...] = ()
-    again = search
-    for _ in range(_PROOF_ROUNDS):
-        fix = suggest(again.timeline, again.bad[cause], search.is_bad(cause))
-        syncs += fix.syncs
-        if fix.left is not None:
-            return Fix(syncs, fix.left, fix.is_cut_short), 0
-        again = _Search(search.rule, search.timeline.with_syncs(syncs)).run(share)
-        if cause not in again.bad:
-            return Fix(syncs, None), again.states
-    return Fix(syncs, again.bad[cause][0], is_cut_short=True), 0

@@ -47,7 +47,7 @@ from lychgate_conformance.verdict import NotMeasured
 BYTES_MAX = 256 * 1024 * 1024
 """The most that the files of a directory may hold, because all of them are read before the run."""
 
-ALWAYS_IGNORED = ("__pycache__", f"*{SHARED_MEMORY}")
+ALWAYS_IGNORED = ("__pycache__", "*.pyc", f"*{SHARED_MEMORY}")
 """Python and SQLite make these anew when they need them."""
 
 RETURNED = "returned"

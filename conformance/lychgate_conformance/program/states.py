@@ -91,7 +91,6 @@ class StateDirectories:
             problem_of=lambda cut: "the test fails" if is_shown(cut) else "",
             file_systems=file_systems(replay, sorted({found.cut.at, self._current.at}), is_shown),
             fix=suggest(self._timeline, [self._current], is_shown),
-            advice="No fsync prevents this state. Replace files by a rename, and not in place.",
         )
         return "\n".join(finding_lines(finding.as_json()))
 

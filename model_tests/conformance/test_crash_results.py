@@ -1,0 +1,43 @@
+"""`./dev crash-results` and `./dev crash-scale` work, and the page has the rows of the script."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from dev.cli import main as dev
+from dev.crash import results
+
+PAGE = Path(__file__).parents[2] / "docs" / "crash-results.md"
+
+needs_strace = pytest.mark.skipif(
+    shutil.which("strace") is None, reason="strace is not installed: it records the program"
+)
+
+
+def test_the_page_and_the_script_have_the_same_programs() -> None:
+    text = PAGE.read_text("utf-8")
+    programs = {it.program for it in results.rows()}
+    assert [it for it in programs if it not in text] == []
+    with_versions = re.findall(r"(?m)^\| ([^|\[`]* \d+\.\d[^|]*) \|", text)
+    assert [it for it in with_versions if not it.startswith(tuple(programs))] == []
+
+
+@needs_strace
+def test_a_row_is_repeated_and_compared(monkeypatch: pytest.MonkeyPatch) -> None:
+    (row,) = [it for it in results.rows() if it.program.startswith("GNU sed")]
+    for changed, code in ((row, 0), (replace(row, code=0), 1), (replace(row, needs="no-sed"), 2)):
+        monkeypatch.setattr(results, "rows", [changed].copy)
+        assert dev(["crash-results"]) == code
+
+
+@needs_strace
+def test_the_smallest_sizes_are_measured(capsys: pytest.CaptureFixture[str]) -> None:
+    assert dev(["crash-scale", "--steps", "1", "--json"]) == 0
+    verdicts = [it["verdict"] for it in json.loads(capsys.readouterr().out)]
+    assert verdicts == ["good", "good", "damage"]

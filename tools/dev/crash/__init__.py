@@ -1,0 +1,1 @@
+"""Measurements of `lychgate crash`: on programs of other people, and on large runs."""

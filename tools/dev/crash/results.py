@@ -1,0 +1,128 @@
+"""`./dev crash-results` repeats the rows of docs/crash-results.md, which `rows.toml` describes.
+
+Each row installs its package in a directory of its own, runs `lychgate crash` in a new directory,
+and compares the exit code and the finding with those of the page. The packages are other people's
+code, and they run with your rights.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+import tomllib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from lychgate_tools.ui import ExitCode, UserError, print_json
+
+EXAMPLE = """./dev crash-results
+  ./dev crash-results LevelDB boltons"""
+
+HERE = Path(__file__).parent
+
+
+@dataclass(frozen=True, slots=True)
+class ProgramRow:
+    """One run of one program. The comments in `rows.toml` explain the fields."""
+
+    program: str
+    run: str
+    code: int
+    says: str = ""
+    before: str = """echo '{"colour": "red"}' > f"""
+    check: str = ""
+    options: Sequence[str] = ()
+    pip: Sequence[str] = ()
+    npm: str = ""
+    needs: str = "sh"
+
+
+def rows() -> list[ProgramRow]:
+    return [ProgramRow(**it) for it in tomllib.loads((HERE / "rows.toml").read_text())["row"]]
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("words", nargs="*", help="run only the programs whose names have a word")
+    parser.add_argument(
+        "--packages",
+        metavar="DIR",
+        type=Path,
+        help="install the packages here and keep them (default: a temporary directory)",
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    chosen = [it for it in rows() if any(word in it.program for word in args.words or [""])]
+    if not chosen:
+        raise UserError("no program has one of these words in its name", ExitCode.USAGE)
+    results = []
+    with tempfile.TemporaryDirectory(prefix="lychgate-results-") as away:
+        for number, row in enumerate(chosen):
+            packages = (args.packages or Path(away)).absolute()
+            status, seen = _repeat(row, Path(away, str(number)), packages)
+            results.append({"program": row.program, "status": status, "seen": seen})
+            out = sys.stderr if args.json else sys.stdout
+            print(f"{status:12}  {row.program}: {seen}", file=out, flush=True)
+    if args.json:
+        print_json(results)
+    statuses = {it["status"] for it in results}
+    if "DIFFERS" in statuses:
+        return ExitCode.SHORT
+    return ExitCode.INCONCLUSIVE if "NOT MEASURED" in statuses else ExitCode.OK
+
+
+def _repeat(row: ProgramRow, place: Path, packages: Path) -> tuple[str, str]:
+    """Return whether a row gives what the page says, and what it gave."""
+    if shutil.which("npm" if row.npm else row.needs) is None:
+        return "NOT MEASURED", f"{'npm' if row.npm else row.needs} is not installed"
+    files = place / "files"
+    files.mkdir(parents=True)
+    try:
+        env = _environment(row, place, packages)
+        shell = ["sh", "-ec", row.before]
+        subprocess.run(shell, cwd=files, env=env, check=True, capture_output=True, text=True)
+    except subprocess.CalledProcessError as error:
+        return "NOT MEASURED", f"{shlex.join(error.cmd)} failed: {error.stderr.strip()[-300:]}"
+    words = [sys.executable, "-m", "lychgate_tools.cli", "crash", "--json", *row.options]
+    if row.check:
+        words += ["--stays", "--check", f"python3 {HERE / 'programs.py'} {row.check}"]
+    words += ["--keep", str(place / "kept"), "--", "sh", "-c", row.run]
+    done = subprocess.run(words, cwd=files, env=env, capture_output=True, text=True)
+    if not done.stdout:
+        return "DIFFERS", done.stderr.strip()[-300:]
+    seen = _summary(json.loads(done.stdout))
+    return "as the page" if done.returncode == row.code and row.says in seen else "DIFFERS", seen
+
+
+def _environment(row: ProgramRow, place: Path, packages: Path) -> dict[str, str]:
+    """Install what a row needs, and return the variables with which its program finds it."""
+    own = packages / re.sub(r"[^\w.]+", "-", " ".join(row.pip) or row.npm or "none")
+    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--target", str(own), *row.pip]
+    npm = ["npm", "install", "--silent", "--ignore-scripts", "--prefix", str(own), row.npm]
+    if (row.pip or row.npm) and not own.exists():
+        subprocess.run(pip if row.pip else npm, check=True, capture_output=True, text=True)
+    (place / "node_modules").symlink_to(own / "node_modules")
+    return {
+        **os.environ,
+        "HOME": str(place),
+        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+        "PYTHONPATH": str(own),
+        "PROGRAMS": str(HERE / "programs.py"),
+    }
+
+
+def _summary(found: dict[str, Any]) -> str:
+    texts = [f"{found['verdict']} in {found['crash_states']:,} crash states."]
+    for it in found["findings"]:
+        where = ", ".join(it["file_systems"]) or "only POSIX"
+        texts.append(f"{it['problem']} ({where}) {it['cause']} {it['suggested_fix']}")
+    return "\n              ".join(texts + found["not_judged"])
