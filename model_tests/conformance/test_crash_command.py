@@ -180,6 +180,8 @@ GOOD_SAVE = "echo new > t; sync t; mv t f; sync .; "
         ("echo new > ../t; sync ../t; mv ../t f; sync .", [], 0, "No damage"),
         ("echo new > ../t; mv ../t f; sync .", [], 1, "f may be EMPTY"),
         ("echo new > t; sync t; mv t f; (while kill -0 $$; do :; done; sync .) &", [], 1, "OLD"),
+        ("echo new > t; sync t; mv t f; printf saved; sync .", [], 1, "'saved'"),
+        ("echo new > f; sync f; mv f g; sync .", [], 0, "count as temporary: f"),
         ("rm f", [], 0, "A removed file that is back"),
         ("cp f g; rm f; sync g .", [], 1, "f may be LOST"),
         ("cp f g; sync g .; rm f", [], 0, "No damage"),

@@ -133,7 +133,8 @@ def record(
     with it. `rebuilt`: ends of the names of files that the store rebuilds. `mapped` holds what
     was written through shared maps, if somebody has watched them. Other processes may change the
     paths that `is_ignored` accepts. If the process `reports_exit` ends with exit code 0, that is
-    an acknowledgement. Raises RecordingError if the trace cannot be followed.
+    an acknowledgement, and so is a last line without a newline. Raises RecordingError if the trace
+    cannot be followed.
     """
     effects = Effects(start.mount(), str(world), Processes(events, directory))
     effects.rebuilt, effects.follows_maps = rebuilt, mapped is not None
@@ -142,6 +143,9 @@ def record(
         effects.inherit(process)
     found = Recording(effects.disk, rebuilt=rebuilt)
     rests = [b""] * len(stdouts)
+    writes = (it for it in reversed(events) if isinstance(it, Syscall))
+    said_last = (it for it in writes if _speaker(it, stdouts) is not None)
+    last_words = None if reports_exit is None else next(said_last, None)
     syncing: dict[int, tuple[Sync, Step]] = {}
     for event in _in_order(events, mapped or ()):
         begin = len(effects.disk.log)
@@ -160,7 +164,8 @@ def record(
                 found.steps.append(Step(call, begin, len(effects.disk.log), text, paths))
         elif (adapter := _speaker(event, stdouts)) is not None:
             said = rests[adapter] + data_of(event)[: event.result]
-            *lines, rests[adapter] = said.split(b"\n")
+            is_last = event is last_words and not said.endswith(b"\n")
+            *lines, rests[adapter] = (said + b"\n" * is_last).split(b"\n")
             for line in filter(is_report, lines):
                 found.spoken.append(OutputLine(adapter, line, len(found.disk.log)))
                 found.disk.ack((adapter, len(found.spoken) - 1))
@@ -256,6 +261,8 @@ def _in_order(events: Sequence[Event], mapped: Sequence[MappedEvent]) -> list[_H
         if isinstance(event, (Gone, _Returned)):
             return event.left, 0
         if isinstance(event, MappedEvent):  # It was seen while a call was held, and comes first.
+            if not event.held:  # It was seen after the run, so it came before the last exit.
+                return max(it.left for it in events), -1
             calls = begins[event.tid, event.held]
             number = bisect_right(calls, event.time_ns, key=lambda it: it.entered)
             return calls[number - 1].entered if number else event.time_ns, -1

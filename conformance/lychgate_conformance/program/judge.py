@@ -121,7 +121,7 @@ def _move_rules(run: ProgramRun, files: list[PathHistory]) -> Iterator[MoveRule]
         is_emptied = last.how is How.REWRITTEN and last.image and not replay.size(last.image)
         if not (last.how is How.REMOVED or is_emptied) or before.image is None:
             continue
-        was_promised = source.versions[source.promised(last.begin)].image is not None
+        was_promised = source.promised(last.begin) >= before.grown_from
         is_renamed = isinstance(replay.disk.log[last.begin], Rename)
         if was_promised and not is_renamed and replay.size(before.image):
             found = [it for it in copies.of(before.image, last.begin) if it is not source]

@@ -96,7 +96,9 @@ class PathHistory:
 
     @property
     def is_temporary(self) -> bool:
-        return self.versions[0].image is None and self.versions[-1].image is None
+        """Whether the run has made the file and removed it, perhaps in place of a leftover."""
+        is_made = any(it.how in (How.CREATED, How.REWRITTEN) for it in self.versions)
+        return self.versions[-1].image is None and (is_made or self.versions[0].image is None)
 
     def current(self, at: int) -> int:
         """Return the number of the last version whose change had begun by a moment."""
