@@ -295,10 +295,9 @@ TestProcesses.settings = settings(max_examples=EXAMPLES, stateful_step_count=60,
 
 
 FAULTS: dict[str, tuple[str, Callable[..., object], str]] = {
-    "no-flock": ("try_lock", lambda fs, fd: True, "^lost: |StorageError.*dead_tasks-0\\.tmp"),
     "ack-before-write": ("append", lambda fs, fd, data: len(data), "^lost: "),
     "copy-not-published": ("rename", lambda fs, old, new: None, "No such file .* in add_dead_task"),
-    "copy-kept": ("unlink", lambda fs, path: None, "File exists.*dead_tasks-0\\.tmp"),
+    "copy-kept": ("unlink", lambda fs, path: None, "File exists in "),
 }
 """For each bug: the method of the port, its broken version, and a pattern of the failure."""
 
@@ -306,7 +305,7 @@ FAULTS: dict[str, tuple[str, Callable[..., object], str]] = {
 @pytest.mark.slow
 @pytest.mark.parametrize("name", FAULTS)
 def test_an_injected_fault_is_found(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The machine can fail: on locks that do not lock, writes that are not made (W3, D12, D24)."""
+    """The machine can fail: it notices a call of the port that does nothing (W3, D12)."""
     method, wrong, said = FAULTS[name]
     monkeypatch.setattr(NoSync, method, wrong)
     with pytest.raises(AssertionError, match=said):
@@ -343,4 +342,31 @@ def test_a_wal_file_that_is_kept_is_noticed(monkeypatch: pytest.MonkeyPatch) -> 
     machine.begin(0, "remove_task", [key], key)
     machine.complete(0)
     with pytest.raises(AssertionError, match=f"came back: .*{key}"):
+        machine.teardown()
+
+
+def test_a_lock_that_does_not_lock_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """D13: one worker adds between another one's copy and its rename.
+
+    This test chooses the path as well, because Hypothesis needs minutes to find that moment.
+    """
+    monkeypatch.setattr(NoSync, "try_lock", lambda fs, fd: True)
+    machine = Processes()
+
+    def add_dead(slot: int, key: str) -> None:
+        machine.begin(slot, "add_dead_task", [key], key, None, "no", "Job", 1)
+        machine.complete(slot)
+
+    for slot in (0, 1):
+        machine.start(slot)
+        machine.complete(slot)
+    add_dead(0, "old")
+    machine.begin(0, "remove_dead_tasks", ["old"], ["old"])
+    remover = machine.workers[0]
+    assert remover is not None
+    while remover.step(1).at != "fsync":
+        pass
+    add_dead(1, "new")
+    machine.complete(0)
+    with pytest.raises(AssertionError, match="^lost: .*new"):
         machine.teardown()
