@@ -91,18 +91,26 @@ class DeadLetters:
 
         The bytes before the last newline never change, so the reader needs no lock to read them.
         """
-        live = None
+        snapshot = None
         try:
             with LockFile(self._fs, self._lock_path) as lock, lock.held():
-                if (live := self._open_live(OpenMode.READ)) is None:
-                    return None
-                size = self._fs.status(live).size
-                return Snapshot(live, end_of_last_line(self._fs, live, size), size)
+                snapshot = self._open_and_measure()
+            return snapshot
         except BaseException:
-            if live is not None:
+            if snapshot is not None:  # An interrupt has arrived while we were unlocking.
                 with suppress(OSError):
-                    self._fs.close(live)
+                    self._fs.close(snapshot.fd)
             raise
+
+    def _open_and_measure(self) -> Snapshot | None:
+        if (live := self._open_live(OpenMode.READ)) is None:
+            return None
+        try:
+            size = self._fs.status(live).size
+            return Snapshot(live, end_of_last_line(self._fs, live, size), size)
+        except BaseException:
+            with closing(self._fs, live):
+                raise
 
     # 2. TAIL REPAIR.
 
