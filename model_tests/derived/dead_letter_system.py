@@ -37,6 +37,7 @@ File = Fn
 
 STORE = "/store"
 DAMAGED_LINES = b"\0" * 20 + b"\n00000000:x\n"
+PERMISSIONS = (0o640, 12, 34)  # An operator has given the live file this mode, owner and group.
 
 
 class AwkwardFs(SimFs):
@@ -109,6 +110,13 @@ class System:
             raised, expected = call.thread.error, call.expected_error
             if not isinstance(raised, expected or type(None)):
                 raise raised or AssertionError(f"the call has not raised {expected}")
+            result = call.thread.result
+            assert raised or result == call.expected_result, f"the call has returned {result}"
+
+    def expect_removal(self, caller: Caller, tasks: frozenset[str]) -> None:
+        """Require that a call returns how many valid lines these tasks have in the live file."""
+        bodies = _valid_bodies(_data(self._file(LIVE)))
+        self.calls[caller].expected_result = sum(body.decode() in tasks for body in bodies)
 
     # THE FAULTS.
 
@@ -141,6 +149,9 @@ class System:
         tail = _line(b"x")[:HALF_LINE_BYTES] if survivor["torn"] else b""
         files = cached_state(self._host.disk).by_path()
         self._boot({**files, f"store/{LIVE}": DAMAGED_LINES + records + tail})
+        live = self._file(LIVE)
+        assert live is not None
+        live.mode, live.uid, live.gid = PERMISSIONS
 
     def _boot(self, files: dict[str, Any]) -> None:
         # The specification ignores a copy that a dead worker has left, so the graph's shortest
@@ -168,6 +179,13 @@ class System:
             "dirty": _data(self._file(LOCK)).split() != [b"clean", self._host.boot.encode()],
             "up": self._up,
         }
+
+    def has_kept_permissions(self) -> bool:
+        """Return False if the live file has lost the permissions that `power_cut` gave it."""
+        live = self._file(LIVE)
+        if live is None or self._boots == 1:
+            return True
+        return (live.mode, live.uid, live.gid) == PERMISSIONS
 
     def lock_holder(self) -> str | None:
         return self._holder(self._file(LOCK))

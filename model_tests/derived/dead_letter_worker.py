@@ -89,11 +89,15 @@ def step_begun_by(call: SystemCall, current: str | None) -> str | None:
 
 
 class SteppedCall:
-    """One call of the core, which stands before `next_step`, and must raise `expected_error`."""
+    """One call of the core, which stands before `next_step`, and must raise `expected_error`.
+
+    If it raises nothing, it must return `expected_result`.
+    """
 
     def __init__(self, function: Callable[[], object]) -> None:
         self.next_step: str | None = None
         self.expected_error: type[BaseException] | None = None
+        self.expected_result: int | None = None
         self.thread = SteppedThread(function, self._stops_at)
 
     def _stops_at(self, call: SystemCall) -> bool:

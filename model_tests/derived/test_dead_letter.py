@@ -97,6 +97,8 @@ class DeadLetter(Twin):
 
     @action
     def copy(self, caller: Caller) -> None:
+        if tasks := self.before["job"][caller]["drop"]:
+            self.system.expect_removal(caller, tasks)
         self.system.step(caller)
 
     @action
@@ -179,6 +181,7 @@ class DeadLetter(Twin):
         assert self.system.lock_holder() == holder, f"the holder of flock is not {holder}"
         unforeseen = self.system.after_power_cut() - self.state["disk"] - self.state["old"]
         assert not unforeseen, f"a power cut may also leave {set(unforeseen)}"
+        assert self.system.has_kept_permissions(), "the live file has other permissions"
 
     @invariant()
     def readers_wait_or_see_the_live_file(self) -> None:

@@ -80,6 +80,22 @@ BUGS = {
     "removal ignores the flag": Bug(
         DeadLetters, "remove", " and was_clean", "", "copy", "'Unlock'}, and not at .*'FsyncCopy'"
     ),
+    "damaged lines count as removed": Bug(
+        DeadLetters,
+        "_copy_except",
+        "len(valid) - len(kept)",
+        "len(lines) - len(kept)",
+        "unlock",
+        "the call has returned",
+    ),
+    "owner and group swapped": Bug(
+        DeadLetters,
+        "_copy_all",
+        "copy, mode, uid, gid",
+        "copy, mode, gid, uid",
+        "rename",
+        "permissions",
+    ),
     "release first": Bug(
         handoff,
         "give_up",

@@ -1,10 +1,12 @@
-"""What core/wal.py must do under faults that last, which the models of the log leave out."""
+"""What core/wal.py must do where its models are silent: with lasting faults, and with payloads."""
 
 from __future__ import annotations
 
 import errno
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from lychgate.core.lines import seal
 from lychgate.core.wal import Wal
@@ -41,3 +43,40 @@ def test_a_file_that_cannot_be_deleted_does_not_fill_the_disk() -> None:
     wal.append([seal(b"add:second:")])
     assert len(wal.paths()) == 1
     assert list(wal.waiting) == [b"first", b"second"]
+
+
+_CHANGES = st.lists(st.tuples(st.sampled_from("abcdef"), st.none() | st.integers()))
+"""Each change is a key and its new payload, or None if the task is removed."""
+
+
+def apply_changes(wal: Wal, changes: list[tuple[str, int | None]]) -> dict[bytes, bytes]:
+    """Append the changes to a new log, and return the tasks that must then wait in it."""
+    tasks: dict[bytes, bytes] = {}
+    for key, payload in [("first", 0), *changes]:
+        line = seal(f"rem:{key}".encode() if payload is None else f"add:{key}:{payload}".encode())
+        wal.append([line])
+        if payload is None:
+            tasks.pop(key.encode(), None)
+        else:
+            tasks[key.encode()] = line
+    return tasks
+
+
+@given(own=_CHANGES, orphaned=_CHANGES, is_rewritten=st.booleans())
+def test_adopted_lines_replace_ours_in_memory_and_in_the_file(
+    own: list[tuple[str, int | None]], orphaned: list[tuple[str, int | None]], is_rewritten: bool
+) -> None:
+    """A task must not depend on whether a rewrite has happened before the next worker starts."""
+    fs = SimFs(Machine(crash_state_of({"store": DIRECTORY})))
+    dead, wal, successor = (Wal(fs, "/store", "log-") for _ in range(3))
+    inherited = apply_changes(dead, orphaned)
+    dead.close()
+    [orphan] = wal.paths()
+    expected = apply_changes(wal, own) | inherited
+    wal.adopt(orphan)
+    assert wal.waiting == expected
+
+    wal.needs_rewrite = is_rewritten
+    wal.close()
+    successor.adopt(*successor.paths())
+    assert successor.waiting == expected
