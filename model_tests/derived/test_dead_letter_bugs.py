@@ -80,11 +80,11 @@ BUGS = {
     "removal ignores the flag": Bug(
         DeadLetters, "remove", " and was_clean", "", "copy", "'Unlock'}, and not at .*'FsyncCopy'"
     ),
-    "damaged lines count as removed": Bug(
+    "a removal returns too high a count": Bug(
         DeadLetters,
         "_copy_except",
         "len(valid) - len(kept)",
-        "len(lines) - len(kept)",
+        "2 * (len(valid) - len(kept))",
         "unlock",
         "the call has returned",
     ),

@@ -12,11 +12,13 @@ from hypothesis import strategies as st
 
 from engine.faults import Fault, Store, stop_after
 from lychgate.core import lines
+from lychgate.core.dead_letters import DeadLetters, Removal
 from lychgate.core.fs import OpenMode
 from lychgate.core.lines import seal
 from lychgate.core.lock import clean_flag
 from lychgate.disk import search
 from lychgate.records import TRACEBACK_TEXT_MAX
+from lychgate_conformance.crash.state import DIRECTORY, crash_state_of
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.starts import open_disk
@@ -260,6 +262,14 @@ def test_a_removal_drops_exactly_the_records_of_its_ids(stored: list[str], ids: 
         assert disk.remove_dead_tasks(ids) == len(ids.intersection(stored))
         kept = [dead.task_id for dead in disk.list_dead_tasks()]
     assert kept == [task_id for task_id in stored if task_id not in ids]
+
+
+@given(st.lists(st.sampled_from([seal(b"chosen"), seal(b"other"), b"damaged\n"])))
+def test_a_removal_counts_chosen_and_damaged_lines_apart(stored: list[bytes]) -> None:
+    files = crash_state_of({"store": DIRECTORY, "store/live": b"".join(stored)})
+    core = DeadLetters(SimFs(Machine(files)), "/store/live", "/store/lock")
+    removal = core.remove(lambda line: line == seal(b"chosen"))
+    assert removal == Removal(stored.count(seal(b"chosen")), stored.count(b"damaged\n"))
 
 
 def test_a_dead_task_keeps_the_end_of_its_traceback(store: Store) -> None:
