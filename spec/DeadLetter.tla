@@ -112,7 +112,7 @@ Repair(p) == /\ Do(p, "Repair")
 Write(p) == /\ Do(p, "Write")
             /\ live' = Plus(live, job[p].add)
             /\ disk' = UNION {{f, Torn(f), Plus(f, job[p].add)} : f \in disk}
-            /\ deleted' = deleted \ job[p].add
+            /\ deleted' = deleted \ job[p].add   \* NoLoss covers a task that is added again.
             /\ UNCHANGED <<wal, spoiled, old, copy, locks, up>>
 Fsync(p) == /\ Do(p, "Fsync") /\ disk' = IF spoiled THEN disk ELSE {live}
             /\ UNCHANGED <<wal, live, spoiled, old, copy, locks, up, deleted>>
@@ -139,7 +139,8 @@ FsyncDir(p)  == /\ Do(p, "FsyncDir") /\ old' = {}
 
 \* 5. THE HANDOFF.  A task leaves the WAL last.  The log of a dead worker is an orphan, which a
 \* worker takes over when it starts, or adopts later.  Here each change of a log is one durable
-\* step, which is the worst case for Release.  wal/Wal.tla shows the steps inside.
+\* step.  That is the worst case for Release, since a Release that a crash undoes only leaves the
+\* task in both places.  wal/Wal.tla shows the steps inside.
 TasksAt(places) == {t \in Tasks : wal[t] \in places}
 Move(ts, place) == wal' = [t \in Tasks |-> IF t \in ts THEN place ELSE wal[t]]
 

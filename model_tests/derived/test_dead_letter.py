@@ -2,7 +2,8 @@
 
 TLC's state graph says which steps are allowed, and which state follows. A rule takes the same step
 in the real core, on a simulated file system, and the core must then be in that state. Nothing here
-models the protocols again. harness.py explains `@action`.
+models the protocols again. harness.py explains `@action`. Most rules only let the core run on,
+because a table in dead_letter_system.py names the system call with which each step begins.
 """
 
 from __future__ import annotations

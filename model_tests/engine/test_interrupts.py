@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 from types import FrameType
@@ -146,3 +147,48 @@ def test_a_signal_handler_does_not_wait_for_the_call_that_it_has_interrupted(
     stop_after(store.fs, "Write", handler)
     CALLS[name](store.disk)
     assert errors == [True] and store.pending() + store.dead() == ["b"]
+
+
+LOG_CALLS: dict[str, Callable[[Disk], object]] = {
+    "add another task": lambda disk: disk.add_task(2, None, "other"),
+    "replace the task": lambda disk: disk.add_task(2, None, "own"),
+    "remove another task": lambda disk: disk.remove_task("spare"),
+    "adopt": lambda disk: disk.adopt_tasks(),
+    "hand over": lambda disk: disk.set_running(False),
+    "sync": lambda disk: disk.sync(),
+    "close": lambda disk: disk.close(),
+}
+
+
+@pytest.mark.parametrize("name", LOG_CALLS)
+def test_an_interrupt_at_any_line_loses_no_waiting_task(tmp_path: Path, name: str) -> None:
+    """After an interrupt, `close` rewrites the log from memory, which must still be complete."""
+    for place in count():
+        fs = NoSync()
+        disk, producer = (Disk(tmp_path / str(place), fs=fs) for _ in range(2))
+        disk.add_task(1, None, "own")
+        disk.add_task(1, None, "spare")
+        producer.add_task(1, None, "orphaned")
+        producer.close()
+        has_raised = interrupt(lambda: LOG_CALLS[name](disk), place, sys.settrace, {"line"})
+        with suppress(StorageError):  # A line event can skip clean-up that no real signal can.
+            disk.close()
+        fs.close_all()
+        with Disk(tmp_path / str(place), fs=fs) as again:
+            found = {task_id for task_id, _, _ in again.pending_tasks()}
+        assert found >= {"own", "orphaned"}, f"an interrupt at line {place} has lost a task"
+        if not has_raised:
+            break
+    assert place > 20
+
+
+def test_a_rejected_close_leaves_the_store_open(store: Store) -> None:
+    """The error says that nothing was changed, so the store must still take tasks."""
+
+    def handler() -> None:
+        with pytest.raises(StorageError, match="nothing was changed"):
+            store.disk.close()
+
+    stop_after(store.fs, "Write", handler)
+    store.disk.add_task(1, None, "a")
+    assert store.pending() == ["a"]

@@ -1,4 +1,4 @@
-"""The five protocols as straight-line code. This is the code that runs in production.
+"""The five protocols as straight-line code. `lychgate.Disk` runs on this code.
 
 The files have the sections and the names of spec/DeadLetter.tla. Read them in this order:
 

@@ -1,8 +1,8 @@
 """The dead-letter store is one file of lines that all workers share.
 
 An add repairs the tail of the file and appends. A removal copies the other lines to a temporary
-file, and renames that over the live file. Specification: DeadLetter.tla, sections 2 to 4, where
-`prepare`, `add` and `remove` are the programs Open, Add and Remove.
+file, and renames that over the live file. Specification: DeadLetter.tla, sections 2 to 4.
+`prepare`, `add` and `remove` are its programs Open, Add and Remove, from Lock to Unlock.
 
 This is the design of the dead-task store of the Ruby framework Rage, with one addition. If a worker
 dies before it has fsynced a rename, or if an fsync fails, the live file looks complete although it
@@ -121,6 +121,8 @@ class DeadLetters:
         if end < size:
             self._fs.truncate(live, end)
 
+    # 3. APPEND is the Write and the Fsync in `add`.
+
     # 4. COMPACTION BY RENAME.
 
     def _heal(self, lock: LockFile) -> None:
@@ -168,7 +170,10 @@ class DeadLetters:
             return None
 
     def _open_or_create(self, lock: LockFile) -> int:
-        """Open the live file for an append. Create it again if somebody has deleted it."""
+        """Open the live file for an append. Create it again if somebody has deleted it.
+
+        DeadLetter.tla assumes that nobody does. The detailed model DeadTasksGone covers that case.
+        """
         if (live := self._open_live(OpenMode.APPEND)) is not None:
             return live
         self._heal(lock)

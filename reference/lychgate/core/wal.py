@@ -124,10 +124,10 @@ class Wal:
                     self._delete(self._files[-1])  # Discard
         finally:
             self.needs_rewrite = True
-            self.waiting = {}
             while self._files:
                 with suppress(OSError):
                     self._fs.close(self._files.pop().fd)
+            self.waiting = {}  # Any earlier, and a rewrite after an interrupt would drop the tasks.
 
     def paths(self) -> list[str]:
         """Return the paths of the logs of all workers, ours and the orphans included."""
@@ -203,7 +203,6 @@ def apply_line(tasks: Tasks, line: bytes) -> bool:
     """Add or remove the task of a valid line. Return False if the line says neither."""
     match line.split(b":", 3):
         case [_, b"add", key, _]:
-            tasks.pop(key, None)  # A task that is replaced moves to the end.
             tasks[key] = line
         case [_, b"rem", key_and_newline]:
             tasks.pop(key_and_newline[:-1], None)

@@ -224,8 +224,11 @@ class Disk:
 
     def close(self) -> None:
         """Make everything durable, and leave the tasks to others. It is safe to call this again."""
-        self._is_closed = True
-        self._stores().tasks.close()
+        tasks = self._stores().tasks
+        try:
+            tasks.close()
+        finally:
+            self._is_closed = tasks.is_closed  # The call of a signal handler may be rejected.
 
     def __enter__(self) -> Self:
         return self

@@ -196,7 +196,8 @@ class _WatchedFs:
 
     def append(self, fd: int, data: bytes) -> int:
         written = self._fs.append(fd, data)
-        if self._modes[fd] is OpenMode.APPEND and data.find(b"\n", 0, written) >= 0:
+        is_live_file = self._modes[fd] is OpenMode.APPEND  # The temporary file is CREATE_NEW.
+        if is_live_file and data.find(b"\n", 0, written) >= 0:
             self.has_added_a_line = True
         return written
 

@@ -25,7 +25,8 @@ class Reporting:
         pass
 
     def __exit__(self, kind: object, error: object, traceback: object) -> None:
-        # An error without errno comes from a signal handler of the caller, and passes through.
+        # An error without errno is not that of a system call, and passes through. It is the
+        # core's `LockTimeout`, or comes from a signal handler of the caller.
         if isinstance(error, OSError) and error.errno and not isinstance(error, LychgateError):
             path = str(error.filename or self._path)
             raise StorageError(self._action, error, path, self._is_definite()) from error

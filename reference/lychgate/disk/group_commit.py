@@ -77,13 +77,14 @@ class GroupCommit(Generic[T]):
             with batch.led:  # Wake
                 if batch.state is State.COLLECTING:
                     batch.state = State.ABANDONED
-            if batch.state is State.WRITING:
+            if batch.state is State.WRITING:  # The leader has left in the middle of its write.
                 cause = OSError(errno.EINTR, "the thread that wrote for this one was interrupted")
                 raise StorageError("a shared write", cause, "", definite=False)
             if batch.state is State.ENDED:
                 if batch.error is not None:
                     raise copy(batch.error)
                 return None
+            # Nothing of an abandoned batch was written, so its items join another one.
 
     def _join(self, items: list[T], mine: Batch[T]) -> Batch[T]:
         """Add the items to the batch that is collecting, or else to `mine`. Return that batch."""

@@ -195,6 +195,7 @@ class OsFs:
 
         A link to a file can make a store overwrite that file: root or this user must own it.
         """
+        # `done` contains no link. `todo` is a stack of the remaining parts, the next one on top.
         done, todo = "/", os.path.join(os.getcwd(), path).split("/")[::-1]
         links = 0
         while todo:
@@ -229,8 +230,12 @@ class OsFs:
         return os.urandom(size)
 
     def pid(self) -> int:
+        """Return the process id, changed so that it differs from those of all our ancestors.
+
+        A store notices a fork by this number, and the kernel may reuse a dead ancestor's id.
+        """
         pid = os.getpid()
-        if pid in self._ancestors:  # it came round again, and is another process all the same
+        if pid in self._ancestors:
             pid += len(self._ancestors) << 32
         return pid
 

@@ -61,17 +61,19 @@ class Timer:
         self.due_at = math.inf
 
     def start(self, now: float) -> None:
-        """Begin the period, unless it has begun already."""
-        if self.due_at == math.inf:
-            self.due_at = now + self._period
+        """Make sure that the timer is due one period from now, or earlier."""
+        if not self.is_due(now):
+            self.due_at = min(self.due_at, now + self._period)
 
     def stop(self) -> None:
         self.due_at = math.inf
 
     def is_due(self, now: float) -> bool:
         """Return True if the period is over, or may be because the clock was set back (U11)."""
+        if self.due_at == math.inf:
+            return False
         began = self.due_at - self._period
-        return self.due_at < math.inf and not began - self._SLACK_S <= now < self.due_at
+        return now >= self.due_at or now < began - self._SLACK_S
 
 
 class Tasks:
@@ -98,7 +100,7 @@ class Tasks:
         self._hand_over_timer = Timer(HAND_OVER_S)
         self._due_here = 0  # A producer has added this many due tasks to its present log.
         self._due_in_closed_logs: dict[str, int] = {}
-        self._is_closed = False
+        self.is_closed = False
 
     def change(self, changes: list[Change]) -> None:
         """Add and remove tasks. The kernel has the lines when this returns (W8)."""
@@ -140,8 +142,9 @@ class Tasks:
                 self._hand_over_timer.start(self._fs.now())  # A `tick` repeats a failed attempt.
                 self._hand_over()
             elif self.role is not Role.WORKER:
-                self.role, self._due_here = Role.UNDECIDED, 0
+                self._due_here = 0
                 self._hand_over_timer.stop()
+                self.role = Role.UNDECIDED  # We are a worker only once all orphans are adopted.
                 self._begin_call()
 
         self._writers.alone(change_role)
@@ -178,7 +181,7 @@ class Tasks:
 
     def close(self) -> None:
         def close_log() -> None:
-            self._is_closed = True
+            self.is_closed = True
             try:
                 with suppress(StorageError):  # `Wal.close` tries again, with a new file.
                     self._sync()
@@ -191,7 +194,7 @@ class Tasks:
     # The thread that calls one of the following methods has the turn.
 
     def _check_open(self) -> None:
-        if self._is_closed:
+        if self.is_closed:
             raise ClosedError("this backend was closed; open a new one")
 
     def _begin_call(self) -> None:
@@ -214,15 +217,15 @@ class Tasks:
         now = self._fs.now()
         if lines:
             self._fsync_timer.start(now)
-        self._sync_if_due(now)
         if self.role is Role.PRODUCER:
             self._due_here += sum(it.due_at is not None and it.due_at <= now for it in changes)
             self._hand_over_timer.start(now)
-            if self._hand_over_timer.is_due(now):
-                try:
-                    self._hand_over()
-                except StorageError:  # The tasks are stored, and the next call tries again.
-                    self._stats.count("wal_handovers_failed")
+        self._sync_if_due(now)
+        if self._hand_over_timer.is_due(now):
+            try:
+                self._hand_over()
+            except StorageError:  # The tasks are stored, and the next call tries again.
+                self._stats.count("wal_handovers_failed")
 
     def _append(self, lines: list[bytes]) -> None:
         # A write that fails leaves its last line torn, but it may have completed earlier ones.
