@@ -58,15 +58,15 @@ def test_an_unknown_id_changes_nothing(store: Store) -> None:
 
 
 def test_a_retry_under_the_same_id_replaces(store: Store) -> None:
-    """U2, W12: the last record decides, here and after a restart."""
+    """U2, W12: the last record decides, here and after a restart. The task keeps its place."""
     store.add("old", "id")
     store.add("other")
     store.add("new", "id")
     found = store.disk.pending_tasks()
-    assert [task for _, task, _ in found] == ["other", "new"]
+    assert [task for _, task, _ in found] == ["new", "other"]
     store.close()
     again = Store(store.path).open()
-    assert [task for _, task, _ in again.disk.pending_tasks()] == ["other", "new"]
+    assert [task for _, task, _ in again.disk.pending_tasks()] == ["new", "other"]
     again.remove("id")
     assert len(again.pending()) == 1
     again.kill()
