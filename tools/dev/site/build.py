@@ -145,6 +145,8 @@ class _Linked:
         name = file.relative_to(self._root).as_posix()
         if name not in self.pages:
             known.setdefault(name, to.format(name))
+            if file.suffix == ".md":  # The site shows it as plain text, which has no headings.
+                found = fragment = ""
         token.attrSet(attribute, f"{self.pages.get(name) or known[name]}{found}{fragment}")
 
 
