@@ -92,3 +92,34 @@ def test_a_power_cut_tells_a_server_that_syncs_from_one_that_does_not(
     words = ["--server", command, "--model", "ext4", "--case", "L3-HANDOFF-001", "--json"]
     main(["conform", f"{servers.__name__}:BeanstalkdAlways", *words])
     assert json.loads(capsys.readouterr().out)["answer"]["power cut"].startswith(answer)
+
+
+@pytest.mark.timed
+@pytest.mark.parametrize(
+    ("setup", "said"),
+    [("sleep 600; true", "timed out"), ("sleep 600 & echo no room; exit 5", "code 5: 'no room'")],
+    ids=["hangs", "fails"],
+)
+def test_the_set_up_of_a_server_leaves_no_child(
+    setup: str,
+    said: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.setenv("MARK", str(tmp_path))
+    server = ["--server", listening(""), "--server-setup", shlex.join(["sh", "-c", setup])]
+    assert main(["conform", "nil", "--start-limit", "2", *server]) == 3
+    assert said in capsys.readouterr().err
+    deadline = time.monotonic() + 30
+    while processes_below(tmp_path):  # A killed process takes a moment to go.
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
+
+
+def test_a_backend_that_does_not_exist_is_not_blamed_on_the_server(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert main(["conform", "no_such_module:Store", "--server", listening("")]) == 3
+    said = capsys.readouterr().err
+    assert "cannot load no_such_module:Store" in said and "did not start" not in said

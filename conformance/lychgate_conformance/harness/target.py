@@ -107,6 +107,8 @@ def on_server(command: ServerCommand, load: Callable[[], Target]) -> Iterator[Ta
         try:
             loaded.append(load())
         except AdapterFault as error:
+            if "cannot load " in str(error):  # No server can make a missing module appear.
+                raise
             return str(error)
         return ""
 

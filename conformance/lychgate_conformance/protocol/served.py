@@ -13,13 +13,14 @@ import os
 import pwd
 import shlex
 import shutil
+import signal
 import socket
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -176,21 +177,31 @@ def prepared(command: ServerCommand) -> Iterator[ServerCommand]:
 
 
 def _set_up(place: ServerPlace) -> None:
+    """Run the set-up command, and then end all processes that it has left in its group."""
     command = place.command
-    try:
-        done = subprocess.run(
-            place.filled(command.setup),
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            cwd=place.base,
-            user=command.user or None,
-            timeout=command.start_limit_s,
-        )
-    except (OSError, subprocess.TimeoutExpired) as error:
-        raise AdapterFault(f"the set-up of the server failed: {error}") from error
-    if done.returncode:
-        said = (done.stderr or done.stdout).decode(errors="replace").strip()[-300:]
-        raise AdapterFault(f"the set-up of the server ended with code {done.returncode}: {said!a}")
+    with tempfile.TemporaryFile() as output:
+        try:
+            process = subprocess.Popen(
+                place.filled(command.setup),
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                cwd=place.base,
+                user=command.user or None,
+                start_new_session=True,
+            )
+            try:
+                code = process.wait(command.start_limit_s)
+            finally:
+                with suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+                process.wait()
+        except (OSError, subprocess.TimeoutExpired) as error:
+            raise AdapterFault(f"the set-up of the server failed: {error}") from error
+        if code:
+            output.seek(0)
+            said = output.read().decode(errors="replace").strip()[-300:]
+            raise AdapterFault(f"the set-up of the server ended with code {code}: {said!a}")
 
 
 @contextmanager

@@ -212,7 +212,7 @@ def _options(args: argparse.Namespace) -> Options:
         if not reason.strip():
             raise UsageError(f"--skip takes a case and the reason: --skip {case_id}=REASON")
         skip[known_case(case_id)] = reason.strip()
-    if args.call_limit <= 0 or (args.budget is not None and args.budget <= 0):
+    if not args.call_limit > 0 or (args.budget is not None and not args.budget > 0):
         raise UsageError("a limit is more than 0")
     if args.jobs < 1:
         raise UsageError("--jobs is a number of cases, at least 1")
