@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TypeGuard
 
 import pytest
 from hypothesis import given, note, settings
@@ -13,7 +12,7 @@ from conformance.brute_force import brute
 from lychgate_conformance.crash.enumerate import crash_states_after
 from lychgate_conformance.crash.fix import blame
 from lychgate_conformance.crash.listing import Listing
-from lychgate_conformance.crash.micro_ops import ROOT, MicroOp, Recorder, Scope, SizeSet, UnitWrite
+from lychgate_conformance.crash.micro_ops import ROOT, Recorder, Scope, SizeSet, UnitWrite
 from lychgate_conformance.crash.models import FILE_SYSTEMS, MODELS, PORTABLE, Model
 from lychgate_conformance.crash.paths import dirty_units
 from lychgate_conformance.crash.replay import Cut, Replayer
@@ -50,8 +49,8 @@ def runs(
                 disk.write(inode, 0, data)
                 # If such a sync leaves a growth of the file pending, only the enumerator lets the
                 # grown part read as zeros although its page is durable. That case is left out.
-                sizes_before = [it.before for it in disk.log if _is_resize_of(inode, it)]
-                if max(sizes_before, default=0) < len(data):
+                resizes = [it for it in disk.log if isinstance(it, SizeSet) and it.inode == inode]
+                if all(it.before < len(data) for it in resizes):
                     disk.sync(Scope.DATA, inode, span=range(len(data)))
             case "truncate":
                 disk.truncate(inode, draw(st.sampled_from([0, size // 2, size + 10])))
@@ -70,19 +69,12 @@ def runs(
             case "failed fsync":
                 # A page that a truncation has cut off is not written back, so no failed fsync loses
                 # it. The two implementations disagree about what would follow if one did.
-                cut = {it.unit for it in disk.log if _is_truncation_of(inode, it)}
+                pages = [it for it in disk.log if isinstance(it, UnitWrite) and it.inode == inode]
+                cut = {it.unit for it in pages if it.freed}
                 disk.sync_failed(inode, frozenset(dirty_units(disk, inode)) - cut)
             case _:
                 disk.sync(Scope.ALL if kind == "sync" else Scope.DIR, ROOT)
     return disk
-
-
-def _is_truncation_of(inode: int, op: MicroOp) -> TypeGuard[UnitWrite]:
-    return isinstance(op, UnitWrite) and op.inode == inode and op.freed
-
-
-def _is_resize_of(inode: int, op: MicroOp) -> TypeGuard[SizeSet]:
-    return isinstance(op, SizeSet) and op.inode == inode
 
 
 def _listed(disk: Recorder, model: Model, moments: list[int] | None = None) -> set[CrashState]:
