@@ -9,20 +9,17 @@ with the number of calls, and not with calls times files.
 from __future__ import annotations
 
 import enum
-from bisect import bisect_left
-from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cache
-from itertools import groupby
 
 from lychgate_conformance.crash.fix import blame, can_happen, prove, suggest
 from lychgate_conformance.crash.listing import EVERY_MOMENT, Coverage, Cuts, Stage, moments_of
-from lychgate_conformance.crash.micro_ops import DataOp, Rename
 from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE, Model
-from lychgate_conformance.crash.replay import Cut, Image, Replayer
+from lychgate_conformance.crash.replay import Cut, Replayer
 from lychgate_conformance.crash.timeline import Timeline
 from lychgate_conformance.program.findings import CrashVerdict, Finding, listed, some
+from lychgate_conformance.program.moves import Move, Moves
 from lychgate_conformance.program.record import ProgramRun
 from lychgate_conformance.program.versions import How, PathHistory, histories
 
@@ -32,7 +29,6 @@ STATES = 20_000
 _STATES_FOR_A_CHANGE = 12
 _BAD_MAX = 300
 _WORDS_TRIED = 40
-_COPIES_MAX = 4
 _WORDS = ("LOST", "MISSING", "EMPTY", "CUT OFF", "DAMAGED", "OLD")
 _REPLACE = (
     "Write the new version to a temporary file, fsync it, rename it over the old one, and fsync "
@@ -52,12 +48,12 @@ class Cause(enum.Enum):
 class FileRule:
     """A path holds the version that was last reported, or a later one."""
 
-    def __init__(self, replay: Replayer, history: PathHistory) -> None:
-        self._replay, self._history = replay, history
+    def __init__(self, history: PathHistory) -> None:
+        self._history = history
         self.path, self.changes = history.path, history.changes
 
     def broken_by(self, cut: Cut) -> Cause | None:
-        history, image = self._history, self._replay.look_up(self.path, cut)
+        history, image = self._history, self._history.file_after(cut)
         if history.allows(image, cut.at, history.promised(cut.at)):
             return None
         if image is not None and history.overwritten.get(image.inode, cut.at) < cut.at:
@@ -73,27 +69,32 @@ class FileRule:
         return causes.get(first, Cause.REPORTED)
 
     def word_for(self, cut: Cut) -> str:
-        return self._history.word_for(self._replay.look_up(self.path, cut), cut.at)
+        return self._history.word_for(self._history.file_after(cut), cut.at)
 
 
 class MoveRule:
-    """Once a file is removed or emptied, the files that were written from it are complete."""
+    """Once a file is removed or emptied, one of the files that may hold its data is complete."""
 
-    def __init__(
-        self, replay: Replayer, source: PathHistory, number: int, copies: list[PathHistory]
-    ) -> None:
-        self._replay, self._copies = replay, copies
-        self._original, self._removal = source.versions[number - 1 : number + 1]
+    def __init__(self, replay: Replayer, move: Move) -> None:
+        source, number, self._copies = move
+        self._replay, self._removal = replay, source.versions[number]
+        before = source.versions[number - 1]
+        self._inode = before.image.inode if before.image else None
+        base = source.versions[before.grown_from]
+        self._arrival = replay.issued(base.begin) if base.how is How.RENAMED else None
+        """The rename that brought the file here. If it is lost, the file has its former name."""
         self.path = source.path
-        self.changes = source.changes.union(*(it.changes for it in copies))
+        self.changes = source.changes.union(*(it.changes for it in self._copies))
 
     def broken_by(self, cut: Cut) -> Cause | None:
-        if cut.at <= self._removal.begin:
+        if cut.at <= self._removal.begin or self._arrival in cut.lost:
             return None
         image = self._replay.look_up(self.path, cut)
-        is_gone = image is None or (image.length > 0 and not self._replay.size(image))
-        is_lost = is_gone and not all(self._is_complete(it, cut) for it in self._copies)
-        return Cause.MOVED if is_lost else None
+        if image is not None:
+            is_unwritten = image.inode == self._inode and not image.length
+            if is_unwritten or self._replay.size(image):
+                return None
+        return None if any(self._is_complete(it, cut) for it in self._copies) else Cause.MOVED
 
     def _is_complete(self, copy: PathHistory, cut: Cut) -> bool:
         whole = self._replay.look_up(copy.path, Cut(self._removal.begin))
@@ -112,69 +113,6 @@ class MoveRule:
 
 
 Rule = FileRule | MoveRule
-
-
-def _move_rules(run: ProgramRun, files: list[PathHistory]) -> Iterator[MoveRule]:
-    replay, copies = run.replay, _Copies(run, files)
-    for source in files:
-        last, before = source.versions[-1], source.versions[-2]
-        is_emptied = last.how is How.REWRITTEN and last.image and not replay.size(last.image)
-        if not (last.how is How.REMOVED or is_emptied) or before.image is None:
-            continue
-        was_promised = source.promised(last.begin) >= before.grown_from
-        is_renamed = isinstance(replay.disk.log[last.begin], Rename)
-        if was_promised and not is_renamed and replay.size(before.image):
-            found = [it for it in copies.of(before.image, last.begin) if it is not source]
-            if found:
-                yield MoveRule(replay, source, len(source.versions) - 1, found)
-
-
-class _Copies:
-    """Finds the files to which the data of a removed file has most likely gone."""
-
-    def __init__(self, run: ProgramRun, files: list[PathHistory]) -> None:
-        self._replay, self._recording = run.replay, run.recording
-        self._named: defaultdict[int, list[PathHistory]] = defaultdict(list)
-        for history in files:
-            for inode in {it.image.inode for it in history.versions if it.image is not None}:
-                self._named[inode].append(history)
-        writes = (op for op in run.replay.changes if isinstance(op, DataOp))
-        named = (op for op in writes if op.inode in self._named)
-        self._stretches = [(next(ops).index, it) for it, ops in groupby(named, lambda op: op.inode)]
-        """Each stretch of writes to one inode, with its first position in the log."""
-        self._by_content: defaultdict[int, list[int]] = defaultdict(list)
-        for inode in {inode for _, inode in self._stretches}:
-            self._by_content[hash(bytes(run.replay.disk.nodes[inode].data))].append(inode)
-
-    def of(self, original: Image, removal: int) -> list[PathHistory]:
-        """Prefer a new link, then an equal copy, and then the files that were written last since
-        the original was opened. A log counts only if nothing else was written."""
-        links = self._paths([original.inode], removal)
-        opened = self._recording.first_read.get(original.inode)
-        if len(links) > 1 or opened is None:
-            return links
-        equal = self._by_content.get(hash(self._replay.content(original)), [])
-        twins = [it for it in equal[:_COPIES_MAX] if it != original.inode]
-        if found := self._paths(twins, removal):
-            return found[:1]
-        last = bisect_left(self._stretches, (removal, 0))
-        recent = {it for _, it in self._stretches[max(0, last - _COPIES_MAX) : last]}
-        recent.discard(original.inode)
-        written = [it for it in sorted(recent) if self._is_written(it, opened, removal)]
-        not_logs = [it for it in written if it not in self._recording.appended]
-        return self._paths(not_logs or written, removal)
-
-    def _is_written(self, inode: int, begin: int, end: int) -> bool:
-        own, issued = self._replay.of_file[inode], self._replay.issued
-        return bisect_left(own, issued(begin)) < bisect_left(own, issued(end))
-
-    def _paths(self, inodes: list[int], at: int) -> list[PathHistory]:
-        return [
-            history
-            for inode in inodes
-            for history in self._named[inode]
-            if (image := history.versions[history.current(at)].image) and image.inode == inode
-        ]
 
 
 @dataclass(slots=True)
@@ -249,7 +187,8 @@ def judge(
     changed = histories(replay, run.recording.appended)
     files = [it for path, it in changed.items() if not run.is_ignored(path)]
     lasting = [it for it in files if not it.is_temporary]
-    rules: list[Rule] = [*_move_rules(run, files), *(FileRule(replay, it) for it in lasting)]
+    moves = Moves(run, files)
+    rules: list[Rule] = [*(MoveRule(replay, it) for it in moves.known), *map(FileRule, lasting)]
     share = min((most or STATES) // max(1, len(rules)), most or STATES // 10)
     timeline_of = cache(lambda it: Timeline(replay, it))
     groups: dict[tuple[Cause, bool, object], _Group] = {}
@@ -273,6 +212,14 @@ def judge(
         verdict.not_judged.append(
             f"The program changes {some(in_place)} in place, by rules that only it knows. Give "
             "the command a checker with --check."
+        )
+    damaged = {path for it in verdict.findings for path in it.paths}
+    if doubts := [it for it in moves.doubts(timeline_of(model)) if it.source not in damaged]:
+        verdict.not_judged.append(
+            f"The program reads {some(sorted({it.source for it in doubts}))}, and destroys the "
+            f"data before its changes of {some(sorted({it.other for it in doubts}))} are durable. "
+            "If the data has moved there, a power cut may lose it. Give the command a checker "
+            "with --check, or leave out a file that does not matter with --ignore."
         )
     if not lasting:
         verdict.not_judged.append(f"The program left no changed file in {run.files}.")

@@ -25,6 +25,7 @@ from lychgate_conformance.crash.micro_ops import (
     EntryAdd,
     Growth,
     OpKind,
+    Rename,
     Scope,
     SizeSet,
     Sync,
@@ -84,12 +85,13 @@ class PathHistory:
     def _is_gap(self, number: int) -> bool:
         """Return True if the file is missing only because it is being replaced.
 
-        That is no damage for a log that is rotated, or if the program has reported meanwhile.
+        That is no damage for a log that a rename has rotated, or if the program has reported
+        meanwhile.
         """
         if not 0 < number < len(self.versions) - 1:
             return False
         before, gap, after = self.versions[number - 1 : number + 2]
-        is_log = any(
+        is_log = isinstance(self._replay.disk.log[gap.begin], Rename) and any(
             it.image is not None and it.image.inode in self._logs for it in (before, after)
         )
         return not is_log and self._replay.reported(gap.end) == self._replay.reported(after.begin)
@@ -99,6 +101,10 @@ class PathHistory:
         """Whether the run has made the file and removed it, perhaps in place of a leftover."""
         is_made = any(it.how in (How.CREATED, How.REWRITTEN) for it in self.versions)
         return self.versions[-1].image is None and (is_made or self.versions[0].image is None)
+
+    def file_after(self, cut: Cut) -> Image | None:
+        """Return the file that a crash leaves at the path. A directory there is no file."""
+        return _file(self._replay, self._replay.look_up(self.path, cut))
 
     def current(self, at: int) -> int:
         """Return the number of the last version whose change had begun by a moment."""
@@ -194,6 +200,11 @@ class PathHistory:
         return "CUT OFF" if is_cut else "DAMAGED"
 
 
+def _file(replay: Replayer, image: Image | None) -> Image | None:
+    is_directory = image is not None and replay.disk.nodes[image.inode].kind is OpKind.DIR
+    return None if is_directory else image
+
+
 def _meets(numbers: list[int], window: range) -> bool:
     """Return True if a sorted list has a number in the window."""
     return bisect_left(numbers, window.start) < bisect_left(numbers, window.stop)
@@ -244,12 +255,8 @@ class _Reader:
     def _history(self, path: str) -> PathHistory:
         if path not in self._found:
             self._found[path] = PathHistory(self._replay, path, self._logs)
-            self._found[path].versions[0].image = self._file(self._start.get(path))
+            self._found[path].versions[0].image = _file(self._replay, self._start.get(path))
         return self._found[path]
-
-    def _file(self, image: Image | None) -> Image | None:
-        is_directory = image is not None and self._replay.disk.nodes[image.inode].kind is OpKind.DIR
-        return None if is_directory else image
 
     def _changes_of(self, path: str) -> set[int]:
         replay = self._replay
@@ -276,8 +283,8 @@ class _Reader:
                 self._ever[path].add(new)
             for inode in filter(None, (old, new)):
                 todo += [f"{path}/{name}" for name in self._replay.names[inode]]
-            was_file = old is not None and self._file(Image(old)) is not None
-            if (file := self._file(image)) is not None or was_file:
+            was_file = old is not None and _file(self._replay, Image(old)) is not None
+            if (file := _file(self._replay, image)) is not None or was_file:
                 versions = self._history(path).versions
                 versions.append(Version(op.index, end, self._named(op, file), file, len(versions)))
 
