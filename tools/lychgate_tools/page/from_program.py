@@ -76,7 +76,10 @@ class _ListedStates(Enumerator):
         cuts = [cut for cut, _, _ in listing.trees()]
         self._cuts, families = {}, []
         for cut in [self._finding.cut] * (at == self._finding.cut.at) + cuts:
-            tree = {path: it for path, it in replay.tree(cut).items() if it.inode in self.inodes}
+            whole = replay.tree(cut)
+            # A file may lie in a directory that it only passes through, and that we do not show.
+            hidden = tuple(f"{path}/" for path, it in whole.items() if it.inode not in self.inodes)
+            tree = {path: it for path, it in whole.items() if not f"{path}/".startswith(hidden)}
             slots = {it.inode: Slot((replay.content(it),), {}) for it in tree.values()}
             families.append(family_of(tuple((p, it.inode) for p, it in tree.items()), slots))
             self._cuts.setdefault(replay.files_of(tree), cut)
