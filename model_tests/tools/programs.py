@@ -16,7 +16,7 @@ PROGRAM_OF = {name: program for program in PROGRAMS.values() for name in program
 
 def main(words: Sequence[str]) -> int:
     """Run a subcommand of either program in this process, and return its exit code."""
-    return PROGRAM_OF[words[0]].main(words)
+    return PROGRAM_OF.get(words[0], LYCHGATE).main(words)
 
 
 def parse(line: Sequence[str]) -> argparse.Namespace:
