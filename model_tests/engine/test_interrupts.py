@@ -92,7 +92,7 @@ def test_an_interrupt_at_any_line_leaves_the_lock_file_free(
         fs.close_all()
         if not has_raised:
             break
-    assert place > 40
+    assert place > 20  # The shortest call, `prepare` with a clean flag, runs 28 lines.
 
 
 CALLS: dict[str, Callable[[Disk], object]] = {

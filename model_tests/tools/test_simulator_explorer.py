@@ -92,11 +92,13 @@ def test_the_first_workloads_of_every_part(part: CampaignPart) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("workload", ["two;0;add:a|remove:p", "two;0;add:a/remove:p"])
-def test_all_schedules_with_one_preemption(workload: str) -> None:
-    """D13, D15, D31: two threads of one process, and two processes."""
+@pytest.mark.parametrize(
+    ("workload", "states"), [("two;0;add:a|remove:p", 50), ("two;0;add:a/remove:p", 300)]
+)
+def test_all_schedules_with_one_preemption(workload: str, states: int) -> None:
+    """D13, D15, D31: threads have fewer schedules than processes, since they do not poll."""
     totals = explored(SimulatedEngine(), workload, ExplorerBounds(1)).totals
-    assert not totals.findings and totals.states > 300
+    assert not totals.findings and totals.states > states
 
 
 def test_handoff_and_retry_never_lose_a_task() -> None:

@@ -216,10 +216,15 @@ CallsAreAnswered ==
                         /\ known' = [r \in Records |-> IF known[r] = "adding" /\ r \notin Seen
                                                        THEN "absent" ELSE known[r]]]_vars
 
+\* An add puts no stored record in doubt, and a removal puts no absent record in doubt.
+DoubtHasItsCause ==
+  [][\A r \in Records : /\ known[r] = "present" => known'[r] # "adding"
+                        /\ known[r] = "absent" => known'[r] # "removing"]_vars
+
 THEOREM Assumed /\ JInit /\ [][JNext]_vars =>
           [](JTypeOK /\ AcknowledgedSurvives /\ AbsentStaysAbsent)
 THEOREM Assumed /\ JInit /\ [][JNext]_vars =>
-          []NothingStaysBehind /\ CallsAreAnswered
+          []NothingStaysBehind /\ CallsAreAnswered /\ DoubtHasItsCause
 
 ----------------------------------------------------------------------------
 \* Constants of the models; the configurations choose them.
