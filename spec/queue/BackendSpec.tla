@@ -123,9 +123,20 @@ CallsWork ==
     /\ ENABLED (AddDead(i) /\ dead'[i].now /\ i \in owed')
     /\ ENABLED (DropDead({i}) /\ dead'[i] = Absent)
 
+\* An interrupted call may leave an entry in doubt, until the next writer or a crash settles it.
+\* The handoff keeps the promise for a task that is durably dead.
+IsSettled(e) == e.disk = {e.now}
+DoubtsAreSettled ==
+  \A i \in Ids :
+    /\ ENABLED (TryDead(i) /\ dead'[i].now /\ TRUE \in dead'[i].disk)
+    /\ dead[i].disk = {TRUE} => ENABLED (DropDead({i}) /\ TRUE \in dead'[i].disk)
+    /\ ENABLED (SettleDead({i}) /\ IsSettled(dead'[i]))
+    /\ ENABLED (HostCrash /\ IsSettled(task'[i]) /\ IsSettled(dead'[i]))
+    /\ i \in owed /\ dead[i].disk = {TRUE} => ENABLED (RemoveTask(i) /\ i \in owed')
+
 \* A graceful stop is no crash.  It changes no entry, and adds no death to the tasks that it leaves.
 \* died[i] workers have really died while they ran i, and a worker that takes i counts blamed[i].
 StopIsNoCrash(ids, died, blamed) == UNCHANGED vars /\ \A i \in ids : blamed'[i] = died[i]
 
-THEOREM Spec => [](TypeOK /\ Promise /\ CallsWork)
+THEOREM Spec => [](TypeOK /\ Promise /\ CallsWork /\ DoubtsAreSettled)
 =============================================================================
