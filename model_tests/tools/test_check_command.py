@@ -272,7 +272,7 @@ def test_plain_tlc_runs_what_the_tour_begins_with(tmp_path: Path) -> None:
         return done.stdout
 
     assert "Model checking completed. No error has been found." in said(commands[1])
-    assert "Error: Invariant NoAcknowledgedLoss is violated." in said(commands[2])
+    assert "Error: Invariant SyncedSurvivesPowerCut is violated." in said(commands[2])
     status = ["git", "status", "--porcelain", "--untracked-files=all"]
     left = subprocess.run(status, cwd=tmp_path, check=True, capture_output=True, text=True).stdout
     assert [line for line in left.splitlines() if not line.startswith("A ")] == []
