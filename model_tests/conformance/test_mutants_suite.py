@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 
 import pytest
 
@@ -62,6 +63,7 @@ def test_what_is_planned_is_of_the_level() -> None:
     assert all(it[1] == "1" for ids in controls((1,)).values() for it in ids)
 
 
+@pytest.mark.skipif(not shutil.which("node"), reason="one of the mutants needs node")
 def test_the_command_kills_a_mutant(capsys: pytest.CaptureFixture[str]) -> None:
     assert dev(["mutants", "suite", "first-wins", "node-oldest-found", "--json"]) == 0
     told = json.loads(capsys.readouterr().out)

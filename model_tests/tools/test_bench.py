@@ -80,6 +80,7 @@ def test_a_missing_peer_is_not_a_pass(
     assert ".venv/bin/pip install -e .[bench]" in capsys.readouterr().out
 
 
+@pytest.mark.skipif(bool(PostgresServer.missing()), reason="needs a PostgreSQL server")
 def test_missing_peers_of_the_sql_backend(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
