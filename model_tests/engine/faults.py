@@ -155,7 +155,7 @@ class Store:
     def open(self) -> Store:
         """Open the store as a worker does, which adopts all orphans."""
         self._disk = Disk(self.path, fs=self.fs, **self._options)
-        self._disk.set_running(True)
+        self._disk.read_tasks([])
         return self
 
     @property

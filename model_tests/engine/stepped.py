@@ -134,7 +134,7 @@ def _serve(link: socket.socket, path: Path, frequency: float) -> None:
     def open_disk() -> None:
         nonlocal disk
         disk = Disk(path, fsync_frequency=frequency, fs=fs)
-        disk.set_running(True)
+        disk.read_tasks([])
 
     call: SteppedThread | None = None
     with link.makefile("rw", encoding="utf-8") as lines:

@@ -51,12 +51,15 @@ from lychgate.queue.errors import (
     QueueClosed,
     QueueError,
     QueueFull,
+    StoreUnavailable,
+    TimeLimitExceeded,
     Unloadable,
     WorkerDied,
 )
 from lychgate.queue.options import TaskCall
 from lychgate.queue.policy import Limits, RetryPolicy
 from lychgate.queue.queue import Queue
+from lychgate.queue.store import Receipt
 from lychgate.queue.task import Current, Registry, Task, current, task
 from lychgate.records import Codec, DeadTask, JsonCodec, Undecodable
 from lychgate.sql.backend import Sql
@@ -100,6 +103,7 @@ __all__ = [
     "QueueClosed",
     "QueueError",
     "QueueFull",
+    "Receipt",
     "Refused",
     "Registry",
     "Result",
@@ -108,8 +112,10 @@ __all__ = [
     "Sql",
     "SqlError",
     "StorageError",
+    "StoreUnavailable",
     "Task",
     "TaskCall",
+    "TimeLimitExceeded",
     "Truncation",
     "Undecodable",
     "Unloadable",

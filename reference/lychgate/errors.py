@@ -16,6 +16,11 @@ class LychgateError(Exception):
     definite: bool = True
 
 
+def had_no_effect(error: BaseException) -> bool:
+    """Return True if the call that raised this error, which may be foreign, changed nothing."""
+    return getattr(error, "definite", False) is True
+
+
 class ConfigError(LychgateError, ValueError):
     """An option has a value that cannot be meant; nothing was opened."""
 

@@ -12,23 +12,30 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection
-
-from lychgate.core.fs import Fs
+from typing import Protocol
 
 _FORM = re.compile(r"([0-9]{20})-[0-9a-f]{16}", re.ASCII)
+
+
+class Source(Protocol):
+    """The clock and the random bytes of `Fs` or of `Clock`."""
+
+    def now(self) -> float: ...
+
+    def random(self, size: int) -> bytes: ...
 
 
 class TaskIds:
     """The ids of one backend object."""
 
-    def __init__(self, fs: Fs) -> None:
-        self._fs = fs
+    def __init__(self, source: Source) -> None:
+        self._source = source
         self._last = 0
 
     def next(self) -> str:
         """A fresh id."""
-        self._last = next_stamp(self._last, self._fs.now())
-        return f"{self._last:020d}-{self._fs.random(8).hex()}"
+        self._last = next_stamp(self._last, self._source.now())
+        return f"{self._last:020d}-{self._source.random(8).hex()}"
 
     def observe(self, task_id: str) -> None:
         """Note an id found in a file; ids that the caller chose say nothing about time."""

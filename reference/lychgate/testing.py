@@ -1,25 +1,42 @@
-"""For tests of a program's own tasks: a store in memory, and a clock that the test moves (U16).
+"""A backend in memory and a clock that a test moves, for testing a program's own tasks (U16).
 
     clock = ManualClock()
     queue = Queue(Memory(), clock=clock)
     queue.enqueue(remind, "ada", delay=3600)
-    queue.run(until_idle=True)           # nothing is due
+    queue.run(until_idle=True)           # Nothing is due.
     clock.move(3600)
-    queue.run(until_idle=True)           # `remind` has run
+    queue.run(until_idle=True)           # `remind` has run.
 
-`Memory` encodes what it is given as the durable backends do, and rejects the same. `ManualClock`
-goes with any backend on disk, too; a database has a clock of its own.
+`Memory` encodes what it is given as the durable backends do, and rejects the same values. It has
+keys, and several queues may share it, as they share a database. `ManualClock` also works with
+`Disk`, but a database has a clock of its own.
 """
 
 from __future__ import annotations
 
-import asyncio
+import heapq
+import math
 import threading
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 from itertools import count
+from typing import assert_never
 
-from lychgate.backend import PendingTask
-from lychgate.queue.clock import SystemClock
+from lychgate.backend import Depth, PendingTask
+from lychgate.clock import Clock, SystemClock
+from lychgate.errors import Refused
+from lychgate.queue.store import (
+    Claim,
+    DeadLetter,
+    Done,
+    GiveBack,
+    NewTask,
+    Outcome,
+    Receipt,
+    Retry,
+    Slot,
+    Store,
+)
 from lychgate.records import (
     JSON,
     Codec,
@@ -35,18 +52,19 @@ from lychgate.records import (
     whole,
 )
 
-_LOOK_S = 0.01  # a run may end at any moment, whatever the clock shows
+Encoded = tuple[str, bytes]
 
 
 class ManualClock(SystemClock):
-    """Time passes when the test says so. Retries take the shortest backoff."""
+    """Time passes only when the test says so. Retries take the shortest backoff."""
 
     def __init__(self, now: float = 1_800_000_000.0) -> None:
         self._now = now
 
     def move(self, seconds: float) -> None:
-        """Let seconds pass."""
-        assert seconds >= 0, "time goes on; construct the clock with an earlier moment"
+        """Let seconds pass. Raises ValueError if they are negative."""
+        if seconds < 0:
+            raise ValueError("time cannot go back; create the clock with an earlier time")
         self._now += seconds
 
     def now(self) -> float:
@@ -55,76 +73,197 @@ class ManualClock(SystemClock):
     def elapsed(self) -> float:
         return self._now
 
-    def draw(self) -> int:
+    def draw(self, most: int) -> int:
         return 0
 
-    def wait(self, condition: threading.Condition, seconds: float) -> None:
-        condition.wait(min(seconds, _LOOK_S))
 
-    async def pause(self, event: asyncio.Event, seconds: float) -> None:
-        await super().pause(event, min(seconds, _LOOK_S))
+@dataclass(slots=True, eq=False)
+class Row:
+    data: Encoded
+    publish_at: float | None
+    due_at: float
+    key: str | None = None
+    claim: Claim | None = None
+    was_interrupted: bool = False
 
 
 class Memory:
-    """A backend whose tasks are gone with the object."""
+    """A backend whose tasks are gone with the object. `lychgate.Disk` describes the methods."""
 
     def __init__(self, *, codec: Codec = JSON) -> None:
         self.codec = check_codec(codec)
-        self._ids = count(1)
-        self._tasks: dict[str, tuple[tuple[str, bytes], float | None]] = {}
-        self._dead: list[tuple[DeadTask, tuple[str, bytes]]] = []
+        self.clock: Clock = SystemClock()  # A queue replaces this with its own clock.
+        self.lock = threading.RLock()
+        self.rows: dict[str, Row] = {}
+        self.by_due_time: list[tuple[float, int, str, Row]] = []  # Some entries are out of date.
+        self._order = count(1)
+        self._dead: list[tuple[DeadTask, Encoded]] = []
+
+    def as_store(self, clock: Clock) -> Store:
+        self.clock = clock
+        return MemoryStore(self)
 
     def add_task(
         self, task: object, publish_at: float | None = None, task_id: str | None = None
     ) -> str:
-        key = f"task-{next(self._ids)}" if task_id is None else check_id(task_id)
-        self._tasks[key] = encode_value(self.codec, task), checked_time(publish_at)
-        return key
+        task_id = f"task-{next(self._order)}" if task_id is None else check_id(task_id)
+        data, publish_at = encode_value(self.codec, task), checked_time(publish_at)
+        self.add_row(task_id, Row(data, publish_at, publish_at or self.clock.now()))
+        return task_id
+
+    def add_row(self, task_id: str, row: Row) -> None:
+        with self.lock:
+            self.rows[task_id] = row
+            heapq.heappush(self.by_due_time, (row.due_at, next(self._order), task_id, row))
 
     def remove_task(self, task_id: str) -> None:
-        self._tasks.pop(check_id(task_id), None)
+        with self.lock:
+            self.rows.pop(check_id(task_id), None)
 
     def pending_tasks(self) -> list[PendingTask]:
-        return [
-            (key, decode_value(self.codec, *data), at) for key, (data, at) in self._tasks.items()
-        ]
+        with self.lock:
+            rows = list(self.rows.items())
+        return [(key, decode_value(self.codec, *row.data), row.publish_at) for key, row in rows]
 
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
     ) -> None:
-        kind, message = describe_error(exception)
-        key, runs = check_id(task_id), whole("attempts", attempts)
-        since = enqueued_at(context)
-        frames = traceback_of(exception)
+        error_class, error_message = describe_error(exception)
         dead = DeadTask(
-            key, str(task_class), runs, None, kind, message, since or 0.0, since, frames
+            task_id=check_id(task_id),
+            task_class=str(task_class),
+            attempts=whole("attempts", attempts),
+            context=None,
+            error_class=error_class,
+            error_message=error_message,
+            failed_at=self.clock.now(),
+            enqueued_at=enqueued_at(context),
+            traceback=traceback_of(exception),
         )
-        self._dead.append((dead, encode_value(self.codec, context)))
+        with self.lock:
+            self._dead.append((dead, encode_value(self.codec, context)))
 
     def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[DeadTask]:
-        end = None if limit is None else whole("offset", offset) + whole("limit", limit)
-        return [self._shown(dead, data) for dead, data in self._dead[offset:end]]
-
-    def _shown(self, dead: DeadTask, data: tuple[str, bytes]) -> DeadTask:
-        context = decode_value(self.codec, *data)
-        return DeadTask(
-            dead.task_id,
-            dead.task_class,
-            dead.attempts,
-            context,
-            dead.error_class,
-            dead.error_message,
-            dead.failed_at,
-            dead.enqueued_at,
-            dead.traceback,
-        )
+        start = whole("offset", offset)
+        end = None if limit is None else start + whole("limit", limit)
+        return [self._decoded(*entry) for entry in self._dead[start:end]]
 
     def find_dead_task(self, task_id: str) -> DeadTask | None:
-        found = [entry for entry in self._dead if entry[0].task_id == check_id(task_id)]
-        return self._shown(*found[-1]) if found else None
+        check_id(task_id)
+        found = [entry for entry in self._dead if entry[0].task_id == task_id]
+        return self._decoded(*found[-1]) if found else None
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
-        gone = set(task_ids)
-        found = {dead.task_id for dead, _ in self._dead} & gone
-        self._dead = [entry for entry in self._dead if entry[0].task_id not in gone]
+        if isinstance(task_ids, str):
+            raise Refused("task_ids is a collection of ids; put the one id into a list")
+        removed = {check_id(task_id) for task_id in task_ids}
+        with self.lock:
+            found = {dead.task_id for dead, _ in self._dead} & removed
+            self._dead = [entry for entry in self._dead if entry[0].task_id not in removed]
         return len(found)
+
+    def depth(self) -> Depth:
+        with self.lock:
+            now = self.clock.now()
+            due = [row for row in self.rows.values() if row.due_at <= now]
+            ages = [now - row.due_at for row in due if row.claim is None]
+            return Depth(len(self.rows), len(due), max(ages, default=None))
+
+    def _decoded(self, dead: DeadTask, data: Encoded) -> DeadTask:
+        return replace(dead, context=decode_value(self.codec, *data))
+
+
+class MemoryStore:
+    """The interface of `queue/store.py` in its simplest form: each call holds one lock."""
+
+    lease = math.inf
+    poll_interval = 0.02
+    _tokens = count(1)
+
+    def __init__(self, memory: Memory) -> None:
+        self._memory = memory
+        self._rows = memory.rows
+
+    def put(self, tasks: Sequence[NewTask]) -> list[Receipt]:
+        memory, receipts = self._memory, []
+        encoded = [encode_value(memory.codec, task.value) for task in tasks]
+        with memory.lock:
+            for (task_id, _, publish_at, key), data in zip(tasks, encoded, strict=True):
+                waiting = key and [other for other, row in self._rows.items() if row.key == key]
+                if waiting:
+                    receipts.append(Receipt(waiting[0], added=False))
+                else:
+                    due_at = publish_at or memory.clock.now()
+                    memory.add_row(task_id, Row(data, publish_at, due_at, key))
+                    receipts.append(Receipt(task_id))
+        return receipts
+
+    def claim(self, slot: Slot) -> Claim | None:
+        """Claim the oldest due task. No call of this store fails, so the slot holds no claim."""
+        memory = self._memory
+        with memory.lock:
+            while memory.by_due_time and memory.by_due_time[0][0] <= memory.clock.now():
+                *_, task_id, row = heapq.heappop(memory.by_due_time)
+                if self._rows.get(task_id) is row:
+                    value = decode_value(memory.codec, *row.data)
+                    row.key = None
+                    row.claim = Claim(slot, task_id, next(self._tokens), value, row.was_interrupted)
+                    return row.claim
+            return None
+
+    def update(self, claim: Claim, value: object) -> bool:
+        with self._memory.lock:
+            if row := self._row_of(claim):
+                row.data = encode_value(self._memory.codec, value)
+            return row is not None
+
+    def finish(self, claim: Claim, outcome: Outcome) -> bool:
+        memory, task_id = self._memory, claim.task_id
+        with memory.lock:
+            if (row := self._row_of(claim)) is None:
+                return False
+            match outcome:
+                case Done():
+                    memory.remove_task(task_id)
+                case Retry(value, delay):
+                    memory.add_task(value, memory.clock.now() + delay, task_id)
+                case GiveBack(value):
+                    data = encode_value(memory.codec, value)
+                    memory.add_row(task_id, Row(data, row.publish_at, row.due_at))
+                case DeadLetter(value, error, task_class, attempts):
+                    memory.add_dead_task(task_id, value, error, task_class, attempts)
+                    memory.remove_task(task_id)
+                case _:
+                    assert_never(outcome)
+            return True
+
+    def finish_and_claim(self, claim: Claim, outcome: Outcome) -> tuple[bool, Claim | None]:
+        return self.finish(claim, outcome), self.claim(claim.slot)
+
+    def heartbeat(self, worker_id: str) -> float:
+        return 3600.0
+
+    def leave(self, worker_id: str) -> None:
+        with self._memory.lock:
+            for task_id, row in list(self._rows.items()):
+                if row.claim is not None and row.claim.slot.worker_id == worker_id:
+                    self._memory.add_row(task_id, replace(row, claim=None, was_interrupted=True))
+
+    def retry_dead(self, successors: Sequence[tuple[str, NewTask]]) -> None:
+        with self._memory.lock:
+            dead_ids = {dead.task_id for dead in self._memory.list_dead_tasks()}
+            self.put([task for dead_id, task in successors if dead_id in dead_ids])
+            self._memory.remove_dead_tasks([dead_id for dead_id, _ in successors])
+
+    def backlog(self, limit: int) -> int:
+        return min(limit, self.depth().due)
+
+    def depth(self) -> Depth:
+        return self._memory.depth()
+
+    def close(self) -> None:
+        """Keep the tasks, so that a test can look at them or open another queue."""
+
+    def _row_of(self, claim: Claim) -> Row | None:
+        row = self._rows.get(claim.task_id)
+        return row if row is not None and row.claim is claim else None

@@ -1,12 +1,14 @@
-"""The port through which the engine waits for other threads.
+"""The port through which the engine starts threads and waits for them.
 
-Production passes in real locks. The simulator passes in locks that stop the calling thread, so that
-it decides who runs next. Clocks and random bytes come through the file system's port, `Fs`.
+Production passes in the threads of the operating system. A simulation passes in threads of which
+only one runs at a time, so that it decides who runs next. The stores need only `Locks`.
 """
 
 from __future__ import annotations
 
 import threading
+import time
+from collections.abc import Callable
 from typing import Any, Protocol
 
 
@@ -24,12 +26,37 @@ class Lock(Protocol):
     def __exit__(self, kind: Any, error: Any, traceback: Any, /) -> None: ...
 
 
-class Threads(Protocol):
+class Condition(Protocol):
+    """A condition variable with a reentrant lock, as `threading.Condition` is."""
+
+    def wait_for(self, predicate: Callable[[], bool], timeout: float | None = None) -> bool:
+        """Free the lock until the predicate holds, or for `timeout` seconds. Return its value."""
+
+    def notify_all(self) -> None:
+        """Make every waiting thread evaluate its predicate again."""
+
+    def __enter__(self) -> object: ...
+
+    def __exit__(self, kind: Any, error: Any, traceback: Any, /) -> None: ...
+
+
+class Locks(Protocol):
     def lock(self) -> Lock:
         """Return a new lock, which is free."""
 
     def current(self) -> int:
         """Return a number that no other living thread has."""
+
+
+class Threads(Locks, Protocol):
+    def condition(self) -> Condition:
+        """Return a new condition variable."""
+
+    def start(self, function: Callable[[], None], name: str) -> None:
+        """Call a function in a new thread, which does not keep the process from ending."""
+
+    def sleep(self, seconds: float) -> None:
+        """Let the calling thread wait."""
 
 
 class OsThreads:
@@ -40,3 +67,12 @@ class OsThreads:
 
     def current(self) -> int:
         return threading.get_ident()
+
+    def condition(self) -> Condition:
+        return threading.Condition()
+
+    def start(self, function: Callable[[], None], name: str) -> None:
+        threading.Thread(target=function, name=f"lychgate-{name}", daemon=True).start()
+
+    def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)

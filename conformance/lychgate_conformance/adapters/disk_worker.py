@@ -1,7 +1,7 @@
 """The engine's disk backend as a process sees it that runs tasks.
 
 The suite asks every process for its tasks, as a worker does, and expects that opening takes over
-what has no owner. `lychgate.Disk` waits with that until it knows its role, so it is told here.
+what has no owner. `lychgate.Disk` does that only at the first call about tasks, so we make one.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ class Disk(lychgate.Disk):
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
         try:
-            self.set_running(True)
+            self.read_tasks([])
         except BaseException:
             with suppress(lychgate.StorageError):
                 self.close()  # Nobody gets this object, so its locks would keep the tasks.

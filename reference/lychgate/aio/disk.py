@@ -7,7 +7,7 @@ that is cancelled after its thread has begun it goes on to its end, and its guar
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import PurePath
 from typing import Any, Self
 
@@ -20,10 +20,8 @@ from lychgate.records import DeadTask
 class Disk:
     """`lychgate.Disk` as coroutines; see there for what each method does and raises."""
 
-    claim_interval = backend.Disk.claim_interval
-
     def __init__(self, inner: backend.Disk) -> None:
-        self._inner = inner
+        self.blocking = inner
         self.codec = inner.codec
 
     @classmethod
@@ -41,59 +39,63 @@ class Disk:
     async def add_task(
         self, task: object, publish_at: float | None = None, task_id: str | None = None
     ) -> str:
-        return await in_thread(self._inner.add_task, task, publish_at, task_id)
+        return await in_thread(self.blocking.add_task, task, publish_at, task_id)
 
-    async def add_tasks(self, tasks: Iterable[tuple[object, float | None]]) -> list[str]:
-        return await in_thread(self._inner.add_tasks, tasks)
+    async def add_tasks(
+        self, tasks: Iterable[tuple[object, float | None]], task_ids: Sequence[str] | None = None
+    ) -> list[str]:
+        return await in_thread(self.blocking.add_tasks, tasks, task_ids)
 
     async def remove_task(self, task_id: str) -> None:
-        await in_thread(self._inner.remove_task, task_id)
+        await in_thread(self.blocking.remove_task, task_id)
 
-    async def pending_tasks(self, until: float = math.inf) -> list[PendingTask]:
-        return await in_thread(self._inner.pending_tasks, until)
+    async def pending_tasks(self) -> list[PendingTask]:
+        return await in_thread(self.blocking.pending_tasks)
 
     async def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
     ) -> None:
         await in_thread(
-            self._inner.add_dead_task, task_id, context, exception, task_class, attempts
+            self.blocking.add_dead_task, task_id, context, exception, task_class, attempts
         )
 
     async def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[DeadTask]:
-        return await in_thread(self._inner.list_dead_tasks, limit, offset)
+        return await in_thread(self.blocking.list_dead_tasks, limit, offset)
 
     async def find_dead_task(self, task_id: str) -> DeadTask | None:
-        return await in_thread(self._inner.find_dead_task, task_id)
+        return await in_thread(self.blocking.find_dead_task, task_id)
 
     async def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
-        return await in_thread(self._inner.remove_dead_tasks, task_ids)
+        return await in_thread(self.blocking.remove_dead_tasks, task_ids)
 
     async def tick(self, now: float) -> float | None:
-        return await in_thread(self._inner.tick, now)
+        return await in_thread(self.blocking.tick, now)
 
     async def sync(self) -> None:
-        await in_thread(self._inner.sync)
+        await in_thread(self.blocking.sync)
 
     async def set_running(self, running: bool) -> None:
-        await in_thread(self._inner.set_running, running)
+        await in_thread(self.blocking.set_running, running)
 
-    async def adopt_tasks(self, until: float = math.inf) -> list[PendingTask]:
-        return await in_thread(self._inner.adopt_tasks, until)
+    async def adopt_tasks(
+        self, until: float = math.inf, added_before: float = math.inf
+    ) -> list[PendingTask]:
+        return await in_thread(self.blocking.adopt_tasks, until, added_before)
 
     async def read_tasks(self, task_ids: list[str]) -> list[PendingTask]:
-        return await in_thread(self._inner.read_tasks, task_ids)
+        return await in_thread(self.blocking.read_tasks, task_ids)
 
     async def backlog(self, limit: int) -> int:
-        return await in_thread(self._inner.backlog, limit)
+        return await in_thread(self.blocking.backlog, limit)
 
     async def depth(self) -> Depth:
-        return await in_thread(self._inner.depth)
+        return await in_thread(self.blocking.depth)
 
     async def stats(self) -> dict[str, int]:
-        return self._inner.stats()
+        return self.blocking.stats()
 
     async def close(self) -> None:
-        await in_thread(self._inner.close)
+        await in_thread(self.blocking.close)
 
     async def __aenter__(self) -> Self:
         return self

@@ -1,83 +1,58 @@
-"""`aio.Queue`: the queue of one event loop.
+"""`aio.Queue` is a shell around the same worker that `lychgate.Queue` uses.
 
-Rules of this file
-  * The twin of `queue/queue.py`: how to run and wait under asyncio, nothing else. Every method
-    belongs to the loop that runs the queue, and `stop` too.
-  * A task that is an `async def` runs in the loop; any other runs in a thread of its own, a daemon,
-    so that one which outstays its grace does not keep the process.
-  * No await in `finally`: a cancelled `run` gives back what it ran in an explicit step.
+Calls of the store run in threads, so none blocks the event loop. A task that is a coroutine runs on
+the loop, while a thread of the worker waits for it. Any other task runs in that thread.
 """
 
 from __future__ import annotations
 
 import asyncio
-import inspect
-import math
 import signal
-import threading
-from collections.abc import Callable, Coroutine, Iterable, Iterator
-from contextlib import contextmanager, nullcontext
+from collections.abc import Callable, Coroutine, Iterable
+from contextlib import nullcontext
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, ParamSpec, Self, TypeVar, overload
 
-from lychgate.aio.driver import drive_async, run_in_loop, run_in_thread
-from lychgate.backend import CHANGES, AsyncBackend, Depth, probe
-from lychgate.queue import lifecycle, requeue, run_loop
-from lychgate.queue.clock import Clock, SystemClock, Wakeups
-from lychgate.queue.driver import Effect, Program, Run
-from lychgate.queue.errors import QueueBusy, QueueClosed
-from lychgate.queue.job import Item, Phase
-from lychgate.queue.log import log as _log
-from lychgate.queue.options import AddOptions, Enqueuer, TaskCall, enqueue_within, split_options
+from lychgate.aio.bridge import Bridge, blocking_backend
+from lychgate.aio.threads import LoopThreads, OsLoopThreads
+from lychgate.backend import AsyncBackend, Backend, Depth, check_backend
+from lychgate.clock import Clock, SystemClock
+from lychgate.queue.options import Enqueuer, Options, TaskCall, split_options
 from lychgate.queue.policy import Limits
-from lychgate.queue.scheduler import Core
-from lychgate.queue.task import Registry, Task, current, registry
+from lychgate.queue.process import Processes, Setup
+from lychgate.queue.runner import Hook
+from lychgate.queue.signals import stopping_on_signals
+from lychgate.queue.store import Receipt
+from lychgate.queue.task import Registry, Task, registry
+from lychgate.queue.worker import Worker
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
-_SIGNALS = (signal.SIGTERM, signal.SIGINT)
-
-_CUT_S = 1.0
-"""Seconds that a cancelled task gets for its own clean-up."""
+CLEAN_UP_S = 1.0
+"""A coroutine that is cancelled at the end of the grace has this many seconds to clean up."""
 
 
 class Queue:
-    """`lychgate.Queue` under asyncio; see there for what each method does and raises."""
+    """`lychgate.Queue` under asyncio. That class says what each method does and raises."""
 
     def __init__(
         self,
-        backend: AsyncBackend,
+        backend: AsyncBackend | Backend,
         limits: Limits = Limits(),
         *,
         registry: Registry = registry,
+        around_run: Hook | None = None,
         clock: Clock = SystemClock(),
+        threads: LoopThreads = OsLoopThreads(),
     ) -> None:
-        self._backend = backend
-        self._abilities = probe(backend)
-        self._new_core = partial(Core, self._abilities, registry, limits, clock)
-        self._clock = clock
-        self._start()
-
-    def _start(self) -> None:
-        """Empty memory: at the beginning, and in a forked child."""
-        self._pid = self._clock.pid()
-        self._room = asyncio.Event()
-        self._first_in_line = asyncio.Lock()  # else each free place would wake all producers
-        self._turn = asyncio.Event()
-        self._is_run = asyncio.Lock()
-        self._runs: dict[asyncio.Task[None], Item] = {}
-        self._keeper: asyncio.Task[None] | None = None
-        wakeups = Wakeups(self._turn.set, self._room.set, self._turn.set)
-        self._core = self._new_core(threading.RLock(), wakeups)
-
-    def _mine(self) -> Core:
-        if self._pid != self._clock.pid():
-            self._start()
-        return self._core
-
-    # --- for producers ------------------------------------------------------------------------
+        check_backend(backend)
+        blocking = blocking_backend(backend)
+        self._setup = Setup(blocking, limits, registry, around_run, clock, threads)
+        self._processes = Processes(self._setup)
+        self._threads = threads
+        self._first_in_line = asyncio.Lock()  # Of the producers that wait, only this one polls.
 
     @overload
     async def enqueue(self, task: type[Task], /, *args: object, **kwargs: object) -> str: ...
@@ -97,29 +72,41 @@ class Queue:
         self, task: object, /, *args: object, delay_until: float | datetime, **kwargs: object
     ) -> str: ...
 
-    @overload
-    async def enqueue(
-        self, task: object, /, *args: object, task_id: str, **kwargs: object
-    ) -> str: ...
+    async def enqueue(self, task: Any, /, *args: object, **kwargs: object) -> str:
+        """Store a task, and return its id. If this is cancelled, the task may be stored."""
+        options, kwargs = split_options(self._setup.registry.declared(task), kwargs)
+        return await self._enqueue(options, TaskCall(task, *args, **kwargs))
 
-    async def enqueue(self, task: object, /, *args: object, **kwargs: object) -> str:
-        """Store a task to be run with these arguments; its id (U1)."""
-        core = self._mine()
-        options, kwargs = split_options(core.registry.declared(task), kwargs)
-        return await self._enqueue(options, task, args, kwargs)
+    @overload
+    def options(
+        self,
+        *,
+        key: str,
+        delay: float | timedelta | None = None,
+        delay_until: float | datetime | None = None,
+        transaction: object = None,
+    ) -> Enqueuer[Coroutine[Any, Any, Receipt]]: ...
+
+    @overload
+    def options(
+        self,
+        *,
+        key: str | None = None,
+        delay: float | timedelta | None = None,
+        delay_until: float | datetime | None = None,
+        transaction: object = None,
+    ) -> Enqueuer[Coroutine[Any, Any, str]]: ...
 
     def options(
         self,
         *,
+        key: str | None = None,
         delay: float | timedelta | None = None,
         delay_until: float | datetime | None = None,
-        task_id: str | None = None,
         transaction: object = None,
     ) -> Enqueuer[Coroutine[Any, Any, str]]:
-        """The same `enqueue` with options, that cannot be taken for arguments of a task (U14)."""
-        return Enqueuer(
-            partial(self._enqueue, AddOptions(delay, delay_until, task_id, transaction))
-        )
+        """Return an object whose `enqueue` has these options. The connection may be async."""
+        return Enqueuer(partial(self._enqueue, Options(delay, delay_until, key, transaction)))
 
     async def enqueue_many(
         self,
@@ -128,218 +115,78 @@ class Queue:
         delay: float | timedelta | None = None,
         delay_until: float | datetime | None = None,
     ) -> list[str]:
-        """Store many tasks with one write and one fsync, or in one transaction; their ids."""
-        core, calls = self._mine(), list(calls)
-        entries = [
-            lifecycle.entry(core, it.task, it.args, it.kwargs, delay, delay_until) for it in calls
-        ]
-        if not self._abilities.add_tasks:
-            options = AddOptions(delay, delay_until)
-            return [await self._enqueue(options, it.task, it.args, it.kwargs) for it in calls]
-        if not entries:
-            return []
-        await self._admit(core)
-        task_ids = await self._drive(lifecycle.enqueue_many(core, entries))
-        self._keep(core)
-        return task_ids
+        """Store tasks with one write and one fsync, or in one transaction. Return their ids."""
+        return [str(receipt) for receipt in await self._put(calls, Options(delay, delay_until))]
 
-    async def _enqueue(
-        self, options: AddOptions, task: object, args: tuple[object, ...], kwargs: dict[str, object]
-    ) -> str:
-        core = self._mine()
-        spec, job, publish_at = lifecycle.entry(
-            core, task, args, kwargs, options.delay, options.delay_until
-        )
-        if options.transaction is not None:
-            within = enqueue_within(self._abilities, options, job, publish_at)
-            return await self._drive(within)
-        await self._admit(core)
-        program = lifecycle.enqueue(core, spec, job, publish_at, options.task_id)
-        task_id = await self._drive(program)
-        self._keep(core)
-        return task_id
+    async def _enqueue(self, options: Options, call: TaskCall) -> str:
+        if options.transaction is None:
+            receipts = await self._put([call], options)
+        else:
+            process = self._processes.mine()
+            [task] = process.new_tasks([call], options)
+            store = process.transactional_store()
+            receipts = [await store.put_within_async(options.transaction, task)]
+            process.count_enqueued(receipts)
+        return str(receipts[0]) if options.key is None else receipts[0]
 
-    def _keep(self, core: Core) -> None:
-        """Have a task make the ticks of a process that runs no tasks, while there are any."""
-        if core.needs_keeper() and (self._keeper is None or self._keeper.done()):
-            self._keeper = asyncio.create_task(self._tick(core))
-
-    async def _tick(self, core: Core) -> None:
-        while core.needs_keeper():
-            self._turn.clear()
-            if (seconds := core.seconds_to_turn()) > 0:
-                await self._clock.pause(self._turn, seconds)
-            else:
-                await self._drive(run_loop.turn(core))
-
-    async def _admit(self, core: Core, presses: bool = True) -> None:
-        deadline = self._clock.elapsed() + core.limits.enqueue_timeout
-
-        async def is_admitted() -> bool:
-            if core.begin_look():
-                await self._drive(lifecycle.look(core))
-            return core.admit(presses)
-
-        if await is_admitted():
-            return
-        needs_room = presses and current() is None  # the others wait only for a change of role
-        async with self._first_in_line if needs_room else nullcontext():
-            while not await is_admitted():
-                self._room.clear()
-                await self._clock.pause(self._room, core.seconds_to_admit(deadline))
+    async def _put(self, calls: Iterable[TaskCall], options: Options) -> list[Receipt]:
+        process = self._processes.mine()
+        try_put = partial(process.try_put, process.new_tasks(calls, options))
+        pauses = process.pressure.pauses(began=self._setup.clock.elapsed())
+        if (receipts := await self._in_thread(try_put)) is not None:
+            return receipts
+        async with self._first_in_line:
+            while (receipts := await self._in_thread(try_put)) is None:
+                await asyncio.sleep(next(pauses))
+        return receipts
 
     async def retry_dead(self, task_id: str) -> str:
-        """Requeue a dead task: the id of the fresh task that does its work (U4, U8)."""
-        return await self._requeue(lambda core: requeue.retry_dead(core, task_id))
+        """Make a dead task wait again, and return its new id."""
+        return await self._in_thread(partial(self._processes.mine().retry_dead, task_id))
 
     async def retry_all_dead(self) -> dict[str, str]:
-        """Requeue all dead tasks of this moment: old ids to fresh ones (U8)."""
-        return await self._requeue(requeue.retry_all_dead)
-
-    async def _requeue(self, program: Callable[[Core], Program[R]]) -> R:
-        core = self._mine()
-        await self._admit(core, presses=False)
-        try:
-            return await self._drive(program(core))
-        finally:
-            core.admitted()
-            self._keep(core)
+        """Make every dead task that can run wait again. Return the new ids by the old ones."""
+        return await self._in_thread(self._processes.mine().retry_all_dead)
 
     async def stats(self) -> dict[str, int]:
-        """Counters and sizes of the queue, and the backend's counters (D33)."""
-        own = self._mine().snapshot()
-        stored = getattr(self._backend, "stats")() if self._abilities.stats else {}
-        if inspect.isawaitable(stored):
-            stored = await stored
-        return {**stored, **own}
+        """Return the counters of this process's queue and backend."""
+        return await self._in_thread(self._processes.mine().stats)
 
     async def depth(self) -> Depth:
-        """How many tasks the store has, how many are due, and since when (U17)."""
-        depth: Depth = await getattr(self._backend, "depth")()
-        return depth
-
-    # --- the run loop -------------------------------------------------------------------------
+        """Return how many tasks the store has, how many are due, and since when."""
+        return await self._in_thread(self._processes.mine().store.depth)
 
     async def run(self, *, until_idle: bool = False, signals: bool = False) -> None:
-        """Run tasks until `stop` (U9), or until nothing is due and nothing runs.
+        """Run tasks until `stop` is called, or with `until_idle` until none is due or runs.
 
-        With `signals`, and in the main thread, SIGTERM and SIGINT stop it gracefully. Leave them to
-        the server that the queue is part of, and call `stop` when it ends (U15). Cancelling `run`
-        cuts the grace short.
+        With `signals`, SIGTERM and SIGINT stop the queue. In a server, leave the signals to the
+        server, and call `stop` when it ends (U15). Cancelling `run` ends the grace at once.
         """
-        core = self._mine()
-        if core.closed or core.stopping:
-            raise QueueClosed("the queue has stopped; make a new one over a new backend")
-        if self._is_run.locked():
-            raise QueueBusy("the queue is running already")
-        async with self._is_run:
-            with self._handled(signals):
-                if not core.loaded:
-                    await self._change_role(core, True)
-                try:
-                    await self._run(core, until_idle)
-                except asyncio.CancelledError:
-                    await self._change_role(core, False)
-                    raise
-                await self._change_role(core, False)
-        if core.interrupted:
-            raise KeyboardInterrupt
-
-    async def _change_role(self, core: Core, running: bool) -> None:
-        """Begin or end to run tasks; no enqueue is under way meanwhile."""
-        if not running and not core.abilities.set_running:
-            return
-        is_loaded = False
+        process = self._processes.mine()
+        coroutines = Coroutines(self._threads)
+        worker = coroutines.worker = process.new_worker(until_idle, coroutines.run_on_loop)
+        # asyncio's own handler of SIGINT would cancel the program, and so end the grace.
+        handling = stopping_on_signals(process.stop, [signal.SIGTERM]) if signals else nullcontext()
+        self._use_running_loop()
+        ended = self._threads.call_for_long(partial(process.run, worker))
         try:
-            while not core.change_role():
-                self._turn.clear()
-                await self._clock.pause(self._turn, math.inf)
-            await self._drive(run_loop.load(core) if running else run_loop.unload(core))
-            is_loaded = running
-        except BaseException as error:
-            if core.abilities.set_running and not isinstance(error, GeneratorExit):
-                await self._drive(run_loop.unload(core))
+            with handling:
+                await asyncio.shield(ended)
+        except asyncio.CancelledError:
+            process.stop()
+            worker.end_grace()
+            await asyncio.shield(ended)
             raise
         finally:
-            core.role_changed(is_loaded)
-        self._keep(core)
-
-    async def _run(self, core: Core, until_idle: bool) -> None:
-        core.taking, core.until_idle = not core.stopping, until_idle
-        try:
-            while await self._take_turn(core):
-                pass
-            core.taking = False
-            if core.stopping:
-                await self._give_grace(core)
-                await self._leave(core)
-        except asyncio.CancelledError:
-            core.stop()
-            await self._leave(core)
-            raise
-
-    async def _take_turn(self, core: Core) -> bool:
-        """Ticks, claims, owed calls, new runs; then wait for the next one or a wake-up."""
-        self._turn.clear()  # before the look: what changes from here on is seen by the wait
-        await self._drive(run_loop.turn(core))
-        while (item := core.take()) is not None:
-            run = asyncio.create_task(self._attempt(core, item))
-            self._runs[run] = item
-            run.add_done_callback(self._runs.pop)
-        if core.stopping or (core.until_idle and core.idle()):
-            return False
-        if (seconds := core.seconds_to_turn()) > 0:
-            await self._clock.pause(self._turn, seconds)
-        else:
-            await asyncio.sleep(0)  # a turn that only reads lets no other task run
-        return True
-
-    async def _give_grace(self, core: Core) -> None:
-        """Let running tasks end; ticks go on, for a worker that is heard of keeps its tasks."""
-        deadline = self._clock.elapsed() + core.limits.grace
-        while core.running() and self._clock.elapsed() < deadline:
-            self._turn.clear()
-            await self._drive(run_loop.turn(core))
-            left = min(deadline - self._clock.elapsed(), core.seconds_to_turn())
-            if left > 0 and core.running():
-                await self._clock.pause(self._turn, left)
-
-    async def _leave(self, core: Core) -> None:
-        """Store that the cut runs do not count, then cut them."""
-        await self._drive(run_loop.leave(core))
-        for run, item in self._runs.items():
-            if item.phase is Phase.RELEASED:
-                run.cancel()
-        if self._runs:
-            await asyncio.wait(self._runs, timeout=_CUT_S)
-
-    async def _attempt(self, core: Core, item: Item) -> None:
-        try:
-            await self._drive(lifecycle.attempt(core, item))
-        except Exception:  # a fault of the queue itself must not stop its loop
-            _log.exception("task %s was left to the next start", item.task_id)
-            core.forget(item)
-        except asyncio.CancelledError:  # by `_leave`, or by a loop that ends with tasks under way
-            await self._drive(lifecycle.give_back(core, item))
-            core.forget(item)
-            raise
+            await coroutines.cancel()
 
     def stop(self) -> None:
-        """Take no more work; `run` returns when running tasks have ended or grace has (U9)."""
-        self._mine().stop()
+        """Begin no more runs. `run` returns when the runs have ended, or after the grace."""
+        self._processes.mine().stop()
 
     async def close(self) -> None:
-        """Stop, wait for `run` to return, and close the backend. May be called again."""
-        core = self._mine()
-        core.stop()
-        async with self._is_run:
-            if core.closed:
-                return
-            if not core.is_producer:  # else other workers have its tasks by now
-                await self._drive(run_loop.close_runs(core))
-            core.closed = True
-        if self._abilities.close:
-            await getattr(self._backend, "close")()
+        """Stop, wait until `run` has returned, and close the backend. It may be called again."""
+        await self._in_thread(self._processes.mine().close)
 
     async def __aenter__(self) -> Self:
         return self
@@ -347,45 +194,64 @@ class Queue:
     async def __aexit__(self, *raised: object) -> None:
         await self.close()
 
-    # --- driver and signals -------------------------------------------------------------------
+    async def _in_thread(self, function: Callable[[], R]) -> R:
+        self._use_running_loop()
+        return await self._threads.call(function)
 
-    async def _drive(self, program: Program[R]) -> R:
-        return await drive_async(program, self._perform)
+    def _use_running_loop(self) -> None:
+        if isinstance(self._setup.backend, Bridge):
+            self._setup.backend.loop = asyncio.get_running_loop()
 
-    async def _perform(self, effect: Effect) -> object:
-        if isinstance(effect, Run):
-            item = effect.item
-            return await (run_in_loop(item) if item.spec.is_async else run_in_thread(item))
-        try:
-            result: object = await getattr(self._backend, effect.method)(*effect.args)
-            return result
-        finally:
-            if effect.method in CHANGES:
-                self._core.touched()
 
-    @contextmanager
-    def _handled(self, wanted: bool) -> Iterator[None]:
-        """SIGTERM and SIGINT stop the run, once each; the handlers before it come back then."""
-        if not wanted or threading.current_thread() is not threading.main_thread():
-            yield
-            return
-        loop = asyncio.get_running_loop()
-        before = {int(number): signal.getsignal(number) for number in _SIGNALS}
+class Coroutines:
+    """The tasks of one worker that run on the event loop."""
 
-        def restore(number: int) -> None:
-            if loop.remove_signal_handler(number):
-                signal.signal(number, before[number])
+    worker: Worker
 
-        def stop(number: int) -> None:
-            restore(number)
-            self.stop()
-            if number == signal.SIGTERM and callable(known := before[number]):
-                known(number, None)  # that of SIGINT is asyncio's, and would cut the grace
+    def __init__(self, threads: LoopThreads) -> None:
+        self._threads = threads
+        self._loop = asyncio.get_running_loop()
+        self._run = asyncio.current_task()
+        self._tasks: set[asyncio.Task[BaseException | None]] = set()
 
-        for number in before:
-            loop.add_signal_handler(number, stop, number)
-        try:
-            yield
-        finally:
-            for number in before:
-                restore(number)
+    def run_on_loop(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        """Run a coroutine on the loop, and make the calling thread wait for its end."""
+        ended = self._threads.condition()
+        errors: list[BaseException | None] = []
+
+        def begin() -> None:
+            task = self._loop.create_task(_error_of(coroutine))
+            self._tasks.add(task)
+            task.add_done_callback(end)
+
+        def end(task: asyncio.Task[BaseException | None]) -> None:
+            self._tasks.discard(task)
+            coroutine.close()  # It has not begun if the task was cancelled at once.
+            if self._run is not None and self._run.cancelling():
+                # A loop that ends cancels all its tasks together, which is a stop and no failure.
+                self.worker.end_grace()
+            with ended:
+                errors.append(asyncio.CancelledError() if task.cancelled() else task.result())
+                ended.notify_all()
+
+        self._loop.call_soon_threadsafe(begin)  # The task gets a copy of this thread's context.
+        with ended:
+            ended.wait_for(lambda: bool(errors))
+        if errors[0] is not None:
+            raise errors[0]
+
+    async def cancel(self) -> None:
+        """Cancel the tasks that have outlasted the grace. The worker has given them back."""
+        for task in self._tasks:
+            task.cancel()
+        if self._tasks:
+            await asyncio.wait(self._tasks, timeout=CLEAN_UP_S)
+
+
+async def _error_of(coroutine: Coroutine[Any, Any, None]) -> BaseException | None:
+    """Return what a coroutine raises, because SystemExit would otherwise end the event loop."""
+    try:
+        await coroutine
+    except BaseException as error:
+        return error
+    return None

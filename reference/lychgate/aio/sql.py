@@ -29,7 +29,7 @@ class Sql:
     moves_dead_tasks = _Sql.moves_dead_tasks
 
     def __init__(self, inner: _Sql) -> None:
-        self._inner = inner
+        self.blocking = inner
         self.claim_interval = inner.claim_interval
         self.codec = inner.codec
 
@@ -46,18 +46,18 @@ class Sql:
     async def add_task(
         self, task: object, publish_at: float | None = None, task_id: str | None = None
     ) -> str:
-        add = partial(self._inner.add_task, task, publish_at, task_id)
+        add = partial(self.blocking.add_task, task, publish_at, task_id)
         if task_id is None and publish_at is None:
-            return await _undone_if_cancelled(add, self._inner._abandon)
+            return await _undone_if_cancelled(add, self.blocking._abandon)
         return await in_thread(add)
 
     async def add_tasks(self, tasks: Iterable[tuple[object, float | None]]) -> list[str]:
-        return await in_thread(self._inner.add_tasks, tasks)
+        return await in_thread(self.blocking.add_tasks, tasks)
 
     async def add_new_task(self, task: object, publish_at: float | None, task_id: str) -> bool:
         return await _undone_if_cancelled(
-            partial(self._inner.add_new_task, task, publish_at, task_id),
-            lambda is_owned: self._inner._abandon(task_id) if is_owned else None,
+            partial(self.blocking.add_new_task, task, publish_at, task_id),
+            lambda is_owned: self.blocking._abandon(task_id) if is_owned else None,
         )
 
     async def add_task_within(
@@ -68,53 +68,53 @@ class Sql:
         task_id: str | None = None,
     ) -> str:
         """Here the connection may be one of asyncio, such as psycopg's `AsyncConnection`."""
-        task_id, done = self._inner.insert(transaction, task, publish_at, task_id)
+        task_id, done = self.blocking.insert(transaction, task, publish_at, task_id)
         if inspect.isawaitable(done):
             await done
         return task_id
 
     async def remove_task(self, task_id: str) -> None:
-        await in_thread(self._inner.remove_task, task_id)
+        await in_thread(self.blocking.remove_task, task_id)
 
     async def pending_tasks(self) -> list[PendingTask]:
-        return await in_thread(self._inner.pending_tasks)
+        return await in_thread(self.blocking.pending_tasks)
 
     async def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
     ) -> None:
         await in_thread(
-            self._inner.add_dead_task, task_id, context, exception, task_class, attempts
+            self.blocking.add_dead_task, task_id, context, exception, task_class, attempts
         )
 
     async def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[DeadTask]:
-        return await in_thread(self._inner.list_dead_tasks, limit, offset)
+        return await in_thread(self.blocking.list_dead_tasks, limit, offset)
 
     async def find_dead_task(self, task_id: str) -> DeadTask | None:
-        return await in_thread(self._inner.find_dead_task, task_id)
+        return await in_thread(self.blocking.find_dead_task, task_id)
 
     async def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
-        return await in_thread(self._inner.remove_dead_tasks, task_ids)
+        return await in_thread(self.blocking.remove_dead_tasks, task_ids)
 
     async def set_running(self, running: bool) -> None:
-        await in_thread(self._inner.set_running, running)
+        await in_thread(self.blocking.set_running, running)
 
     async def backlog(self, limit: int) -> int:
-        return await in_thread(self._inner.backlog, limit)
+        return await in_thread(self.blocking.backlog, limit)
 
     async def depth(self) -> Depth:
-        return await in_thread(self._inner.depth)
+        return await in_thread(self.blocking.depth)
 
     async def tick(self, now: float) -> float | None:
-        return await in_thread(self._inner.tick, now)
+        return await in_thread(self.blocking.tick, now)
 
     async def sync(self) -> None:
-        await in_thread(self._inner.sync)
+        await in_thread(self.blocking.sync)
 
     async def stats(self) -> dict[str, int]:
-        return self._inner.stats()
+        return self.blocking.stats()
 
     async def close(self) -> None:
-        await in_thread(self._inner.close)
+        await in_thread(self.blocking.close)
 
     async def __aenter__(self) -> Self:
         return self

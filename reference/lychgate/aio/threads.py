@@ -13,17 +13,48 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import copy_context
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, ParamSpec, Protocol, TypeVar
 from weakref import WeakValueDictionary
+
+from lychgate.threads import OsThreads, Threads
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
 _THREADS_MAX = 32
 _PAUSE_S, _PAUSE_EVERY_S = 0.0001, 0.005
+_LONG_CALL_PAUSE_EVERY_S = 0.02
 
 _calls: WeakValueDictionary[int, set[Future[Any]]] = WeakValueDictionary()
 """The calls under way, by the id of their loop. Only the loop's timer keeps a set alive."""
+
+
+class LoopThreads(Threads, Protocol):
+    """The port through which `aio.Queue` leaves the event loop. A simulation replaces it."""
+
+    def call(self, function: Callable[[], R]) -> asyncio.Future[R]:
+        """Begin a short call in a thread, with a copy of the caller's context variables."""
+
+    def call_for_long(self, function: Callable[[], R]) -> asyncio.Future[R]:
+        """Begin a call that may last for ever, in a thread that does not keep the process alive."""
+
+
+class OsLoopThreads(OsThreads):
+    def call(self, function: Callable[[], R]) -> asyncio.Future[R]:
+        return in_thread(function)
+
+    def call_for_long(self, function: Callable[[], R]) -> asyncio.Future[R]:
+        ended: Future[R] = Future()
+
+        def main() -> None:
+            try:
+                ended.set_result(function())
+            except BaseException as error:
+                ended.set_exception(error)
+
+        self.start(main, "run")
+        _pause({ended}, _LONG_CALL_PAUSE_EVERY_S)
+        return asyncio.wrap_future(ended)
 
 
 def in_thread(call: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[R]:
@@ -33,12 +64,12 @@ def in_thread(call: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> asynci
     loop = asyncio.get_running_loop()
     calls = _calls.setdefault(id(loop), set())
     if not calls:
-        loop.call_later(_PAUSE_EVERY_S, _pause, calls)
+        loop.call_later(_PAUSE_EVERY_S, _pause, calls, _PAUSE_EVERY_S)
     calls.add(begun)
     return asyncio.wrap_future(begun)
 
 
-def _pause(calls: set[Future[Any]]) -> None:
+def _pause(calls: set[Future[Any]], interval: float) -> None:
     """Let the threads have the interpreter lock, until their calls have ended.
 
     A busy loop releases that lock for each poll, and has it back before another thread wakes up.
@@ -48,7 +79,7 @@ def _pause(calls: set[Future[Any]]) -> None:
         if not (call := calls.pop()).done():
             calls.add(call)
             time.sleep(_PAUSE_S)
-            asyncio.get_running_loop().call_later(_PAUSE_EVERY_S, _pause, calls)
+            asyncio.get_running_loop().call_later(interval, _pause, calls, interval)
             return
 
 

@@ -143,7 +143,7 @@ class DeadLetters:
         chosen = damaged = 0
         if (live := self._open_live(OpenMode.READ)) is not None:
             with closing(self._fs, live):
-                size, mode, uid, gid = self._fs.status(live)
+                size, mode, uid, gid, _ = self._fs.status(live)
                 self._fs.set_owner(copy, mode, uid, gid)
                 for lines in complete_lines(self._fs, live, size):
                     valid = [line for line in lines if is_valid(line)]
@@ -157,7 +157,7 @@ class DeadLetters:
         """Copy the complete lines of the live file. Damaged ones stay, for an operator to see."""
         if (live := self._open_live(OpenMode.READ)) is not None:
             with closing(self._fs, live):
-                size, mode, uid, gid = self._fs.status(live)
+                size, mode, uid, gid, _ = self._fs.status(live)
                 self._fs.set_owner(copy, mode, uid, gid)
                 for chunk in chunks(self._fs, live, end_of_last_line(self._fs, live, size)):
                     write_all(self._fs, copy, chunk)

@@ -23,12 +23,13 @@ class OpenMode(enum.Enum):
 
 
 class Status(NamedTuple):
-    """The size of a file in bytes, its permission bits, and its numeric owner and group."""
+    """The size of a file in bytes, its permission bits, its owner and group, and its mtime."""
 
     size: int
     mode: int
     uid: int
     gid: int
+    modified_at: float = 0.0
 
 
 class Fs(Protocol):

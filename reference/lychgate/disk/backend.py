@@ -8,7 +8,7 @@ next call that comes too late, and by `close`.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import PurePath
 from typing import NamedTuple, Self
@@ -29,7 +29,7 @@ from lychgate.disk.format import (
 )
 from lychgate.disk.names import check_prefix, dead_data_name, dead_lock_name
 from lychgate.disk.os_fs import OsFs, ResolvingFs
-from lychgate.disk.tasks import ADOPT_INTERVAL_S, Change, Role, Tasks
+from lychgate.disk.tasks import Change, Role, Tasks
 from lychgate.errors import ClosedError, ConfigError, DeadTasksLockTimeout, Refused, StorageError
 from lychgate.records import (
     JSON,
@@ -46,7 +46,7 @@ from lychgate.records import (
 )
 from lychgate.retention import Sweeps, check_period
 from lychgate.stats import Stats
-from lychgate.threads import OsThreads, Threads
+from lychgate.threads import Locks, OsThreads
 
 PATH = "storage"
 PREFIX = "deferred-"
@@ -76,8 +76,6 @@ class Disk:
     of the last `fsync_frequency` seconds, and never a dead task (W3, D17).
     """
 
-    claim_interval = ADOPT_INTERVAL_S
-
     def __init__(
         self,
         path: str | PurePath = PATH,
@@ -87,7 +85,7 @@ class Disk:
         codec: Codec = JSON,
         dead_tasks_retention_period: float | None = None,
         fs: ResolvingFs | None = None,
-        threads: Threads | None = None,
+        threads: Locks | None = None,
     ) -> None:
         self._fs = fs or OsFs()
         self._threads = threads or OsThreads()
@@ -119,11 +117,16 @@ class Disk:
         tasks.change([self._addition(task_id, task, publish_at)])
         return task_id
 
-    def add_tasks(self, tasks: Iterable[tuple[object, float | None]]) -> list[str]:
+    def add_tasks(
+        self, tasks: Iterable[tuple[object, float | None]], task_ids: Sequence[str] | None = None
+    ) -> list[str]:
         """Store tasks, each with its time, and return their ids. They share at most one fsync. If
         the process dies meanwhile, any of them may be stored. Raises what `add_task` raises."""
         store = self._open_stores().tasks
-        by_id = {store.ids.next(): task for task in tasks}
+        if task_ids is None:
+            by_id = {store.ids.next(): task for task in tasks}
+        else:
+            by_id = dict(zip(map(check_id, task_ids), tasks, strict=True))
         if by_id:
             store.change([self._addition(task_id, *task) for task_id, task in by_id.items()])
         return list(by_id)
@@ -133,10 +136,9 @@ class Disk:
         tasks = self._open_stores().tasks
         tasks.change([Change(quote_id(check_id(task_id)), wal_remove_line(task_id), None)])
 
-    def pending_tasks(self, until: float = math.inf) -> list[PendingTask]:
-        """Return every task that this process holds (W7). A task that is due after `until` comes
-        without its value, which `read_tasks` returns. Raises StorageError."""
-        return self._decoded(self._open_stores().tasks.lines(), until)
+    def pending_tasks(self) -> list[PendingTask]:
+        """Return every task that this process holds (W7). Raises StorageError."""
+        return self._decoded(self._open_stores().tasks.lines(), math.inf)
 
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
@@ -198,13 +200,23 @@ class Disk:
         self._open_stores().tasks.sync()
 
     def set_running(self, running: bool) -> None:
-        """Say whether this process runs tasks. One that does not leaves every task to those that
-        do, at the latest half a second after it was added (U10). Raises StorageError."""
+        """Say whether this process runs tasks. Raises StorageError.
+
+        A producer leaves every task to the workers, at the latest half a second after it was added
+        (U10). A worker gets the tasks of others through `adopt_tasks`. A process that has not said
+        what it is becomes a worker at its first call, and adopts all tasks that it can get.
+        """
         self._open_stores().tasks.set_running(running)
 
-    def adopt_tasks(self, until: float = math.inf) -> list[PendingTask]:
-        """Take over the tasks of one log that no living process holds, and return them (W15)."""
-        return self._decoded(self._open_stores().tasks.adopt_one(), until)
+    def adopt_tasks(
+        self, until: float = math.inf, added_before: float = math.inf
+    ) -> list[PendingTask]:
+        """Take over the oldest log that no living process holds, and return its tasks (W15).
+
+        A log is adopted only if its first task was added before `added_before`. A task that is due
+        after `until` comes without its value, which `read_tasks` returns. Raises StorageError.
+        """
+        return self._decoded(self._open_stores().tasks.adopt_oldest(added_before), until)
 
     def read_tasks(self, task_ids: list[str]) -> list[PendingTask]:
         """Return those of `pending_tasks` that have one of these ids (W16)."""
@@ -216,7 +228,7 @@ class Disk:
 
     def depth(self) -> Depth:
         """Read all logs, and return how many tasks wait and how many of them are due (U17)."""
-        return self._stores().tasks.depth()
+        return self._stores().tasks.depth(self.codec)
 
     def stats(self) -> dict[str, int]:
         """Return the counters of what was skipped, repaired and dropped (D33)."""

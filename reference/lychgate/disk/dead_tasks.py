@@ -23,7 +23,7 @@ from lychgate.disk.search import lines_starting_with
 from lychgate.errors import DeadTasksLockTimeout
 from lychgate.records import Codec, DeadTask
 from lychgate.stats import Stats
-from lychgate.threads import Threads
+from lychgate.threads import Locks
 
 R = TypeVar("R")
 
@@ -35,7 +35,7 @@ class DeadTasks:
     """
 
     def __init__(
-        self, fs: Fs, threads: Threads, live_path: str, lock_path: str, stats: Stats
+        self, fs: Fs, threads: Locks, live_path: str, lock_path: str, stats: Stats
     ) -> None:
         self._fs = fs
         self._live_path = live_path

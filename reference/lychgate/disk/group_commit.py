@@ -18,7 +18,7 @@ from copy import copy
 from typing import Generic, TypeVar
 
 from lychgate.errors import DeadTasksLockTimeout, LychgateError, StorageError
-from lychgate.threads import Lock, Threads
+from lychgate.threads import Lock, Locks
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -49,7 +49,7 @@ class GroupCommit(Generic[T]):
     """
 
     def __init__(
-        self, threads: Threads, write: Callable[[list[T]], None], wait_seconds: float = -1
+        self, threads: Locks, write: Callable[[list[T]], None], wait_seconds: float = -1
     ) -> None:
         self._threads = threads
         self._write = write

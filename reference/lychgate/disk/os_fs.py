@@ -133,7 +133,8 @@ class OsFs:
 
     def status(self, fd: int) -> Status:
         found = os.fstat(fd)
-        return Status(found.st_size, stat.S_IMODE(found.st_mode), found.st_uid, found.st_gid)
+        mode = stat.S_IMODE(found.st_mode)
+        return Status(found.st_size, mode, found.st_uid, found.st_gid, found.st_mtime)
 
     def set_owner(self, fd: int, mode: int, uid: int, gid: int) -> None:
         found = os.fstat(fd)

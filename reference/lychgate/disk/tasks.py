@@ -3,7 +3,7 @@
 A *worker* keeps its log, and adopts the logs that nobody holds. A *producer* runs no tasks. Half a
 second after its first task it closes its log, which a worker then adopts exactly as if the producer
 had ended (U10, W15). It does so while tasks keep coming, too, because a worker that tries the lock
-once a second would never win it from a busy producer.
+now and then would never win it from a busy producer.
 """
 
 from __future__ import annotations
@@ -15,26 +15,26 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
-from lychgate.backend import Depth
+from lychgate.backend import Depth, is_running
 from lychgate.core.fs import Fs, OpenMode, closing
 from lychgate.core.lines import body_of
 from lychgate.core.wal import Replay, Wal, replay
 from lychgate.disk.failures import Reporting
-from lychgate.disk.format import WalAdd, parse_wal
+from lychgate.disk.format import WalAdd, decode_payload, parse_wal
 from lychgate.disk.group_commit import GroupCommit
 from lychgate.errors import ClosedError, StorageError
 from lychgate.ids import TaskIds, added_at
+from lychgate.records import JSON, Codec
 from lychgate.stats import Stats
-from lychgate.threads import Threads
+from lychgate.threads import Locks
 
 HAND_OVER_S = 0.5
 """Seconds from the first task in a producer's log to the moment when workers may have it."""
 
-ADOPT_INTERVAL_S = 1.0
-"""Seconds between two looks of a worker at the logs that nobody holds (W15)."""
-
 FILES_MAX = 50
 """Where no worker runs, logs pile up. Above this number a producer merges them into one."""
+
+_HEAD_BYTES = 128  # The checksum and the id of the first line of a log fit into this.
 
 
 class Role(enum.Enum):
@@ -82,7 +82,7 @@ class Tasks:
     def __init__(
         self,
         fs: Fs,
-        threads: Threads,
+        threads: Locks,
         directory: str,
         prefix: str,
         fsync_frequency: float,
@@ -120,12 +120,15 @@ class Tasks:
 
         return self._writers.alone(collect)
 
-    def adopt_one(self) -> list[bytes]:
-        """Adopt one orphan that has tasks, and return their lines. Other workers may be idle."""
+    def adopt_oldest(self, added_before: float) -> list[bytes]:
+        """Adopt only one orphan with tasks, because other workers may be idle. Return its lines."""
 
         def adopt() -> list[bytes]:
             self._check_open()
-            for path in self._paths():
+            others = [path for path in self._paths() if path != self._wal.own_path]
+            for began_at, path in sorted((self._began_at(path), path) for path in others):
+                if began_at >= added_before:
+                    break
                 if (orphan := self._adopt(path)) and orphan.tasks:
                     return list(orphan.tasks.values())
             return []
@@ -144,8 +147,7 @@ class Tasks:
             elif self.role is not Role.WORKER:
                 self._due_here = 0
                 self._hand_over_timer.stop()
-                self.role = Role.UNDECIDED  # We are a worker only once all orphans are adopted.
-                self._begin_call()
+                self.role = Role.WORKER
 
         self._writers.alone(change_role)
 
@@ -167,17 +169,25 @@ class Tasks:
         """Return how many due tasks this producer has added that no worker has adopted (U5)."""
         return self._writers.alone(self._backlog)
 
-    def depth(self) -> Depth:
+    def depth(self, codec: Codec = JSON) -> Depth:
         """Count the tasks of all processes, whose logs are read without their locks (U17)."""
-        times: dict[str, float] = {}
+        tasks: dict[str, WalAdd] = {}
+        since: dict[str, float] = {}  # A task that a living worker runs has no entry here.
         for path in self._paths():
-            log = self._read(path)
-            for line in log.tasks.values() if log else ():
-                if isinstance(record := parse_wal(body_of(line)), WalAdd):
-                    times[record.task_id] = record.publish_at or added_at(record.task_id)
+            with suppress(OSError), closing(self._fs, self._fs.open(path, OpenMode.READ)) as fd:
+                records = (parse_wal(body_of(line)) for line in replay(self._fs, fd).tasks.values())
+                # An id that the caller chose has no time, so the last write must stand in for it.
+                written_at = self._fs.status(fd).modified_at
+                for task in records:
+                    if isinstance(task, WalAdd):
+                        tasks[task.task_id] = task
+                        if not self._is_running(decode_payload(codec, task.payload), fd):
+                            due_at = max(task.publish_at or 0.0, added_at(task.task_id))
+                            since[task.task_id] = due_at or written_at
         now = self._fs.now()
-        ages = [now - due_at for due_at in times.values() if due_at <= now]
-        return Depth(len(times), len(ages), max(ages, default=None))
+        due = [task_id for task_id, task in tasks.items() if (task.publish_at or 0.0) <= now]
+        ages = [max(0.0, now - since[task_id]) for task_id in due if task_id in since]
+        return Depth(len(tasks), len(due), max(ages, default=None))
 
     def close(self) -> None:
         def close_log() -> None:
@@ -234,6 +244,7 @@ class Tasks:
                 self._wal.append(lines)
             except OSError:
                 self._stats.count("wal_appends_failed")
+                self._fsync_timer.start(self._fs.now())  # A tick drops what was half written.
                 raise
 
     def _sync_if_due(self, now: float) -> None:
@@ -292,7 +303,24 @@ class Tasks:
         for path in self._due_in_closed_logs.keys() - existing:
             del self._due_in_closed_logs[path]
 
-    # These two only read, and need no turn.
+    # The following methods only read, and need no turn.
+
+    def _began_at(self, path: str) -> float:
+        """Return when the first task of a log was added, or zero if its id does not tell."""
+        with suppress(OSError), closing(self._fs, self._fs.open(path, OpenMode.READ)) as fd:
+            match self._fs.read(fd, 0, _HEAD_BYTES).split(b":", 3):
+                case [_, b"add", key, _]:
+                    return added_at(key.decode("latin-1"))
+        return 0.0
+
+    def _is_running(self, value: object, log: int) -> bool:
+        """Return True if a queue has claimed the task, and its process still holds the log."""
+        if not is_running(value):
+            return False
+        is_orphan = self._fs.try_lock(log)
+        if is_orphan:
+            self._fs.unlock(log)
+        return not is_orphan
 
     def _paths(self) -> list[str]:
         with Reporting("listing the logs", self._directory):

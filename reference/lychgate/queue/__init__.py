@@ -1,1 +1,12 @@
-"""The queue runs tasks when they are due, retries failures, and dead-letters what keeps failing."""
+"""The task queue. A worker owns only the tasks that it runs, and the store knows all others.
+
+Read these files first, in this order:
+
+    store.py     is the one interface between the queue and every store
+    worker.py    claims a task for each free thread, runs it, and stores the outcome
+    outcomes.py  counts attempts and crashes, and decides what follows from a run
+    adapter.py   gives the interface to any backend with the seven methods
+    queue.py     is the class that applications use
+
+Specification: spec/queue/Queue.tla.
+"""

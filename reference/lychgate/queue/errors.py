@@ -1,7 +1,4 @@
-"""Errors that the queue raises, or stores in dead tasks that never ran.
-
-`definite` as in `lychgate/errors.py`: True means that nothing happened.
-"""
+"""The errors that the queue raises, or stores with a dead task."""
 
 from __future__ import annotations
 
@@ -13,25 +10,40 @@ class QueueError(LychgateError):
 
 
 class QueueClosed(QueueError):
-    """The queue was closed or has stopped; make a new one over a new backend."""
+    """The queue was closed or has stopped. Create a new one over a new backend."""
 
 
 class QueueFull(QueueError, TimeoutError):
-    """The backlog stayed over its mark for the whole waiting time; nothing was enqueued (U5)."""
+    """Too many tasks were due for the whole waiting time, and nothing was enqueued (U5)."""
 
 
 class QueueBusy(QueueError):
-    """The queue is running already, in this or another thread."""
+    """The queue is already running, in this thread or in another one."""
 
 
 class NotRetriable(QueueError):
-    """A dead task cannot be made a live one: unknown id, unknown class or raw bytes (U8)."""
+    """A dead task cannot wait again, because its id or its task is unknown, or it is damaged."""
+
+
+class StoreUnavailable(QueueError):
+    """A call of the store has failed for `Limits.store_timeout` seconds, so the worker has ended.
+
+    The tasks whose outcomes are not stored stay in the store, and run again.
+    """
+
+    definite = False
+
+
+class TimeLimitExceeded(QueueError, TimeoutError):
+    """A run has taken longer than its time limit, which counts as a failed attempt."""
+
+    definite = False
 
 
 class Unloadable(QueueError):
-    """A stored task cannot be loaded; it is dead-lettered as it is (U6).
+    """A stored task cannot be loaded (U6).
 
-    `elsewhere` says that another release of the program may be able to, so that it can wait (U12).
+    `elsewhere` says that another release of the program may be able to load it (U12).
     """
 
     def __init__(self, message: str, elsewhere: bool = False) -> None:
@@ -40,4 +52,4 @@ class Unloadable(QueueError):
 
 
 class WorkerDied(QueueError):
-    """Runs of a task that nobody saw the end of; past the limit it goes to the dead tasks (U7)."""
+    """The task has crashed too many workers in a row, and has become a dead task (U7)."""

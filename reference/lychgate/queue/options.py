@@ -1,9 +1,9 @@
-"""How a task is enqueued: its options, apart from its own arguments (U13, U14).
+"""The options of an enqueue, which are kept apart from the arguments of the task (U14).
 
-queue.enqueue(remind, "ada")                            # mypy checks the arguments
-queue.options(delay=60).enqueue(remind, "ada", delay=3)  # the second `delay` is the task's own
-queue.enqueue(remind, "ada", delay=60)                  # short, and unchecked by mypy
-queue.enqueue_many([TaskCall(remind, "ada"), TaskCall(remind, "bob")])  # checked, too
+queue.enqueue(remind, "ada")                             # mypy checks the arguments.
+queue.options(delay=60).enqueue(remind, "ada", delay=3)  # The second `delay` is the task's own.
+queue.enqueue(remind, "ada", delay=60)                   # This is short, but mypy cannot check it.
+queue.enqueue_many([TaskCall(remind, "ada"), TaskCall(remind, "bob")])
 """
 
 from __future__ import annotations
@@ -12,21 +12,20 @@ from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
 from typing import Any, Generic, NamedTuple, ParamSpec, TypeVar, overload
 
-from lychgate.backend import Abilities, Call
-from lychgate.errors import ConfigError
-from lychgate.queue.job import Job, to_json
 from lychgate.queue.task import Task, TaskSpec
 
 P = ParamSpec("P")
 R_co = TypeVar("R_co", covariant=True)
 
+_SHORT_OPTIONS = ("delay", "delay_until")
 
-class AddOptions(NamedTuple):
-    """What `queue.options` takes."""
+
+class Options(NamedTuple):
+    """What `Queue.options` takes."""
 
     delay: float | timedelta | None = None
     delay_until: float | datetime | None = None
-    task_id: str | None = None
+    key: str | None = None
     transaction: object = None
 
 
@@ -39,43 +38,29 @@ class TaskCall:
     @overload
     def __init__(self, task: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None: ...
 
-    def __init__(self, task: object, /, *args: object, **kwargs: object) -> None:
+    def __init__(self, task: Any, /, *args: object, **kwargs: object) -> None:
         self.task, self.args, self.kwargs = task, args, kwargs
 
 
-_NAMES = ("delay", "delay_until", "task_id")
+def split_options(spec: TaskSpec, given: Mapping[str, Any]) -> tuple[Options, dict[str, object]]:
+    """Return the options among the arguments of a task, and the other arguments.
 
-
-async def enqueue_within(
-    abilities: Abilities, options: AddOptions, job: Job, publish_at: float | None
-) -> str:
-    """Store a task in the application's own transaction (Q12). No back-pressure: while this waited
-    for workers, they might wait for what the transaction has locked."""
-    if not abilities.add_task_within:
-        raise ConfigError("only an SQL backend can enqueue in a transaction of yours")
-    args = (options.transaction, to_json(job), publish_at, options.task_id)
-    return await Call("add_task_within", args)
-
-
-def split_options(spec: TaskSpec, given: Mapping[str, Any]) -> tuple[AddOptions, dict[str, object]]:
-    """Options among the arguments of a task, and the rest. Raises TypeError where the task has
-    a parameter of that name: nobody could tell which of the two is meant."""
-    found = {name: given[name] for name in _NAMES if name in given}
+    Raise TypeError if the task has a parameter with the name of a given option.
+    """
+    found = {name: given[name] for name in _SHORT_OPTIONS if name in given}
     for name in found:
         if name in spec.signature.parameters:
             raise TypeError(
-                f"{spec.name} has a parameter {name!r} of its own: call "
-                f"queue.options().enqueue(...), whose arguments are all the task's"
+                f"{spec.name} has a parameter {name!r} of its own; call "
+                f"queue.options().enqueue(...), which passes all its arguments to the task"
             )
-    return AddOptions(**found), {name: it for name, it in given.items() if name not in found}
+    return Options(**found), {name: value for name, value in given.items() if name not in found}
 
 
 class Enqueuer(Generic[R_co]):
-    """What `queue.options` returns; `R_co` is an id, or under asyncio an awaitable one."""
+    """What `Queue.options` returns. `R_co` is an id, or under asyncio a coroutine that gives it."""
 
-    def __init__(
-        self, enqueue: Callable[[object, tuple[object, ...], dict[str, object]], R_co]
-    ) -> None:
+    def __init__(self, enqueue: Callable[[TaskCall], R_co]) -> None:
         self._enqueue = enqueue
 
     @overload
@@ -84,6 +69,6 @@ class Enqueuer(Generic[R_co]):
     @overload
     def enqueue(self, task: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> R_co: ...
 
-    def enqueue(self, task: object, /, *args: object, **kwargs: object) -> R_co:
-        """Store a task to be run with these arguments; its id."""
-        return self._enqueue(task, args, kwargs)
+    def enqueue(self, task: Any, /, *args: object, **kwargs: object) -> R_co:
+        """Store a task that is to run with these arguments, and return its id."""
+        return self._enqueue(TaskCall(task, *args, **kwargs))

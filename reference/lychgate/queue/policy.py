@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from lychgate.errors import ConfigError, Refused
+from lychgate.records import as_number
 
 RETRIES_MAX = 20
 """Retries of a task that says nothing else: 21 runs, some 8 days from the first to the last."""
@@ -105,17 +106,20 @@ def publish_time(
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Bounds of a queue.
+    """The bounds of a queue. Times are seconds.
 
-    concurrency      runs at one time
-    high_water       tasks due or running from which on `enqueue` waits (U5)
-    low_water        until so few are left; 80 % of high_water if not given
-    enqueue_timeout  seconds that it waits before QueueFull
-    grace            seconds that running tasks get after `stop` (U9)
-    crashes_max      workers in a row that one task may take with it (U7)
-    unloadable_timeout
-                     seconds that a due task waits for a release of the program that can load it,
-                     until it is dead-lettered (U12)
+    concurrency         This many tasks run at a time, each in a thread of its own.
+    high_water          `enqueue` waits if this many tasks are due or run (U5).
+    low_water           It then waits until this many are left. The default is 80 % of high_water.
+    enqueue_timeout     After this time it raises QueueFull.
+    grace               Runs may go on for this long after `stop` (U9).
+    time_limit          A run fails after this time, unless its task has a limit of its own. A
+                        coroutine is cancelled. A thread cannot be ended, so the worker stops.
+    crashes_max         A task dies when it has crashed this many workers in a row. The last of
+                        these runs is alone, and the first never is, so 1 acts like 2 (U7).
+    unloadable_timeout  A due task waits this long for a release that can load it (U12).
+    store_timeout       A call that stores an outcome is repeated for this long. Then the worker
+                        stops, and `run` raises StoreUnavailable.
     """
 
     concurrency: int = 8
@@ -125,6 +129,8 @@ class Limits:
     grace: float = 25.0
     crashes_max: int = 3
     unloadable_timeout: float = 3600.0
+    time_limit: float | None = None
+    store_timeout: float = 600.0
 
     def __post_init__(self) -> None:
         if self.concurrency < 1 or self.high_water < 1 or self.crashes_max < 1:
@@ -133,11 +139,21 @@ class Limits:
             raise ConfigError("low_water is at least 0 and lower than high_water")
         if not (0 <= self.enqueue_timeout < math.inf and 0 <= self.grace < math.inf):
             raise ConfigError("enqueue_timeout and grace are seconds, from 0 on, finite")
+        if not (self.unloadable_timeout >= 0 and self.store_timeout >= 0):
+            raise ConfigError("unloadable_timeout and store_timeout are seconds, from 0 on")
+        check_time_limit(self.time_limit)
 
     @property
     def low(self) -> int:
         """The low-water mark, given or not."""
         return self.high_water * 4 // 5 if self.low_water is None else self.low_water
+
+
+def check_time_limit(seconds: float | None) -> float | None:
+    """Return a time limit, or raise ConfigError."""
+    if seconds is not None and not (as_number(seconds) or 0) > 0:
+        raise ConfigError(f"time_limit is a positive number of seconds or None, not {seconds!r}")
+    return seconds
 
 
 def under_pressure(was: bool, backlog: int, high: int, low: int) -> bool:

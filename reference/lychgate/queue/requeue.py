@@ -1,97 +1,60 @@
-"""Dead tasks become waiting tasks again: add, sync, remove, in this order (U4, U8).
-
-The programs are driven like those of `lifecycle.py`. `lychgate dead retry` drives `requeue`, too.
-"""
+"""Makes dead tasks wait again (U4, U8). `Queue` and `lychgate dead retry` both use this file."""
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Callable, Iterable
 
-from lychgate.backend import add_task, find_dead_task, list_dead_tasks, remove_dead_tasks, sync
 from lychgate.errors import Refused
-from lychgate.queue.driver import Program
 from lychgate.queue.errors import NotRetriable, Unloadable
-from lychgate.queue.job import again, to_json
-from lychgate.queue.lifecycle import keep, say_role
-from lychgate.queue.log import log as _log
-from lychgate.queue.run_loop import load_job
-from lychgate.queue.scheduler import Core
-from lychgate.records import DeadTask
+from lychgate.queue.job import Job, from_json, to_json
+from lychgate.queue.store import NewTask, Store
+from lychgate.records import Codec, DeadTask, encode_value
 
-_REQUEUE_BATCH = 100
-"""Dead tasks between two removals at least. Each removal on disk copies what is left of the store,
-so a batch is also half of what is left at least: all copies together are as large as it (D40)."""
+_BATCH_MIN = 100
 
 
-async def retry_dead(core: Core, dead_id: str) -> str:
-    """Requeue one dead task under a fresh id (U4, U8). Raises NotRetriable."""
-    dead = await find_dead_task(dead_id)
-    if dead is None:
-        raise NotRetriable(f"no dead task has the id {dead_id!r}; see list_dead_tasks")
-    fresh = await requeue([dead_id], lambda _: add_again(core, dead), core.abilities.sync)
-    return fresh[dead_id]
+def successor(dead: DeadTask, now: float, codec: Codec | None) -> NewTask:
+    """Return the task that does the work of a dead one, or raise NotRetriable.
 
-
-async def retry_all_dead(core: Core) -> dict[str, str]:
-    """Requeue every dead task there is now: old ids to fresh ones.
-
-    The snapshot is taken once, so a task that fails and is dead-lettered again meanwhile is not met
-    a second time. A task that cannot be loaded or stored stays dead, and stops no other.
+    Its id is derived from the dead task, so that two operators who retry it agree on one id. It
+    can read the old key, but does not hold it: a task with that key must not make it disappear.
     """
-    snapshot = {dead.task_id: dead for dead in await list_dead_tasks()}  # the newest record wins
-
-    async def add(dead_id: str) -> str | None:
-        try:
-            return await add_again(core, snapshot[dead_id])
-        except NotRetriable as error:
-            _log.warning("%s", error)
-            core.count("not_retriable")
-            return None
-
-    fresh: dict[str, str] = {}
-    ids = list(snapshot)
-    while ids:
-        size = max(_REQUEUE_BATCH, len(ids) // 2)
-        fresh |= await requeue(ids[:size], add, core.abilities.sync)
-        del ids[:size]
-    return fresh
-
-
-async def requeue(
-    dead_ids: Iterable[str], add: Callable[[str], Program[str | None]], syncs: bool
-) -> dict[str, str]:
-    """Move a batch from the dead-letter store to the waiting tasks: old ids to fresh ones (U4).
-
-    `add` stores a task that does the work of a dead one, or returns None and leaves it dead. Only
-    what is durable as a waiting task is removed from the dead ones. If `add` fails or is
-    interrupted, the tasks before it are still synced and removed; then the error goes on.
-    """
-    fresh: dict[str, str] = {}
-    failure: BaseException | None = None
     try:
-        for dead_id in dead_ids:
-            task_id = await add(dead_id)
-            if task_id is not None:
-                fresh[dead_id] = task_id
-    except (Exception, KeyboardInterrupt) as error:
-        failure = error
-    if fresh:
-        if syncs:
-            await sync()
-        await remove_dead_tasks(list(fresh))
-    if failure is not None:
-        raise failure
-    return fresh
-
-
-async def add_again(core: Core, dead: DeadTask) -> str:
-    try:
-        spec, job = load_job(core, dead.context)
-        job = again(job, dead.task_id, core.clock.now())
-        await say_role(core)
-        task_id = await add_task(to_json(job), None)
+        job = from_json(dead.context)
+        fresh = Job(job.task, job.args, job.kwargs, now, retry_of=dead.task_id, key=job.key)
+        value = to_json(fresh)
+        if codec is not None:
+            encode_value(codec, value)  # One value that is refused must not stop a whole batch.
     except (Unloadable, Refused) as error:
-        raise NotRetriable(f"dead task {dead.task_id!r} cannot be run: {error}") from error
-    keep(core, task_id, (spec, job, None))
-    core.count("revived")
-    return task_id
+        raise NotRetriable(f"the dead task {dead.task_id!r} cannot run: {error}") from error
+    identity = ascii((dead.task_id, job.enqueued_at, job.task, job.args, job.kwargs))
+    return NewTask(f"retry-{hashlib.sha256(identity.encode()).hexdigest()[:32]}", value)
+
+
+def retry_all(
+    store: Store,
+    dead_tasks: Iterable[DeadTask],
+    successor_of: Callable[[DeadTask], NewTask],
+    skipped: Callable[[NotRetriable], None],
+) -> dict[str, str]:
+    """Retry dead tasks, and return the new id of each. One that cannot run stays dead."""
+    successors: dict[str, dict[str, NewTask]] = {}
+    staying: set[str] = set()
+    for dead in dead_tasks:
+        try:
+            task = successor_of(dead)
+        except NotRetriable as error:
+            skipped(error)
+            staying.add(dead.task_id)  # A removal would drop this record with the others of its id.
+        else:
+            successors.setdefault(dead.task_id, {})[task.task_id] = task
+    dead_ids = [dead_id for dead_id in successors if dead_id not in staying]
+    new_ids = {dead_id: list(successors[dead_id])[-1] for dead_id in dead_ids}
+    while dead_ids:
+        # Each removal on disk copies what is left. With batches of half of it, all copies together
+        # are only as large as the file (D40).
+        size = max(_BATCH_MIN, len(dead_ids) // 2)
+        batch, dead_ids = dead_ids[:size], dead_ids[size:]
+        store.retry_dead([(old, task) for old in batch for task in successors[old].values()])
+    return new_ids

@@ -26,7 +26,8 @@ from types import MappingProxyType
 from typing import Any, ClassVar, TypeVar, overload
 
 from lychgate.errors import ConfigError
-from lychgate.queue.policy import RETRIES_MAX, Interval, RetryPolicy
+from lychgate.queue.errors import Unloadable
+from lychgate.queue.policy import RETRIES_MAX, Interval, RetryPolicy, check_time_limit
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -43,15 +44,23 @@ class TaskSpec:
     is_async: bool
     origin: tuple[str, str]
     signature: inspect.Signature
+    time_limit: float | None
 
 
 @dataclass(frozen=True, slots=True)
 class Current:
-    """The run that is under way: `attempt` is 1 in the first one."""
+    """The run that is under way.
+
+    task_id   stays the same over all retries.
+    attempt   is 1 in the first run. Runs that have failed or crashed count, and stopped ones don't.
+    retry_of  is the id of the dead task whose work this one does.
+    key       is the key with which the task was enqueued.
+    """
 
     task_id: str
     attempt: int
     retry_of: str | None
+    key: str | None = None
 
 
 running: ContextVar[Current | None] = ContextVar("lychgate_current", default=None)
@@ -80,6 +89,7 @@ class Registry:
         name: str | None = None,
         max_retries: int = RETRIES_MAX,
         retry_in: Mapping[type[BaseException], Interval] = _NO_INTERVALS,
+        time_limit: float | None = None,
     ) -> Callable[[F], F]: ...
 
     def task(
@@ -90,14 +100,18 @@ class Registry:
         name: str | None = None,
         max_retries: int = RETRIES_MAX,
         retry_in: Mapping[type[BaseException], Interval] = _NO_INTERVALS,
+        time_limit: float | None = None,
     ) -> Any:
-        """Declare a function as a task, with or without options. The function is unchanged."""
+        """Declare a function as a task, with or without options. The function is unchanged.
+
+        `time_limit` is in seconds, and replaces that of `Limits`. Raises ConfigError.
+        """
         policy = RetryPolicy(max_retries, retry_in)
 
         def declare(function: F) -> F:
             if not inspect.isroutine(function):
                 raise ConfigError(f"@task takes a function; {function!r} may derive from Task")
-            self._add(function, function, name, policy, inspect.signature(function))
+            self._add(function, function, name, policy, inspect.signature(function), time_limit)
             return function
 
         return declare if target is None else declare(target)
@@ -108,7 +122,7 @@ class Registry:
             raise ConfigError(f"{cls.__qualname__} has no method `run`; a base is abstract=True")
         _, *parameters = inspect.signature(cls.run).parameters.values()  # without self
         policy = RetryPolicy(cls.max_retries, cls.retry_in)
-        self._add(cls, cls.run, name, policy, inspect.Signature(parameters))
+        self._add(cls, cls.run, name, policy, inspect.Signature(parameters), cls.time_limit)
 
     def _add(
         self,
@@ -117,6 +131,7 @@ class Registry:
         name: str | None,
         policy: RetryPolicy,
         signature: inspect.Signature,
+        time_limit: float | None,
     ) -> None:
         if inspect.isgeneratorfunction(code) or inspect.isasyncgenfunction(code):
             raise ConfigError(f"{target.__qualname__} is a generator: calling it would run nothing")
@@ -130,12 +145,17 @@ class Registry:
             )
         call = _instantiate(target) if isinstance(target, type) else target
         is_async = inspect.iscoroutinefunction(code)
-        spec = TaskSpec(stored, call, policy, is_async, origin, signature)
+        spec = TaskSpec(
+            stored, call, policy, is_async, origin, signature, check_time_limit(time_limit)
+        )
         self._by_name[stored] = self._by_target[target] = spec
 
-    def named(self, name: str) -> TaskSpec | None:
-        """The task of a stored name."""
-        return self._by_name.get(name)
+    def named(self, name: str) -> TaskSpec:
+        """Return the task with a stored name, or raise Unloadable."""
+        if name not in self._by_name:
+            text = f"no task is named {name!r}; import the module that declares it"
+            raise Unloadable(text, elsewhere=True)
+        return self._by_name[name]
 
     def declared(self, target: object) -> TaskSpec:
         """The task that a function or class declares. Raises ConfigError."""
@@ -164,6 +184,7 @@ class Task:
 
     max_retries: ClassVar[int] = RETRIES_MAX
     retry_in: ClassVar[Mapping[type[BaseException], Interval]] = _NO_INTERVALS
+    time_limit: ClassVar[float | None] = None
     run: Callable[..., Any]
 
     def __init_subclass__(

@@ -27,7 +27,7 @@ def main(arguments: Sequence[str]) -> int:
         return _say(time.perf_counter() - start)
     with Disk(path) as disk:
         if job == "open":
-            disk.set_running(True)  # a worker takes over what others have left
+            disk.read_tasks([])  # a worker takes over what others have left
         else:
             start = time.perf_counter()
         if job == "remove":

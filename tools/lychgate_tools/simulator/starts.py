@@ -54,7 +54,7 @@ class Start:
 def open_disk(fs: ResolvingFs, frequency: float) -> Disk:
     """Open the simulated store as a worker does, which adopts all orphans."""
     disk = Disk(PATH, PREFIX, frequency, fs=fs, threads=SimThreads())
-    disk.set_running(True)
+    disk.read_tasks([])
     return disk
 
 

@@ -1,0 +1,57 @@
+"""Lets the threads of the worker call a backend whose methods are coroutines."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Awaitable
+from typing import Any, cast
+
+from lychgate.aio.disk import Disk
+from lychgate.aio.sql import Sql
+from lychgate.backend import AsyncBackend, Backend, SharedBackend
+from lychgate.nil import AioNil, Nil
+
+_METHODS = [
+    *(name for name in dir(SharedBackend) if not name.startswith("_")),
+    *("tick", "sync", "depth", "stats", "close"),
+]
+
+
+def blocking_backend(backend: AsyncBackend | Backend) -> Backend:
+    """Return the same backend with methods that block.
+
+    Our own backends wrap a blocking one. The queue calls that directly, so that its heartbeats and
+    fsyncs do not wait for the event loop (U18). A subclass of `aio.Disk` may override methods.
+    """
+    if isinstance(backend, Sql) or (isinstance(backend, Disk) and type(backend) is Disk):
+        return backend.blocking
+    if isinstance(backend, AioNil):
+        return Nil()
+    if inspect.iscoroutinefunction(backend.add_task):
+        return cast(Backend, Bridge(backend))
+    return cast(Backend, backend)
+
+
+class Bridge:
+    """Has a blocking method for each method of the backend, which runs on the event loop."""
+
+    loop: asyncio.AbstractEventLoop
+
+    def __init__(self, backend: object) -> None:
+        for name in ("codec", "pending_scope"):
+            if hasattr(backend, name):
+                setattr(self, name, getattr(backend, name))
+        for name in _METHODS:
+            if hasattr(backend, name):
+                setattr(self, name, self._blocking(getattr(backend, name)))
+
+    def _blocking(self, method: Any) -> Any:
+        async def on_loop(*args: object, **kwargs: object) -> object:
+            result = method(*args, **kwargs)
+            return await result if isinstance(result, Awaitable) else result
+
+        def call(*args: object, **kwargs: object) -> object:
+            return asyncio.run_coroutine_threadsafe(on_loop(*args, **kwargs), self.loop).result()
+
+        return call

@@ -1,0 +1,73 @@
+"""The one place that counts attempts and crashes, and decides what follows from a run.
+
+A *crash* is a claim that was interrupted. A task that kills its worker also interrupts its
+neighbours, and nobody can tell which of them was to blame. So a task that is one crash short of its
+limit becomes a *suspect*, which runs alone, and only a crash of such a run makes a dead task (U7).
+"""
+
+from __future__ import annotations
+
+from lychgate.clock import Clock
+from lychgate.queue.errors import Unloadable, WorkerDied
+from lychgate.queue.job import Job, as_text, attempts_of, name_of, to_json
+from lychgate.queue.policy import DRAW_MAX, RetryPolicy
+from lychgate.queue.store import Claim, DeadLetter, GiveBack, Retry
+
+_UNLOADABLE_DELAY_S_MIN, _UNLOADABLE_DELAY_S_MAX = 1.0, 60.0
+
+
+def is_suspect(job: Job, crashes_max: int) -> bool:
+    """Return True if the job must run alone. A job that has never crashed need not."""
+    return job.crashes >= max(1, crashes_max - 1)
+
+
+def after_failure(
+    job: Job, error: BaseException, policy: RetryPolicy, clock: Clock
+) -> Retry | DeadLetter:
+    """Count a run that has raised an error or exceeded its time limit (U2)."""
+    counted = job._replace(attempts=job.attempts + 1, crashes=0, alone=False)
+    delay = policy.delay(counted.attempts, error, clock.draw(DRAW_MAX))
+    if delay is None:
+        return dead_letter(to_json(counted), error)
+    return Retry(to_json(counted), delay)
+
+
+def after_crash(job: Job, crashes_max: int) -> GiveBack | DeadLetter:
+    """Count a claim that was interrupted."""
+    counted = job._replace(attempts=job.attempts + 1, crashes=job.crashes + 1, alone=False)
+    if job.alone and counted.crashes >= crashes_max:
+        text = f"{counted.crashes} workers in a row died in this task, and the last ran no other"
+        return dead_letter(to_json(counted), WorkerDied(text))
+    return GiveBack(to_json(counted))
+
+
+def after_refusal(value: object, error: BaseException) -> DeadLetter:
+    """Keep the text of a value that the store could read, but refuses to write again (D39)."""
+    return DeadLetter(as_text(value), error, name_of(value), attempts_of(value))
+
+
+def dead_letter(value: object, error: BaseException) -> DeadLetter:
+    return DeadLetter(value, error, name_of(value), attempts_of(value))
+
+
+class UnloadableTasks:
+    """Lets a task wait for a release of the program that can load it, up to a time-out (U12).
+
+    During a rolling release, old and new workers share a store, and each may meet a task that only
+    the other knows. The delay doubles each time, so that such tasks cause little work.
+    """
+
+    def __init__(self, timeout: float, clock: Clock) -> None:
+        self._timeout = timeout
+        self._clock = clock
+        # The attempts are part of the key: a task that has run elsewhere begins to wait anew.
+        self._first_seen: dict[tuple[str, int], float] = {}
+
+    def outcome(self, claim: Claim, error: Unloadable) -> Retry | DeadLetter:
+        key, now = (claim.task_id, attempts_of(claim.value)), self._clock.elapsed()
+        waited = now - self._first_seen.setdefault(key, now)
+        if error.elsewhere and waited < self._timeout:
+            delay = min(max(waited, _UNLOADABLE_DELAY_S_MIN), _UNLOADABLE_DELAY_S_MAX)
+            return Retry(claim.value, delay)
+        self._first_seen.pop(key, None)
+        return dead_letter(claim.value, error)

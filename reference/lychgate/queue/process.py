@@ -1,0 +1,208 @@
+"""What one process has of a queue. `Queue` and `aio.Queue` are shells around this class.
+
+No method but `run` and `close` waits for another thread, so each shell can wait in its own way.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from functools import partial
+
+from lychgate.backend import Backend
+from lychgate.clock import Clock
+from lychgate.errors import ConfigError, Refused
+from lychgate.ids import TaskIds
+from lychgate.queue import requeue
+from lychgate.queue.adapter import BackendStore
+from lychgate.queue.backpressure import BackPressure
+from lychgate.queue.errors import NotRetriable, QueueBusy, QueueClosed, Unloadable
+from lychgate.queue.job import Job, name_of, to_json
+from lychgate.queue.log import log
+from lychgate.queue.options import Options, TaskCall
+from lychgate.queue.policy import Limits, publish_time
+from lychgate.queue.runner import Hook, RunCoroutine, Runner
+from lychgate.queue.store import NewTask, Receipt, Store, TransactionalStore
+from lychgate.queue.task import Registry, current
+from lychgate.queue.worker import Worker
+from lychgate.records import DeadTask
+from lychgate.stats import Stats
+from lychgate.threads import Threads
+
+KEY_BYTES_MAX = 255
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """The arguments of a queue."""
+
+    backend: Backend
+    limits: Limits
+    registry: Registry
+    around_run: Hook | None
+    clock: Clock
+    threads: Threads
+
+
+class Process:
+    def __init__(self, setup: Setup) -> None:
+        self._setup = setup
+        backend, limits, clock, threads = setup.backend, setup.limits, setup.clock, setup.threads
+        self._stats = Stats()
+        self._ids = TaskIds(clock)
+        self._runner = Runner(setup.registry, limits, setup.around_run, clock, self._stats)
+        self.store: Store
+        if hasattr(backend, "as_store"):
+            self.store = backend.as_store(clock)
+        else:
+            self.store = BackendStore(backend, clock, threads, self._stats)
+        self.pressure = BackPressure(self.store, limits, clock, threads)
+        self._state = threads.condition()  # It guards the following fields.
+        self._worker: Worker | None = None
+        self._has_stopped = False
+        self._is_closed = False
+
+    def new_tasks(self, calls: Iterable[TaskCall], options: Options) -> list[NewTask]:
+        """Check calls, and return what is to be stored for them. This never waits."""
+        self._check_open()
+        now, key = self._setup.clock.now(), _checked_key(options.key)
+        publish_at = publish_time(now, options.delay, options.delay_until)
+        tasks = []
+        for call in calls:
+            spec = self._setup.registry.declared(call.task)
+            spec.signature.bind(*call.args, **call.kwargs)  # The caller gets the TypeError.
+            job = Job(spec.name, call.args, call.kwargs, now, key=key)
+            tasks.append(NewTask(self._ids.next(), to_json(job), publish_at, key))
+        return tasks
+
+    def try_put(self, tasks: list[NewTask]) -> list[Receipt] | None:
+        """Store tasks. Return None, and store nothing, if the caller must wait for room."""
+        self._check_open()
+        if not tasks:
+            return []
+        # A task that enqueues never waits, because it would hold up the thread that makes room.
+        due_tasks = sum(task.publish_at is None for task in tasks)
+        if current() is None and not self.pressure.admit(due_tasks):
+            return None
+        receipts = self.store.put(tasks)
+        self.count_enqueued(receipts)
+        if due_tasks:
+            self._wake_worker()
+        return receipts
+
+    def count_enqueued(self, receipts: list[Receipt]) -> None:
+        self._stats.count("queue_enqueued", sum(receipt.added for receipt in receipts))
+
+    def transactional_store(self) -> TransactionalStore:
+        if not isinstance(self.store, TransactionalStore):
+            raise ConfigError("only the SQL backend can enqueue in a transaction of yours")
+        return self.store
+
+    def retry_dead(self, dead_id: str) -> str:
+        self._check_open()
+        dead = self._setup.backend.find_dead_task(dead_id)
+        if dead is None:
+            raise NotRetriable(f"no dead task has the id {dead_id!r}; list_dead_tasks shows all")
+        task = self._successor(dead)
+        self.store.retry_dead([(dead_id, task)])
+        self._stats.count("queue_revived")
+        self._wake_worker()
+        return task.task_id
+
+    def retry_all_dead(self) -> dict[str, str]:
+        def skipped(error: NotRetriable) -> None:
+            log.warning("A task stays dead: %s.", error)
+            self._stats.count("queue_not_retriable")
+
+        self._check_open()
+        # The list is read once, so a task that dies again meanwhile is not retried twice.
+        dead_tasks = self._setup.backend.list_dead_tasks()
+        new_ids = requeue.retry_all(self.store, dead_tasks, self._successor, skipped)
+        self._stats.count("queue_revived", len(new_ids))
+        self._wake_worker()
+        return new_ids
+
+    def _successor(self, dead: DeadTask) -> NewTask:
+        codec = getattr(self._setup.backend, "codec", None)
+        task = requeue.successor(dead, self._setup.clock.now(), codec)
+        try:
+            self._setup.registry.named(name_of(task.value))
+        except Unloadable as error:
+            raise NotRetriable(f"the dead task {dead.task_id!r} cannot run: {error}") from error
+        return task
+
+    def stats(self) -> dict[str, int]:
+        worker = self._worker
+        stored: Callable[[], dict[str, int]] = getattr(self._setup.backend, "stats", dict)
+        running = 0 if worker is None else worker.running()
+        return {**stored(), **self._stats.snapshot(), "queue_running": running}
+
+    def new_worker(self, until_idle: bool, run_coroutine: RunCoroutine) -> Worker:
+        """Return this process's worker, which the caller must then pass to `run`."""
+        setup = self._setup
+        worker = partial(Worker, self.store, self._runner, run_coroutine, setup.limits, until_idle)
+        with self._state:
+            if self._has_stopped:
+                raise QueueClosed("the queue has stopped; create a new one over a new backend")
+            if self._worker is not None:
+                raise QueueBusy("the queue is already running")
+            self._worker = worker(setup.clock, setup.threads, self._stats)
+            return self._worker
+
+    def run(self, worker: Worker) -> None:
+        log.info("This process runs tasks from now on.")
+        try:
+            worker.run()
+        except BaseException:
+            self.stop()
+            raise
+        finally:
+            with self._state:
+                self._worker = None
+                self._state.notify_all()
+            log.info("This process runs no more tasks.")
+
+    def stop(self) -> None:
+        with self._state:
+            self._has_stopped = True
+            worker = self._worker
+        if worker is not None:
+            worker.stop()
+
+    def close(self) -> None:
+        self.stop()
+        with self._state:
+            self._state.wait_for(lambda: self._worker is None)
+            was_closed, self._is_closed = self._is_closed, True
+        if not was_closed:
+            self.store.close()
+
+    def _wake_worker(self) -> None:
+        if worker := self._worker:
+            worker.wake()
+
+    def _check_open(self) -> None:
+        if self._is_closed:
+            raise QueueClosed("the queue was closed; create a new one over a new backend")
+
+
+class Processes:
+    """A forked child gets a queue with empty memory, and leaves its parent's tasks alone (W13)."""
+
+    def __init__(self, setup: Setup) -> None:
+        self._setup = setup
+        self._by_pid = {setup.clock.pid(): Process(setup)}
+
+    def mine(self) -> Process:
+        pid = self._setup.clock.pid()
+        if pid not in self._by_pid:
+            self._by_pid.setdefault(pid, Process(self._setup))
+        return self._by_pid[pid]
+
+
+def _checked_key(key: object) -> str | None:
+    if key is None:
+        return None
+    if not isinstance(key, str) or not 1 <= len(key.encode(errors="replace")) <= KEY_BYTES_MAX:
+        raise Refused(f"a key is a string of 1 to {KEY_BYTES_MAX} bytes")
+    return key

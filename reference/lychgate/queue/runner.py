@@ -1,0 +1,127 @@
+"""Turns a claim into a call of the application's function, and that call into an outcome."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import math
+from collections.abc import Callable, Coroutine
+from contextlib import AbstractContextManager, nullcontext
+from contextvars import Context
+from dataclasses import dataclass
+from typing import Any
+
+from lychgate.clock import Clock
+from lychgate.errors import Refused
+from lychgate.queue import outcomes
+from lychgate.queue.errors import TimeLimitExceeded, Unloadable
+from lychgate.queue.job import Job, from_json, to_json
+from lychgate.queue.log import log
+from lychgate.queue.policy import Limits
+from lychgate.queue.store import Claim, DeadLetter, Done, Outcome, Retry
+from lychgate.queue.task import Current, Registry, TaskSpec, running
+from lychgate.stats import Stats
+
+Hook = Callable[[Current], AbstractContextManager[object]]
+"""A function that returns a context manager, inside which the task runs."""
+
+RunCoroutine = Callable[[Coroutine[Any, Any, None]], None]
+"""A function that runs a coroutine to its end, and raises what the coroutine raises."""
+
+CANCEL_S = 5.0
+"""A coroutine that is cancelled at its time limit has this many seconds to end."""
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """A claimed task that this release of the program can run."""
+
+    claim: Claim
+    job: Job
+    spec: TaskSpec
+    time_limit: float
+
+    @property
+    def hangs_after(self) -> float:
+        """The run has these seconds to end. Python can cancel a coroutine, but not a thread."""
+        return self.time_limit + CANCEL_S if self.spec.is_async else self.time_limit
+
+
+class Runner:
+    def __init__(
+        self, registry: Registry, limits: Limits, hook: Hook | None, clock: Clock, stats: Stats
+    ) -> None:
+        self._registry = registry
+        self._limits = limits
+        self._hook: Hook = hook or nullcontext
+        self._clock = clock
+        self._stats = stats
+        self._unloadable = outcomes.UnloadableTasks(limits.unloadable_timeout, clock)
+
+    def load(self, claim: Claim) -> Run | Outcome:
+        """Return the run of a claim, or the outcome to store if the task must not run now."""
+        try:
+            job = from_json(claim.value)
+            if claim.was_interrupted:
+                log.warning("A worker died while it had task %s (%s).", claim.task_id, job.task)
+                self._stats.count("queue_crashes")
+                return outcomes.after_crash(job, self._limits.crashes_max)
+            to_json(job)  # This raises Refused now if no outcome could be made after the run.
+            spec = self._registry.named(job.task)
+        except Unloadable as error:
+            outcome = self._unloadable.outcome(claim, error)
+            log.warning("Task %s cannot be loaded: %s.", claim.task_id, error)
+            may_wait = isinstance(outcome, Retry)
+            self._stats.count("queue_left_to_others" if may_wait else "queue_unloadable")
+            return outcome
+        except Refused as error:
+            return outcomes.dead_letter(claim.value, error)
+        return Run(claim, job, spec, spec.time_limit or self._limits.time_limit or math.inf)
+
+    def call(self, run: Run, run_coroutine: RunCoroutine) -> BaseException | None:
+        """Run a task in an empty context. Return what it has raised, even if that is SystemExit."""
+        began = self._clock.elapsed()
+        try:
+            Context().run(self._call, run, run_coroutine)
+        except BaseException as error:
+            return error
+        seconds = self._clock.elapsed() - began
+        log.info("Task %s (%s) ran in %.3f s.", run.claim.task_id, run.job.task, seconds)
+        return None
+
+    def _call(self, run: Run, run_coroutine: RunCoroutine) -> None:
+        job = run.job
+        current = Current(run.claim.task_id, job.attempts + 1, job.retry_of, job.key)
+        running.set(current)
+        own = from_json(to_json(job))  # A retry must not see what this run does to its arguments.
+        with self._hook(current):
+            result = run.spec.call(*own.args, **own.kwargs)
+            if inspect.iscoroutine(result):
+                run_coroutine(_within(run.time_limit, result))
+
+    def outcome(self, run: Run, error: BaseException | None) -> Outcome:
+        """Return what follows from a run that has raised `error`, or has succeeded."""
+        if error is None:
+            self._stats.count("queue_completed")
+            return Done()
+        self._stats.count("queue_failed")
+        outcome = outcomes.after_failure(run.job, error, run.spec.policy, self._clock)
+        task = (run.claim.task_id, run.job.task)
+        if isinstance(outcome, DeadLetter):
+            log.error("Task %s (%s) failed, and has no retry left.", *task, exc_info=error)
+        else:
+            self._stats.count("queue_retried")
+            text = "Task %s (%s) failed, and will run again in %.1f s."
+            log.warning(text, *task, outcome.delay, exc_info=error)
+        return outcome
+
+
+async def _within(seconds: float, coroutine: Coroutine[Any, Any, object]) -> None:
+    limit = asyncio.timeout(None if seconds == math.inf else seconds)
+    try:
+        async with limit:
+            await coroutine
+    except TimeoutError as error:
+        if limit.expired():
+            raise TimeLimitExceeded(f"the run was cancelled after {seconds:g} s") from error
+        raise

@@ -1,0 +1,72 @@
+"""Lets SIGTERM and SIGINT stop a worker, without taking them from the program or its children."""
+
+from __future__ import annotations
+
+import os
+import signal
+import threading
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager
+from types import FrameType
+from typing import Any
+
+SIGNALS = (signal.SIGTERM, signal.SIGINT)
+
+_replaced: dict[int, Any] = {}  # These are the program's own handlers, while ours are installed.
+_masks_before_fork: dict[int, Collection[int]] = {}  # Each thread that forks has an entry.
+
+
+@contextmanager
+def stopping_on_signals(stop: Callable[[], None], forwarded: Collection[int]) -> Iterator[None]:
+    """Call `stop` at the first signal of each kind. A second one goes to the program's handler.
+
+    The program's handler also gets the first one if it is among the `forwarded` signals (U15).
+    Outside of the main thread this does nothing, because Python handles signals only there.
+    """
+    if threading.current_thread() is not threading.main_thread() or _replaced:
+        yield
+        return
+
+    def handle(number: int, frame: FrameType | None) -> None:
+        own = _replaced.pop(number)
+        signal.signal(number, own)
+        stop()
+        if number in forwarded and callable(own) and own is not signal.default_int_handler:
+            own(number, frame)
+
+    try:
+        for number in SIGNALS:
+            _replaced[number] = signal.getsignal(number) or signal.SIG_DFL
+            signal.signal(number, handle)
+        yield
+    finally:
+        _restore_handlers()
+
+
+def _restore_handlers() -> None:
+    for number, own in list(_replaced.items()):
+        signal.signal(number, own)
+        _replaced.pop(number, None)
+
+
+def _block_signals() -> None:
+    """Hold back a signal for a new child until the child has the program's handlers again."""
+    if _replaced:
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
+        _masks_before_fork[threading.get_ident()] = mask
+
+
+def _unblock_signals() -> None:
+    mask = _masks_before_fork.pop(threading.get_ident(), None)
+    if mask is not None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
+def _after_fork_in_child() -> None:
+    _restore_handlers()
+    _unblock_signals()
+
+
+os.register_at_fork(
+    before=_block_signals, after_in_parent=_unblock_signals, after_in_child=_after_fork_in_child
+)

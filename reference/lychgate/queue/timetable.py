@@ -1,0 +1,75 @@
+"""The order in which the tasks of one process are due. It holds ids and times, and no values."""
+
+from __future__ import annotations
+
+import heapq
+import math
+from itertools import count
+from typing import NamedTuple
+
+from lychgate.clock import Clock
+from lychgate.ids import added_at
+
+_JUMP_S = 1.0  # A smaller change between the two clocks is drift, or the time between two calls.
+
+
+class Due(NamedTuple):
+    """A task that is due. Both times are those of the wall clock."""
+
+    since: float
+    order: int
+    task_id: str
+    publish_at: float | None
+
+
+class Timetable:
+    """The caller must hold a lock.
+
+    A delayed task is due when the wall clock shows its time, or when the seconds have passed that
+    were left when it was added. So a clock that is set back delays no task, and a clock that is set
+    back and then corrected makes no task early (U11).
+    """
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._order = count()
+        self._due: list[Due] = []
+        # An entry has the earlier of its two deadlines on the monotonic clock, the deadline that
+        # it had when it was added, its time on the wall clock, and its id.
+        self._delayed: list[tuple[float, float, float, str]] = []
+        self._lead = clock.now() - clock.elapsed()  # The heap was ordered with this difference.
+
+    def add(self, task_id: str, publish_at: float | None) -> None:
+        if publish_at is None or publish_at <= self._clock.now():
+            self.add_due(task_id, publish_at)
+        else:
+            deadline = self._clock.elapsed() + publish_at - self._clock.now()
+            heapq.heappush(self._delayed, (deadline, deadline, publish_at, task_id))
+
+    def add_due(self, task_id: str, publish_at: float | None) -> None:
+        """Add a task that is due, whatever the wall clock shows."""
+        since = added_at(task_id) if publish_at is None else publish_at
+        heapq.heappush(self._due, Due(since, next(self._order), task_id, publish_at))
+
+    def oldest(self) -> float:
+        """Return since when the next task has been due, or infinity if none is due."""
+        return self._due[0].since if self.count_due() else math.inf
+
+    def pop(self) -> Due | None:
+        """Remove and return the task that has been due for the longest time."""
+        return heapq.heappop(self._due) if self.count_due() else None
+
+    def count_due(self) -> int:
+        elapsed = self._clock.elapsed()
+        lead = self._clock.now() - elapsed
+        if abs(lead - self._lead) > _JUMP_S:
+            self._lead = lead
+            self._delayed = [
+                (min(deadline, publish_at - lead), deadline, publish_at, task_id)
+                for _, deadline, publish_at, task_id in self._delayed
+            ]
+            heapq.heapify(self._delayed)
+        while self._delayed and self._delayed[0][0] <= elapsed:
+            _, _, publish_at, task_id = heapq.heappop(self._delayed)
+            self.add_due(task_id, publish_at)
+        return len(self._due)

@@ -1,0 +1,360 @@
+"""The worker. Each of its threads claims one task, runs it, and stores the outcome.
+
+The store knows which tasks a worker has, and the state of a run is the line that its thread has
+reached. One more thread sends heartbeats. The thread that calls `run` only watches the time. It
+never calls the store, so a store that hangs cannot keep the worker from stopping.
+
+Specification: spec/queue/Queue.tla.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import NamedTuple, TypeVar
+
+from lychgate.clock import Clock
+from lychgate.errors import Refused
+from lychgate.queue.errors import StoreUnavailable, TimeLimitExceeded
+from lychgate.queue.job import to_json
+from lychgate.queue.log import log
+from lychgate.queue.outcomes import after_refusal, is_suspect
+from lychgate.queue.policy import Limits
+from lychgate.queue.runner import Run, RunCoroutine, Runner
+from lychgate.queue.store import Claim, DeadLetter, Done, GiveBack, Outcome, Slot, Store
+from lychgate.stats import Stats
+from lychgate.threads import Threads
+
+T = TypeVar("T")
+
+LEAVE_S = 5.0
+"""After the grace, `run` waits at most this many seconds for the last calls of the store."""
+
+WATCH_S = 0.5
+"""The worker looks for runs that have exceeded their time limit once in this many seconds."""
+
+ERROR_PAUSE_S = 1.0
+"""A call of the store that has failed is repeated after at most this many seconds."""
+
+
+class Phase(enum.IntEnum):
+    """A worker goes through these phases in their order."""
+
+    STARTING = 0  # The first heartbeat is under way, and may free the tasks of dead workers.
+    RUNNING = 1
+    STOPPING = 2  # No run begins, and those that are under way have the grace to end.
+    LEAVING = 3  # The last outcomes are being stored.
+    ENDED = 4  # `run` has returned, and no call of the store is repeated.
+
+
+class Lease(NamedTuple):
+    """A claim, and the monotonic time at which the call began that has last renewed it."""
+
+    claim: Claim
+    renewed_at: float
+
+
+class GaveUp(Exception):
+    """A call of the store has failed, and is not repeated any more."""
+
+
+class Worker:
+    """One call of `Queue.run`."""
+
+    def __init__(
+        self,
+        store: Store,
+        runner: Runner,
+        run_coroutine: RunCoroutine,
+        limits: Limits,
+        until_idle: bool,
+        clock: Clock,
+        threads: Threads,
+        stats: Stats,
+    ) -> None:
+        self._store = store
+        self._runner = runner
+        self._run_coroutine = run_coroutine
+        self._limits = limits
+        self._until_idle = until_idle
+        self._clock = clock
+        self._threads = threads
+        self._stats = stats
+        self._id = f"{clock.pid()}-{clock.random(8).hex()}"
+        self._polling = threads.lock()  # The idle thread that holds this lock polls next.
+        self._state = threads.condition()  # It guards the following fields.
+        self._phase = Phase.STARTING
+        self._busy = {Slot(self._id, number) for number in range(limits.concurrency)}
+        self._runs: dict[Slot, tuple[Run, float]] = {}  # Each run has its deadline.
+        self._suspect: Slot | None = None  # This slot wants to run alone, so no other may claim.
+        self._may_have_work = False
+        self._runs_to_give_back = 0
+        self._failure: BaseException | None = None
+
+    def run(self) -> None:
+        """Run tasks until the worker is stopped or idle. Raise the error that has ended it."""
+        try:
+            for slot in sorted(self._busy):
+                self._threads.start(partial(self._work, slot), f"worker-{slot.number}")
+            self._threads.start(self._send_heartbeats_and_leave, "heartbeat")
+            while not self._wait(self._is_stopping, WATCH_S):
+                self._check_time_limits()
+            self._wait(lambda: not self._runs, self._limits.grace)
+        finally:
+            try:
+                self.end_grace()
+                if not self._wait(lambda: self._phase is Phase.ENDED, LEAVE_S):
+                    log.error("The store does not answer. Some tasks of this worker may run again.")
+            finally:
+                self._advance(Phase.ENDED)
+        if self._failure is not None:
+            raise self._failure
+
+    def stop(self) -> None:
+        """Begin no more runs. `run` returns when the runs have ended, or after the grace (U9)."""
+        self._advance(Phase.STOPPING)
+
+    def end_grace(self) -> None:
+        """Take the runs that are under way from their threads, and give their tasks back."""
+        with self._state:
+            taken, self._runs = self._runs, {}
+            self._busy -= taken.keys()
+            self._runs_to_give_back += len(taken)
+            self._advance(Phase.LEAVING)
+        for run, deadline in taken.values():
+            self._threads.start(partial(self._give_back, run, deadline), "give-back")
+
+    def wake(self) -> None:
+        """Make an idle thread ask for a task now, and not only at its next poll."""
+        with self._state:
+            if not self._may_have_work:
+                self._may_have_work = True
+                self._state.notify_all()
+
+    def running(self) -> int:
+        return len(self._runs)
+
+    # Each thread of the worker runs the following methods.
+
+    def _work(self, slot: Slot) -> None:
+        try:
+            self._wait(lambda: self._phase >= Phase.RUNNING)
+            while not self._is_stopping():
+                lease = self._claim(slot)
+                while lease is not None:
+                    self.wake()  # More tasks may be due.
+                    lease = self._handle(lease)
+                self._become_idle(slot)
+                self._wait_for_poll(slot)
+        except GaveUp:
+            pass
+        except BaseException as error:  # This is a bug of ours, and must not go unnoticed.
+            self._fail(error)
+        finally:
+            self._become_idle(slot)
+
+    def _claim(self, slot: Slot) -> Lease | None:
+        # A worker outlasts any outage, unless its caller waits for the end of the work.
+        patience = self._limits.store_timeout if self._until_idle else math.inf
+        claim, began = self._repeat(partial(self._store.claim, slot), patience, Phase.STOPPING)
+        return None if claim is None else Lease(claim, began)
+
+    def _handle(self, lease: Lease) -> Lease | None:
+        """Do what a claim needs, store its outcome, and return the next claim of this slot."""
+        run = self._runner.load(lease.claim)
+        if not isinstance(run, Run):
+            return self._finish(lease.claim, run)
+        if is_suspect(run.job, self._limits.crashes_max):
+            return self._run_alone(run)
+        return self._run(run, lease.renewed_at)
+
+    def _run(self, run: Run, renewed_at: float) -> Lease | None:
+        slot = run.claim.slot
+        with self._state:
+            now = self._clock.elapsed()
+            # A later heartbeat proves nothing about this claim, because the store may have
+            # interrupted the claim just before. Half of the lease is our margin.
+            may_begin = now - renewed_at <= self._store.lease / 2 and not self._is_stopping()
+            if may_begin:
+                self._runs[slot] = (run, now + run.hangs_after)
+        if not may_begin:
+            return self._finish(run.claim, GiveBack(run.claim.value))
+        error = self._runner.call(run, self._run_coroutine)
+        with self._state:
+            if self._runs.pop(slot, None) is None:
+                return None  # The grace has ended, and `_give_back` stores the outcome.
+            if self._is_stopping():
+                self._state.notify_all()
+        return self._finish(run.claim, self._runner.outcome(run, error))
+
+    def _run_alone(self, run: Run) -> Lease | None:
+        """Run a suspect while no other thread has a claim, and tell the store so beforehand."""
+        claim, slot = run.claim, run.claim.slot
+        with self._state:
+            if self._suspect is None:
+                self._suspect = slot
+                self._state.wait_for(lambda: self._busy == {slot} or self._is_stopping())
+        try:
+            if self._suspect != slot or self._is_stopping():
+                return self._finish(claim, GiveBack(claim.value))
+            update = partial(self._store.update, claim, to_json(run.job._replace(alone=True)))
+            try:
+                is_held, renewed_at = self._repeat(update, self._limits.store_timeout)
+            except Refused as error:
+                return self._finish(claim, after_refusal(claim.value, error))
+            if not is_held:
+                return self._finish(claim, GiveBack(claim.value))
+            return self._run(run, renewed_at)
+        finally:
+            with self._state:
+                if self._suspect == slot:
+                    self._suspect = None
+                    self._state.notify_all()
+
+    def _finish(self, claim: Claim, outcome: Outcome) -> Lease | None:
+        """Store an outcome. Unless the slot must pause, claim its next task in the same call."""
+        wants_next = not self._is_stopping() and self._suspect in (None, claim.slot)
+
+        def finish() -> tuple[bool, Claim | None]:
+            if wants_next:
+                return self._store.finish_and_claim(claim, outcome)
+            return self._store.finish(claim, outcome), None
+
+        try:
+            (was_held, following), began = self._repeat(finish, self._limits.store_timeout)
+        except Refused as error:
+            value = claim.value if isinstance(outcome, Done) else outcome.value
+            outcome = after_refusal(value, getattr(outcome, "error", error))
+            (was_held, following), began = self._repeat(finish, self._limits.store_timeout)
+        if not was_held:
+            text = "The claim on task %s had ended: it was interrupted, or an answer was lost."
+            log.warning(text, claim.task_id)
+            self._stats.count("queue_claims_lost")
+        elif isinstance(outcome, DeadLetter):
+            self._stats.count("queue_dead_lettered")
+        return None if following is None else Lease(following, began)
+
+    def _become_idle(self, slot: Slot) -> None:
+        with self._state:
+            self._busy.discard(slot)
+            # Every thread asks for a task after its run, so the last one has seen all that is due.
+            if self._until_idle and not self._busy:
+                self.stop()
+            self._state.notify_all()
+
+    def _wait_for_poll(self, slot: Slot) -> None:
+        """Wait until this thread may ask for a task. The idle threads take turns."""
+        with self._polling, self._state:
+            self._state.wait_for(
+                lambda: self._may_have_work or self._is_stopping(), self._store.poll_interval
+            )
+            self._state.wait_for(lambda: self._suspect is None or self._is_stopping())
+            if not self._is_stopping():
+                self._may_have_work = False
+                self._busy.add(slot)
+
+    # The following methods keep the worker alive, and end it.
+
+    def _send_heartbeats_and_leave(self) -> None:
+        def has_no_claim() -> bool:
+            return self._phase >= Phase.LEAVING and not self._busy and not self._runs_to_give_back
+
+        pause = 0.0
+        while not self._wait(lambda: has_no_claim() or self._phase is Phase.ENDED, pause):
+            try:
+                pause = self._store.heartbeat(self._id)
+            except Exception as error:
+                self._report(error, is_first=True)
+                pause = self._error_pause()
+            self._advance(Phase.RUNNING)
+        self._wait(has_no_claim)
+        with suppress(GaveUp):
+            self._repeat(partial(self._store.leave, self._id), math.inf)
+        self._advance(Phase.ENDED)
+
+    def _check_time_limits(self) -> None:
+        with self._state:
+            now = self._clock.elapsed()
+            overdue = [run for run, deadline in self._runs.values() if deadline <= now]
+        for run in overdue:
+            self._fail(
+                TimeLimitExceeded(
+                    f"task {run.claim.task_id!r} ({run.job.task}) has run for more than "
+                    f"{run.time_limit:g} s. Python cannot end its thread, so the worker has "
+                    "stopped; end this process and start a new one"
+                )
+            )
+
+    def _give_back(self, run: Run, deadline: float) -> None:
+        """End the claim of a run that has outlasted the grace. A stop is not an attempt (U7)."""
+        outcome: Outcome = GiveBack(run.claim.value)
+        if deadline <= self._clock.elapsed():
+            error = TimeLimitExceeded(f"the run took more than {run.time_limit:g} s")
+            outcome = self._runner.outcome(run, error)
+        else:
+            self._stats.count("queue_released")
+        try:
+            with suppress(GaveUp):
+                self._finish(run.claim, outcome)
+        finally:
+            with self._state:
+                self._runs_to_give_back -= 1
+                self._state.notify_all()
+
+    def _repeat(
+        self, call: Callable[[], T], patience: float, until: Phase = Phase.ENDED
+    ) -> tuple[T, float]:
+        """Repeat a call of the store until it returns. Return its result and when it began.
+
+        Raise GaveUp if the worker has reached the phase `until`. After `patience` seconds, also
+        stop the worker. Refused is raised at once, because no repetition would help.
+        """
+        first = began = self._clock.elapsed()
+        while True:
+            try:
+                return call(), began
+            except Refused:
+                raise
+            except Exception as error:
+                self._report(error, is_first=began == first)
+                if self._clock.elapsed() - first >= patience:
+                    self._fail(
+                        StoreUnavailable(
+                            f"a call of the store has failed for {patience:g} s, so the worker "
+                            "has stopped. Tasks without a stored outcome will run again. Repair "
+                            f"the store, and start a new worker. The last error was: {error}"
+                        )
+                    )
+                    raise GaveUp from error
+            if self._wait(lambda: self._phase >= until, self._error_pause()):
+                raise GaveUp
+            began = self._clock.elapsed()
+
+    def _report(self, error: Exception, is_first: bool) -> None:
+        self._stats.count("queue_store_errors")
+        text = "A call of the store failed, and will be repeated: %s"
+        log.error(text, error, exc_info=error if is_first else None)
+
+    def _error_pause(self) -> float:
+        return min(ERROR_PAUSE_S, self._store.lease / 10)
+
+    def _fail(self, error: BaseException) -> None:
+        with self._state:
+            self._failure = self._failure or error
+            self.stop()
+
+    def _advance(self, phase: Phase) -> None:
+        with self._state:
+            if phase > self._phase:
+                self._phase = phase
+                self._state.notify_all()
+
+    def _is_stopping(self) -> bool:
+        return self._phase >= Phase.STOPPING
+
+    def _wait(self, condition: Callable[[], bool], seconds: float | None = None) -> bool:
+        with self._state:
+            return self._state.wait_for(condition, seconds)
