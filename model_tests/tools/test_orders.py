@@ -59,7 +59,7 @@ class Fleet:
         self.workers = [self.new_worker(), self.new_worker()]
 
     def new_worker(self) -> subprocess.Popen[bytes]:
-        return self.now.start(*command_of("worker.py")[1:])
+        return self.now.start(*command_of(" worker.py")[1:])
 
     def disturb(self, turn: int) -> None:
         """The next event; half of the way the new release begins with its web server."""

@@ -51,7 +51,7 @@ def test_a_web_server_and_a_worker(shop: Shop, module: str, needs: str, store: s
     if store == "disk":
         shop.write((STORE, '"disk", path="queue-storage"'))
     port = serve(shop, *module.split())
-    shop.start(*command_of("worker.py")[1:])
+    shop.start(*command_of("shop_worker.py" if "django" in needs else " worker.py")[1:])
     assert order_in_time(port, "ada")
     shop.wait_for("to ada\n")
     assert order_in_time(port, "bob")
