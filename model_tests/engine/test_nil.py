@@ -6,7 +6,7 @@ import asyncio
 import inspect
 from typing import Any
 
-from lychgate.backend import AsyncBackend, Backend, probe
+from lychgate.backend import AsyncBackend, Backend
 from lychgate.nil import AioNil, Nil
 
 
@@ -39,9 +39,3 @@ def test_aio_nil() -> None:
     """D2, D4: the same as coroutines."""
     nil: AsyncBackend = AioNil(path="p", anything=object())
     check(nil)
-
-
-def test_nil_can_do_all_that_is_optional() -> None:
-    """D2."""
-    able = probe(Nil())
-    assert able.tick and able.sync and able.stats and able.close and not able.claims

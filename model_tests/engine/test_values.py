@@ -85,8 +85,6 @@ def test_the_first_run_gets_what_a_restart_reads(tmp_path: Path) -> None:
     with Queue(Disk(tmp_path), registry=registry) as queue:
         thread = threading.Thread(target=queue.run, kwargs={"signals": False})
         thread.start()
-        while not queue._core.loaded:
-            done.wait(0.01)
         queue.enqueue(resize, *given_)
         assert done.wait(30)
         queue.stop()

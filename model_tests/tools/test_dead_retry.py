@@ -96,6 +96,33 @@ def test_a_worker_runs_what_came_back(target: str) -> None:
     assert sorted(ran) == ["a", "b"]
 
 
+def test_each_distinct_record_of_an_id_gets_a_successor(target: str) -> None:
+    """U8: a record that was written twice runs once, and another task with its id is not lost."""
+    with backend(target) as worker:
+        for amount in (10, 25, 10):
+            worker.add_dead_task("a", job("book", amount), "no", "book", 1)
+    assert main(["dead", "retry", target, "--all"]) == ExitCode.OK
+    with backend(target) as worker:
+        jobs: list[Any] = [task for _, task, _ in worker.pending_tasks()]
+    assert sorted(task["args"] for task in jobs) == [[10], [25]] and dead_ids(target) == []
+
+
+def test_the_command_and_a_queue_choose_the_same_id(
+    target: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """U8: a task can therefore use its id as an idempotency key, whoever has retried it."""
+    registry = Registry()
+    registry.task(name="shop.send")(lambda what: None)
+    add_dead(target, "a")
+    capsys.readouterr()
+    assert main(["dead", "retry", target, "--all", "--json"]) == ExitCode.OK
+    add_dead(target, "a")  # The second operator has read the record before the first removed it.
+    with Queue(backend(target), registry=registry) as queue:
+        assert queue.retry_dead("a") == json.loads(capsys.readouterr().out)["fresh_id"]
+    with backend(target) as worker:
+        assert len(worker.pending_tasks()) == 1
+
+
 def test_wal_files_of_dead_workers_are_left_alone(tmp_path: Path) -> None:
     """W2: they are the next worker's, which may start while the command runs."""
     target = make("disk", tmp_path)
@@ -179,12 +206,11 @@ class Told:
         self.calls.append("remove " + " ".join(str(ref.place) for ref in refs))
         return len(refs)
 
-    def add_task(self, codec: Codec, job: object, publish_at: object) -> str:
+    def add_task(self, codec: Codec, task_id: str, job: object) -> None:
         assert isinstance(job, dict)
         if job["retry_of"] == str(self._stop_at):
             raise self._stop
         self.calls.append(f"add {job['retry_of']}")
-        return "fresh"
 
     def sync(self) -> None:
         self.calls.append("sync")

@@ -287,14 +287,6 @@ def test_a_deleted_wal_takes_nothing_that_is_acknowledged_later() -> None:
         assert not findings(SimulatedEngine(), f"new;0;{work}", ExplorerBounds(1))
 
 
-def test_the_queue_hands_over_without_a_gap() -> None:
-    """U1, U3, U4, U7: enqueue, run, give up, bring back; the engine's own programs."""
-    totals = explored(
-        SimulatedEngine(), "new;0.5;put:j,flaky,wait,reopen,load,fail,back:j,run"
-    ).totals
-    assert not totals.findings and totals.images > 1000
-
-
 def test_a_fork_copies_memory() -> None:
     """D23, W13: the child has what its parent knew, and nothing that the parent learns later."""
     run = SimulatedRun(SimulatedEngine(), RunPlan(parse_workload("two;0;fork,task:t,pending")))

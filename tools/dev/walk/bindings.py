@@ -19,7 +19,6 @@ from dev.walk import (
     delivery,
     delivery_leases,
     delivery_space,
-    queue,
     sql,
     sql_graph,
 )
@@ -33,7 +32,6 @@ from lychgate_tools.tlc import cfg
 SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
     "MCLock": dead_letters.DeadLettersBinding,
     "MCDeadTasks": dead_letters.DeadLettersBinding,
-    "Queue": queue.QueueBinding,
     "Sql": sql.SqlBinding,
     "Delivery": delivery.DeliveryBinding,
     "DeliverySpace": delivery_space.DeliverySpaceBinding,
@@ -52,6 +50,7 @@ _TRIES = 2  # attempts on a lock where the model does not count them
 
 _WITHOUT_ENGINE = {
     "BackendSpec": "a guarantee without steps of its own: Queue and Sql refine it",
+    "Queue": "it judges the histories of the simulated queue, in model_tests/derived/",
     "WalRefinement": "it only adds a derived variable to Wal, whose own graphs are walked",
     "Journal": "a design that was not taken: no engine is built so",
     "SharedLock": "the lock of the original design, which the engine does not use",
@@ -61,13 +60,9 @@ _WITHOUT_ENGINE = {
     "FileSystemExamples": "examples of what we assume of a disk",
 }
 
-_ANY_SHARE = "it lets a worker that starts take any share of the tasks, and the engine takes all"
 _NOT_WALKED = {
     "DeadLetterProgress": "it has the same graph as DeadLetterThreads",
     "LockSymmetric": "symmetry merges its states, and the model Lock has its whole graph",
-    "QueuePiecemeal": _ANY_SHARE,
-    "QueueTwoPeople": "it retries one dead task twice, and the test can name only one new id",
-    "QueueTwoThreads": "it runs two tasks of a dead worker at once, and the engine runs only one",
 }
 
 
@@ -103,6 +98,6 @@ def walked(root: str, graph: Graph) -> Graph:
 
 
 def constants(config: str) -> AbstractContextManager[None]:
-    """The engine with the model's constants, the cap of the retry loop (D14), and without a log."""
+    """The engine with the model's constants, the cap of the retry loop (D14)."""
     tries = int(cfg.constant(config, "MaxTries") or _TRIES)
     return SimulatedEngine(ENGINE, tries, ROTATE_BYTES).constants()

@@ -6,6 +6,7 @@ from asyncio import CancelledError
 from collections.abc import Generator
 from dataclasses import dataclass
 
+from lychgate.core.handoff import give_up
 from lychgate.errors import LychgateError
 from lychgate_tools.simulator.workload import WorkloadStep
 
@@ -20,24 +21,39 @@ class Violated(Exception):
 
 @dataclass(frozen=True, slots=True)
 class FacadeCall:
-    """One call of the facade. `args` are those that a queue gives, in the place of our own."""
+    """One call of the facade."""
 
     kind: str
     key: str = ""
     serial: int = 0
     handoff: bool = False
-    args: tuple[object, ...] = ()
 
 
 Calls = Generator[FacadeCall, object, None]
 """Yields calls, is sent their results or thrown their errors."""
 
 
+class _Handoff:
+    """Notes the calls that the core's handoff makes, so that a run can make them in that order."""
+
+    def __init__(self) -> None:
+        self.calls: list[FacadeCall] = []
+
+    def add_dead_task(
+        self, task_id: str, context: object, error: object, task_class: str, attempts: int
+    ) -> None:
+        self.calls.append(FacadeCall("add", task_id, attempts))
+
+    def remove_task(self, task_id: str) -> None:
+        self.calls.append(FacadeCall("done", task_id, handoff=True))
+
+
 def calls_of(step: WorkloadStep, serial: int) -> Calls:
     """The facade calls of a plain step; a call that fails ends the step."""
     if step.kind == "giveup":
-        yield FacadeCall("add", step.key, serial)
-        yield FacadeCall("done", step.key, handoff=True)
+        handoff = _Handoff()
+        give_up(handoff, step.key, None, None, "", serial)
+        yield from (call for call in handoff.calls)  # A list could not be sent the results.
     elif step.kind == "retry":
         if (yield FacadeCall("find", step.key)) is not None:
             yield FacadeCall("task", f"{step.key}-again", serial)

@@ -23,7 +23,6 @@ from lychgate_tools.simulator.workload import (
     ALL_STEPS,
     DEAD_STEPS,
     HAND_STEPS,
-    QUEUE_STEPS,
     WAL_STEPS,
     Workload,
     WorkloadStep,
@@ -66,8 +65,6 @@ _REVIVED = (WorkloadStep("list"), WorkloadStep("add", "z"), WorkloadStep("list")
 _FORK_STEPS = ("fork", "add:a", "task:t", "done:t", "remove:p", "list", "pending")
 _ONE = ExplorerBounds(preemptions=1)
 _KILLED = ExplorerBounds(kills=1, revival=_REVIVED)
-_QUEUE_FIBERS = ("put:j", "put:k", "run", "fail", "flaky", "back:j")  # one start at a time
-_LOADED = ExplorerBounds(kills=1, revival=(WorkloadStep("load"), WorkloadStep("run")))
 _HARD = (errno.EIO, errno.ENOSPC)
 
 _Part = CampaignPart
@@ -94,11 +91,6 @@ PARTS: tuple[CampaignPart, ...] = (
         length_max=4,
     ),
     _Part("handoff", HAND_STEPS, _ALONE),
-    _Part("queue", QUEUE_STEPS, _ALONE, (*_TWO, "damaged"), length_max=5),
-    _Part("queue-batched", (*QUEUE_STEPS, "wait"), _ALONE, _TWO, 0.5, length_max=5),
-    _Part("queue-fibers", _QUEUE_FIBERS, _TWO_THREADS, _TWO, bounds=_ONE),
-    _Part("queue-kills", QUEUE_STEPS, _ALONE, _TWO, bounds=_LOADED),
-    _Part("queue-faults", QUEUE_STEPS, _ALONE, _NEW, faults=_HARD),
     _Part("small-units", ALL_STEPS, _ALONE, ("two", "torn-old", "edge"), knob="+512"),
     _Part("byte-units", ALL_STEPS, _ALONE, ("clean",), bounds=_BYTES, length_max=2, knob="+1"),
     _Part("garbage", ALL_STEPS, _ALONE, ("two", "torn-old", "edge"), knob="+garbage"),

@@ -10,17 +10,15 @@ from typing import Any, cast
 
 from lychgate import Disk
 from lychgate.disk.os_fs import ResolvingFs
-from lychgate.queue.scheduler import Core
 from lychgate.records import JSON
-from lychgate_tools.simulator.calls import Calls, FacadeCall, calls_of
+from lychgate_tools.simulator.calls import Calls, FacadeCall
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.oracle import Change, StoreOracle
-from lychgate_tools.simulator.queue_calls import SimClock, new_queue, queue_calls
 from lychgate_tools.simulator.starts import DEAD_CLASS, open_disk
 from lychgate_tools.simulator.stepping import FACTS, SteppedThread, SystemCall
 from lychgate_tools.simulator.steps import Step, step_of
 from lychgate_tools.simulator.threads import must_wait
-from lychgate_tools.simulator.workload import QUEUE_KINDS, WorkloadStep
+from lychgate_tools.simulator.workload import WorkloadStep
 
 Trace = list[tuple[int, str, object]]
 """The number of a process, what it has done, and the `Step` or the result that belongs to it."""
@@ -65,11 +63,8 @@ class SimulatedProcess:
         """Tasks that its last `pending_tasks` gave."""
         self.opened = 0
         """When the oracle saw it open the store."""
-        self.queue: Core | None = None
-        """The memory of its queue, from the first step that needs one."""
 
     def open(self, frequency: float) -> None:
-        self.queue = None
         self.backend = open_disk(self._port, frequency)
 
     def inherit(self, parent: SimulatedProcess) -> None:
@@ -102,14 +97,6 @@ class SimulatedProcess:
         if isinstance(argument, int):
             return self.fs.path_of(argument)
         return argument if isinstance(argument, str) else ""
-
-    def calls_of(self, step: WorkloadStep, serial: int) -> Calls:
-        """The facade calls of a step."""
-        if step.kind not in QUEUE_KINDS:
-            return calls_of(step, serial)
-        if self.queue is None:
-            self.queue = new_queue(SimClock(self.fs))
-        return queue_calls(self.queue, step)
 
 
 class SimulatedThread:
@@ -178,14 +165,13 @@ def started(
     key = call.key
     if call.kind == "add":
         change = oracle.start_add((key, call.serial))
-        args = call.args or (None, None, DEAD_CLASS, call.serial)
-        return change, lambda: backend.add_dead_task(key, *args)
+        return change, lambda: backend.add_dead_task(key, None, None, DEAD_CLASS, call.serial)
     if call.kind == "remove":
         return oracle.start_remove(key, call.handoff), lambda: backend.remove_dead_tasks([key])
     if call.kind == "task":
         foreign = key in oracle.tasks and owned is not None and key not in owned
         change = oracle.start_task(key, call.serial, worker.number, foreign)
-        return change, lambda: backend.add_task(*(call.args or (call.serial, None)), key)
+        return change, lambda: backend.add_task(call.serial, None, key)
     if call.kind == "done":
         return oracle.start_done(key, worker.number, call.handoff), lambda: backend.remove_task(key)
     reads: dict[str, Callable[[], Any]] = {

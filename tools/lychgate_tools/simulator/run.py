@@ -21,7 +21,7 @@ from lychgate.errors import LychgateError, StorageError
 from lychgate_conformance.crash.micro_ops import history_of
 from lychgate_conformance.crash.models import Order, find_model
 from lychgate_conformance.crash.state import CrashState
-from lychgate_tools.simulator.calls import Violated
+from lychgate_tools.simulator.calls import Violated, calls_of
 from lychgate_tools.simulator.faults import Lasting, Loss, SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.judge import judge, owned_twice
@@ -172,7 +172,7 @@ class SimulatedRun:
         """Start the next call of a thread."""
         if thread.calls is None:
             serial, step = thread.steps.pop(0)
-            thread.calls = thread.worker.calls_of(step, serial)
+            thread.calls = calls_of(step, serial)
             try:
                 thread.call = next(thread.calls)
             except StopIteration:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from asyncio import CancelledError
-from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from lychgate.delivery.programs.driver import Execution, Observer
 from lychgate.delivery.programs.fs import Fs
@@ -12,14 +11,16 @@ from lychgate.delivery.programs.op import Op, Program
 from lychgate.errors import LychgateError
 from lychgate_tools.simulator.fs import SimFs
 
-S = TypeVar("S")
 
+class SteppedCall(Execution[Op[Any], Any]):
+    """A call of a backend that has begun, with its `name` and the record that it is about.
 
-class SteppedProgram(Execution[S, Any]):
-    """A program that has begun. Once it `is_over`, `result` is what it returned or raised."""
+    Once it `is_over`, `result` is what it returned or raised.
+    """
 
-    def __init__(self, program: Coroutine[S, Any, Any]) -> None:
+    def __init__(self, program: Program[Any], name: str = "", record: str = "") -> None:
         super().__init__(program)
+        self.name, self.record = name, record
         self.is_over = not self.resume()
 
     def resume(self, value: object = None, error: BaseException | None = None) -> bool:
@@ -28,14 +29,6 @@ class SteppedProgram(Execution[S, Any]):
         except (LychgateError, CancelledError) as raised:
             self.is_over, self.result = True, raised
         return not self.is_over
-
-
-class SteppedCall(SteppedProgram[Op[Any]]):
-    """A call of a backend: its `name`, and the record or task that it is about."""
-
-    def __init__(self, program: Program[Any], name: str = "", record: str = "") -> None:
-        super().__init__(program)
-        self.name, self.record = name, record
 
     def take_step(self, fs: Fs, observe: Observer | None = None) -> bool:
         """Take the step that is next; False if the call is over."""

@@ -8,9 +8,8 @@ Steps (the part behind `:` is a task id):
 
     add remove list find         the dead-task store
     task done pending sync tick  the WAL
-    giveup                       add_dead_task, then remove_task (U3)
+    giveup                       the calls of `core/handoff.py` (U3)
     retry                        find, add_task under a fresh id, sync, remove_dead_tasks (U4)
-    put run fail flaky back load what a queue does with a job (`queue_calls`; U1-U8)
     reopen                       close, and open again in the same process
     wait                         a second passes: a batch of the WAL falls due
     lose-lock                    somebody deletes the lock file while nobody holds it (D24)
@@ -41,13 +40,10 @@ EVENTS = {
 CLOCK_SET = {"set-back": -3600.25, "set-ahead": 3600.25}
 """Seconds, by which these events set the wall clock."""
 
-QUEUE_KINDS = frozenset(("put", "run", "fail", "flaky", "back", "load"))
-STEPS_WITH_ID = frozenset(
-    ("add", "remove", "find", "task", "done", "giveup", "retry", "put", "back")
-)
+STEPS_WITH_ID = frozenset(("add", "remove", "find", "task", "done", "giveup", "retry"))
 STEPS_WITHOUT_ID = frozenset(
     ("list", "pending", "sync", "tick", "reopen", "fork", "wait", "lose-lock", "unlock-file")
-    + ("run", "fail", "flaky", "load", "set-back", "set-ahead", "lose-wal")
+    + ("set-back", "set-ahead", "lose-wal")
 )
 
 
@@ -110,7 +106,6 @@ def _step(word: str) -> WorkloadStep:
 DEAD_STEPS = ("add:a", "add:b", "remove:a", "remove:p", "list", "find:a")
 WAL_STEPS = ("task:t", "task:u", "done:t", "done:u", "pending", "sync")
 HAND_STEPS = ("task:t", "giveup:t", "giveup:u", "retry:p", "remove:p", "sync")
-QUEUE_STEPS = ("put:j", "run", "fail", "flaky", "back:j", "load", "reopen")
 ALL_STEPS = tuple(dict.fromkeys((*DEAD_STEPS, *WAL_STEPS, *HAND_STEPS, "reopen")))
 
 
@@ -170,7 +165,7 @@ def _owners_are_plain(workers: list[Worker]) -> bool:
     threads = [thread for worker in workers for thread in worker]
     for number, thread in enumerate(threads):
         for step in thread:
-            if step.kind in ("task", "done", "giveup", "put"):
+            if step.kind in ("task", "done", "giveup"):
                 if seen.setdefault(step.key, number) != number:
                     return False
                 if step.key == "u" and len(workers) > 1:

@@ -14,7 +14,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 
 from lychgate import Codec, DeadTask, Refused, Sql
-from lychgate.records import checked_time, encode_value
+from lychgate.records import encode_value
 from lychgate.sql.driver import Connection, Row
 from lychgate.sql.options import driver_of
 from lychgate.sql.pool import Pool
@@ -121,10 +121,10 @@ class SqlDeadLetters:
 
         self._pool.transact("import", work)
 
-    def add_task(self, codec: Codec, task: object, publish_at: object) -> str:
+    def add_task(self, codec: Codec, task_id: str, task: object) -> None:
         if self._backend is None:
             self._backend = Sql(self._url, pool_size=1, codec=codec)
-        return self._backend.add_task(task, checked_time(publish_at))
+        self._backend.add_task(task, None, task_id)
 
     def sync(self) -> None:
         """Nothing: what a call returned for is durable."""

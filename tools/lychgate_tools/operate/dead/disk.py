@@ -29,7 +29,6 @@ from lychgate.disk.format import dead_line, parse_dead, quote_id, wal_add_line
 from lychgate.disk.names import check_prefix, dead_data_name, dead_lock_name
 from lychgate.disk.os_fs import OsFs
 from lychgate.disk.tasks import Change, Role, Tasks
-from lychgate.records import checked_time
 from lychgate.stats import Stats
 from lychgate.threads import OsThreads
 from lychgate_tools.operate.dead.records import (
@@ -131,11 +130,9 @@ class DiskDeadLetters:
     def restore(self, batch: Sequence[DeadTask]) -> None:
         self._dead.add([dead_line(AS_STORED, dead) for dead in batch])
 
-    def add_task(self, codec: Codec, task: object, publish_at: object) -> str:
-        task_id, due_at = self._tasks.ids.next(), checked_time(publish_at)
-        line = wal_add_line(codec, task_id, task, due_at)
-        self._tasks.change([Change(quote_id(task_id), line, due_at or 0.0)])
-        return task_id
+    def add_task(self, codec: Codec, task_id: str, task: object) -> None:
+        line = wal_add_line(codec, task_id, task, None)
+        self._tasks.change([Change(quote_id(task_id), line, 0.0)])
 
     def sync(self) -> None:
         self._tasks.sync()

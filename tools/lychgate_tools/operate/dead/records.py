@@ -105,8 +105,8 @@ class DeadLetters(Protocol):
     def restore(self, batch: Sequence[DeadTask]) -> None:
         """Store records as they are. Durable when it returns."""
 
-    def add_task(self, codec: Codec, task: object, publish_at: object) -> str:
-        """Store a task for any worker; its fresh id. Raises Refused."""
+    def add_task(self, codec: Codec, task_id: str, task: object) -> None:
+        """Store a task that any worker may run at once. Raises Refused."""
 
     def sync(self) -> None:
         """Make what `add_task` has stored durable."""

@@ -1,7 +1,8 @@
 """`lychgate dead retry`: requeue dead tasks from the command line (U4, U8).
 
-The order of the steps is the engine's: `requeue` in `lychgate/queue/requeue.py`, which the
-specification models. This module chooses the tasks, keeps the rate and counts the results.
+`lychgate/queue/requeue.py` makes the successor of a dead task, and derives its id, so a second
+operator or a repeated command stores the same task. This module chooses the tasks, keeps the rate
+and counts the results. It adds a batch, syncs, and only then removes the records that it has read.
 
 Rules of this file
   * The snapshot is taken once. A task that is dead-lettered again meanwhile is not met a second
@@ -14,14 +15,12 @@ Rules of this file
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
 
-from lychgate import Codec, DeadTask, Refused, Undecodable, Unloadable
-from lychgate.backend import Call, add_task
-from lychgate.queue.driver import Effect, drive
-from lychgate.queue.job import Job, again, from_json, to_json
-from lychgate.queue.requeue import requeue
+from lychgate import Codec, DeadTask, NotRetriable, Refused, Undecodable
+from lychgate.queue.requeue import successor
+from lychgate.queue.store import NewTask
 from lychgate.records import decode_value
 from lychgate_tools.operate.dead.records import DeadLetters, Filter, Json, Ref
 
@@ -34,9 +33,8 @@ BATCH_S = 2.0
 
 @dataclass(slots=True)
 class TaskRecords:
-    """One dead task: its newest record, which is the one that counts (D26), and all of them."""
+    """The records with one id. The newest decides whether a filter chooses them (D26)."""
 
-    newest: Ref
     task_id: str
     chosen: bool
     refs: list[Ref] = field(default_factory=list)
@@ -48,8 +46,8 @@ def groups(store: DeadLetters, wanted: Filter, ids: frozenset[str]) -> list[Task
     for record in store.records():
         dead = record.dead
         chosen = dead.task_id in ids if ids else wanted(dead)
-        group = found.pop(dead.task_id, None) or TaskRecords(record.ref, dead.task_id, chosen)
-        group.newest, group.chosen = record.ref, chosen
+        group = found.pop(dead.task_id, None) or TaskRecords(dead.task_id, chosen)
+        group.chosen = chosen
         group.refs.append(record.ref)
         found[dead.task_id] = group
     return [group for group in found.values() if group.chosen]
@@ -66,8 +64,8 @@ class RetryCounts:
     left: int = 0  # added, and not removed from the dead tasks, because that failed
 
 
-def job_of(dead: DeadTask, codec: Codec, now: float) -> Job:
-    """The job that does a dead one's work. Raises Unloadable."""
+def successor_of(dead: DeadTask, codec: Codec, now: float) -> NewTask:
+    """Decode a record, and return the task that does its work. Raises NotRetriable."""
     value = dead.context
     if isinstance(value, Json):
         value = value.value()
@@ -75,8 +73,8 @@ def job_of(dead: DeadTask, codec: Codec, now: float) -> Job:
         value = decode_value(codec, value.codec, value.data)
         if isinstance(value, Undecodable) and value.codec not in ("", codec.name):
             hint = "name the module of your program that has it: --app MODULE:CODEC"
-            raise Unloadable(f"its context needs the codec {value.codec!r}; {hint}")
-    return again(from_json(value), dead.task_id, now)
+            raise NotRetriable(f"its context needs the codec {value.codec!r}; {hint}")
+    return successor(replace(dead, context=value), now, codec)
 
 
 class Retry:
@@ -97,21 +95,25 @@ class Retry:
         self._codec = codec
         self._rate = rate
         self._told = told
-        self._chosen: dict[str, TaskRecords] = {}
         self._done = 0
-        self._outcome: tuple[str | None, str] = None, ""
         self._start = 0.0
         self.tally = RetryCounts()
 
     def run(self, chosen: list[TaskRecords]) -> None:
         """Requeue them, one after the other."""
-        self._chosen = {group.task_id: group for group in chosen}
         self._start = time.monotonic()
-        ids = list(self._chosen)
-        while ids:
-            size = self._batch_size(len(ids))
-            drive(requeue(self._telling(ids[:size]), self._add, True), self._perform)
-            del ids[:size]
+        while chosen:
+            size = self._batch_size(len(chosen))
+            batch, chosen = chosen[:size], chosen[size:]
+            added: list[TaskRecords] = []
+            try:
+                for group in batch:
+                    new_id, why = self._add(group)
+                    if new_id is not None:
+                        added.append(group)
+                    self._told(group.task_id, new_id, why)
+            finally:
+                self._remove(added)
 
     def _batch_size(self, left: int) -> int:
         """A share of what is left, so that all copies together cost no more than the first few.
@@ -122,47 +124,32 @@ class Retry:
             return max(BATCH_MIN, left // 2)
         return max(1, min(BATCH_MIN, int(self._rate * BATCH_S)), left // 16)
 
-    def _telling(self, ids: list[str]) -> Iterator[str]:
-        """The ids. Each is told of when the engine has noted its fresh one and asks for the next:
-        an interrupt that hits the telling finds nothing half done."""
-        for dead_id in ids:
-            yield dead_id
-            self._told(dead_id, *self._outcome)
-
-    async def _add(self, dead_id: str) -> str | None:
-        fresh, why = None, ""
-        record = self._store.load(self._chosen[dead_id].newest)
-        if record is None:
-            self.tally.gone += 1
-            why = "somebody else has removed it"
-        else:
-            try:
-                fresh = await add_task(to_json(job_of(record.dead, self._codec, time.time())), None)
-                self.tally.left += 1
-            except (Unloadable, Refused) as error:
-                self.tally.not_retriable += 1
-                why = str(error)
+    def _add(self, group: TaskRecords) -> tuple[str | None, str]:
+        """Add a successor for each distinct record. Return the newest one's id, or why none."""
+        if self._rate is not None:
+            time.sleep(max(0.0, self._start + self._done / self._rate - time.monotonic()))
         self._done += 1
-        self._outcome = fresh, why
-        return fresh
+        records = [record for ref in group.refs if (record := self._store.load(ref))]
+        if not records:
+            self.tally.gone += 1
+            return None, "somebody else has removed it"
+        try:
+            tasks = [successor_of(record.dead, self._codec, time.time()) for record in records]
+            for task_id, value in {task.task_id: task.value for task in tasks}.items():
+                self._store.add_task(self._codec, task_id, value)
+        except (NotRetriable, Refused) as error:
+            self.tally.not_retriable += 1
+            return None, str(error)
+        self.tally.left += 1
+        return tasks[-1].task_id, ""
 
-    def _perform(self, effect: Effect) -> object:
-        """The calls of the engine's order, on a store that removes exactly the records it saw."""
-        assert isinstance(effect, Call), "no task is run here"
-        if effect.method == "add_task":
-            if self._rate is not None:
-                due = self._start + self._done / self._rate
-                time.sleep(max(0.0, due - time.monotonic()))
-            return self._store.add_task(self._codec, *effect.args[:2])
-        if effect.method == "sync":
-            self._store.sync()
-            return None
-        assert effect.method == "remove_dead_tasks"
-        (dead_ids,) = effect.args
-        assert isinstance(dead_ids, list)
-        refs = [ref for dead_id in dead_ids for ref in self._chosen[dead_id].refs]
+    def _remove(self, added: list[TaskRecords]) -> None:
+        """Make the successors durable, and then remove the records that they replace."""
+        if not added:
+            return
+        self._store.sync()
+        refs = [ref for group in added for ref in group.refs]
         removed = self._store.remove(refs)
-        self.tally.left -= len(dead_ids)
-        self.tally.requeued += len(dead_ids)
+        self.tally.left -= len(added)
+        self.tally.requeued += len(added)
         self.tally.twice += max(0, len(refs) - removed)
-        return removed
