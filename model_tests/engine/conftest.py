@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from engine.faults import Store
+from engine.queue_apps import KINDS, App
 
 
 @pytest.fixture(params=["sync", "asyncio"])
@@ -19,6 +21,13 @@ def loop(request: pytest.FixtureRequest) -> Iterator[asyncio.Runner | None]:
         return
     with asyncio.Runner() as runner:
         yield runner
+
+
+@pytest.fixture(params=KINDS)
+def app(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[App]:
+    """A program whose queues are closed after the test."""
+    with ExitStack() as stack:
+        yield App(request.param, tmp_path, stack)
 
 
 @pytest.fixture

@@ -1,19 +1,18 @@
-"""What programs say when they enqueue: typed arguments, options, ids of its own (U13, U14, U15)."""
+"""What a program may enqueue: typed arguments, options, keys and batches (U1, U5, U13, U14)."""
 
 from __future__ import annotations
 
-import asyncio
-import signal
 import subprocess
 import sys
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from typing import Any
+from unittest import mock
 
 import pytest
 
-from engine.queue_doubles import FakeClock, Recorder
-from engine.queue_rig import MakeRig, backend, clock, make_rig, quiet, run_until_idle, tasks
-from lychgate import Disk, Queue, TaskCall, aio
-from lychgate.queue.task import Registry
+from engine.queue_apps import App
+from lychgate import ConfigError, Current, Disk, Limits, QueueFull, Refused, TaskCall, current
 
 PROGRAM = """
 from lychgate import Queue, TaskCall, aio, task
@@ -23,7 +22,7 @@ def send(address: str, delay: int = 0) -> None: ...
 
 def right(queue: Queue) -> None:
     queue.enqueue(send, "ada", delay=3)
-    queue.options(delay=60, task_id="one").enqueue(send, "ada", delay=3)
+    queue.options(delay=60, key="one").enqueue(send, "ada", delay=3).added
 
 async def also_right(queue: aio.Queue) -> str:
     await queue.enqueue(send, "ada")
@@ -34,6 +33,7 @@ def wrong(queue: Queue) -> None:
     queue.enqueue(send)  # wrong
     queue.options(delay=60).enqueue(send, "ada", width=3)  # wrong
     queue.options(late=60)  # wrong
+    queue.options(delay=60).enqueue(send, "ada").added  # wrong
     queue.enqueue_many([TaskCall(send, "ada"), TaskCall(send, address="bob")], delay=60)
     queue.enqueue_many([TaskCall(send, 7)])  # wrong
     queue.enqueue_many([TaskCall(send)])  # wrong
@@ -56,102 +56,138 @@ def test_arguments_are_checked_by_mypy(tmp_path: Path) -> None:
     assert found == {number for number, line in lines if "# wrong" in line}, result.stdout
 
 
-@pytest.mark.parametrize("is_on_disk", [True, False])
-def test_a_batch_is_enqueued_together(
-    is_on_disk: bool, tmp_path: Path, make_rig: MakeRig, backend: Recorder, tasks: Registry
-) -> None:
-    """U1, D41: by one call where the backend has it; nothing of a batch with a wrong call."""
-    got: list[int] = []
-
-    @tasks.task(name="work")
-    def work(number: int) -> None:
-        got.append(number)
-
-    over = Recorder(Disk(tmp_path)) if is_on_disk else backend
-    rig = make_rig(over)
+def test_a_wrong_enqueue_stores_nothing(app: App) -> None:
+    """U1, D25: the caller learns at once what could never run, or never be read again."""
+    work = app.tasks.task(name="work")(lambda number: None)
+    queue, cycle = app.queue(), list[object]()
+    cycle.append(cycle)
+    with pytest.raises(TypeError, match="missing a required argument"):
+        queue.enqueue(work)
+    with pytest.raises(ConfigError, match="@task"):
+        queue.enqueue(print, 1)
+    with pytest.raises(Refused, match="not both"):
+        queue.enqueue(work, 1, delay=1, delay_until=2)
     with pytest.raises(TypeError, match="too many positional arguments"):
-        wrong = TaskCall(work, 2, 3)  # type: ignore[call-overload]  # that is the test
-        rig.enqueue_many([TaskCall(work, 1), wrong])
-    assert rig.enqueue_many([]) == [] and "add_task" not in over.calls
-    ids = rig.enqueue_many([TaskCall(work, 1), TaskCall(work, number=2)])
-    assert len(set(ids)) == 2
-    assert (over.calls.count("add_tasks"), over.calls.count("add_task")) == (
-        (1, 0) if is_on_disk else (0, 2)
-    )
-    run_until_idle(rig)
-    assert sorted(got) == [1, 2]
-    rig.close()
+        queue.enqueue_many([TaskCall(work, 1), TaskCall(work, 2, 3)])  # type: ignore[call-overload]
+    for value in ({1: 2}, cycle, object(), float("nan")):
+        with pytest.raises(Refused):
+            queue.enqueue(work, value)
+    assert queue.enqueue_many([]) == [] and queue.depth().waiting == 0
 
 
-def test_options_are_no_arguments(make_rig: MakeRig, tasks: Registry, clock: FakeClock) -> None:
-    """U14: each name goes where it belongs, or nothing is enqueued."""
+def test_each_run_gets_the_arguments_that_a_restart_would_read(app: App) -> None:
+    """U1: tuples become lists, and neither the caller nor an earlier run can change them."""
+    got: list[str] = []
+
+    @app.tasks.task(retry_in={OSError: 0.0})
+    def work(items: list[object], *, pair: object) -> None:
+        got.append(repr((items, pair)))
+        items.append("of the run")
+        if len(got) == 1:
+            raise OSError
+
+    queue, items = app.queue(), list[object]([1])
+    queue.enqueue(work, items, pair=(2, 3))
+    items.append("of the caller")
+    queue.run(until_idle=True)
+    assert got == ["([1], [2, 3])"] * 2
+
+
+def test_a_batch_runs_in_its_order(app: App) -> None:
+    """U1, D41: on disk, one call stores it."""
     got: list[object] = []
-
-    @tasks.task(name="remind")
-    def remind(who: str, delay: int = 0, task_id: str = "") -> None:
-        got.append((who, delay, task_id))
-
-    @tasks.task(name="plain")
-    def plain(**named: object) -> None:
-        got.append(named)
-
-    rig = make_rig()
-    for name, value in {"delay": 3, "task_id": "mine"}.items():
-        with pytest.raises(TypeError, match=f"parameter '{name}'.*options"):
-            rig.enqueue(remind, "ada", **{name: value})
-    began = clock.time
-    enqueue = rig.queue.options(delay=60).enqueue(remind, "ada", delay=3, task_id="mine")
-    if rig.runner is not None:
-        rig.runner.run(enqueue)
-    rig.enqueue(plain, delay=30, color="red")
-    run_until_idle(rig)
-    clock.time = began + 30
-    run_until_idle(rig)
-    clock.time = began + 60
-    run_until_idle(rig)
-    assert got == [{"color": "red"}, ("ada", 3, "mine")]
+    work = app.tasks.task(name="work")(lambda number: got.append((number, current())))
+    queue = app.queue(Limits(concurrency=1))
+    with mock.patch.object(Disk, "add_task", side_effect=AssertionError):
+        ids = queue.enqueue_many([TaskCall(work, 1), TaskCall(work, number=2)])
+    queue.run(until_idle=True)
+    assert got == [(1, Current(ids[0], 1, None)), (2, Current(ids[1], 1, None))]
 
 
-def test_the_same_id_runs_once(make_rig: MakeRig, backend: Recorder, tasks: Registry) -> None:
-    """U13: an enqueue is repeated before the run, during it, and by another process."""
-    runs: list[int] = []
+@pytest.mark.parametrize("app", ["memory", "disk", "aio-seven"], indirect=True)
+def test_each_form_of_a_delay_means_the_same(app: App) -> None:
+    """U1, U14: an argument of the task with an option's name is no option."""
+    got: list[int] = []
+    remind = app.tasks.task(name="remind")(lambda delay: got.append(delay))
+    plain = app.tasks.task(name="plain")(lambda **named: got.append(len(named)))
+    queue, then = app.queue(clock=app.clock), app.clock.now() + 60
+    with pytest.raises(TypeError, match="parameter 'delay'.*options"):
+        queue.enqueue(remind, delay=3)
+    forms: list[dict[str, Any]] = [
+        *({"delay": delay} for delay in (60, timedelta(minutes=1))),
+        *({"delay_until": time} for time in (then, datetime.fromtimestamp(then, UTC))),
+    ]
+    for form in forms:
+        queue.options(**form).enqueue(remind, delay=3)
+        queue.enqueue(plain, **form)
+        queue.enqueue_many([TaskCall(remind, 4)], **form)
+    app.clock.move(59)
+    queue.run(until_idle=True)
+    assert got == []
+    app.clock.move(1)
+    queue.run(until_idle=True)
+    assert sorted(got) == sorted([0, 3, 4] * len(forms))
 
-    @tasks.task(name="work")
-    def work() -> None:
-        runs.append(1)
-        before = len(backend.calls)
-        if rig.runner is None:
-            assert rig.enqueue(work, task_id="order-7") == "order-7"
-            assert len(backend.calls) == before
 
-    rig = make_rig()
+@pytest.mark.parametrize("app", ["memory", "sqlite"], indirect=True)
+def test_a_key_suppresses_duplicates_until_the_run_begins(app: App) -> None:
+    """U13: the caller learns whether a task was added, and the task can read its key."""
+    runs: list[Any] = []
+
+    @app.tasks.task
+    def work(number: int) -> None:
+        runs.append((number, getattr(current(), "key")))
+        if number == 1:
+            assert other.options(key="order-7").enqueue(work, 3).added
+
+    queue, other = app.queue(), app.queue()
+    first = queue.options(key="order-7").enqueue(work, 1)
+    second = other.options(key="order-7").enqueue(work, 2)
+    assert first == second and (first.added, second.added) == (True, False)
+    for key in ("", "é" * 128, 7):
+        with pytest.raises(Refused, match="a key is"):
+            queue.options(key=key).enqueue(work, 4)
+    queue.run(until_idle=True)
+    assert runs == [(1, "order-7"), (3, "order-7")]
+
+
+@pytest.mark.parametrize("app", ["disk", "seven", "aio-disk"], indirect=True)
+def test_keys_and_transactions_need_a_database(app: App) -> None:
+    """U13, Q12: the message says which backend has them."""
+    work, queue = app.tasks.task(name="work")(lambda: None), app.queue()
+    with pytest.raises(ConfigError, match="sqlite"):
+        queue.options(key="order-7").enqueue(work)
+    with pytest.raises(ConfigError, match="SQL backend"):
+        queue.options(transaction=object()).enqueue(work)
+    assert queue.depth().waiting == 0
+
+
+def test_a_full_queue_refuses_until_a_worker_has_made_room(app: App) -> None:
+    """U5: delayed tasks do not fill it."""
+    work = app.tasks.task(name="work")(lambda: None)
+    queue = app.queue(Limits(high_water=3, enqueue_timeout=0.02))
     for _ in range(3):
-        assert rig.enqueue(work, task_id="order-7") == "order-7"
-    make_rig().enqueue(work, task_id="order-7")
-    run_until_idle(rig)
-    assert runs == [1] and backend.live() == {}
+        queue.enqueue(work, delay=3600)
+        queue.enqueue(work)
+    with pytest.raises(QueueFull, match="nothing was enqueued"):
+        queue.enqueue(work)
+    queue.run(until_idle=True)
+    queue.enqueue(work)
+    assert queue.depth()[:2] == (4, 1)
 
 
-def test_signals_belong_to_the_program(tmp_path: Path) -> None:
-    """U15: a thread queue passes them on, an asyncio queue leaves them alone."""
-    came: list[int] = []
-    before = signal.signal(signal.SIGTERM, lambda number, frame: came.append(number))
-    try:
-        registry = Registry()
-        registry.task(name="end")(end := lambda: signal.raise_signal(signal.SIGTERM))
-        queue = Queue(Disk(tmp_path), registry=registry)
-        queue.enqueue(end)
-        queue.run()
-        queue.close()
-        assert came == [signal.SIGTERM]
+@pytest.mark.parametrize("app", ["memory", "disk", "sqlite"], indirect=True)
+def test_a_task_never_waits_for_room(app: App) -> None:
+    """U5: it would hold up the thread that makes room."""
+    ran: list[int] = []
 
-        async def serve() -> None:
-            async with aio.Queue(await aio.Disk.open(tmp_path), registry=registry) as queue:
-                await queue.enqueue(end)
-                await queue.run(until_idle=True)
+    @app.tasks.task(max_retries=0)
+    def split(size: int) -> None:
+        ran.append(size)
+        for smaller in range(size):
+            queue.enqueue(split, smaller)
 
-        known = signal.getsignal(signal.SIGTERM)
-        asyncio.run(serve())
-        assert came == [signal.SIGTERM] * 2 and signal.getsignal(signal.SIGTERM) is known
-    finally:
-        signal.signal(signal.SIGTERM, before)
+    queue = app.queue(Limits(concurrency=1, high_water=1, enqueue_timeout=0))
+    queue.enqueue(split, 3)
+    queue.run(until_idle=True)
+    assert len(ran) == 8

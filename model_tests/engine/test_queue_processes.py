@@ -1,216 +1,310 @@
-"""Queues in real processes, killed after any step of the disk (U2, U3, U4, U7, U8, W3).
-
-Hypothesis starts workers that enqueue and run tasks over one directory, two at a time, and gives
-some of them a fuse: the number of steps after which the process kills itself with SIGKILL. Nothing
-that was acknowledged may be without a fate: run, dead, or still to be run by the next worker.
-"""
+"""Queues of real processes over real files: signals, kills, restarts, forks (U3, U7, U9, W13)."""
 
 from __future__ import annotations
 
-import logging
-import os
-import re
-import shutil
+import asyncio
 import signal
-import tempfile
-import traceback
-from collections import Counter
-from collections.abc import Callable
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import Phase, settings
-from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, rule, run_state_machine_as_test
 
-from engine.faults import FaultyFs
-from engine.stepped import LIFE_S
-from lychgate import Disk, Limits, Queue, Registry, current
-from lychgate.backend import remove_task
-from lychgate.disk.os_fs import OsFs
-from lychgate.queue import lifecycle
+from lychgate import Disk, Queue, Registry, aio
 
-pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+# One worker process. `kind` chooses the queue, `orders` what it does; each order is a word.
+_WORKER = """
+import asyncio, logging, multiprocessing, os, signal, sys, time
+from pathlib import Path
+from lychgate import Disk, Limits, Queue, aio, task
 
-EXAMPLES = int(os.environ.get("LYCHGATE_EXAMPLES", "100")) // 2
-CRASHES_MAX = 3
-LIMITS = Limits(concurrency=2, crashes_max=CRASHES_MAX)
-KINDS = ("good", "bad", "flaky")
-WORKERS = 2
+logging.disable(logging.CRITICAL)
+kind, path, *orders = sys.argv[1:]
+path = Path(path)
+
+signal.alarm(120)  # no worker outlives a test that was itself killed
+
+def say(*words):
+    os.write(1, (" ".join(words) + "\\n").encode())  # one call: two threads may say something
+
+@task(name="mark")
+def mark(label):
+    with open(path / "ran", "a") as file:
+        file.write(label + "\\n")
+
+@task(name="stuck")
+def stuck():
+    say("stuck")
+    time.sleep(60)
+
+@task(name="patient")
+async def patient():
+    say("patient")
+    while not (path / "go").exists():
+        await asyncio.sleep(0.005)
+    mark("patient")
+
+@task(name="stuck_loop")
+async def stuck_loop():
+    say("stuck")
+    await asyncio.sleep(60)
+
+@task(name="killer")
+def killer():
+    os.kill(os.getpid(), signal.SIGKILL)
+
+@task(name="interrupted")
+async def interrupted():
+    of_the_queue = signal.getsignal(signal.SIGINT)
+    say("stuck")
+    while signal.getsignal(signal.SIGINT) is of_the_queue:
+        await asyncio.sleep(0.005)
+    say("stopping")
+    await asyncio.sleep(60)
+
+@task(name="parent")
+def parent():
+    child = multiprocessing.get_context("fork").Process(target=time.sleep, args=(60,))
+    child.start()
+    child.terminate()
+    child.join()
+    mark(str(child.exitcode))
+
+if "patient" in orders:
+    signal.signal(signal.SIGTERM, lambda *_: say("stopping"))
+
+TASKS = {it.__name__: it for it in (stuck, patient, stuck_loop, killer, interrupted, parent)}
+grace = 0.05 if "hasty" in orders else 30.0
+limits = Limits(concurrency=2, grace=grace, crashes_max=2)
+
+def enqueued():
+    for order in orders:
+        if order.startswith("mark"):
+            for number in range(int(order[4:])):
+                yield mark, f"{number}"
+        elif order in TASKS:
+            yield TASKS[order],
+
+async def main():
+    async with aio.Queue(await aio.Disk.open(path / "store"), limits) as queue:
+        for target, *args in enqueued():
+            say("added", await queue.enqueue(target, *args))
+        if "web" in orders:
+            say("enqueued")
+            await asyncio.sleep(100)
+        await queue.run(until_idle="forever" not in orders, signals=True)
+
+if kind == "asyncio":
+    asyncio.run(main())
+else:
+    with Queue(Disk(path / "store"), limits) as queue:
+        for target, *args in enqueued():
+            say("added", queue.enqueue(target, *args))
+        if "web" in orders:
+            say("enqueued")
+            time.sleep(100)
+        queue.run(until_idle="forever" not in orders)
+say("end")
+"""
 
 
-def note(path: Path, name: str, label: str) -> None:
-    """One line at the end of a file, by one call: a kill leaves all of it or nothing."""
-    fd = os.open(path / name, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
-    os.write(fd, f"{label}\n".encode())
-    os.close(fd)
+@pytest.fixture(params=["sync", "asyncio"])
+def kind(request: pytest.FixtureRequest) -> str:
+    return str(request.param)
 
 
-def noted(path: Path, name: str) -> Counter[str]:
-    file = path / name
-    return Counter(file.read_text().split()) if file.exists() else Counter()
-
-
-def declare(path: Path) -> tuple[Registry, dict[str, Callable[[str], None]]]:
-    """Tasks that end well, never do, and do at the second run."""
-    tasks = Registry()
-
-    @tasks.task(name="good")
-    def good(label: str) -> None:
-        note(path, "ran", label)
-
-    @tasks.task(name="bad", max_retries=0)
-    def bad(label: str) -> None:
-        raise ValueError(label)
-
-    @tasks.task(name="flaky", retry_in={OSError: 0.0})
-    def flaky(label: str) -> None:
-        run = current()
-        assert run is not None
-        if run.attempt == 1:
-            raise OSError(label)
-        note(path, "ran", label)
-
-    return tasks, {"good": good, "bad": bad, "flaky": flaky}
-
-
-def work(path: Path, labels: list[str], fuse: int | None, retry: bool) -> None:
-    """The life of a worker process."""
-    signal.alarm(LIFE_S)
-    logging.disable(logging.CRITICAL)
-
-    class DyingFs(FaultyFs):
-        def _due(self, name: str) -> None:
-            self.calls.append(name)
-            if len(self.calls) - 1 == fuse:
-                os.kill(os.getpid(), signal.SIGKILL)
-
-    tasks, targets = declare(path)
-    with Queue(Disk(path / "store", fs=DyingFs()), LIMITS, registry=tasks) as queue:
-        if retry:
-            queue.retry_all_dead()
-        for label in labels:
-            queue.enqueue(targets[label.rstrip("0123456789")], label)
-            note(path, "acknowledged", label)
-        queue.run(until_idle=True, signals=False)
-
-
-class Queues(RuleBasedStateMachine):
-    """Workers over one directory."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.path = Path(tempfile.mkdtemp(prefix="pytest-queues-"))
-        self.workers: dict[int, int] = {}  # slot -> process id
-        self.count = 0
-        self.kills = 0
-        self.retried = False
-
-    def teardown(self) -> None:
+@contextmanager
+def worker(kind: str, path: Path, *orders: str) -> Iterator[subprocess.Popen[str]]:
+    """A worker process that is gone at the end, whatever happens."""
+    command = [sys.executable, "-c", _WORKER, kind, str(path), *orders]
+    process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+    with process:
         try:
-            for slot in list(self.workers):
-                self.end(slot)
-            self.check()
+            yield process
         finally:
-            for pid in self.workers.values():
-                os.kill(pid, signal.SIGKILL)
-                os.waitpid(pid, 0)
-            shutil.rmtree(self.path)
-
-    @rule(
-        slot=st.integers(0, WORKERS - 1),
-        kinds=st.lists(st.sampled_from(KINDS), max_size=4),
-        fuse=st.none() | st.integers(1, 120),
-        retry=st.booleans(),
-    )
-    def start(self, slot: int, kinds: list[str], fuse: int | None, retry: bool) -> None:
-        """A new worker in this slot, as soon as the one before it has ended."""
-        self.end(slot)
-        labels = []
-        for kind in kinds:
-            self.count += 1
-            labels.append(f"{kind}{self.count}")
-        self.retried |= retry
-        pid = os.fork()
-        if pid == 0:
-            code = 1
-            try:
-                work(self.path, labels, fuse, retry)
-                code = 0
-            finally:
-                os._exit(code)
-        self.workers[slot] = pid
-
-    @rule(slot=st.integers(0, WORKERS - 1))
-    def end(self, slot: int) -> None:
-        """Wait for a worker: it ends when nothing is left to do, or at its fuse."""
-        pid = self.workers.pop(slot, None)
-        if pid is not None:
-            code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-            assert code in (0, -signal.SIGKILL), f"a worker ended with {code}"
-            self.kills += code != 0
-
-    def check(self) -> None:
-        """A last worker takes over everything; then each task has the fate that it must have."""
-        self.start(0, [], None, False)
-        self.end(0)
-        ran = noted(self.path, "ran")
-        with Disk(self.path / "store") as store:
-            assert store.pending_tasks() == [], "nothing waits for ever"
-            jobs: list[Any] = [found.context for found in store.list_dead_tasks()]
-        dead = Counter(str(job["args"][0]) for job in jobs)
-        for label in noted(self.path, "acknowledged"):
-            if label.startswith("bad"):
-                assert dead[label], f"{label} is lost (U4)"
-            elif not ran[label]:
-                assert dead[label] and self.kills >= CRASHES_MAX, f"{label} is lost (U3, U7)"
-        if not self.kills:
-            assert set(ran.values()) <= {1}, "without a crash every task runs once (U3)"
-            assert self.retried or set(dead.values()) <= {1}, "and dies once (U4)"
+            process.kill()
 
 
-TestQueues = pytest.mark.slow(Queues.TestCase)
-TestQueues.settings = settings(max_examples=EXAMPLES, stateful_step_count=10, deadline=None)
+def read_until(process: subprocess.Popen[str], word: str) -> None:
+    assert process.stdout is not None
+    for line in process.stdout:
+        if line.startswith(word):
+            return
+    raise AssertionError(f"the worker ended before it said {word}")
 
 
-async def removed_first(core: object, task_id: str, *rest: object) -> None:
-    """`dead_letter` with its two calls swapped: a crash between them loses the task."""
-    await remove_task(task_id)
-    await real_dead_letter(core, task_id, *rest)  # type: ignore[arg-type]  # passed on as they came
+def run_worker(kind: str, path: Path, *orders: str) -> int:
+    with worker(kind, path, *orders) as process:
+        process.communicate()
+        return process.returncode
 
 
-async def nothing(*arguments: object) -> None:
-    """A call that is left out."""
+def ran(path: Path) -> list[str]:
+    return (path / "ran").read_text().split() if (path / "ran").exists() else []
 
 
-real_dead_letter = lifecycle.dead_letter
+def live(path: Path) -> list[Any]:
+    with Disk(path / "store") as store:
+        return [task for _, task, _ in store.pending_tasks()]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("name", "wrong", "said"),
-    [
-        ("dead_letter", removed_first, "is lost"),
-        ("add_dead_task", nothing, "is lost"),
-        ("remove_task", nothing, "every task runs once|waits for ever"),
-    ],
-)
-def test_an_injected_fault_is_found(
-    name: str, wrong: object, said: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The machine can fail: on a removal that comes first, on calls that are not made (U3, U4)."""
-    monkeypatch.setattr(lifecycle, name, wrong)
-    with pytest.raises(AssertionError, match=said):
-        run_state_machine_as_test(
-            Queues,
-            settings=settings(
-                max_examples=300,
-                stateful_step_count=10,
-                deadline=None,
-                derandomize=True,
-                database=None,
-                phases=[Phase.generate],
-                report_multiple_bugs=False,
-            ),
-        )
+def dead(path: Path) -> list[tuple[str, str]]:
+    with Disk(path / "store") as store:
+        return [(task.task_class, task.error_class) for task in store.list_dead_tasks()]
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_web_process_and_a_worker(kind: str, tmp_path: Path, is_killed: bool) -> None:
+    """U10, W15, U18: the worker runs before, and gets the tasks while the web process does nothing
+    more, or has been killed."""
+    with (
+        worker(kind, tmp_path, "mark1", "forever") as runs,
+        worker(kind, tmp_path, "mark3", "web") as web,
+    ):
+        read_until(web, "enqueued")
+        if is_killed:
+            web.kill()
+        end = time.monotonic() + 60
+        while len(ran(tmp_path)) < 4 and time.monotonic() < end:
+            time.sleep(0.05)
+        assert sorted(ran(tmp_path)) == ["0", "0", "1", "2"] and runs.poll() is None
+        assert is_killed or web.poll() is None
+
+
+def test_sigterm_lets_running_tasks_end(kind: str, tmp_path: Path) -> None:
+    """U9: no more work is taken, what runs may end, the rest is the next start's."""
+    with worker(kind, tmp_path, "patient", "patient", "mark3", "forever") as process:
+        read_until(process, "patient")
+        read_until(process, "patient")
+        process.send_signal(signal.SIGTERM)
+        read_until(process, "stopping")
+        (tmp_path / "go").touch()
+        read_until(process, "end")
+        assert process.wait() == 0
+    assert ran(tmp_path) == ["patient", "patient"]
+    assert [task["task"] for task in live(tmp_path)] == ["mark"] * 3
+    assert run_worker(kind, tmp_path) == 0
+    assert sorted(ran(tmp_path)[2:]) == ["0", "1", "2"] and live(tmp_path) == []
+
+
+@pytest.mark.parametrize("how", ["stuck", "stuck_loop"])
+def test_a_run_that_outstays_its_grace_does_not_count(kind: str, how: str, tmp_path: Path) -> None:
+    """U7, U9: a deployment is not the task's failure, and no stuck task keeps the process."""
+    with worker(kind, tmp_path, how, "hasty", "forever") as process:
+        read_until(process, "stuck")
+        process.send_signal(signal.SIGTERM)
+        read_until(process, "end")
+        assert process.wait() == 0
+    (task,) = live(tmp_path)
+    assert (task["attempts"], task["crashes"], task.get("running")) == (0, 0, None)
+
+
+def test_two_sigints_cut_the_grace(kind: str, tmp_path: Path) -> None:
+    """U9: the first stops, the second does not wait; the count is taken back all the same."""
+    with worker(kind, tmp_path, "interrupted", "mark1", "forever") as process:
+        read_until(process, "stuck")
+        process.send_signal(signal.SIGINT)
+        read_until(process, "stopping")
+        assert process.poll() is None, "thirty seconds of grace"
+        process.send_signal(signal.SIGINT)
+        assert process.wait() != 0
+    tasks = {task["task"]: task for task in live(tmp_path)}
+    assert (tasks["interrupted"]["attempts"], tasks["interrupted"].get("running")) == (0, None)
+
+
+def test_a_killer_ends_among_the_dead(kind: str, tmp_path: Path) -> None:
+    """U7: counted before it runs, found at the next start, dead at the limit; others run."""
+    for orders in (("killer", "mark5"), ()):
+        assert run_worker(kind, tmp_path, *orders) == -signal.SIGKILL
+    assert run_worker(kind, tmp_path) == 0
+    assert dead(tmp_path) == [("killer", "lychgate.WorkerDied")]
+    assert set(ran(tmp_path)) == {"0", "1", "2", "3", "4"} and live(tmp_path) == []
+
+
+@pytest.mark.parametrize("lines", [1, 20, 40])
+def test_kill_anywhere(kind: str, lines: int, tmp_path: Path) -> None:
+    """U1, U3: whatever was acknowledged has run after a restart."""
+    acknowledged = 0
+    with worker(kind, tmp_path, "mark40") as process:
+        assert process.stdout is not None
+        for _ in range(lines):
+            acknowledged += process.stdout.readline().startswith("added")
+        process.kill()
+        acknowledged += process.stdout.read().count("added")
+    assert run_worker(kind, tmp_path) == 0
+    assert {int(label) for label in ran(tmp_path)} >= set(range(acknowledged))
+    assert live(tmp_path) == [] and dead(tmp_path) == []
+
+
+_FORK = """
+import os, sys
+from lychgate import Disk, Limits, Queue, task
+
+seen = []
+
+@task(name="work")
+def work(who):
+    seen.append(who)
+
+queue = Queue(Disk(sys.argv[1]), Limits(concurrency=1))
+
+@task(name="fork")
+def fork():
+    queue.enqueue(work, "parent")
+    if (child := os.fork()) == 0:
+        try:
+            in_the_child()
+        finally:
+            os._exit(0 if seen == ["child"] else 1)
+    seen.append(os.waitpid(child, 0)[1])
+
+def in_the_child():
+    assert "queue_enqueued" not in queue.stats()
+    queue.enqueue(work, "child")
+    queue.run(until_idle=True)
+
+queue.enqueue(fork)
+queue.run(until_idle=True)
+assert seen == [0, "parent"], seen
+assert queue.depth().waiting == 0
+queue.close()
+"""
+
+
+def test_a_child_of_a_task_has_no_handler_of_the_queue(kind: str, tmp_path: Path) -> None:
+    """U15: SIGTERM ends the child, even right after the fork."""
+    assert run_worker(kind, tmp_path, "parent") == 0
+    assert ran(tmp_path) == [str(-signal.SIGTERM)]
+
+
+def test_fork(tmp_path: Path) -> None:
+    """W13: parent and child each run their own tasks, once."""
+    subprocess.run([sys.executable, "-c", _FORK, str(tmp_path / "store")], check=True)
+
+
+def test_signals_belong_to_the_program(tmp_path: Path) -> None:
+    """U15: `Queue` passes a signal on, and `aio.Queue` leaves the handlers alone."""
+    came: list[int] = []
+    before = signal.signal(signal.SIGTERM, lambda number, frame: came.append(number))
+    own, registry = signal.getsignal(signal.SIGTERM), Registry()
+    end = registry.task(name="end")(lambda: signal.raise_signal(signal.SIGTERM))
+
+    async def serve() -> None:
+        async with aio.Queue(await aio.Disk.open(tmp_path), registry=registry) as queue:
+            for _ in range(2):  # A queue that had stopped could not run again.
+                await queue.enqueue(end)
+                await queue.run(until_idle=True)
+
+    try:
+        with Queue(Disk(tmp_path), registry=registry) as queue:
+            queue.enqueue(end)
+            queue.run()
+        assert came == [signal.SIGTERM] and signal.getsignal(signal.SIGTERM) is own
+        asyncio.run(serve())
+        assert came == [signal.SIGTERM] * 3
+    finally:
+        signal.signal(signal.SIGTERM, before)

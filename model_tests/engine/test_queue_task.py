@@ -11,16 +11,7 @@ from hypothesis import strategies as st
 
 from lychgate.errors import ConfigError, Refused
 from lychgate.queue.errors import Unloadable
-from lychgate.queue.job import (
-    Job,
-    as_read_back,
-    begun,
-    ended,
-    found,
-    from_json,
-    given_back,
-    to_json,
-)
+from lychgate.queue.job import Job, copied, from_json, to_json
 from lychgate.queue.policy import Limits
 from lychgate.queue.task import Registry, Task, current, registry, task
 
@@ -38,12 +29,13 @@ VALUES = st.recursive(
 JOBS = st.builds(
     Job,
     task=TEXT,
-    args=st.lists(VALUES, max_size=3).map(lambda args: tuple(as_read_back(arg) for arg in args)),
-    kwargs=st.dictionaries(TEXT, VALUES.map(as_read_back), max_size=3),
+    args=st.lists(VALUES.map(copied), max_size=3),
+    kwargs=st.dictionaries(TEXT, VALUES.map(copied), max_size=3),
     enqueued_at=st.floats(0, 1e10),
     attempts=st.integers(1, 99),
     crashes=st.integers(0, 9),
-    running=st.booleans(),
+    alone=st.booleans(),
+    key=st.none() | TEXT,
     retry_of=st.none() | TEXT,
 )
 ANYTHING = VALUES | st.dictionaries(st.sampled_from(Job._fields), VALUES)
@@ -71,26 +63,13 @@ def test_any_value_is_a_job_or_unloadable(value: object) -> None:
 @given(VALUES)
 def test_arguments_are_copied_as_json_reads_them(value: object) -> None:
     """U1."""
-    assert as_read_back(value) == json.loads(json.dumps(value))
+    assert copied(value) == json.loads(json.dumps(value))
 
 
 def test_arguments_that_json_would_change() -> None:
     """U1: keys that are no text would come back as text."""
     with pytest.raises(Refused, match="keys"):
-        as_read_back([{1: 2}])
-
-
-@given(JOBS)
-def test_counts(job: Job) -> None:
-    """U7: a run counts before it starts, a death counts at the next start, an end clears it."""
-    idle = ended(job)
-    run = begun(idle)
-    assert (run.attempts, run.running) == (job.attempts + 1, True)
-    assert (found(run).crashes, found(run).running) == (1, False)
-    assert found(begun(found(run))).crashes == 2
-    assert found(idle) == idle
-    assert given_back(run) == idle
-    assert ended(begun(found(run))).crashes == 0
+        copied([{1: 2}])
 
 
 # --- declarations ---------------------------------------------------------------------------------
@@ -193,6 +172,8 @@ def test_the_common_registry() -> None:
         {"enqueue_timeout": -1.0},
         {"grace": float("nan")},
         {"crashes_max": 0},
+        {"time_limit": 0},
+        {"store_timeout": -1.0},
     ],
     ids=repr,
 )
@@ -200,37 +181,3 @@ def test_limits_that_make_no_sense(bounds: dict[str, float]) -> None:
     """U5, U7, U9."""
     with pytest.raises(ConfigError):
         Limits(**bounds)  # type: ignore[arg-type]  # wrong values on purpose
-
-
-jobs = st.builds(
-    Job,
-    task=st.text(),
-    args=st.tuples(st.integers()),
-    kwargs=st.dictionaries(st.text(), st.integers()),
-    enqueued_at=st.floats(0, 4e9),
-    attempts=st.integers(min_value=0),
-    crashes=st.integers(min_value=0),
-    running=st.booleans(),
-    retry_of=st.none() | st.text(),
-)
-
-
-@given(jobs)
-def test_a_run_is_counted_before_it_begins(job: Job) -> None:
-    """U7."""
-    assert begun(job).attempts == job.attempts + 1 and begun(job).running
-
-
-@given(jobs)
-def test_a_run_that_is_given_back_does_not_count(job: Job) -> None:
-    """U7: giving a run back and beginning it undo each other."""
-    waiting = job._replace(running=False)
-    running = job._replace(running=True, attempts=job.attempts + 1)
-    assert given_back(begun(waiting)) == waiting
-    assert begun(given_back(running)) == running
-
-
-@given(jobs)
-def test_a_job_that_is_found_running_has_crashed_once_more(job: Job) -> None:
-    """U7."""
-    assert found(job).crashes == job.crashes + job.running and not found(job).running

@@ -1,0 +1,93 @@
+"""A program with a queue, for tests of the public interface over every kind of store."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+from lychgate import Disk, Limits, ManualClock, Memory, Queue, Registry, Sql, aio
+from lychgate.sql.options import driver_of
+from lychgate.sql.schema import apply
+
+KINDS = ("memory", "disk", "sqlite", "seven", "aio-disk", "aio-seven")
+"""`seven` is a third party's backend with only the seven methods, and `aio-` uses `aio.Queue`."""
+
+PATIENCE_S = 60.0
+"""Only a test that fails waits for this long."""
+
+JOB = {"task": "?", "args": [], "kwargs": {}, "enqueued_at": 0, "attempts": 0, "crashes": 0}
+
+_SEVEN = (
+    *("add_task", "remove_task", "pending_tasks"),
+    *("add_dead_task", "list_dead_tasks", "find_dead_task", "remove_dead_tasks"),
+)
+
+
+class App:
+    """One store, and the queues that are opened on it. All have the same registry and clock."""
+
+    def __init__(self, kind: str, path: Path, stack: ExitStack) -> None:
+        self.kind, self.tasks, self.clock = kind, Registry(), ManualClock()
+        self._path, self._stack, self._memory = path, stack, Memory()
+        self._runner = stack.enter_context(asyncio.Runner())
+        self._url = f"sqlite:///{path}/tasks.db"
+        if kind == "sqlite":
+            apply(driver_of(self._url, str))
+
+    def backend(self) -> Any:
+        """Open the store as another process would."""
+        if self.kind == "sqlite":
+            return self._stack.enter_context(Sql(self._url))
+        if self.kind.endswith("disk"):
+            return self._stack.enter_context(Disk(self._path / "store"))
+        if self.kind == "memory":
+            return self._memory
+        return SimpleNamespace(**{name: getattr(self._memory, name) for name in _SEVEN})
+
+    def queue(self, limits: Limits = Limits(), **options: Any) -> Any:
+        """Open a queue. Its methods block, even if it is an `aio.Queue`."""
+        backend, options = self.backend(), {"registry": self.tasks, **options}
+        queue: Any
+        if self.kind == "aio-disk":
+            queue = _Blocking(aio.Queue(aio.Disk(backend), limits, **options), self._runner)
+        elif self.kind == "aio-seven":
+            methods = {name: _on_the_loop(method) for name, method in vars(backend).items()}
+            queue = _Blocking(
+                aio.Queue(SimpleNamespace(**methods), limits, **options), self._runner
+            )
+        else:
+            queue = Queue(backend, limits, **options)
+        self._stack.callback(queue.close)
+        return queue
+
+    def dead(self) -> list[tuple[str, str]]:
+        """Return the name and the error's class of each dead task."""
+        return [(dead.task_class, dead.error_class) for dead in self.backend().list_dead_tasks()]
+
+
+def _on_the_loop(method: Callable[..., object]) -> Callable[..., object]:
+    async def call(*args: object) -> object:
+        await asyncio.sleep(0)
+        return method(*args)
+
+    return call
+
+
+class _Blocking:
+    def __init__(self, target: object, runner: asyncio.Runner) -> None:
+        self._target, self._runner = target, runner
+
+    def options(self, **options: object) -> _Blocking:
+        return _Blocking(getattr(self._target, "options")(**options), self._runner)
+
+    def __getattr__(self, name: str) -> Callable[..., object]:
+        def call(*args: object, **kwargs: object) -> object:
+            result = getattr(self._target, name)(*args, **kwargs)
+            return self._runner.run(result) if inspect.iscoroutine(result) else result
+
+        return call

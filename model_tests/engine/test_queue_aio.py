@@ -1,0 +1,130 @@
+"""What only `aio.Queue` does: cancellation, and an event loop that it shares (U7, U9, U18)."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from engine.queue_apps import PATIENCE_S
+from lychgate import Limits, Memory, Registry, aio
+
+
+@pytest.mark.parametrize("is_cancelled", [True, False], ids=["run is cancelled", "the loop ends"])
+def test_runs_that_are_cut_off_are_no_attempts(is_cancelled: bool) -> None:
+    """U7: a loop that ends cancels all its tasks at once, in any order."""
+    tasks, memory, begun, cleaned = Registry(), Memory(), asyncio.Semaphore(0), list[bool]()
+
+    @tasks.task
+    async def work() -> None:
+        begun.release()
+        try:
+            await asyncio.sleep(PATIENCE_S)
+        finally:
+            cleaned.append(True)
+
+    async def main() -> asyncio.Task[None]:
+        queue = aio.Queue(memory, registry=tasks)
+        for _ in range(8):
+            await queue.enqueue(work)
+        run = asyncio.create_task(queue.run())
+        for _ in range(8):
+            await begun.acquire()
+        if is_cancelled:
+            run.cancel()
+            await asyncio.wait([run])
+            assert len(cleaned) == 8
+        return run
+
+    assert asyncio.run(main()).cancelled()
+    jobs: list[Any] = [job for _, job, _ in memory.pending_tasks()]
+    assert [job["attempts"] for job in jobs] == [0] * 8
+    assert not any(row.claim or row.was_interrupted for row in memory.rows.values())
+
+
+def test_a_task_that_cancels_itself_has_failed() -> None:
+    """U9: the worker goes on."""
+    tasks, memory = Registry(), Memory()
+
+    @tasks.task(max_retries=0)
+    async def work() -> None:
+        this = asyncio.current_task()
+        assert this is not None
+        this.cancel()
+        await asyncio.sleep(PATIENCE_S)
+
+    async def main() -> None:
+        async with aio.Queue(memory, Limits(concurrency=1), registry=tasks) as queue:
+            await queue.enqueue(work)
+            await queue.enqueue(work)
+            await queue.run(until_idle=True)
+
+    asyncio.run(main())
+    errors = [dead.error_class.rpartition(".")[2] for dead in memory.list_dead_tasks()]
+    assert errors == ["CancelledError"] * 2
+
+
+def test_a_coroutine_runs_on_the_loop_while_a_function_blocks() -> None:
+    """U9, D4: the function waits for the coroutine, so it cannot be on the loop too."""
+    tasks, released, seen = Registry(), threading.Event(), list[object]()
+    blocks = tasks.task(name="blocks")(lambda: seen.append(released.wait(PATIENCE_S)))
+
+    @tasks.task
+    async def releases() -> None:
+        seen.append(asyncio.get_running_loop())
+        released.set()
+
+    async def main() -> None:
+        async with aio.Queue(aio.Nil(), registry=tasks) as queue:
+            await queue.enqueue(blocks)
+            await queue.enqueue(releases)
+            await queue.run(until_idle=True)
+        assert seen == [asyncio.get_running_loop(), True]
+
+    asyncio.run(main())
+
+
+def test_the_queue_needs_neither_an_idle_loop_nor_its_executor(tmp_path: Path) -> None:
+    """U18: the loop never sleeps, and the application occupies every thread of `to_thread`."""
+    tasks, released = Registry(), threading.Event()
+    release = tasks.task(name="release")(lambda: released.set())
+
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        loop.set_default_executor(ThreadPoolExecutor(1))
+        occupied = loop.run_in_executor(None, released.wait, PATIENCE_S)
+        async with aio.Queue(await aio.Disk.open(tmp_path), registry=tasks) as queue:
+            await queue.enqueue(release)
+            run = asyncio.create_task(queue.run(until_idle=True))
+            while not run.done():
+                await asyncio.sleep(0)
+            await run
+        assert await occupied
+
+    asyncio.run(main())
+
+
+def test_producers_wait_for_room_and_one_may_be_cancelled() -> None:
+    """U5: the cancelled producer stores nothing, and does not hold up those behind it."""
+    tasks, ran = Registry(), list[int]()
+    work = tasks.task(name="work")(lambda number: ran.append(number))
+
+    async def main() -> None:
+        async with aio.Queue(Memory(), Limits(high_water=1), registry=tasks) as queue:
+            await queue.enqueue(work, 0)
+            first, *others = [asyncio.create_task(queue.enqueue(work, n)) for n in (1, 2, 3)]
+            done, _ = await asyncio.wait([first, *others], timeout=0.1)
+            assert not done
+            first.cancel()
+            await asyncio.wait([first])
+            await asyncio.sleep(0.1)  # A thread may still be looking for room on its behalf.
+            while not all(other.done() for other in others):
+                await queue.run(until_idle=True)
+            await queue.run(until_idle=True)
+
+    asyncio.run(main())
+    assert sorted(ran) == [0, 2, 3]

@@ -1,0 +1,366 @@
+"""What a worker does with a task, with real threads (U2, U4, U6, U8, U9, U12, U17).
+
+Races and faults are the subject of the simulation in model_tests/derived/.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+import pytest
+
+from engine.queue_apps import JOB, PATIENCE_S, App
+from lychgate import (
+    ConfigError,
+    Current,
+    Disk,
+    Limits,
+    Memory,
+    Nil,
+    NotRetriable,
+    Queue,
+    QueueBusy,
+    QueueClosed,
+    Refused,
+    Registry,
+    StoreUnavailable,
+    TimeLimitExceeded,
+    current,
+)
+from lychgate.records import JSON
+
+ONE = Limits(concurrency=1)
+
+
+class Odd(BaseException):
+    """`except Exception` does not catch this."""
+
+
+def test_any_exception_is_a_failure_of_its_task_only(app: App) -> None:
+    """U9: the worker and the event loop survive it."""
+    kinds = [SystemExit, KeyboardInterrupt, Odd, StopIteration, asyncio.CancelledError]
+
+    @app.tasks.task(name="plain", max_retries=0)
+    def plain(number: int) -> None:
+        raise kinds[number]
+
+    @app.tasks.task(name="coroutine", max_retries=0)
+    async def coroutine(number: int) -> None:
+        await asyncio.sleep(0)
+        raise kinds[number]
+
+    queue = app.queue(ONE)
+    for number in range(len(kinds)):
+        queue.enqueue(plain, number)
+        queue.enqueue(coroutine, number)
+    queue.run(until_idle=True)
+    assert [name for name, _ in app.dead()] == ["plain", "coroutine"] * len(kinds)
+    assert queue.depth().waiting == 0
+
+
+def test_a_task_fails_dies_and_is_retried_by_hand(app: App) -> None:
+    """U2, U4, U8: retries keep the id, and a successor has a new id and counts from 1."""
+    runs: list[Current | None] = []
+
+    @app.tasks.task(name="work", max_retries=1, retry_in={OSError: 0.0})
+    def work() -> None:
+        runs.append(current())
+        if len(runs) < 3:
+            raise OSError("no answer")
+
+    queue = app.queue()
+    dead_id = queue.enqueue(work)
+    queue.run(until_idle=True)
+    dead = app.backend().find_dead_task(dead_id)
+    assert (dead.attempts, dead.error_class, dead.error_message) == (2, "OSError", "no answer")
+    new_id = queue.retry_dead(dead_id)
+    queue.run(until_idle=True)
+    assert runs == [
+        Current(dead_id, 1, None),
+        Current(dead_id, 2, None),
+        Current(new_id, 1, dead_id),
+    ]
+    assert new_id != dead_id and app.dead() == []
+    with pytest.raises(NotRetriable, match="no dead task"):
+        queue.retry_dead(dead_id)
+
+
+def test_retrying_all_dead_tasks_reads_the_store_at_most_twice() -> None:
+    """D40: each removal on disk copies what is left."""
+    tasks, memory, sizes = Registry(), Memory(), list[int]()
+    tasks.task(name="?")(lambda: None)
+    for number in range(1600):
+        memory.add_dead_task(f"d{number}", JOB, ValueError(), "?", 1)
+    remove = memory.remove_dead_tasks
+
+    def counting(task_ids: list[str]) -> int:
+        sizes.append(len(memory.list_dead_tasks()))
+        return remove(task_ids)
+
+    with mock.patch.object(memory, "remove_dead_tasks", counting):
+        assert len(Queue(memory, registry=tasks).retry_all_dead()) == 1600
+    assert 1600 <= sum(sizes) <= 2 * 1600
+
+
+def test_what_cannot_be_loaded_dies_as_it_was(app: App) -> None:
+    """U6: it stays dead, because no retry could run it."""
+    values = [JOB, 7, None, ["a"], {"task": 3}, JOB | {"attempts": -1}]
+    backend = app.backend()
+    stored = {backend.add_task(value): value for value in values}
+    getattr(backend, "close", lambda: None)()
+    queue = app.queue(Limits(unloadable_timeout=0))
+    queue.run(until_idle=True)
+    assert {dead.task_id: dead.context for dead in app.backend().list_dead_tasks()} == stored
+    for task_id in stored:
+        with pytest.raises(NotRetriable, match="cannot run"):
+            queue.retry_dead(task_id)
+    assert queue.retry_all_dead() == {} and queue.depth().waiting == 0
+    assert [error for _, error in app.dead()] == ["lychgate.Unloadable"] * len(values)
+
+
+@pytest.mark.parametrize("app", ["memory", "disk", "seven"], indirect=True)
+def test_an_unknown_task_waits_for_a_release_that_knows_it(app: App) -> None:
+    """U12: it dies only after `unloadable_timeout`, and its waiting is no attempt."""
+    new_release, runs = Registry(), list[Any]()
+    known = new_release.task(name="known")(lambda: runs.append(current()))
+    forgotten = new_release.task(name="forgotten")(lambda: None)
+    producer = app.queue(registry=new_release, clock=app.clock)
+    task_id, _ = producer.enqueue(known), producer.enqueue(forgotten)
+    producer.close()
+    worker = app.queue(Limits(1, unloadable_timeout=300), clock=app.clock)
+    for _ in range(5):
+        worker.run(until_idle=True)
+        app.clock.move(60)
+    assert app.dead() == []
+    app.tasks.task(name="known")(known)
+    worker.run(until_idle=True)
+    assert runs == [Current(task_id, 1, None)]
+    assert app.dead() == [("forgotten", "lychgate.Unloadable")]
+
+
+def test_a_value_that_cannot_be_written_again_dies_as_text(tmp_path: Path) -> None:
+    """D39: the codec of a new release reads more than it writes."""
+
+    class Strict:
+        name, loads = JSON.name, staticmethod(JSON.loads)
+
+        def dumps(self, value: object) -> bytes:
+            if "odd" in repr(value) and "unstorable" not in repr(value):
+                raise Refused("no such value")
+            return JSON.dumps(value)
+
+    tasks = Registry()
+    parse = tasks.task(name="parse")(lambda text: int(text))
+    with Queue(Disk(tmp_path), registry=tasks) as queue:
+        queue.enqueue(parse, "odd")
+        queue.enqueue(parse, "2")
+    disk = Disk(tmp_path, codec=Strict())
+    with Queue(disk, registry=tasks) as queue:
+        queue.run(until_idle=True)
+        (dead,) = disk.list_dead_tasks()
+        assert "odd" in repr(dead.context) and queue.depth().waiting == 0
+
+
+def test_all_threads_are_used_and_no_more(app: App) -> None:
+    """U9: the barrier opens only for three runs at a time."""
+    three, running = threading.Barrier(3, timeout=PATIENCE_S), list[int]()
+    places = threading.Semaphore(3)
+
+    @app.tasks.task(max_retries=0)
+    def work() -> None:
+        assert places.acquire(blocking=False)
+        running.append(three.wait())
+        places.release()
+
+    queue = app.queue(Limits(concurrency=3))
+    for _ in range(9):
+        queue.enqueue(work)
+    queue.run(until_idle=True)
+    assert len(running) == 9 and app.dead() == []
+
+
+def test_stop_leaves_the_rest_to_the_next_worker(app: App) -> None:
+    """U9: a queue that has stopped can enqueue, and one that is closed cannot."""
+    ran: list[int] = []
+
+    @app.tasks.task
+    def work(number: int) -> None:
+        first.stop()
+        ran.append(number)
+
+    first = app.queue(ONE)
+    first.enqueue(work, 0)
+    first.enqueue(work, 1)
+    first.run()
+    assert ran == [0]
+    with pytest.raises(QueueClosed):
+        first.run()
+    first.enqueue(work, 2)
+    first.close()
+    with pytest.raises(QueueClosed):
+        first.enqueue(work, 3)
+    app.queue(ONE).run(until_idle=True)
+    assert ran == [0, 1, 2]
+
+
+def test_a_queue_runs_once_at_a_time_and_closes_its_backend_once() -> None:
+    """U9, D1, D4: `Nil` stores nothing, and the tasks run all the same."""
+    tasks, nil, raised = Registry(), Nil(), list[object]()
+
+    @tasks.task
+    def work() -> None:
+        raised.append(pytest.raises(QueueBusy, queue.run))
+
+    with mock.patch.object(nil, "close") as close, Queue(nil, registry=tasks) as queue:
+        queue.enqueue(work)
+        queue.run(until_idle=True)
+        queue.close()
+    assert len(raised) == close.call_count == queue.stats()["queue_completed"] == 1
+
+
+@pytest.mark.parametrize("app", ["seven"], indirect=True)
+def test_a_backend_that_a_queue_cannot_use_is_rejected(app: App) -> None:
+    """D2: the message says what it lacks."""
+    backend = app.backend()
+    backend.pending_scope = "due_unclaimed"
+    with pytest.raises(ConfigError, match="as_store"):
+        Queue(backend)
+    del backend.add_dead_task
+    with pytest.raises(ConfigError, match="lacks .*add_dead_task"):
+        Queue(backend)
+
+
+@pytest.mark.parametrize("app", ["seven"], indirect=True)
+def test_a_worker_that_cannot_read_its_store_is_not_idle(app: App) -> None:
+    """F2: its caller must not believe that all tasks have run."""
+    backend = app.backend()
+    backend.pending_tasks = mock.Mock(side_effect=OSError("the disk is gone"))
+    with pytest.raises(StoreUnavailable, match="the disk is gone"):
+        Queue(backend, Limits(store_timeout=0)).run(until_idle=True)
+
+
+def test_the_hook_surrounds_each_run_in_a_fresh_context(app: App) -> None:
+    """U9: the hook sees the task's error, and a task sees nothing of the one before it."""
+    tenant, events = ContextVar("tenant", default="nobody"), list[object]()
+
+    @contextmanager
+    def around_run(run: Current) -> Iterator[None]:
+        events.append((run.task_id, tenant.get()))
+        tenant.set(run.task_id)
+        try:
+            yield
+        except ValueError as error:
+            raise KeyError from error
+
+    @app.tasks.task(name="plain", max_retries=0)
+    def plain() -> None:
+        events.append(tenant.get())
+
+    @app.tasks.task(name="coroutine", max_retries=0)
+    async def coroutine() -> None:
+        events.append(tenant.get())
+        raise ValueError
+
+    queue = app.queue(ONE, around_run=around_run)
+    first, second = queue.enqueue(plain), queue.enqueue(coroutine)
+    queue.run(until_idle=True)
+    assert events == [(first, "nobody"), first, (second, "nobody"), second]
+    assert app.dead() == [("coroutine", "KeyError")]
+
+
+def test_a_coroutine_is_cancelled_at_its_own_time_limit(app: App) -> None:
+    """U9: the worker goes on, and a task's own TimeoutError keeps its class."""
+
+    @app.tasks.task(name="slow", max_retries=0, time_limit=0.01)
+    async def slow() -> None:
+        await asyncio.sleep(PATIENCE_S)
+
+    @app.tasks.task(name="impatient", max_retries=0)
+    async def impatient() -> None:
+        raise TimeoutError
+
+    queue = app.queue(Limits(1, time_limit=2 * PATIENCE_S))
+    queue.enqueue(slow)
+    queue.enqueue(impatient)
+    queue.run(until_idle=True)
+    assert app.dead() == [("slow", "lychgate.TimeLimitExceeded"), ("impatient", "TimeoutError")]
+
+
+@pytest.mark.parametrize("app", ["sqlite", "aio-disk"], indirect=True)
+def test_a_thread_that_exceeds_its_time_limit_ends_the_worker(app: App) -> None:
+    """U9: Python cannot end the thread, so the run counts as failed and `run` raises."""
+    released = threading.Event()
+    hang = app.tasks.task(name="hang", max_retries=0)(lambda: released.wait(PATIENCE_S))
+    queue = app.queue(Limits(time_limit=0.01, grace=0))
+    queue.enqueue(hang)
+    try:
+        with pytest.raises(TimeLimitExceeded, match=r"\(hang\) has run for more than 0.01 s"):
+            queue.run()
+    finally:
+        released.set()
+    assert app.dead() == [("hang", "lychgate.TimeLimitExceeded")]
+
+
+@pytest.mark.parametrize("app", ["memory"], indirect=True)
+def test_a_worker_logs_what_it_does(app: App, caplog: pytest.LogCaptureFixture) -> None:
+    """U9: a retry is a warning and a dead task is an error, and both have a traceback."""
+    parse = app.tasks.task(name="parse", max_retries=1, retry_in={ValueError: 0})(lambda s: int(s))
+    caplog.set_level(logging.INFO, "lychgate.queue")
+    queue = app.queue(ONE, clock=app.clock)
+    good, bad = queue.enqueue(parse, "1"), queue.enqueue(parse, "one")
+    queue.run(until_idle=True)
+    assert [(it.levelname, it.getMessage(), bool(it.exc_info)) for it in caplog.records] == [
+        ("INFO", "This process runs tasks from now on.", False),
+        ("INFO", f"Task {good} (parse) ran in 0.000 s.", False),
+        ("WARNING", f"Task {bad} (parse) failed, and will run again in 0.0 s.", True),
+        ("ERROR", f"Task {bad} (parse) failed, and has no retry left.", True),
+        ("INFO", "This process runs no more tasks.", False),
+    ]
+
+
+@pytest.mark.parametrize("app", ["memory", "disk", "sqlite", "seven"], indirect=True)
+def test_a_task_that_runs_has_no_age(app: App) -> None:
+    """U17: a long run must not raise the alarm that is meant for a missing worker."""
+    depths: list[Any] = []
+    look = app.tasks.task(name="look")(lambda: depths.append(app.queue().depth()))
+    queue = app.queue()
+    queue.enqueue(look)
+    queue.enqueue(look, delay=3600)
+    before = queue.depth()
+    queue.run(until_idle=True)
+    assert before[:2] == (2, 1) and before.oldest_s >= 0
+    assert depths == [(2, 1, None)] and queue.depth() == (1, 0, None)
+
+
+def test_a_task_with_a_chosen_id_has_an_age(app: App) -> None:
+    """U17: such an id says nothing about when the task was added."""
+    app.backend().add_task(JOB, None, "order-7")
+    depth = app.queue().depth()
+    assert depth[:2] == (1, 1) and 0 <= depth.oldest_s < 3600
+
+
+@pytest.mark.parametrize("app", ["disk"], indirect=True)
+def test_a_worker_on_disk_adopts_the_oldest_log_and_leaves_the_others(app: App) -> None:
+    """W15: a second worker, which starts during the first run, gets the other two logs."""
+    ran: list[object] = []
+
+    @app.tasks.task
+    def work(number: int) -> None:
+        ran.append(number)
+        if number == 0:
+            app.queue(ONE).run(until_idle=True)
+            ran.append("the second worker is idle")
+
+    for number in range(3):
+        with app.queue() as producer:
+            producer.enqueue(work, number)
+    app.queue(ONE).run(until_idle=True)
+    assert ran == [0, 1, 2, "the second worker is idle"]
