@@ -2,31 +2,24 @@
 
 Drivers block, so each call runs in a thread of the engine's own (U18); the pool gives each its own
 connection (Q8). A cancelled call goes on in its thread to its end, and its guarantees hold.
-The task of a cancelled enqueue is left to the next claim, or this worker would never run it.
 """
 
 from __future__ import annotations
 
 import asyncio
-import inspect
-from collections.abc import Callable, Iterable
-from concurrent.futures import Future
-from functools import partial
-from typing import Any, Self, TypeVar
+from collections.abc import Iterable
+from typing import Any, Self
 
 from lychgate.aio.threads import in_thread
 from lychgate.backend import Depth, PendingTask
 from lychgate.records import DeadTask
 from lychgate.sql.backend import Sql as _Sql
 
-R = TypeVar("R")
-
 
 class Sql:
     """`lychgate.Sql` as coroutines; see there for what each method does and raises."""
 
     pending_scope = _Sql.pending_scope
-    moves_dead_tasks = _Sql.moves_dead_tasks
 
     def __init__(self, inner: _Sql) -> None:
         self.blocking = inner
@@ -46,32 +39,10 @@ class Sql:
     async def add_task(
         self, task: object, publish_at: float | None = None, task_id: str | None = None
     ) -> str:
-        add = partial(self.blocking.add_task, task, publish_at, task_id)
-        if task_id is None and publish_at is None:
-            return await _undone_if_cancelled(add, self.blocking._abandon)
-        return await in_thread(add)
+        return await in_thread(self.blocking.add_task, task, publish_at, task_id)
 
     async def add_tasks(self, tasks: Iterable[tuple[object, float | None]]) -> list[str]:
         return await in_thread(self.blocking.add_tasks, tasks)
-
-    async def add_new_task(self, task: object, publish_at: float | None, task_id: str) -> bool:
-        return await _undone_if_cancelled(
-            partial(self.blocking.add_new_task, task, publish_at, task_id),
-            lambda is_owned: self.blocking._abandon(task_id) if is_owned else None,
-        )
-
-    async def add_task_within(
-        self,
-        transaction: Any,
-        task: object,
-        publish_at: float | None = None,
-        task_id: str | None = None,
-    ) -> str:
-        """Here the connection may be one of asyncio, such as psycopg's `AsyncConnection`."""
-        task_id, done = self.blocking.insert(transaction, task, publish_at, task_id)
-        if inspect.isawaitable(done):
-            await done
-        return task_id
 
     async def remove_task(self, task_id: str) -> None:
         await in_thread(self.blocking.remove_task, task_id)
@@ -121,17 +92,6 @@ class Sql:
 
     async def __aexit__(self, *raised: object) -> None:
         await self.close()
-
-
-async def _undone_if_cancelled(call: Callable[[], R], undo: Callable[[R], None]) -> R:
-    """Make a call in a thread. If the caller is cancelled, `undo` gets the result instead."""
-    done = Future[R]()  # unlike that of `in_thread`, it outlasts a cancellation
-    try:
-        await in_thread(lambda: done.set_result(call()))
-    except asyncio.CancelledError:
-        done.add_done_callback(lambda _: undo(done.result()))
-        raise
-    return done.result()
 
 
 def _close(opened: asyncio.Future[_Sql]) -> None:

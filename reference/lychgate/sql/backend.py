@@ -1,69 +1,86 @@
-"""`Sql`: the facade of the seven methods over a database that several workers share (Q1).
+"""`Sql` opens a database that several workers share (Q1).
 
-    lychgate sql apply sqlite:///tasks.db              once, with a role that may make tables
-    Sql("sqlite:///tasks.db")                          many times, with one that may not
+    lychgate sql apply sqlite:///tasks.db     Run this once, with a role that may create tables.
+    Sql("sqlite:///tasks.db")                 The application's role needs no such right.
 
-A process that runs tasks owns an immediate task of its own at once, except in a batch. Every other
-task waits in the table until a worker claims it: `pending_tasks` is the claim (Q4, Q11, U10). The
-worker and the tasks that it holds are in `worker.py`.
+A queue uses `as_store`. The seven methods are a layer over the same statements, for callers without
+a queue. Such a caller names a claim only by its task, so the layer remembers the tokens.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable
-from typing import Any, Self, TypeVar
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Self, TypeVar
 
-from lychgate.backend import Depth, PendingTask
+from lychgate.backend import ClaimLost, Depth, PendingTask
+from lychgate.clock import Clock, SystemClock
 from lychgate.disk.os_fs import OsFs
-from lychgate.errors import ClosedError, Refused
+from lychgate.errors import ClosedError, Refused, had_no_effect
 from lychgate.ids import TaskIds
-from lychgate.records import (
-    JSON,
-    Codec,
-    DeadTask,
-    Undecodable,
-    check_codec,
-    checked_time,
-    decode_value,
-    whole,
-)
-from lychgate.retention import Sweeps, check_period
-from lychgate.sql.driver import Connection, pyformat
+from lychgate.queue.store import NewTask
+from lychgate.records import JSON, Codec, DeadTask, check_codec, decode_value, whole
+from lychgate.retention import check_period
+from lychgate.sql.driver import Connection
 from lychgate.sql.errors import SchemaError, SqlError
 from lychgate.sql.options import SqlOptions, driver_of
-from lychgate.sql.pool import Pool
-from lychgate.sql.rows import dead_row, dead_task, encoded, shown, stored_id
+from lychgate.sql.pool import Intercept, Pool
+from lychgate.sql.rows import (
+    Payload,
+    TaskRow,
+    dead_row,
+    dead_task,
+    given_up,
+    new_row,
+    shown,
+    stored_id,
+)
 from lychgate.sql.schema import check, version_of
-from lychgate.sql.statements import Statements, Token
-from lychgate.sql.statements_mysql import SplitStatements
-from lychgate.sql.worker import Worker
+from lychgate.sql.statements import Fence, Statements
+from lychgate.sql.store import SqlStore
 from lychgate.stats import Stats
+from lychgate.threads import Lock, OsThreads, Threads
 
 R = TypeVar("R")
+
+
+@dataclass(slots=True)
+class _Caller:
+    """The process that calls the seven methods. A forked child is another one."""
+
+    id: str
+    lock: Lock  # Calls that begin or end claims take turns.
+    tokens: dict[str, int] = field(default_factory=dict)
+    is_worker: bool = False  # It sends heartbeats.
+    owns_new_tasks: bool = False
+    may_have_unknown_claims: bool = False
+    heartbeat_due: float = -math.inf  # This is a time of the monotonic clock.
 
 
 class Sql:
     """A durable task store in SQLite, PostgreSQL, or MariaDB and MySQL.
 
-    url                 sqlite:///path, or with an extra of that name postgresql://… or mariadb://…
-    batch_size          tasks in one claim
-    claim_interval      seconds after which an idle worker looks for due tasks again
-    heartbeat_interval  seconds between heartbeats, which `tick` sends, and a claim that is late
-    stale_threshold     seconds without one after which a worker counts as dead
-    claims_max          workers in a row that may vanish with a task, until it is a dead task
-    pool_size           connections at most; threads wait for one another beyond
-    codec               how tasks and contexts become bytes; JSON values by default
+    url                 is sqlite:///path, postgresql://… or mariadb://…
+    batch_size          limits the tasks that one call of `pending_tasks` claims.
+    claim_interval      is the number of seconds after which an idle worker polls again.
+    heartbeat_interval  is the number of seconds between the heartbeats of a worker.
+    stale_threshold     is the lease: a claim lasts at least this many seconds without a heartbeat.
+    claims_max          `pending_tasks` makes a dead task after this many workers died with it.
+    pool_size           limits the connections for each purpose (`pool.Lane`).
+    codec               turns values into bytes.
     dead_tasks_retention_period
-                        seconds that a dead task is kept at least; None: for ever (D35)
+                        is the number of seconds for which a dead task is kept. None means for ever.
+    clock, threads      are the ports to time and to threads. SQLite tells the time by this clock.
+    intercept           lets a test delay a transaction or make it fail (`pool.Intercept`).
 
-    Threads and processes may share a database; each object is a worker of its own. What a call
-    returned for is durable. Calls raise SqlError (its `definite` says whether the change may have
-    happened), ClaimLost, Refused, SchemaError and ClosedError.
+    Threads and processes may share a database. A change is durable when its call returns. Calls
+    raise SqlError, whose `definite` says whether the change may have happened, and ClaimLost,
+    Refused, SchemaError and ClosedError.
     """
 
     pending_scope = "due_unclaimed"
-    moves_dead_tasks = True
 
     def __init__(
         self,
@@ -77,256 +94,204 @@ class Sql:
         *,
         codec: Codec = JSON,
         dead_tasks_retention_period: float | None = None,
+        clock: Clock | None = None,
+        threads: Threads = OsThreads(),
+        intercept: Intercept = lambda step, transaction: transaction(),
     ) -> None:
         self._options = SqlOptions(
-            batch_size, claim_interval, heartbeat_interval, stale_threshold, claims_max, pool_size
+            batch_size,
+            claim_interval,
+            heartbeat_interval,
+            stale_threshold,
+            claims_max,
+            pool_size,
+            check_period(dead_tasks_retention_period),
         )
         self.claim_interval = float(claim_interval)
-        self.codec = codec
-        self._codec = check_codec(codec)
-        period = check_period(dead_tasks_retention_period)
-        self._sweeps = None if period is None else Sweeps(period)
-        self._facts = OsFs()
-        driver = driver_of(url, self._facts.resolve)
-        self._pool = Pool(driver, pool_size, self._options.stale_threshold, self._facts.pid)
-        statements = Statements if driver.words.returning else SplitStatements
-        self._db = statements(driver.words, self._options.stale_threshold)
-        self._ids = TaskIds(self._facts)
+        self.codec = check_codec(codec)
+        self._clock = clock or SystemClock()
+        self._threads = threads
+        driver = driver_of(url, OsFs().resolve, self._options.deadline, clock)
+        self._pool = Pool(driver, pool_size, self._clock.pid, threads, intercept)
+        self._sql = Statements(driver.words)
+        self._ids = TaskIds(self._clock)
         self._stats = Stats()
-        self._worker = self._new_worker()
-        self._closed = False
+        self._store = self.as_store(self._clock)
+        self._callers: dict[int, _Caller] = {}
         try:
-            self._read("open", lambda db: check(driver, version_of(driver, db)))
+            self._pool.transact("open", lambda db: check(driver, version_of(driver, db)), False)
         except BaseException:
             self._pool.close()
             raise
 
-    def _new_worker(self) -> Worker:
-        return Worker(self._pool, self._db, self._options, self._facts, self._stats)
-
-    # --- tasks --------------------------------------------------------------------------------
+    def as_store(self, clock: Clock) -> SqlStore:
+        """Return the interface for a queue that computes due times with this clock."""
+        return SqlStore(self._pool, self._options, self.codec, clock, self._stats, self.close)
 
     def add_task(
         self, task: object, publish_at: float | None = None, task_id: str | None = None
     ) -> str:
-        """Store a task, due at `publish_at` (seconds since the epoch) or at once; its id (Q4).
+        """Store a task that is due at `publish_at`, or at once, and return its id (Q4).
 
-        With the id of a task that this worker holds it is the retry: replaced and given back.
+        A known id replaces its task, and ends this caller's claim on it. After `set_running(True)`,
+        the caller has a claim on each other task that it adds without `publish_at`.
         """
-        worker = self._mine()
-        due = checked_time(publish_at)
-        task_id = self._ids.next() if task_id is None else task_id
-        key = stored_id(task_id)
-        codec, data = encoded(self._codec, task)
+        caller = self._caller()
+        is_claimed = caller.owns_new_tasks and publish_at is None
+        new = NewTask(self._ids.next() if task_id is None else task_id, task, publish_at)
+        if task_id is None and not is_claimed:
+            return str(self._store.put([new])[0])
+        row = new_row(self.codec, new, self._clock.now())
 
-        def retry(db: Connection, token: Token) -> bool:
-            return self._db.retry(db, key, token, data, codec, due, self._facts.now())
+        def retry(db: Connection, fence: Fence) -> bool:
+            payload = Payload(row.codec, row.data)
+            return self._sql.retry(db, fence, payload, row.publish_at, row.clock)
 
-        if not (worker.end(key, "retry", retry) or worker.add(key, codec, data, due)):
-            raise worker.lost(key)
-        return task_id
+        def add(db: Connection) -> bool:
+            if not self._sql.replace_unclaimed(db, row):
+                return False
+            if is_claimed:
+                self._sql.claim_new(db, caller.id, row.id)
+            return True
 
-    def _abandon(self, task_id: str) -> None:
-        self._worker.abandon(stored_id(task_id))
+        with caller.lock:
+            is_retry = row.id in caller.tokens
+            self._change("add_task", row.id, retry, add)
+            if is_claimed and not is_retry:
+                caller.tokens[row.id] = 1
+        return new.task_id
 
     def add_tasks(self, tasks: Iterable[tuple[object, float | None]]) -> list[str]:
-        """Store tasks, each with its time, in one transaction; their ids. Any worker may claim
-        them, this one too."""
-        self._mine()
-        rows = [
-            (self._ids.next(), *encoded(self._codec, task), checked_time(publish_at))
-            for task, publish_at in tasks
-        ]
-
-        def add(db: Connection) -> None:
-            for task_id, codec, data, due in rows:
-                self._db.add(db, "", stored_id(task_id), data, codec, due, self._facts.now())
-
-        if rows:
-            self._pool.transact("add_tasks", add)
-        return [task_id for task_id, *_ in rows]
-
-    def add_new_task(self, task: object, publish_at: float | None, task_id: str) -> bool:
-        """Store a task as `add_task` does; whether this worker owns it now. If a task with this id
-        is stored, nothing changes, not even its attempts (U13)."""
-        statement, values = self._insertion(task, publish_at, task_id)
-        return self._worker.add_new(
-            stored_id(task_id), lambda db: db.change(statement, values) == 1, publish_at is None
-        )
-
-    def add_task_within(
-        self,
-        transaction: Any,
-        task: object,
-        publish_at: float | None = None,
-        task_id: str | None = None,
-    ) -> str:
-        """Store a task by a connection or cursor of the application's own (Q12).
-
-        Nothing is committed: the task exists if and only if the application's transaction commits.
-        Then any worker may run it. An id that is stored already is left as it is. Errors are those
-        of the application's driver.
-        """
-        task_id, _ = self.insert(transaction, task, publish_at, task_id)
-        return task_id
-
-    def insert(
-        self, transaction: Any, task: object, publish_at: float | None, task_id: str | None
-    ) -> tuple[str, object]:
-        """`add_task_within`, and what `execute` returned: under asyncio it is to be awaited."""
-        task_id = self._ids.next() if task_id is None else task_id
-        statement, values = self._insertion(task, publish_at, task_id)
-        if self._pool.driver.commits_alone(getattr(transaction, "connection", transaction)):
-            raise Refused("this connection has no transaction open: begin one, then enqueue")
-        if self._pool.driver.name != "sqlite":
-            statement = pyformat(statement)
-        runs = transaction if hasattr(transaction, "execute") else transaction.cursor()
-        return task_id, runs.execute(statement, values)
-
-    def _insertion(
-        self, task: object, publish_at: float | None, task_id: str
-    ) -> tuple[str, dict[str, object]]:
-        self._mine()
-        due = checked_time(publish_at)
-        codec, data = encoded(self._codec, task)
-        statement, values = self._db.insertion(stored_id(task_id), data, codec, due)
-        return statement, values | {"clock": self._facts.now()}
+        """Store tasks, each with its due time, in one transaction. Any worker may claim them."""
+        new = [NewTask(self._ids.next(), task, publish_at) for task, publish_at in tasks]
+        return [str(receipt) for receipt in self._store.put(new)]
 
     def remove_task(self, task_id: str) -> None:
-        """Forget a task. An unknown id is no error; ClaimLost when another worker has it."""
-        worker = self._mine()
+        """Forget a task. An unknown id is no error. Raise ClaimLost if another worker has it."""
         key = stored_id(task_id)
-        if worker.end(key, "finish", lambda db, token: self._db.finish(db, key, token)):
-            return
-        if self._pool.transact("remove_task", lambda db: self._db.take_unowned(db, key)) is None:
-            raise worker.lost(key)
+        self._change(
+            "remove_task", key, self._sql.delete, lambda db: self._sql.delete_unclaimed(db, key)
+        )
 
     def pending_tasks(self) -> list[PendingTask]:
-        """Claim a batch of due tasks that nobody owns, oldest first (Q5, Q11).
+        """Claim a batch of due tasks, oldest first (Q5, Q11).
 
-        What cannot be decoded goes to the dead tasks, and so does what was claimed too often.
+        A task that cannot be decoded becomes a dead task, and so does one that has reached
+        `claims_max`. If an earlier call has failed, this one returns what that one has claimed.
         """
-        worker = self._mine()
-        found: list[PendingTask] = []
-        for row in worker.claim(self._codec):
-            task = decode_value(self._codec, row.codec, row.data)
-            if isinstance(task, Undecodable):
-                worker.dead_letter_unreadable(row)
-            else:
-                found.append((shown(row.key), task, row.publish_at))
-        return found
+        caller = self._caller()
 
-    # --- dead tasks ---------------------------------------------------------------------------
+        def claim(db: Connection) -> tuple[list[TaskRow], int]:
+            rows = self._sql.claims_of(db, caller.id) if caller.may_have_unknown_claims else []
+            rows = [row for row in rows if caller.tokens.get(row.id) != row.token]
+            rows += self._sql.claim(db, caller.id, None, max(0, batch_size - len(rows)))
+            sound = []
+            for row in rows:
+                if dead := given_up(self.codec, row, self._options.claims_max):
+                    self._sql.dead_letter(db, Fence(row.id, caller.id, row.token), dead)
+                else:
+                    sound.append(row)
+            return sound, len(rows) - len(sound)
+
+        batch_size = self._options.batch_size
+        caller.is_worker = True
+        self.tick(self._clock.now())
+        with caller.lock:
+            if not caller.may_have_unknown_claims:
+                if not self._pool.read("poll", lambda db: self._sql.has_work(db, caller.id, None)):
+                    return []
+            rows, dead_count = self._transact("pending_tasks", claim)
+            caller.may_have_unknown_claims = False
+            caller.tokens.update({row.id: row.token for row in rows})
+        self._stats.count("claims_given_up", dead_count)
+        return [
+            (shown(row.id), decode_value(self.codec, row.codec, row.data), row.publish_at)
+            for row in rows
+        ]
 
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
     ) -> None:
-        """Store a dead task, and take its task out in the same transaction (Q7)."""
-        worker = self._mine()
-        key = stored_id(task_id)
-        row = dead_row(self._codec, key, context, exception, task_class, attempts)
-        is_moved = worker.end(
-            key, "dead_letter", lambda db, token: self._db.dead_letter(db, row, token)
+        """Store a dead task, and remove the task with its id in the same transaction (Q7)."""
+        row = dead_row(self.codec, stored_id(task_id), context, exception, task_class, attempts)
+
+        def add(db: Connection) -> bool:
+            if not self._sql.delete_unclaimed(db, row.id):
+                return False
+            self._sql.add_dead(db, row)
+            return True
+
+        self._change(
+            "add_dead_task", row.id, lambda db, it: self._sql.dead_letter(db, it, row), add
         )
-        if not is_moved and not self._pool.transact(
-            "add_dead_task", lambda db: self._db.dead_letter(db, row, None)
-        ):
-            raise worker.lost(key)
-        if self._sweeps is not None:
-            try:
-                self._sweep(self._sweeps, self._facts.now())
-            except (SqlError, SchemaError):
-                self._stats.count("dead_sweeps_failed")  # the record is stored all the same
+        try:
+            self._store.expire(self._clock.now())
+        except (SqlError, SchemaError):
+            self._stats.count("dead_sweeps_failed")  # The record is stored all the same.
 
     def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[DeadTask]:
-        """A page of dead tasks, oldest first."""
-        self._mine()
+        """Return a page of the dead tasks, oldest first."""
         wanted = None if limit is None else whole("limit", limit)
         skipped = whole("offset", offset)
-        rows = self._read("list_dead_tasks", lambda db: self._db.dead(db, wanted, skipped))
-        return [dead_task(self._codec, row) for row in rows]
+        rows = self._pool.read("list_dead_tasks", lambda db: self._sql.dead(db, wanted, skipped))
+        return [dead_task(self.codec, row) for row in rows]
 
     def find_dead_task(self, task_id: str) -> DeadTask | None:
-        """The newest dead task of this id."""
-        self._mine()
+        """Return the newest dead task with this id."""
         key = stored_id(task_id)
-        rows = self._read("find_dead_task", lambda db: self._db.newest_dead(db, key))
-        return dead_task(self._codec, rows[0]) if rows else None
+        rows = self._pool.read("find_dead_task", lambda db: self._sql.newest_dead(db, key))
+        return dead_task(self.codec, rows[0]) if rows else None
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
-        """Drop every record of these ids; how many ids were there."""
-        self._mine()
+        """Drop every record of these ids, and return how many of the ids had one."""
         if isinstance(task_ids, str):
             raise Refused("task_ids is a collection of ids; put the one id into a list")
         keys = [stored_id(task_id) for task_id in task_ids]
-        if not keys:
-            return 0
-        return self._pool.transact("remove_dead_tasks", lambda db: self._db.drop_dead(db, keys))
-
-    # --- who runs tasks, and how many there are -----------------------------------------------
+        return len(
+            self._pool.transact("remove_dead_tasks", lambda db: self._sql.drop_dead(db, keys))
+        )
 
     def set_running(self, running: bool) -> None:
-        """Whether this process runs tasks (U10). If not, it keeps none for itself."""
-        worker = self._mine()
-        worker.runs = running
-        if not running:
-            worker.stop()
-            return
-        try:
-            worker.registered()
-        except SqlError:
-            self._stats.count("late_registrations")  # it is made with the first claim
-
-    def backlog(self, limit: int) -> int:
-        """How many tasks are due or run, in any process, up to `limit` (U5)."""
-        self._mine()
-        return self._read("backlog", lambda db: self._db.backlog(db, limit))
-
-    def depth(self) -> Depth:
-        """How many tasks are stored and due, and for how long the oldest has been due."""
-        self._mine()
-        waiting, due, oldest = self._read("depth", self._db.depth)
-        return Depth(int(waiting), int(due), None if oldest is None else max(0.0, float(oldest)))
-
-    # --- time, and the end --------------------------------------------------------------------
+        """Say whether the caller runs the tasks that it adds. If not, end its claims (U10)."""
+        caller = self._caller()
+        with caller.lock:
+            was_worker = caller.is_worker
+            caller.is_worker = caller.owns_new_tasks = running
+            if was_worker and not running:
+                caller.tokens.clear()
+                released = self._transact("leave", lambda db: self._sql.leave(db, caller.id, 0))
+                self._stats.count("released", released)
 
     def tick(self, now: float) -> float | None:
-        """Heartbeat, sweep, and what a lost answer left to do; when to call again (Q6).
+        """Send a heartbeat if one is due, and return when to call again (Q6, D35)."""
+        caller, elapsed = self._caller(), self._clock.elapsed()
+        if not caller.is_worker:
+            return min(now + self._options.heartbeat_interval, self._store.expire(now))
+        if elapsed >= caller.heartbeat_due:
+            caller.heartbeat_due = elapsed + self._store.heartbeat(caller.id)
+        return now + (caller.heartbeat_due - elapsed)
 
-        Drops the dead tasks whose retention period is over (D35).
-        """
-        due = self._mine().tick(now)
-        if self._sweeps is None:
-            return due
-        self._sweep(self._sweeps, now)
-        return min(due, self._sweeps.due_at)
+    def backlog(self, limit: int) -> int:
+        """Return how many tasks are due or run, in any process, up to `limit` (U5)."""
+        return self._store.backlog(limit)
 
-    def _sweep(self, sweeps: Sweeps, now: float) -> None:
-        """Ages are by the database's clock; the caller's only says when to look."""
-        if not sweeps.begin(now):
-            return
-        period = sweeps.period
-        count, age = self._pool.transact("expire", lambda db: self._db.expire(db, period))
-        self._stats.count("dead_tasks_expired", count)
-        sweeps.end(now, math.inf if age is None else now - age)
+    def depth(self) -> Depth:
+        """Return how many tasks are stored and due, and how long the oldest has waited."""
+        return self._store.depth()
 
     def sync(self) -> None:
-        """Nothing: what a call returned for is durable."""
-        self._mine()
+        """Do nothing, because every change is durable when its call returns."""
+        self._pool.check_open()
 
     def stats(self) -> dict[str, int]:
-        """What was swept, lost, dead-lettered and counted (D33)."""
+        """Return the counters of this object (D33)."""
         return {**self._stats.snapshot(), "connections": self._pool.open_count}
 
     def close(self) -> None:
-        """Give back what this worker owns, at once and uncounted, and leave; safe to repeat."""
-        if self._closed:
-            return
-        is_child = self._pool.forked()  # its parent's tasks are its parent's
-        self._closed = True
+        """End the claims of the seven methods, and close the connections. It may be repeated."""
         try:
-            if not is_child:
-                self._worker.stop()
+            with suppress(ClosedError):
+                self.set_running(False)
         finally:
             self._pool.close()
 
@@ -336,13 +301,41 @@ class Sql:
     def __exit__(self, *raised: object) -> None:
         self.close()
 
-    def _mine(self) -> Worker:
-        """This process's worker. After a fork the child is another one, with empty hands."""
-        if self._closed:
-            raise ClosedError("this backend was closed; open a new one")
-        if self._pool.forked():
-            self._worker = self._new_worker()
-        return self._worker
+    def _change(
+        self,
+        step: str,
+        key: str,
+        if_claimed: Callable[[Connection, Fence], bool],
+        otherwise: Callable[[Connection], bool],
+    ) -> None:
+        """Change a task, under the caller's claim if it has one. Raise ClaimLost on False."""
+        caller = self._caller()
+        with caller.lock:
+            if key in caller.tokens:
+                fence = Fence(key, caller.id, caller.tokens[key])
+                is_done = self._transact(step, lambda db: if_claimed(db, fence))
+                del caller.tokens[key]
+            else:
+                is_done = self._transact(step, otherwise)
+        if not is_done:
+            self._stats.count("claims_lost")
+            raise ClaimLost(
+                f"this caller has no claim on task {shown(key)!r}, so nothing was changed: another "
+                "worker has taken the task, or an earlier call that failed has ended the claim"
+            )
 
-    def _read(self, step: str, work: Callable[[Connection], R]) -> R:
-        return self._pool.transact(step, work, write=False)
+    def _transact(self, step: str, work: Callable[[Connection], R]) -> R:
+        try:
+            return self._pool.transact(step, work)
+        except BaseException as error:
+            if not had_no_effect(error):
+                self._caller().may_have_unknown_claims = True
+            raise
+
+    def _caller(self) -> _Caller:
+        self._pool.check_open()
+        pid = self._clock.pid()
+        if pid not in self._callers:
+            caller = _Caller(f"{pid}-{self._clock.random(8).hex()}", self._threads.lock())
+            self._callers.setdefault(pid, caller)
+        return self._callers[pid]

@@ -12,11 +12,12 @@ Rules of this file
 from __future__ import annotations
 
 import re
+import select
 import shlex
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
-from functools import cache
+from functools import lru_cache
 from typing import Any, Protocol
 from urllib.parse import SplitResult, urlsplit
 
@@ -28,42 +29,57 @@ Values = Mapping[str, object]
 NONE: Values = {}
 
 
-@cache
+@lru_cache(maxsize=1024)
 def pyformat(statement: str) -> str:
     """`:name` as drivers of the other style want it; there are only so many statements."""
     return re.sub(r":(\w+)", r"%(\1)s", statement.replace("%", "%%"))
 
 
-@dataclass(frozen=True, slots=True)
+def is_readable(fd: int) -> bool:
+    """Return True if a socket has data or was closed. An idle session has no data."""
+    poll = select.poll()
+    poll.register(fd, select.POLLIN)
+    return bool(poll.poll(0))
+
+
+@dataclass(frozen=True, slots=True, eq=False)
 class Words:
     """How one engine spells what the others spell otherwise."""
 
     now: str
     """Seconds since the Unix epoch by the database's clock, the same all through a statement."""
-    share: str
-    """After a SELECT: keep sweeps away from these rows until the transaction ends."""
-    skip: str
-    """After a SELECT: lock these rows, and pass over those that others have locked."""
-    claim: str
-    """The claim, in one statement (Q5)."""
-    alone: str
-    """Waits until no other transaction changes the dead tasks; may be nothing."""
-    fresh: str = ""
-    """A condition on the column `suspect` that every row meets, where an index needs one."""
+    lock: str = " FOR UPDATE"
+    """This follows a SELECT, and locks its rows."""
+    skip: str = " FOR UPDATE SKIP LOCKED"
+    """This does the same, but skips the rows that others have locked."""
+    unless_id: str = " ON CONFLICT (id) DO NOTHING"
+    unless_key: str = (
+        " ON CONFLICT (task_key) WHERE task_key IS NOT NULL"
+        " DO UPDATE SET task_key = excluded.task_key"
+    )
+    or_update: str = " ON CONFLICT (id) DO UPDATE SET"
+    by_due: str = ""
+    by_slot: str = ""
+    """These two follow the name of the table, and choose an index."""
     real: str = "double precision"
-    """The type of times, in a CAST."""
+    """This is the type of times in a CAST."""
+    lock_dead: str = ""
+    """This statement waits until no other transaction changes the dead tasks."""
     returning: bool = True
-    """Whether a change gives back the rows it met. If not, `statements_mysql.py` looks at them
-    first, and `claim` is that look."""
-    by_process: bool = False
-    """Whether all connections of a process share their locks, so that none may be open while it
-    forks (`fork.py`)."""
+    """An INSERT can return rows."""
+    changes_in_with: bool = False
+    """One statement can make several changes, in a WITH clause."""
+    is_embedded: bool = False
+    """One connection writes at a time, and none may be open during a fork (`fork.py`)."""
 
     def spelled(self, statement: str) -> str:
-        """The statement in this engine's words."""
-        for name in ("now", "share", "skip", "fresh", "real"):
-            statement = statement.replace("{" + name + "}", getattr(self, name))
-        return statement
+        """Return the statement in this engine's words."""
+        return _spelled(self, statement)
+
+
+@lru_cache(maxsize=1024)
+def _spelled(words: Words, statement: str) -> str:
+    return re.sub(r"\{(\w+)\}", lambda match: getattr(words, match[1]), statement)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +95,8 @@ class Failure:
     """Only a new connection can help."""
     again: bool = False
     """Rolled back because of what others did at the time: to be tried again at once."""
+    timed_out: bool = False
+    """The client has stopped waiting. The call is not tried again, because it has had its time."""
     refused: bool = False
     """The values cannot be stored at all."""
 
@@ -91,6 +109,12 @@ class Connection(Protocol):
 
     def change(self, statement: str, values: Values = NONE) -> int:
         """Run a statement; how many rows it changed."""
+
+    def change_each(self, statement: str, values: Sequence[Values]) -> None:
+        """Run a statement once for each set of values."""
+
+    def has_hung_up(self) -> bool:
+        """Return True if the server has ended this idle session. This sends nothing."""
 
     def begin(self, write: bool) -> None:
         """Begin a transaction; with `write` one that never has to be upgraded from reading."""
@@ -107,6 +131,8 @@ class Driver(Protocol):
 
     name: str
     words: Words
+    deadline: float
+    """No statement waits for longer than this many seconds."""
 
     def connect(self) -> Connection:
         """A new session."""
@@ -117,6 +143,9 @@ class Driver(Protocol):
 
     def commits_alone(self, connection: Any) -> bool:
         """Whether an application's connection would commit each statement by itself now."""
+
+    def for_application(self, statements: list[str], values: Values) -> tuple[list[str], Values]:
+        """Return statements and their values in the form that an application's cursor takes."""
 
     def failure(self, error: Exception) -> Failure | None:
         """What an error means; None for one that is not the driver's."""

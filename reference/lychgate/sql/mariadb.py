@@ -9,8 +9,7 @@ Rules of this file
     snapshot; and only under this level does InnoDB lock rows alone. REPEATABLE READ, its default,
     locks the gaps between them as well: a claim would block the adding of tasks beyond its batch.
   * The claim reads one index from its beginning, and every entry there is a row that it takes, so
-    it locks its batch and nothing else. InnoDB has no partial indexes: `suspect` is a column that
-    the table works out by itself. FORCE INDEX, since a plan must not hang on statistics.
+    it locks its batch and nothing else. FORCE INDEX keeps the plan independent of statistics.
   * Ids are VARBINARY: compared byte by byte, where text would forgive blanks at the end.
   * The clock is UTC_TIMESTAMP, which stands still all through a statement and knows no time zone.
   * A statement that is too large is rejected before it is sent: the server would hang up, and a
@@ -20,13 +19,14 @@ Rules of this file
 from __future__ import annotations
 
 import socket
+from collections.abc import Sequence
 from contextlib import AbstractContextManager, closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import SplitResult, parse_qsl, unquote, unquote_to_bytes
 
 import pymysql
-from pymysql.constants import FIELD_TYPE, SERVER_STATUS
+from pymysql.constants import CLIENT, FIELD_TYPE, SERVER_STATUS
 from pymysql.converters import conversions
 from pymysql.cursors import Cursor
 
@@ -37,32 +37,20 @@ from lychgate.sql.driver import (
     Row,
     Values,
     Words,
+    is_readable,
     pyformat,
     url_parts,
     with_user,
     without_secrets,
 )
 
-READ_TIMEOUT_S = 90
-"""A silent server is taken for gone after so long; its own limits come first."""
-
 _NOW = "(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) / 1e6)"
-
-_ARM = """(
-SELECT id, serialized_task, codec, publish_at, due_at, claim_count
-FROM lychgate_tasks FORCE INDEX (lychgate_tasks_due)
-WHERE owner_id IS NULL AND suspect = %s AND due_at <= {now}
-  AND EXISTS (SELECT 1 FROM lychgate_workers
-              WHERE id = :me AND heartbeat_at >= {now} - :stale LOCK IN SHARE MODE)
-ORDER BY due_at, id LIMIT :%s FOR UPDATE SKIP LOCKED)"""
-
-_CLAIM = f"{_ARM % (0, 'batch')} UNION ALL {_ARM % (1, 'suspects')}".replace("{now}", _NOW)
 
 _SETTINGS = (
     "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
     "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', "
     "completion_type = 'NO_CHAIN', sql_safe_updates = 0, sql_select_limit = 18446744073709551615, "
-    "innodb_lock_wait_timeout = 30"
+    "innodb_lock_wait_timeout = {lock_wait}"
     "/*M!100600 , idle_transaction_timeout = 60, max_statement_time = 60 */",
 )
 
@@ -98,11 +86,11 @@ class _Client(_Inner):
 class MariadbConnection:
     """One session."""
 
-    def __init__(self, inner: pymysql.Connection[Any]) -> None:
+    def __init__(self, inner: pymysql.Connection[Any], deadline: float) -> None:
         self._inner = inner
         self._bytes_max = 2**30
         for setting in _SETTINGS:
-            self.change(setting)
+            self.change(setting.format(lock_wait=max(1, int(deadline * 0.9))))
         ((self._bytes_max,),) = self.rows("SELECT @@max_allowed_packet")
 
     def _execute(self, statement: str, values: Values) -> Any:
@@ -120,6 +108,13 @@ class MariadbConnection:
 
     def change(self, statement: str, values: Values = NONE) -> int:
         return int(self._execute(statement, values).rowcount)
+
+    def change_each(self, statement: str, values: Sequence[Values]) -> None:
+        for each in values:
+            self._execute(statement, each)
+
+    def has_hung_up(self) -> bool:
+        return is_readable(vars(self._inner)["_sock"].fileno())
 
     def begin(self, write: bool) -> None:
         self.change("START TRANSACTION")
@@ -140,16 +135,18 @@ class Mariadb:
     name = "mariadb"
     words = Words(
         now=_NOW,
-        share=" LOCK IN SHARE MODE",
-        skip=" FOR UPDATE SKIP LOCKED",
-        claim=_CLAIM,
-        alone="SELECT version FROM lychgate_schema FOR UPDATE",
-        fresh=" AND suspect IN (0, 1)",
+        unless_id=" ON DUPLICATE KEY UPDATE id = id",
+        unless_key=" ON DUPLICATE KEY UPDATE id = id",
+        or_update=" ON DUPLICATE KEY UPDATE",
+        by_due=" FORCE INDEX (lychgate_tasks_due)",
+        by_slot=" FORCE INDEX (lychgate_tasks_slot)",
+        lock_dead="SELECT version FROM lychgate_schema FOR UPDATE",
         real="double",
         returning=False,
     )
 
-    def __init__(self, url: str, connect_timeout: int) -> None:
+    def __init__(self, url: str, connect_timeout: int, deadline: float) -> None:
+        self.deadline = deadline
         parts = url_parts(url)
         self.shown, self.pasted = without_secrets(parts), with_user(parts)
         self._options = _options(parts)
@@ -162,15 +159,16 @@ class Mariadb:
                 autocommit=True,  # transactions are begun where they are meant
                 charset="utf8mb4",
                 binary_prefix=True,
+                client_flag=CLIENT.FOUND_ROWS,  # An UPDATE counts a row that it leaves as it was.
                 connect_timeout=self._connect_timeout,
-                read_timeout=READ_TIMEOUT_S,
-                write_timeout=READ_TIMEOUT_S,
+                read_timeout=self.deadline,
+                write_timeout=self.deadline,
                 conv={**conversions, FIELD_TYPE.VAR_STRING: _text},
             )
         except (OSError, RuntimeError) as error:  # a certificate; a way to log in
             raise ConfigError(f"PyMySQL cannot use what it was given: {error}") from error
         try:
-            return MariadbConnection(inner)
+            return MariadbConnection(inner, self.deadline)
         except BaseException:
             inner.close()
             raise
@@ -182,6 +180,11 @@ class Mariadb:
         is_open = connection.server_status & SERVER_STATUS.SERVER_STATUS_IN_TRANS
         return bool(connection.get_autocommit()) and not is_open
 
+    def for_application(self, statements: list[str], values: Values) -> tuple[list[str], Values]:
+        # The application's connection may not mark bytes as binary.
+        statements = [pyformat(it.replace(":data", "UNHEX(:data)")) for it in statements]
+        return statements, {**values, "data": cast(bytes, values["data"]).hex()}
+
     def failure(self, error: Exception) -> Failure | None:
         if not isinstance(error, pymysql.Error):
             return None
@@ -191,13 +194,15 @@ class Mariadb:
         if number in _SCHEMA:
             return Failure(code, text, "apply the migrations", schema=True)
         if number in _AGAIN:
-            return Failure(code, text, "call again", again=True)
+            return Failure(
+                code, text, _REMEDIES.get(number, "call again"), again=True, lost=number in _LOST
+            )
         if isinstance(error, pymysql.DataError):
             remedy = "raise max_allowed_packet" if number == 1153 else "give it in smaller parts"
             return Failure(code, text, remedy, refused=True)
         if number in _LOST or 2000 <= number < 3000 or isinstance(error, pymysql.InterfaceError):
             remedy = _REMEDIES.get(number, f"see that {self.shown} is up and call again")
-            return Failure(code, text, remedy, lost=True)
+            return Failure(code, text, remedy, lost=True, timed_out="timed out" in text)
         return Failure(code, text, _REMEDIES.get(number, "fix the cause and call again"))
 
 
@@ -232,8 +237,8 @@ def _options(parts: SplitResult) -> dict[str, Any]:
 _FILES = ("read_default_file", "ssl_ca", "ssl_cert", "ssl_key")
 _WORDS = ("unix_socket", "read_default_group", *_FILES)
 _SCHEMA = frozenset({1146, 1054})
-_AGAIN = frozenset({1213, 1020})
 _READ_ONLY = (1290, 1792, 1836)
+_AGAIN = frozenset({1213, 1020, 1062, *_READ_ONLY})
 _LOST = frozenset(
     {
         0,

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from importlib import import_module
 
+from lychgate.clock import Clock
 from lychgate.errors import ConfigError
 from lychgate.records import as_number
 from lychgate.sql.driver import Driver
@@ -25,6 +26,7 @@ class SqlOptions:
     stale_threshold: float
     claims_max: int
     pool_size: int
+    dead_tasks_retention_period: float | None
 
     def __post_init__(self) -> None:
         for name in ("batch_size", "claims_max", "pool_size"):
@@ -41,8 +43,20 @@ class SqlOptions:
                 "else every worker is taken for dead between two heartbeats"
             )
 
+    @property
+    def deadline(self) -> float:
+        """The client waits this long for a server, so a heartbeat can be repeated in the lease."""
+        return min(max(self.stale_threshold / 3, 0.5), 20.0)
 
-def driver_of(url: object, resolve: Callable[[str], str]) -> Driver:
+    @property
+    def report_time(self) -> float:
+        """After an outage, a living worker sends a heartbeat within this many seconds."""
+        return max(self.heartbeat_interval, 1.5 * self.deadline)
+
+
+def driver_of(
+    url: object, resolve: Callable[[str], str], deadline: float = 90.0, clock: Clock | None = None
+) -> Driver:
     """The driver for a URL. Raises ConfigError, naming what to install if that is missing."""
     if not isinstance(url, str) or "\0" in url:
         raise ConfigError("url must be text, such as sqlite:///tasks.db")
@@ -50,7 +64,7 @@ def driver_of(url: object, resolve: Callable[[str], str]) -> Driver:
     if found and scheme == "sqlite":
         if not rest.startswith("/") or not rest[1:]:
             raise ConfigError("a SQLite URL is sqlite:///relative.db or sqlite:////absolute.db")
-        return Sqlite(rest[1:], resolve)
+        return Sqlite(rest[1:], resolve, clock)
     if found and scheme in _SERVERS:
         module_name, class_name, package = _SERVERS[scheme]
         try:
@@ -59,7 +73,9 @@ def driver_of(url: object, resolve: Callable[[str], str]) -> Driver:
             raise ConfigError(
                 f"{class_name} needs a driver ({error}): pip install '{package}'"
             ) from error
-        driver: Driver = getattr(module, class_name)(url, CONNECT_TIMEOUT_S)
+        driver: Driver = getattr(module, class_name)(
+            url, min(CONNECT_TIMEOUT_S, math.ceil(deadline)), deadline
+        )
         return driver
     raise ConfigError(
         "this URL names no database that is supported, and is not shown because it may contain a "

@@ -4,8 +4,8 @@
                         └ error: ROLLBACK, definite        └ no answer: indefinite
 
 Rules of this file
-  * A connection serves one transaction at a time: threads never share one (Q8). At most `size` are
-    open; when all are taken, a caller waits.
+  * A connection serves one transaction at a time, so threads never share one (Q8). Each `Lane` has
+    its own connections. When all of them are in use, its callers wait in the order of arrival.
   * Until COMMIT is sent nothing has happened: an error before it is definite. The transaction is
     tried again here if the server rolled it back because of others (a deadlock), or if only a new
     connection can help (`Failure.lost`): the server has restarted, has become read-only after a
@@ -18,16 +18,23 @@ Rules of this file
 
 from __future__ import annotations
 
-import threading
+import enum
 from collections.abc import Callable
-from typing import TypeVar
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
 
 from lychgate.errors import ClosedError, LychgateError, Refused
 from lychgate.sql.driver import Connection, Driver, apply_command
 from lychgate.sql.errors import SchemaError, SqlError
 from lychgate.sql.fork import watch
+from lychgate.threads import OsThreads, Threads
 
 R = TypeVar("R")
+
+Intercept = Callable[[str, Callable[[], Any]], Any]
+"""A test's hook around each transaction. It gets the name of the step, and a function that runs the
+whole transaction and returns its result. The hook holds no lock. It may wait or raise before or
+after it calls the function, or keep the function and call it later, as a late commit."""
 
 _TRIES = 6
 """How often a transaction is begun that others make fail."""
@@ -59,85 +66,153 @@ class _Unfinished(Exception):
         self.cause = cause
 
 
+class Lane(enum.Enum):
+    """The purpose of a connection. No lane can use up the connections of another."""
+
+    MAIN = enum.auto()
+    KEYS = enum.auto()  # A put with a key may wait for a transaction of the application.
+    HEARTBEAT = enum.auto()
+    WRITER = enum.auto()  # SQLite has one writer, and a queue here is faster than its polling.
+
+
+@dataclass(slots=True)
+class _Connections:
+    """The connections of one lane."""
+
+    size: int
+    in_use: int = 0
+    idle: list[Connection] = field(default_factory=list)
+    waiters: list[object] = field(default_factory=list)
+
+
 class Pool:
     """Connections, and transactions on them."""
 
-    def __init__(self, driver: Driver, size: int, wait: float, pid: Callable[[], int]) -> None:
+    def __init__(
+        self,
+        driver: Driver,
+        size: int,
+        pid: Callable[[], int],
+        threads: Threads = OsThreads(),
+        intercept: Intercept = lambda step, transaction: transaction(),
+    ) -> None:
         self.driver = driver
+        self.intercept = intercept
         self._size = size
-        self._wait = min(wait, threading.TIMEOUT_MAX)
         self._pid = pid
-        self._rests = driver.words.by_process
+        self._threads = threads
+        self._is_embedded = driver.words.is_embedded
         self._has_inherited = False
+        self._closed = False
         self._start()
-        if self._rests:
+        if self._is_embedded and isinstance(threads, OsThreads):  # Simulated threads never fork.
             watch(self)
 
     def _start(self) -> None:
-        self._born = self._pid()
-        self._free = threading.Condition()
-        self._idle: list[Connection] = []
-        self._open = 0
-        self._closed = False
+        self._free = self._threads.condition()  # It guards the following fields.
+        self._lanes = {it: _Connections(1 if it is Lane.WRITER else self._size) for it in Lane}
         self._resting = False
+        self._born = self._pid()
 
-    def forked(self) -> bool:
-        """Whether this is a child of the process that opened the pool; it then begins anew."""
-        if self._pid() == self._born:
-            return False
-        _ABANDONED.append(self._idle)
-        self._has_inherited = self._rests and self._open > 0
-        self._start()
-        return True
+    def _notice_fork(self) -> None:
+        if self._pid() != self._born:
+            _ABANDONED.append(self._lanes)
+            self._has_inherited = self._is_embedded and self.open_count > 0
+            self._start()
 
     def rest(self) -> None:
-        """Before a fork: wait for what is under way, and close everything."""
+        """Before a fork, wait for the transactions that are under way, and close everything."""
+        self._notice_fork()
         with self._free:
             self._resting = True
-            self._free.wait_for(lambda: self._open == len(self._idle), _FORK_WAIT_S)
+            lanes = self._lanes.values()
+            self._free.wait_for(lambda: not any(it.in_use for it in lanes), _FORK_WAIT_S)
         self._drop_idle()
 
     def go_on(self) -> None:
-        """After the fork, in the parent."""
+        """After the fork, let the parent open connections again."""
         with self._free:
             self._resting = False
             self._free.notify_all()
 
-    def transact(self, step: str, work: Callable[[Connection], R], write: bool = True) -> R:
-        """Run `work` in one transaction. Raises SqlError, SchemaError, Refused, ClosedError."""
-        for left in reversed(range(_TRIES)):
-            try:
-                return self._once(step, work, write)
-            except _Unfinished as unfinished:
-                if left == 0:
-                    raise fault(self.driver, unfinished.cause, step, True) from unfinished.cause
-        raise AssertionError("the last try gives a result or raises")
+    def check_open(self) -> None:
+        if self._closed:
+            raise ClosedError("this backend was closed; open a new one")
 
-    def _once(self, step: str, work: Callable[[Connection], R], write: bool) -> R:
-        connection, is_new = self._take(step)
-        is_sound, is_committing = False, False
+    def read(self, step: str, work: Callable[[Connection], R], lane: Lane = Lane.MAIN) -> R:
+        """Run one statement that changes nothing."""
+        return self.transact(step, work, write=False, lane=lane, single=True)
+
+    def transact(
+        self,
+        step: str,
+        work: Callable[[Connection], R],
+        write: bool = True,
+        *,
+        lane: Lane = Lane.MAIN,
+        single: bool = False,
+    ) -> R:
+        """Run `work` in one transaction. Raises SqlError, SchemaError, Refused and ClosedError.
+
+        `single` says that `work` sends one statement, which a server then commits by itself.
+        """
+        if self._is_embedded:
+            lane, single = Lane.WRITER if write else lane, False
+
+        def transaction() -> R:
+            self._notice_fork()
+            for left in reversed(range(_TRIES)):
+                try:
+                    return self._once(step, work, write, self._lanes[lane], single)
+                except _Unfinished as unfinished:
+                    if left == 0:
+                        raise fault(self.driver, unfinished.cause, step, True) from unfinished.cause
+            raise AssertionError("the last try gives a result or raises")
+
+        result: R = self.intercept(step, transaction)
+        return result
+
+    def _once(
+        self,
+        step: str,
+        work: Callable[[Connection], R],
+        write: bool,
+        lane: _Connections,
+        single: bool,
+    ) -> R:
+        connection = self._take(step, lane)
+        is_reused = connection is not None
+        is_sound = may_commit = False
         try:
-            connection.begin(write)
-            result = work(connection)
-            is_committing = True
-            connection.commit()
+            if connection is not None and connection.has_hung_up():
+                _end(connection)
+                connection, is_reused = None, False
+            connection = connection or self.driver.connect()
+            if single:
+                may_commit = write
+                result = work(connection)
+            else:
+                connection.begin(write)
+                result = work(connection)
+                may_commit = write
+                connection.commit()
             is_sound = True
             return result
         except Exception as error:
             failure = self.driver.failure(error)
-            is_lost = failure is not None and failure.lost
-            if is_lost:
+            if failure is not None and failure.lost:
                 self._drop_idle()
-            if not is_committing:
-                if is_lost and not is_new:
+                if is_reused and not may_commit and not failure.timed_out:
                     raise _Unfinished(error) from error
-                is_sound = not is_lost and self._rolled_back(connection)
-            if failure is not None and failure.again:
+            elif connection is not None:
                 is_sound = self._rolled_back(connection)
+                if single and failure is not None:
+                    may_commit = False  # The server has rejected the statement.
+            if failure is not None and failure.again:
                 raise _Unfinished(error) from error
-            raise fault(self.driver, error, step, not is_committing) from error
+            raise fault(self.driver, error, step, not may_commit) from error
         finally:
-            self._give(connection, is_sound)
+            self._give(lane, connection, is_sound)
 
     def _rolled_back(self, connection: Connection) -> bool:
         try:
@@ -146,65 +221,63 @@ class Pool:
             return False
         return True
 
-    def _is_ready(self) -> bool:
-        return not self._resting and (bool(self._idle) or self._open < self._size)
+    def _take(self, step: str, lane: _Connections) -> Connection | None:
+        """Wait for a place in the lane. Return an idle connection, if the lane has one."""
+        me = object()
 
-    def _take(self, step: str) -> tuple[Connection, bool]:
+        def is_ready() -> bool:
+            has_room = lane.in_use < lane.size and not self._resting
+            return self._closed or (has_room and lane.waiters[0] is me)
+
         with self._free:
-            ready = self._free.wait_for(lambda: self._closed or self._is_ready(), self._wait)
-            if self._closed:
-                raise ClosedError("this backend was closed; open a new one")
+            lane.waiters.append(me)
+            try:
+                is_in_time = self._free.wait_for(is_ready, self.driver.deadline)
+            finally:
+                lane.waiters.remove(me)
+                if lane.waiters and lane.size > 1:  # There may be room for the next one too.
+                    self._free.notify_all()
+            self.check_open()
             if self._has_inherited:
                 what = "a transaction was under way when this process was forked"
                 raise SqlError(step, "fork", what, "fork again, or start a new program", True)
-            if not ready:
-                what = f"all {self._size} connections were in use for {self._wait:g} s"
-                raise SqlError(step, "pool", what, "raise pool_size", True)
-            if self._idle:
-                return self._idle.pop(), False
-            self._open += 1
-        try:
-            return self.driver.connect(), True
-        except BaseException as error:
-            with self._free:
-                self._open -= 1
-                self._free.notify_all()
-            if isinstance(error, Exception):
-                failure = self.driver.failure(error)
-                if failure is not None and failure.again:
-                    raise _Unfinished(error) from error
-                raise fault(self.driver, error, step, True) from error
-            raise
+            if not is_in_time:
+                what = f"all {lane.size} connections were in use for {self.driver.deadline:g} s"
+                remedy = "end the transaction that blocks them, or raise pool_size"
+                raise SqlError(step, "pool", what, remedy, True)
+            lane.in_use += 1
+            return lane.idle.pop() if lane.idle else None
 
-    def _give(self, connection: Connection, is_sound: bool) -> None:
-        with self._free:
-            keep = is_sound and not self._closed
-            if keep:
-                self._idle.append(connection)
-            else:
-                self._open -= 1
-            self._free.notify_all()  # a thread that waits, and a fork
-        if not keep:
+    def _give(self, lane: _Connections, connection: Connection | None, is_sound: bool) -> None:
+        if connection is not None and not is_sound:
             _end(connection)
+        with self._free:
+            lane.in_use -= 1
+            if connection is not None and is_sound:
+                lane.idle.append(connection)
+            self._free.notify_all()
+        if self._closed:
+            self._drop_idle()
 
     def _drop_idle(self) -> None:
         with self._free:
-            idle, self._idle = self._idle, []
-            self._open -= len(idle)
-            self._free.notify_all()
+            idle = [connection for lane in self._lanes.values() for connection in lane.idle]
+            for lane in self._lanes.values():
+                lane.idle.clear()
         for connection in idle:
             _end(connection)
 
     def close(self) -> None:
-        """Close what is idle now, and the rest when it is given back."""
+        """Close the idle connections now, and the others when their calls end. This never waits."""
+        self._notice_fork()
         with self._free:
             self._closed = True
+            self._free.notify_all()
         self._drop_idle()
 
     @property
     def open_count(self) -> int:
-        """Connections open now."""
-        return self._open
+        return sum(lane.in_use + len(lane.idle) for lane in self._lanes.values())
 
 
 _ABANDONED: list[object] = []

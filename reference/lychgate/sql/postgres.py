@@ -3,10 +3,8 @@
     postgresql://user@host/database     and whatever else libpq takes in a URI
 
 Rules of this file
-  * The claim looks at its own worker's row first and locks it: a sweep that is under way is waited
-    for, and one that comes later passes over it (Sql.tla, ClaimBegin and SweepBegin).
-  * Its order begins with owner_id, which is NULL throughout: PostgreSQL takes the order of an index
-    only as it stands there, and would sort the whole backlog otherwise.
+  * psycopg has no time-out for a statement, so `_Client` waits for the socket itself. The server
+    gives up a little earlier, so that a call which only waits for a lock has a definite result.
   * Every statement here is made for an index, and sessions say so: a planner without statistics, or
     with those of an empty table, would read and sort the backlog at each claim.
   * statement_timestamp() is the database's clock: it stands still all through a statement, so that
@@ -22,8 +20,9 @@ Rules of this file
 
 from __future__ import annotations
 
-import socket
-import threading
+import select
+import time
+from collections.abc import Sequence
 from contextlib import AbstractContextManager, closing, suppress
 from typing import Any
 
@@ -38,6 +37,7 @@ from lychgate.sql.driver import (
     Row,
     Values,
     Words,
+    is_readable,
     pyformat,
     url_parts,
     with_user,
@@ -46,26 +46,7 @@ from lychgate.sql.driver import (
 
 _NOW = "CAST(extract(epoch FROM statement_timestamp()) AS double precision)"
 
-_ARM = """
-  SELECT t.id FROM lychgate_tasks AS t
-  WHERE t.owner_id IS NULL AND t.due_at <= {now} AND t.claim_count %s
-    AND EXISTS (SELECT 1 FROM me)
-  ORDER BY %s LIMIT :%s FOR UPDATE OF t SKIP LOCKED"""
-
-_CLAIM = f"""
-WITH me AS MATERIALIZED (
-  SELECT id FROM lychgate_workers
-  WHERE id = :me AND heartbeat_at >= {{now}} - CAST(:stale AS double precision) FOR SHARE),
-due AS MATERIALIZED ({_ARM % ("< 2", "t.owner_id, t.due_at, t.id", "batch")}),
-suspect AS MATERIALIZED ({_ARM % (">= 2", "t.due_at, t.id", "suspects")})
-UPDATE lychgate_tasks AS t SET owner_id = :me, claim_count = t.claim_count + 1
-FROM (SELECT id FROM due UNION ALL SELECT id FROM suspect) AS picked
-WHERE t.id = picked.id
-RETURNING t.id, t.serialized_task, t.codec, t.publish_at, t.due_at, t.claim_count""".replace(
-    "{now}", _NOW
-)
-
-_ALONE = """
+_LOCK_DEAD = """
 SELECT pg_advisory_xact_lock(
   7599365, CAST(CAST(CAST('lychgate_dead_tasks' AS regclass) AS oid) AS integer))"""
 
@@ -77,27 +58,68 @@ SELECT set_config('enable_seqscan', 'off', false),
        set_config('default_transaction_isolation', 'read committed', false),
        set_config('extra_float_digits', '1', false),
        set_config('idle_in_transaction_session_timeout', '60000', false),
-       set_config('lock_timeout', '30000', false),
-       set_config('statement_timeout', '60000', false),
+       set_config('lock_timeout', '0', false),
+       set_config('statement_timeout', %s, false),
+       set_config('plan_cache_mode', 'force_generic_plan', false),
        set_config('synchronous_commit',
                   CASE current_setting('synchronous_commit') WHEN 'off' THEN 'on'
                        ELSE current_setting('synchronous_commit') END, false)"""
 
 
+class _NoAnswer(psycopg.OperationalError):
+    """The server has not answered in time."""
+
+
+class _Client(psycopg.Connection[Row]):
+    deadline: float
+
+    def wait(self, gen: Any, *args: Any, **options: Any) -> Any:
+        """Drive one of psycopg's generators, which yields 1 to read, 2 to write, or 3 for both."""
+        end = time.monotonic() + self.deadline
+        try:
+            wanted = next(gen)
+            while True:
+                poll = select.poll()
+                events = (select.POLLIN if wanted & 1 else 0) | (
+                    select.POLLOUT if wanted & 2 else 0
+                )
+                poll.register(self.pgconn.socket, events)
+                ready = poll.poll(max(0.0, end - time.monotonic()) * 1000)
+                if not ready:
+                    self.close()
+                    raise _NoAnswer(f"the server has not answered for {self.deadline:g} s")
+                can_write = ready[0][1] & select.POLLOUT
+                can_read = ready[0][1] & ~select.POLLOUT  # A read also reports an error.
+                wanted = gen.send((1 if can_read else 0) | (2 if can_write else 0))
+        except StopIteration as stop:
+            return stop.value
+
+
 class PostgresConnection:
     """One session."""
 
-    def __init__(self, inner: psycopg.Connection[Row]) -> None:
+    def __init__(self, inner: _Client) -> None:
         self._inner = inner
+        self._cursor = inner.cursor()
 
     def _execute(self, statement: str, values: Values) -> psycopg.Cursor[Row]:
-        return self._inner.execute(pyformat(statement).encode(), dict(values))
+        return self._cursor.execute(pyformat(statement).encode(), values)
 
     def rows(self, statement: str, values: Values = NONE) -> list[Row]:
-        return self._execute(statement, values).fetchall()
+        cursor = self._execute(statement, values)
+        return cursor.fetchall() if cursor.rownumber is not None else []
 
     def change(self, statement: str, values: Values = NONE) -> int:
         return self._execute(statement, values).rowcount
+
+    def change_each(self, statement: str, values: Sequence[Values]) -> None:
+        if len(values) == 1:  # A pipeline would only slow this down.
+            self._execute(statement, values[0])
+        elif values:
+            self._cursor.executemany(pyformat(statement).encode(), values)
+
+    def has_hung_up(self) -> bool:
+        return is_readable(self._inner.fileno())
 
     def begin(self, write: bool) -> None:
         self._inner.execute("BEGIN")
@@ -116,15 +138,10 @@ class Postgres:
     """The driver for one database."""
 
     name = "postgres"
-    words = Words(
-        now=_NOW,
-        share=" FOR SHARE",
-        skip=" FOR UPDATE SKIP LOCKED",
-        claim=_CLAIM,
-        alone=_ALONE,
-    )
+    words = Words(now=_NOW, lock_dead=_LOCK_DEAD, changes_in_with=True)
 
-    def __init__(self, url: str, connect_timeout: int) -> None:
+    def __init__(self, url: str, connect_timeout: int, deadline: float) -> None:
+        self.deadline = deadline
         self._url = url
         parts = url_parts(url)
         self.shown, self.pasted = without_secrets(parts), with_user(parts)
@@ -137,17 +154,19 @@ class Postgres:
         given = _parameters(url)
         self._options = {name: value for name, value in defaults.items() if name not in given}
 
-    def _session(self) -> psycopg.Connection[Row]:
-        return psycopg.connect(self._url, autocommit=True, **self._options)
+    def _session(self, deadline: float) -> _Client:
+        client = _Client.connect(self._url, autocommit=True, **self._options)
+        client.deadline = deadline
+        return client
 
     def connect(self) -> PostgresConnection:
-        inner = self._session()
+        inner = self._session(self.deadline)
         try:
             if not self._is_own:
                 if self._is_shared(inner):
                     raise ConfigError(_SHARED)
                 self._is_own = True
-            inner.execute(_SETTINGS)
+            inner.execute(_SETTINGS, [str(int(self.deadline * 900))])
         except BaseException:
             inner.close()
             raise
@@ -164,16 +183,12 @@ class Postgres:
         if own == first.info.backend_pid:
             return False
         for _ in range(_LOOKS):
-            with closing(self._session()) as second:
-                timer = threading.Timer(_LOOK_S, _hang_up, [second])
-                timer.start()
+            with closing(self._session(_LOOK_S)) as second:
                 try:
                     if own in (_server_process(second), None) or _server_process(first) != own:
                         return True
                 except psycopg.OperationalError:
                     return False  # no session is left for a second client, so none is given away
-                finally:
-                    timer.cancel()
         return False
 
     def migrating(self) -> AbstractContextManager[PostgresConnection]:
@@ -181,6 +196,9 @@ class Postgres:
 
     def commits_alone(self, connection: Any) -> bool:
         return bool(connection.autocommit) and connection.info.transaction_status == 0
+
+    def for_application(self, statements: list[str], values: Values) -> tuple[list[str], Values]:
+        return [pyformat(statement) for statement in statements], values
 
     def failure(self, error: Exception) -> Failure | None:
         if not isinstance(error, psycopg.Error):
@@ -190,7 +208,9 @@ class Postgres:
         if state in _SCHEMA:
             return Failure(state, text, "apply the migrations", schema=True)
         if state in _AGAIN:
-            return Failure(state, text, "call again", again=True)
+            return Failure(
+                state, text, _REMEDIES.get(state, "call again"), again=True, lost=state in _LOST
+            )
         if isinstance(error, psycopg.DataError) or state == "54000":
             return Failure(state or "data", text, "give it in smaller parts", refused=True)
         is_silent = not state and isinstance(
@@ -198,7 +218,13 @@ class Postgres:
         )
         if is_silent or state in _LOST or state[:2] in ("08", "28", "3D"):
             remedy = _REMEDIES.get(state, f"see that {self.shown} is up and call again")
-            return Failure(state or "connection", text, remedy, lost=True)
+            return Failure(
+                state or "connection",
+                text,
+                remedy,
+                lost=True,
+                timed_out=isinstance(error, _NoAnswer),
+            )
         return Failure(state, text, _REMEDIES.get(state, "fix the cause and call again"))
 
 
@@ -221,12 +247,6 @@ def _server_process(client: psycopg.Connection[Row]) -> int | None:
             return None
         raise
     return int(found)
-
-
-def _hang_up(client: psycopg.Connection[Row]) -> None:
-    with suppress(OSError, psycopg.Error):
-        with socket.fromfd(client.fileno(), socket.AF_UNIX, socket.SOCK_STREAM) as it:
-            it.shutdown(socket.SHUT_RDWR)
 
 
 _LOOKS, _LOOK_S = 5, 5.0
@@ -259,7 +279,9 @@ _SAID = {
 English, the message has the general remedy."""
 
 _SCHEMA = frozenset({"42P01", "3F000", "42703"})
-_AGAIN = frozenset({"40001", "40P01"})
+_AGAIN = frozenset({"40001", "40P01", "23505", "25006", "26000", "0A000"})
+"""The server has rolled back, and a second try may succeed. A unique index (23505) rejects the second
+claim of a slot if an earlier call commits late, and the second try then finds that claim."""
 _LOST = frozenset(
     {
         "25006",  # read-only: it was the primary before a failover

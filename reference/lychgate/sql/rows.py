@@ -7,14 +7,18 @@ lone surrogates there, it can be read in any client, and its order is the same e
 from __future__ import annotations
 
 import json
+from typing import NamedTuple
 
 from lychgate.errors import Refused
+from lychgate.queue.store import NewTask
 from lychgate.records import (
     ERROR_TEXT_MAX,
     RECORD_BYTES_MAX,
     Codec,
     DeadTask,
+    Undecodable,
     check_id,
+    checked_time,
     decode_value,
     describe_error,
     encode_value,
@@ -25,12 +29,53 @@ from lychgate.records import (
     whole,
 )
 from lychgate.sql.driver import Row
-from lychgate.sql.statements import DeadRow, TaskRow
 
 ID_BYTES_MAX = 255
 """Bytes of UTF-8 in a task id (Q2)."""
 
 _INT_MAX = 2**63 - 1
+
+
+class Payload(NamedTuple):
+    codec: str
+    data: bytes
+
+
+class NewRow(NamedTuple):
+    """A task that is to be added. `clock` is the time by the clock that made `publish_at`."""
+
+    id: str
+    key: str | None
+    codec: str
+    data: bytes
+    publish_at: float | None
+    clock: float
+
+
+class TaskRow(NamedTuple):
+    """A claimed task as it is stored."""
+
+    id: str
+    token: int
+    interruptions: int
+    codec: str
+    data: bytes
+    publish_at: float | None
+
+
+class DeadRow(NamedTuple):
+    """A dead task that is to be added. Without `failed_at`, the database's clock gives the time."""
+
+    id: str
+    task_class: str
+    attempts: int
+    codec: str
+    data: bytes
+    failure_class: str
+    failure_message: str
+    enqueued_at: float | None
+    traceback: str = ""
+    failed_at: float | None = None
 
 
 def stored(text: str) -> str:
@@ -54,12 +99,19 @@ def stored_id(task_id: str) -> str:
     return stored(task_id)
 
 
-def encoded(codec: Codec, value: object) -> tuple[str, bytes]:
+def encoded(codec: Codec, value: object) -> Payload:
     """The codec's name and the bytes of a task or context. Raises Refused."""
     name, data = encode_value(codec, value)
     if len(data) > RECORD_BYTES_MAX:
         raise Refused(f"the task has {len(data)} bytes, the limit is {RECORD_BYTES_MAX}")
-    return name, data
+    return Payload(name, data)
+
+
+def new_row(codec: Codec, task: NewTask, clock: float) -> NewRow:
+    """Return the row of a new task. Raises Refused."""
+    key = None if task.key is None else stored(task.key)
+    payload = encoded(codec, task.value)
+    return NewRow(stored_id(task.task_id), key, *payload, checked_time(task.publish_at), clock)
 
 
 def dead_row(
@@ -71,7 +123,7 @@ def dead_row(
     if whole("attempts", attempts) > _INT_MAX:
         raise Refused(f"attempts must be at most {_INT_MAX}")
     return DeadRow(
-        key=key,
+        id=key,
         task_class=stored(str(task_class)),
         data=data,
         codec=name,
@@ -79,28 +131,25 @@ def dead_row(
         failure_class=stored(failure),
         failure_message=stored(message[:ERROR_TEXT_MAX]),
         enqueued_at=enqueued_at(context),
-        failure_traceback=stored(traceback_of(exception)),
+        traceback=stored(traceback_of(exception)),
     )
 
 
-def unreadable(row: TaskRow) -> DeadRow:
-    """A claimed task that cannot be decoded: its raw bytes, and the reason (Q7)."""
-    message = f"the payload cannot be decoded: it is no valid {row.codec}"
-    return _given_up(row, None, "lychgate.Unloadable", message)
-
-
-def worn_out(codec: Codec, row: TaskRow) -> DeadRow:
-    """A task that was claimed too often without an end (U7)."""
-    message = f"{row.count - 1} workers in a row vanished while they had this task"
+def given_up(codec: Codec, row: TaskRow, claims_max: int) -> DeadRow | None:
+    """Return the dead task for a row that `pending_tasks` must not return (Q7, U7)."""
     value = decode_value(codec, row.codec, row.data)
-    return _given_up(row, value, "lychgate.WorkerDied", message)
-
-
-def _given_up(row: TaskRow, value: object, kind: str, message: str) -> DeadRow:
+    if isinstance(value, Undecodable):
+        kind = "lychgate.Unloadable"
+        message = f"the payload cannot be decoded: it is no valid {row.codec}"
+    elif row.interruptions >= claims_max:
+        kind = "lychgate.WorkerDied"
+        message = f"{row.interruptions} workers in a row vanished while they had this task"
+    else:
+        return None
     name = value.get("task") if isinstance(value, dict) else None
     attempts = value.get("attempts") if isinstance(value, dict) else None
     return DeadRow(
-        key=row.key,
+        id=row.id,
         task_class=stored(name) if isinstance(name, str) else "",
         data=row.data,
         codec=row.codec,

@@ -1,6 +1,6 @@
 """The tables of the SQL backend, as migrations (Q2, Q3).
 
-    lychgate_workers     who is alive: id, heartbeat_at, created_at
+    lychgate_workers     who is alive: id, heartbeat_at
     lychgate_tasks       what waits or runs; owner_id is NULL while nobody has claimed it
     lychgate_dead_tasks  dead letters, each as its worker left it
     lychgate_schema      the version; one row
@@ -10,8 +10,8 @@ Rules of this file
     ever shipped is never changed; a change of the tables is another entry at the end.
   * Text is kept as the inside of a JSON string in ASCII, so that every engine takes NUL and lone
     surrogates; payloads are bytes with the name of their codec.
-  * Times are seconds since the Unix epoch by the database's clock, but `publish_at` and `due_at`
-    of a delayed task, which its producer set. `due_at` is never NULL: the index covers the order.
+  * Times are seconds since the Unix epoch by the database's clock, except for `publish_at`,
+    which a producer has set. `due_at` is never NULL: the index covers the order.
 """
 
 from __future__ import annotations
@@ -29,39 +29,38 @@ CREATE TABLE lychgate_schema (
 );
 CREATE TABLE lychgate_workers (
   id {text} PRIMARY KEY,
-  heartbeat_at double precision NOT NULL,
-  created_at double precision NOT NULL
+  heartbeat_at double precision NOT NULL
 );
-CREATE INDEX lychgate_workers_heartbeat ON lychgate_workers (heartbeat_at);
 CREATE TABLE lychgate_tasks (
   id {text} PRIMARY KEY,
-  owner_id {text},
-  serialized_task {bytes} NOT NULL,
-  codec {text} NOT NULL,
+  task_key {text},
   publish_at double precision,
   due_at double precision NOT NULL,
-  claim_count integer NOT NULL,
-  created_at double precision NOT NULL
+  owner_id {text},
+  slot integer,
+  token bigint NOT NULL DEFAULT 0,
+  claimed_at double precision,
+  suspected_at double precision,
+  interruptions integer NOT NULL DEFAULT 0,
+  codec {text} NOT NULL,
+  serialized_task {bytes} NOT NULL
 );
-CREATE INDEX lychgate_tasks_owner ON lychgate_tasks (owner_id);
-CREATE INDEX lychgate_tasks_due ON lychgate_tasks (owner_id, due_at, id);
-CREATE INDEX lychgate_tasks_suspect ON lychgate_tasks (due_at, id)
-  WHERE owner_id IS NULL AND claim_count >= 2;
+CREATE INDEX lychgate_tasks_due ON lychgate_tasks (due_at, id) WHERE owner_id IS NULL;
+CREATE UNIQUE INDEX lychgate_tasks_slot ON lychgate_tasks (owner_id, slot)
+  WHERE owner_id IS NOT NULL;
+CREATE UNIQUE INDEX lychgate_tasks_key ON lychgate_tasks (task_key) WHERE task_key IS NOT NULL;
 CREATE TABLE lychgate_dead_tasks (
   id {serial},
   task_id {text} NOT NULL,
   task_class {text} NOT NULL,
   serialized_task {bytes} NOT NULL,
   codec {text} NOT NULL,
-  owner_id {text},
-  publish_at double precision,
   failed_execution_count bigint NOT NULL,
   failure_class {text} NOT NULL,
   failure_message {text} NOT NULL,
   failure_traceback {text},
   failed_at double precision NOT NULL,
-  enqueued_at double precision,
-  created_at double precision NOT NULL
+  enqueued_at double precision
 );
 CREATE INDEX lychgate_dead_tasks_task ON lychgate_dead_tasks (task_id);
 CREATE INDEX lychgate_dead_tasks_failed ON lychgate_dead_tasks (failed_at)
@@ -70,22 +69,26 @@ CREATE INDEX lychgate_dead_tasks_failed ON lychgate_dead_tasks (failed_at)
 _MARIADB_TABLES = """
 CREATE TABLE IF NOT EXISTS lychgate_workers (
   id varbinary(255) PRIMARY KEY,
-  heartbeat_at double NOT NULL,
-  created_at double NOT NULL,
-  KEY lychgate_workers_heartbeat (heartbeat_at)
+  heartbeat_at double NOT NULL
 ) ENGINE = InnoDB;
 CREATE TABLE IF NOT EXISTS lychgate_tasks (
   id varbinary(1530) PRIMARY KEY,
-  owner_id varbinary(255),
-  serialized_task longblob NOT NULL,
-  codec longtext CHARACTER SET ascii NOT NULL,
+  task_key varbinary(1530),
   publish_at double,
   due_at double NOT NULL,
-  claim_count integer NOT NULL,
-  created_at double NOT NULL,
-  suspect boolean GENERATED ALWAYS AS (claim_count >= 2) STORED,
-  KEY lychgate_tasks_owner (owner_id),
-  KEY lychgate_tasks_due (owner_id, suspect, due_at, id)
+  owner_id varbinary(255),
+  slot integer,
+  token bigint NOT NULL DEFAULT 0,
+  claimed_at double,
+  suspected_at double,
+  interruptions integer NOT NULL DEFAULT 0,
+  codec longtext CHARACTER SET ascii NOT NULL,
+  serialized_task longblob NOT NULL,
+  key_or_id varbinary(1531)
+    GENERATED ALWAYS AS (COALESCE(CONCAT('a', task_key), CONCAT('b', id))) STORED,
+  KEY lychgate_tasks_due (owner_id, due_at, id),
+  KEY lychgate_tasks_slot (owner_id, slot),
+  UNIQUE KEY lychgate_tasks_key (key_or_id)
 ) ENGINE = InnoDB ROW_FORMAT = DYNAMIC;
 CREATE TABLE IF NOT EXISTS lychgate_dead_tasks (
   id bigint NOT NULL AUTO_INCREMENT PRIMARY KEY,
@@ -93,21 +96,22 @@ CREATE TABLE IF NOT EXISTS lychgate_dead_tasks (
   task_class longtext CHARACTER SET ascii NOT NULL,
   serialized_task longblob NOT NULL,
   codec longtext CHARACTER SET ascii NOT NULL,
-  owner_id varbinary(255),
-  publish_at double,
   failed_execution_count bigint NOT NULL,
   failure_class longtext CHARACTER SET ascii NOT NULL,
   failure_message longtext CHARACTER SET ascii NOT NULL,
   failure_traceback longtext CHARACTER SET ascii,
   failed_at double NOT NULL,
   enqueued_at double,
-  created_at double NOT NULL,
   KEY lychgate_dead_tasks_task (task_id),
   KEY lychgate_dead_tasks_failed (failed_at)
 ) ENGINE = InnoDB ROW_FORMAT = DYNAMIC;
 CREATE TABLE lychgate_schema (version integer PRIMARY KEY) ENGINE = InnoDB AS SELECT 1 AS version
 """
 # 1,530 bytes: an id of 255 bytes, each written as \u0000.
+# InnoDB locks the gaps of a unique index. An index on `task_key` itself would have its NULLs just
+# before the first key, so a put that waits for this key would block every put without a key. For the
+# same reason the index on slots is not unique. It need not be, because a locking read in InnoDB
+# waits for a claim that has not yet committed.
 
 _TYPES: Mapping[str, Mapping[str, str]] = {
     "sqlite": {

@@ -15,12 +15,13 @@ Rules of this file
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from functools import partial
 from typing import Any
 from urllib.parse import quote
 
+from lychgate.clock import Clock
 from lychgate.sql.driver import NONE, Failure, Row, Values, Words
 from lychgate.sql.sqlite_files import APPLICATION_ID, Names, Trouble, use_log
 
@@ -33,35 +34,30 @@ Remedies = dict[str, str]
 
 _NOW = "((julianday('now') - 2440587.5) * 86400.0)"
 
-_ARM = """
-    SELECT id FROM (SELECT id FROM lychgate_tasks INDEXED BY %s
-      WHERE owner_id IS NULL AND due_at <= {now} AND claim_count %s
-        AND EXISTS (SELECT 1 FROM lychgate_workers
-                    WHERE id = :me AND heartbeat_at >= {now} - :stale)
-      ORDER BY due_at, id LIMIT :%s)"""
-
-_FRESH = _ARM % ("lychgate_tasks_due", "< 2", "batch")
-_SUSPECT = _ARM % ("lychgate_tasks_suspect", ">= 2", "suspects")
-_CLAIM = f"""
-UPDATE lychgate_tasks SET owner_id = :me, claim_count = claim_count + 1
-WHERE id IN ({_FRESH} UNION ALL {_SUSPECT})
-RETURNING id, serialized_task, codec, publish_at, due_at, claim_count""".replace("{now}", _NOW)
-
 
 class SqliteConnection:
     """One connection."""
 
-    def __init__(self, inner: sqlite3.Connection) -> None:
+    def __init__(self, inner: sqlite3.Connection, now: Callable[[], Values]) -> None:
         self.inner = inner
+        self._read_clock = now
+        self._now = NONE
         self.check: Callable[[], None] = lambda: None  # raises if its files were taken away
 
     def rows(self, statement: str, values: Values = NONE) -> list[Row]:
-        return self.inner.execute(statement, dict(values)).fetchall()
+        return self.inner.execute(statement, {**values, **self._now}).fetchall()
 
     def change(self, statement: str, values: Values = NONE) -> int:
-        return self.inner.execute(statement, dict(values)).rowcount
+        return self.inner.execute(statement, {**values, **self._now}).rowcount
+
+    def change_each(self, statement: str, values: Sequence[Values]) -> None:
+        self.inner.executemany(statement, ({**each, **self._now} for each in values))
+
+    def has_hung_up(self) -> bool:
+        return False
 
     def begin(self, write: bool) -> None:
+        self._now = self._read_clock()
         self.inner.execute("BEGIN IMMEDIATE" if write else "BEGIN")
         if write:
             self.check()
@@ -81,9 +77,12 @@ class Sqlite:
     """The driver for one file."""
 
     name = "sqlite"
-    words = Words(now=_NOW, share="", skip="", claim=_CLAIM, alone="", by_process=True)
 
-    def __init__(self, path: str, resolve: Callable[[str], str]) -> None:
+    def __init__(self, path: str, resolve: Callable[[str], str], clock: Clock | None) -> None:
+        now = _NOW if clock is None else ":now"
+        self.words = Words(now, lock="", skip="", is_embedded=True)
+        self.deadline = BUSY_MS / 1000
+        self._clock = clock
         self._path = resolve(path)  # once: chdir does not move it
         self._names = Names(self._path, BUSY_MS / 1000)
 
@@ -129,7 +128,10 @@ class Sqlite:
         except BaseException:
             inner.close()
             raise
-        return SqliteConnection(inner)
+        return SqliteConnection(inner, self._now)
+
+    def _now(self) -> Values:
+        return NONE if self._clock is None else {"now": self._clock.now()}
 
     def _is_hollow(self) -> bool:
         """Whether this is a database of ours that nobody has made a table in."""
@@ -153,6 +155,9 @@ class Sqlite:
         if (autocommit := getattr(connection, "autocommit", -1)) != -1:  # since Python 3.12
             begins_itself = not autocommit
         return not (begins_itself or connection.in_transaction)
+
+    def for_application(self, statements: list[str], values: Values) -> tuple[list[str], Values]:
+        return statements, {**values, **self._now()}
 
     def failure(self, error: Exception) -> Failure | None:
         if isinstance(error, Trouble):

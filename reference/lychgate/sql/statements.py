@@ -1,394 +1,316 @@
-"""SQL statements of the backend. Each method is the body of one transaction.
+"""The SQL statements of the backend. A method runs inside a transaction that its caller began.
 
-Rules of this file
-  * The names are those of Sql.tla's actions. Every end of a task is fenced: owner and claim count
-    must be those of the token (Q6). A method says what the database found, and decides nothing.
-  * Rows of workers are locked before rows of tasks, the dead tasks after both, and several of a
-    kind in the order of their ids: so nobody waits in a circle.
-  * Statements are portable; what is not is in `Words`.
+A task is claimed while its `owner_id` is set, and `token` counts its claims. Every end of a claim
+is fenced: the row must still have the owner and the token of that claim (Q6).
+
+Only a worker writes its own row of `lychgate_workers`, and no claim locks that row, so a heartbeat
+waits for nobody. A claim lives while its `claimed_at` or its worker's `heartbeat_at` is recent.
+
+Specification: spec/sql/Sql.tla.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from lychgate.sql.driver import Connection, Row, Values, Words
+from lychgate.sql.rows import DeadRow, NewRow, Payload, TaskRow
 
 MANY = 200
-"""Values in one IN list."""
+"""One IN list has at most this many values."""
 
+EXPIRED_MAX = 10_000
+"""One transaction deletes at most this many expired dead tasks, so a heartbeat stays short."""
 
-@dataclass(frozen=True, slots=True)
-class Token:
-    """What makes a task a worker's own: it ends a task that still has this owner and count."""
-
-    owner: str
-    count: int
-
-
-@dataclass(frozen=True, slots=True)
-class TaskRow:
-    """A claimed task as it is stored."""
-
-    key: str
-    data: bytes
-    codec: str
-    publish_at: float | None
-    due_at: float
-    count: int
-
-
-@dataclass(frozen=True, slots=True)
-class DeadRow:
-    """A dead task to be stored. Text is in its stored form."""
-
-    key: str
-    task_class: str
-    data: bytes
-    codec: str
-    attempts: int
-    failure_class: str
-    failure_message: str
-    enqueued_at: float | None
-    failure_traceback: str = ""
-
-
-_DEAD_COLUMNS = (
+DEAD_COLUMNS = (
     "task_id, task_class, failed_execution_count, serialized_task, codec, failure_class, "
     "failure_message, failed_at, enqueued_at, failure_traceback"
 )
 
 
+class Fence(NamedTuple):
+    """This identifies one claim."""
+
+    id: str
+    owner: str
+    token: int
+
+
+_FENCE = "id = :id AND owner_id = :owner AND token = :token"
+_TASK = "id, token, interruptions, codec, serialized_task, publish_at"
+_UNCLAIMED = "owner_id = NULL, slot = NULL, claimed_at = NULL, suspected_at = NULL"
+_CLAIMED = "owner_id = :owner, slot = :slot, claimed_at = {now}, token = token + 1, task_key = NULL"
+_DUE_TASKS = "lychgate_tasks{by_due} WHERE owner_id IS NULL AND due_at <= {now}"
+_SLOT = "lychgate_tasks{by_slot} WHERE owner_id = :owner AND slot = :slot"
+
+# Only the database's clock decides what is due (U11), but a caller has computed `:publish` with its
+# own `:clock`. A difference of more than a second between the two clocks is taken out. So is a
+# smaller one, if it would delay a task that is already due by the caller's clock.
+_DUE_AT = """COALESCE(CAST(:publish_at AS {real}) + CASE
+  WHEN ABS({now} - CAST(:clock AS {real})) > 1
+    OR CAST(:publish_at AS {real}) BETWEEN {now} AND CAST(:clock AS {real})
+  THEN {now} - CAST(:clock AS {real}) ELSE 0 END, {now})"""
+
+_INSERT = f"""
+INSERT INTO lychgate_tasks (id, task_key, codec, serialized_task, publish_at, due_at)
+VALUES (:id, :key, :codec, :data, :publish_at, {_DUE_AT})"""
+
+_IS_SILENT = """(claimed_at < {0} - :stale AND NOT EXISTS (
+  SELECT 1 FROM lychgate_workers AS w WHERE w.id = owner_id AND heartbeat_at >= {0} - :stale))"""
+
+# A suspicion counts only if the claim has shown no sign of life since. So nobody needs to clear it.
+_OVERDUE = f"""
+SELECT id, CASE WHEN {_IS_SILENT.format("suspected_at")} THEN {{now}} - suspected_at END
+FROM lychgate_tasks{{by_slot}} WHERE owner_id IS NOT NULL AND {_IS_SILENT.format("{now}")}"""
+
+_GONE_WORKERS = """lychgate_workers WHERE heartbeat_at < {now} - :stale
+  AND NOT EXISTS (SELECT 1 FROM lychgate_tasks WHERE owner_id = lychgate_workers.id)"""
+
+_DELETE_AND_CLAIM = f"""
+WITH ended AS (DELETE FROM lychgate_tasks WHERE {_FENCE} RETURNING 1 AS one),
+claimed AS (
+  UPDATE lychgate_tasks SET {_CLAIMED}
+  WHERE id = (SELECT id FROM {_DUE_TASKS} AND EXISTS (SELECT 1 FROM ended)
+              ORDER BY due_at, id LIMIT 1{{skip}})
+  RETURNING {_TASK})
+SELECT claimed.* FROM ended LEFT JOIN claimed ON true"""
+
+
 class Statements:
-    """The statements of one engine."""
+    """The statements in the words of one engine."""
 
-    def __init__(self, words: Words, stale: float) -> None:
+    def __init__(self, words: Words) -> None:
         self._words = words
-        self._stale = stale
-        say = words.spelled
-        self._register = say("INSERT INTO lychgate_workers VALUES (:me, {now}, {now})")
-        self._beat = say("UPDATE lychgate_workers SET heartbeat_at = {now} WHERE id = :me")
-        self._stale_workers = say(
-            "SELECT id FROM lychgate_workers WHERE heartbeat_at < {now} - :stale ORDER BY id{skip}"
-        )
-        self._add = say(_ADD)
-        self._any_due = say(f"{_UNOWNED_DUE} LIMIT 1")
-        self._backlog = say(_BACKLOG)
-        self._depth = say(_DEPTH)
-        self._take = say(_TAKE)
-        self._retry = say(_RETRY)
-        self._dead_letter = say(_DEAD_LETTER)
+        self._say = words.spelled
 
-    # --- workers ------------------------------------------------------------------------------
+    # The following methods add tasks.
 
-    def register(self, db: Connection, me: str) -> None:
-        db.change(self._register, {"me": me})
+    def insertion(self, row: NewRow) -> list[str]:
+        """Return the statements that add a task. For a key, the last one gives the waiting id.
 
-    def beat(self, db: Connection, me: str) -> bool:
-        """False: there is no such worker, it was taken for dead."""
-        return db.change(self._beat, {"me": me}) == 1
-
-    def sweep(self, db: Connection) -> tuple[int, int]:
-        """Orphan the tasks of stale workers, and forget these; how many workers and tasks."""
-        victims = [row[0] for row in db.rows(self._stale_workers, {"stale": self._stale})]
-        orphans = 0
-        for victim in victims:
-            value = {"owner": victim}
-            orphans += db.change(
-                "UPDATE lychgate_tasks SET owner_id = NULL WHERE owner_id = :owner", value
-            )
-            db.change("DELETE FROM lychgate_workers WHERE id = :owner", value)
-        return len(victims), orphans
-
-    def stop(self, db: Connection, me: str) -> int:
-        """Give back what is owned, uncounted, and leave; how many tasks."""
-        value = {"me": me}
-        db.change("DELETE FROM lychgate_workers WHERE id = :me", value)
-        return db.change(
-            "UPDATE lychgate_tasks SET owner_id = NULL, claim_count = claim_count - 1 "
-            "WHERE owner_id = :me",
-            value,
-        )
-
-    def owned(self, db: Connection, me: str) -> dict[str, Token]:
-        """The tasks that the database says are this worker's, with the tokens that end them."""
-        sql = "SELECT id, claim_count FROM lychgate_tasks WHERE owner_id = :me"
-        return {row[0]: Token(me, row[1]) for row in db.rows(sql, {"me": me})}
-
-    def give_back(self, db: Connection, me: str, keys: Iterable[str]) -> None:
-        for key in sorted(keys):
-            db.change(
-                "UPDATE lychgate_tasks SET owner_id = NULL WHERE id = :id AND owner_id = :me",
-                {"id": key, "me": me},
-            )
-
-    def unclaim(self, db: Connection, key: str) -> None:
-        """Undo a claim of this transaction."""
-        undo = "SET owner_id = NULL, claim_count = claim_count - 1"
-        db.change(f"UPDATE lychgate_tasks {undo} WHERE id = :id", {"id": key})
-
-    # --- tasks --------------------------------------------------------------------------------
-
-    def add(
-        self,
-        db: Connection,
-        me: str,
-        key: str,
-        data: bytes,
-        codec: str,
-        publish_at: float | None,
-        clock: float | None = None,
-    ) -> tuple[str | None, int] | None:
-        """Insert, or replace what nobody owns: the row's owner and count. None: another owns it.
-
-        `clock` is the time by the clock by which `publish_at` was computed (`DUE`).
+        A task that already has the key gets locked, so that no worker runs it before the
+        transaction of the duplicate has committed.
         """
-        values = {
-            "me": me,
-            "id": key,
-            "data": data,
-            "codec": codec,
-            "publish": publish_at,
-            "clock": clock,
-        }
-        found = db.rows(self._add, values)
-        return (found[0][0], int(found[0][1])) if found else None
+        if row.key is None:
+            return [self._say(_INSERT + "{unless_id}")]
+        if self._words.returning:
+            return [self._say(_INSERT + "{unless_key} RETURNING id")]
+        waiting = "SELECT id FROM lychgate_tasks WHERE key_or_id = CONCAT('a', :key) FOR UPDATE"
+        return [self._say(_INSERT + "{unless_key}"), waiting]
 
-    def insertion(
-        self, key: str, data: bytes, codec: str, publish_at: float | None
-    ) -> tuple[str, dict[str, object]]:
-        """A statement that inserts a task without an owner, unless its id is there, and values."""
-        values: dict[str, object] = {"id": key, "data": data, "codec": codec, "publish": publish_at}
-        return self._words.spelled(INSERTION), values
+    def put(self, db: Connection, rows: Sequence[NewRow]) -> list[str]:
+        """Add tasks. For each, return its id, or that of the waiting task that has its key."""
+        if all(row.key is None for row in rows):
+            db.change_each(self._say(_INSERT + "{unless_id}"), [row._asdict() for row in rows])
+            return [row.id for row in rows]
+        ids = []
+        for row in rows:
+            for statement in self.insertion(row):
+                found = db.rows(statement, row._asdict())
+            ids.append(row.id if row.key is None else found[0][0])
+        return ids
 
-    def take(self, db: Connection, me: str, key: str) -> int | None:
-        """Claim this one task; its count, None when it is not to be had."""
-        found = db.rows(self._take, {"me": me, "id": key})
-        return int(found[0][0]) if found else None
-
-    def is_any_due(self, db: Connection) -> bool:
-        """Whether a claim would find something, unless another one takes it first."""
-        return bool(db.rows(self._any_due))
-
-    def backlog(self, db: Connection, limit: int) -> int:
-        """How many tasks are due or run, up to `limit`; read from the index, and no more than so
-        many entries."""
-        ((found,),) = db.rows(self._backlog, {"limit": limit})
-        return min(int(found), limit)
-
-    def depth(self, db: Connection) -> Row:
-        """Tasks, those that are due or run, and for how many seconds the oldest has been due."""
-        return db.rows(self._depth)[0]
-
-    def claim(self, db: Connection, me: str, batch: int, suspects: int) -> list[TaskRow]:
-        """A batch of due tasks, oldest first (Q5)."""
-        values = {"me": me, "stale": self._stale, "batch": batch, "suspects": suspects}
-        found = [task_row(row) for row in db.rows(self._words.claim, values)]
-        return sorted(found, key=lambda row: (row.due_at, row.key))
-
-    def finish(self, db: Connection, key: str, token: Token) -> bool:
-        return db.change(f"DELETE FROM lychgate_tasks WHERE {_FENCE}", _fence(key, token)) == 1
-
-    def retry(
-        self,
-        db: Connection,
-        key: str,
-        token: Token,
-        data: bytes,
-        codec: str,
-        publish_at: float | None,
-        clock: float | None = None,
-    ) -> bool:
-        values = {
-            "data": data,
-            "codec": codec,
-            "publish": publish_at,
-            "clock": clock,
-            **_fence(key, token),
-        }
-        return db.change(self._retry, values) == 1
-
-    def take_unowned(self, db: Connection, key: str) -> list[Row] | None:
-        """Delete a task that nobody owns: what it was, or nothing where there is no such task.
-
-        None: another has it. What was added or given back between two looks is looked at again.
-        """
-        where = "lychgate_tasks WHERE id = :id AND owner_id IS NULL"
-        while True:
-            gone = self._delete(db, where, "owner_id, publish_at", {"id": key})
-            if gone:
-                return gone
-            left = db.rows("SELECT owner_id FROM lychgate_tasks WHERE id = :id", {"id": key})
-            if not left:
-                return []
-            if left[0][0] is not None:
-                return None
-
-    def exists(self, db: Connection, key: str) -> bool:
-        return bool(db.rows("SELECT 1 FROM lychgate_tasks WHERE id = :id", {"id": key}))
-
-    def _delete(self, db: Connection, where: str, columns: str, values: Values) -> list[Row]:
-        """Delete rows of a table; what they were."""
-        return db.rows(f"DELETE FROM {where} RETURNING {columns}", values)
-
-    # --- dead tasks ---------------------------------------------------------------------------
-
-    def dead_letter(self, db: Connection, row: DeadRow, token: Token | None) -> bool:
-        """Into the dead tasks and out of the tasks. False: the row is not this token's (Q7).
-
-        Without a token the task may be missing, but not another's.
-        """
-        if token is None:
-            gone = self.take_unowned(db, row.key)
-        else:
-            fence = _fence(row.key, token)
-            where = f"lychgate_tasks WHERE {_FENCE}"
-            gone = self._delete(db, where, "owner_id, publish_at", fence) or None
-        if gone is None:
+    def replace_unclaimed(self, db: Connection, row: NewRow) -> bool:
+        """Add a task in place of the one with its id. Return False if that one is claimed."""
+        if not self.delete_unclaimed(db, row.id):
             return False
-        owner, publish = gone[0] if gone else (None, None)
-        self.add_dead(db, row, owner, publish)
+        db.change(
+            self._say(_INSERT), row._asdict()
+        )  # If another caller wins, the pool tries again.
         return True
 
-    def add_dead(
-        self, db: Connection, row: DeadRow, owner: str | None = None, publish: float | None = None
-    ) -> None:
-        """The record alone."""
-        self._alone(db)
-        values: dict[str, object] = {
-            "id": row.key,
-            "class": row.task_class,
-            "data": row.data,
-            "codec": row.codec,
-            "owner": owner,
-            "publish": publish,
-            "attempts": row.attempts,
-            "failure": row.failure_class,
-            "message": row.failure_message,
-            "traceback": row.failure_traceback,
-            "enqueued": row.enqueued_at,
-        }
-        db.change(self._dead_letter, values)
+    # The following methods begin claims.
 
-    def _alone(self, db: Connection) -> None:
-        """Changes of the dead tasks come one after the other, and so do their numbers: else a page
-        could show a later record before an earlier one, and a removal's count fit no order."""
-        if self._words.alone:
-            db.rows(self._words.alone)
+    def has_work(self, db: Connection, owner: str, slot: int | None) -> bool:
+        """Return True if the slot holds a claim, or a task is due. This locks nothing."""
+        look = f"SELECT EXISTS (SELECT 1 FROM {_SLOT}) OR EXISTS (SELECT 1 FROM {_DUE_TASKS})"
+        return bool(db.rows(self._say(look), {"owner": owner, "slot": slot})[0][0])
+
+    def renew(self, db: Connection, owner: str, slot: int) -> list[TaskRow]:
+        """Return the claim that a slot holds, with a new lease."""
+        values = {"owner": owner, "slot": slot}
+        rows = db.rows(self._say(f"SELECT {_TASK} FROM {_SLOT}{{lock}}"), values)
+        self._set(db, "claimed_at = {now}", [row[0] for row in rows])
+        return [TaskRow(*row) for row in rows]
+
+    def claim(self, db: Connection, owner: str, slot: int | None, count: int = 1) -> list[TaskRow]:
+        """Claim the oldest due tasks, and free their keys (Q5)."""
+        due = f"SELECT {_TASK} FROM {_DUE_TASKS} ORDER BY due_at, id LIMIT {count}{{skip}}"
+        rows = [TaskRow(*row) for row in db.rows(self._say(due))]
+        self._set(db, _CLAIMED, [row.id for row in rows], owner=owner, slot=slot)
+        return [row._replace(token=row.token + 1) for row in rows]
+
+    def claim_new(self, db: Connection, owner: str, task_id: str) -> None:
+        """Claim a task that this transaction has added. Its token is 1."""
+        self._set(db, _CLAIMED, [task_id], owner=owner, slot=None)
+
+    def claims_of(self, db: Connection, owner: str) -> list[TaskRow]:
+        claims = f"SELECT {_TASK} FROM lychgate_tasks WHERE owner_id = :owner ORDER BY due_at, id"
+        return [TaskRow(*row) for row in db.rows(claims, {"owner": owner})]
+
+    # The following methods are fenced. They return False if the claim has ended.
+
+    def update(self, db: Connection, fence: Fence, payload: Payload) -> bool:
+        return self._replace(db, fence, payload, "claimed_at = {now}")
+
+    def give_back(self, db: Connection, fence: Fence, payload: Payload) -> bool:
+        return self._replace(db, fence, payload, f"{_UNCLAIMED}, interruptions = 0")
+
+    def retry(
+        self, db: Connection, fence: Fence, payload: Payload, publish_at: float | None, clock: float
+    ) -> bool:
+        changes = f"{_UNCLAIMED}, interruptions = 0, publish_at = :publish_at, due_at = {_DUE_AT}"
+        return self._replace(db, fence, payload, changes, publish_at=publish_at, clock=clock)
+
+    def retry_after(self, db: Connection, fence: Fence, payload: Payload, delay: float) -> bool:
+        changes = f"{_UNCLAIMED}, interruptions = 0, due_at = {{now}} + :delay"
+        return self._replace(db, fence, payload, changes, delay=float(delay))
+
+    def delete(self, db: Connection, fence: Fence) -> bool:
+        return db.change(f"DELETE FROM lychgate_tasks WHERE {_FENCE}", fence._asdict()) == 1
+
+    def delete_and_claim(
+        self, db: Connection, fence: Fence, slot: int
+    ) -> tuple[bool, list[TaskRow]]:
+        """Do `delete` and, if it succeeds, `claim`, in one statement. Only PostgreSQL can."""
+        rows = db.rows(self._say(_DELETE_AND_CLAIM), {**fence._asdict(), "slot": slot})
+        return bool(rows), [TaskRow(*row) for row in rows if row[0] is not None]
+
+    def dead_letter(self, db: Connection, fence: Fence, row: DeadRow) -> bool:
+        if not self.delete(db, fence):
+            return False
+        self.add_dead(db, row)
+        return True
+
+    def _replace(
+        self, db: Connection, fence: Fence, payload: Payload, changes: str, **values: object
+    ) -> bool:
+        update = f"UPDATE lychgate_tasks SET codec = :codec, serialized_task = :data, {changes}"
+        values = {**values, **fence._asdict(), **payload._asdict()}
+        return db.change(self._say(f"{update} WHERE {_FENCE}"), values) == 1
+
+    def delete_unclaimed(self, db: Connection, task_id: str) -> bool:
+        """Delete a task if there is one. Return False, and keep it, if it is claimed."""
+        values = {"id": task_id}
+        owner = self._say("SELECT owner_id FROM lychgate_tasks WHERE id = :id{lock}")
+        found = db.rows(owner, values)
+        if found == [(None,)]:
+            db.change("DELETE FROM lychgate_tasks WHERE id = :id", values)
+        return found in ([], [(None,)])
+
+    # The following methods keep track of the workers.
+
+    def beat(self, db: Connection, owner: str) -> None:
+        beat = "INSERT INTO lychgate_workers VALUES (:owner, {now}){or_update} heartbeat_at = {now}"
+        db.change(self._say(beat), {"owner": owner})
+
+    def has_overdue(self, db: Connection, stale: float) -> bool:
+        return bool(db.rows(self._say(f"{_OVERDUE} LIMIT 1"), {"stale": stale}))
+
+    def sweep(self, db: Connection, stale: float, patience: float) -> int:
+        """Suspect the overdue claims, and interrupt those suspected for `patience` seconds.
+
+        After an outage every claim is overdue, and the delay lets living workers report back.
+        Return the number of interrupted claims.
+        """
+        overdue = db.rows(self._say(_OVERDUE + "{skip}"), {"stale": stale})
+        self._set(db, "suspected_at = {now}", [task for task, age in overdue if age is None])
+        dead = [task for task, age in overdue if age is not None and age >= patience]
+        self._set(db, f"{_UNCLAIMED}, interruptions = interruptions + 1", dead)
+        return len(dead)
+
+    def gone_workers(self, db: Connection, stale: float) -> list[str]:
+        """Return the workers that are silent and have no claims."""
+        rows = db.rows(self._say(f"SELECT id FROM {_GONE_WORKERS}"), {"stale": stale})
+        return [owner for (owner,) in rows]
+
+    def forget(self, db: Connection, owner: str, stale: float) -> int:
+        forget = self._say(f"DELETE FROM {_GONE_WORKERS} AND id = :owner")
+        return db.change(forget, {"owner": owner, "stale": stale})
+
+    def leave(self, db: Connection, owner: str, interruptions: int) -> int:
+        """Delete a worker, and end its claims. Return their number."""
+        values = {"owner": owner, "count": interruptions}
+        db.change("DELETE FROM lychgate_workers WHERE id = :owner", values)
+        changes = f"{_UNCLAIMED}, interruptions = interruptions + :count"
+        end = f"UPDATE lychgate_tasks{{by_slot}} SET {changes} WHERE owner_id = :owner"
+        return db.change(self._say(end), values)
+
+    def _set(self, db: Connection, changes: str, ids: Sequence[str], **values: object) -> None:
+        for names, listed in _lists(ids):
+            update = f"UPDATE lychgate_tasks SET {changes} WHERE id IN ({names})"
+            db.change(self._say(update), {**values, **listed})
+
+    # The following methods count tasks.
+
+    def backlog(self, db: Connection, limit: int) -> int:
+        """Count the tasks that are due or run. This reads at most `limit` entries of each index."""
+        count = f"""
+        SELECT (SELECT count(*) FROM (SELECT 1 FROM {_DUE_TASKS} LIMIT :limit) AS due)
+             + (SELECT count(*) FROM (SELECT 1 FROM lychgate_tasks{{by_slot}}
+                                      WHERE owner_id IS NOT NULL LIMIT :limit) AS claimed)"""
+        return min(int(db.rows(self._say(count), {"limit": limit})[0][0]), limit)
+
+    def depth(self, db: Connection) -> Row:
+        count = """
+        SELECT count(*), count(CASE WHEN owner_id IS NOT NULL OR due_at <= {now} THEN 1 END),
+               {now} - min(CASE WHEN owner_id IS NULL AND due_at <= {now} THEN due_at END)
+        FROM lychgate_tasks"""
+        return db.rows(self._say(count))[0]
+
+    # The following methods are about dead tasks.
+
+    def lock_dead(self, db: Connection) -> None:
+        """Make changes of the dead tasks take turns, so that their numbers are in commit order."""
+        if self._words.lock_dead:
+            db.rows(self._words.lock_dead)
+
+    def add_dead(self, db: Connection, row: DeadRow) -> None:
+        self.lock_dead(db)
+        insert = f"""
+        INSERT INTO lychgate_dead_tasks ({DEAD_COLUMNS})
+        VALUES (:id, :task_class, :attempts, :data, :codec, :failure_class, :failure_message,
+                COALESCE(CAST(:failed_at AS {{real}}), {{now}}), :enqueued_at, :traceback)"""
+        db.change(self._say(insert), row._asdict())
 
     def dead(self, db: Connection, limit: int | None, offset: int) -> list[Row]:
-        """A page of dead tasks in the order of their adding."""
-        if limit is None:
-            limit = 2**62
-        return db.rows(
-            f"SELECT {_DEAD_COLUMNS} FROM lychgate_dead_tasks ORDER BY id "
-            "LIMIT :limit OFFSET :offset",
-            {"limit": min(limit, 2**62), "offset": min(offset, 2**62)},
-        )
+        """Return a page of the dead tasks, oldest first."""
+        page = f"SELECT {DEAD_COLUMNS} FROM lychgate_dead_tasks ORDER BY id LIMIT :n OFFSET :skip"
+        most = 2**62
+        values = {"n": most if limit is None else min(limit, most), "skip": min(offset, most)}
+        return db.rows(page, values)
 
-    def newest_dead(self, db: Connection, key: str) -> list[Row]:
-        return db.rows(
-            f"SELECT {_DEAD_COLUMNS} FROM lychgate_dead_tasks WHERE task_id = :id "
-            "ORDER BY id DESC LIMIT 1",
-            {"id": key},
-        )
+    def newest_dead(self, db: Connection, task_id: str) -> list[Row]:
+        records = f"SELECT {DEAD_COLUMNS} FROM lychgate_dead_tasks WHERE task_id = :id"
+        return db.rows(f"{records} ORDER BY id DESC LIMIT 1", {"id": task_id})
 
-    def drop_dead(self, db: Connection, keys: Sequence[str]) -> int:
-        """Delete every record of these ids; how many ids had one."""
-        self._alone(db)
-        count = 0
-        ordered = sorted(set(keys))
-        for start in range(0, len(ordered), MANY):
-            names = {f"k{n}": key for n, key in enumerate(ordered[start : start + MANY])}
-            listed = ", ".join(f":{name}" for name in names)
-            where = f"lychgate_dead_tasks WHERE task_id IN ({listed})"
-            gone = self._delete(db, where, "task_id", names)
-            count += len({row[0] for row in gone})
-        return count
+    def drop_dead(self, db: Connection, task_ids: Sequence[str]) -> set[str]:
+        """Delete every record of these ids. Return the ids that had one."""
+        self.lock_dead(db)
+        found: set[str] = set()
+        for names, listed in _lists(sorted(set(task_ids))):
+            records = f"lychgate_dead_tasks WHERE task_id IN ({names})"
+            rows = db.rows(self._say(f"SELECT task_id FROM {records}{{lock}}"), listed)
+            found.update(task_id for (task_id,) in rows)
+            db.change(f"DELETE FROM {records}", listed)
+        return found
 
     def expire(self, db: Connection, period: float) -> tuple[int, float | None]:
-        """Delete the dead tasks of `period` seconds ago and earlier (D35): how many, and for how
-        many seconds the oldest that is left is dead."""
-        self._alone(db)
-        say = self._words.spelled
-        old = "DELETE FROM lychgate_dead_tasks WHERE failed_at <= {now} - :period"
-        count = db.change(say(old), {"period": period})
-        ((age,),) = db.rows(say("SELECT {now} - MIN(failed_at) FROM lychgate_dead_tasks"))
-        return count, None if age is None else float(age)
+        """Delete dead tasks that are `period` seconds old (D35), and wait for no lock.
+
+        Return their number, and the age of the oldest that is left.
+        """
+        old = "SELECT id FROM lychgate_dead_tasks WHERE failed_at <= {now} - :period"
+        rows = db.rows(self._say(f"{old} LIMIT {EXPIRED_MAX}{{skip}}"), {"period": period})
+        for names, listed in _lists([number for (number,) in rows]):
+            db.change(f"DELETE FROM lychgate_dead_tasks WHERE id IN ({names})", listed)
+        ((age,),) = db.rows(self._say("SELECT {now} - MIN(failed_at) FROM lychgate_dead_tasks"))
+        return len(rows), None if age is None else float(age)
 
 
-_FENCE = "id = :id AND owner_id = :owner AND claim_count = :count"
-
-
-def _fence(key: str, token: Token) -> dict[str, object]:
-    return {"id": key, "owner": token.owner, "count": token.count}
-
-
-def task_row(row: Row) -> TaskRow:
-    key, data, codec, publish_at, due_at, count = row
-    at = None if publish_at is None else float(publish_at)  # SQLite gives 5.0 back as 5 here
-    return TaskRow(key, bytes(data), codec, at, float(due_at), count)
-
-
-DUE = """COALESCE(CAST(:publish AS {real}) + CASE
-  WHEN ABS({now} - CAST(:clock AS {real})) > 1
-    OR CAST(:publish AS {real}) BETWEEN {now} AND CAST(:clock AS {real})
-  THEN {now} - CAST(:clock AS {real}) ELSE 0 END,
-  {now})"""
-"""When a task is due by the database's clock, which alone decides (U11). A caller computes the time
-by its own clock. What that is off by, if more than a second, is taken out. So is a smaller
-difference, if it would delay a task that is already due by the caller's clock."""
-
-_UNOWNED_DUE = "SELECT 1 FROM lychgate_tasks WHERE owner_id IS NULL{fresh} AND due_at <= {now}"
-
-_BACKLOG = f"""
-SELECT (SELECT count(*) FROM ({_UNOWNED_DUE} LIMIT :limit) AS due)
-     + (SELECT count(*) FROM (SELECT 1 FROM lychgate_tasks
-                              WHERE owner_id IS NOT NULL LIMIT :limit) AS owned)"""
-
-_DEPTH = """
-SELECT count(*), count(CASE WHEN due_at <= {now} THEN 1 END),
-       {now} - min(CASE WHEN due_at <= {now} THEN due_at END) FROM lychgate_tasks"""
-
-_ADD = """
-INSERT INTO lychgate_tasks
-  (id, owner_id, serialized_task, codec, publish_at, due_at, claim_count, created_at)
-SELECT :id, mine.id, :data, :codec, CAST(:publish AS {real}),
-       {due},
-       CASE WHEN mine.id IS NULL THEN 0 ELSE 1 END, {now}
-FROM (SELECT (SELECT id FROM lychgate_workers
-              WHERE id = :me AND CAST(:publish AS {real}) IS NULL{share}) AS id) AS mine
-WHERE true
-ON CONFLICT (id) DO UPDATE SET serialized_task = excluded.serialized_task, codec = excluded.codec,
-  publish_at = excluded.publish_at, due_at = excluded.due_at, claim_count = 0
-WHERE lychgate_tasks.owner_id IS NULL
-RETURNING owner_id, claim_count""".replace("{due}", DUE)
-
-INSERTION = """
-INSERT INTO lychgate_tasks
-  (id, owner_id, serialized_task, codec, publish_at, due_at, claim_count, created_at)
-VALUES (:id, NULL, :data, :codec, CAST(:publish AS {real}), {due}, 0, {now})
-ON CONFLICT (id) DO NOTHING""".replace("{due}", DUE)
-
-_TAKE = """
-UPDATE lychgate_tasks SET owner_id = :me, claim_count = claim_count + 1
-WHERE id = :id AND owner_id IS NULL
-  AND EXISTS (SELECT 1 FROM lychgate_workers WHERE id = :me{share})
-RETURNING claim_count"""
-
-_RETRY = (
-    """
-UPDATE lychgate_tasks SET owner_id = NULL, claim_count = 0, serialized_task = :data,
-  codec = :codec, publish_at = CAST(:publish AS {real}),
-  due_at = {due}
-WHERE """.replace("{due}", DUE)
-    + _FENCE
-)
-
-_DEAD_LETTER = """
-INSERT INTO lychgate_dead_tasks
-  (task_id, task_class, serialized_task, codec, owner_id, publish_at, failed_execution_count,
-   failure_class, failure_message, failure_traceback, failed_at, enqueued_at, created_at)
-VALUES (:id, :class, :data, :codec, :owner, :publish, :attempts,
-        :failure, :message, :traceback, {now}, :enqueued, {now})"""
+def _lists(items: Sequence[object]) -> Iterator[tuple[str, Values]]:
+    """Split items into IN lists. Yield the placeholders and the values of each."""
+    for start in range(0, len(items), MANY):
+        values = {f"v{number}": item for number, item in enumerate(items[start : start + MANY])}
+        yield ", ".join(f":{name}" for name in values), values

@@ -1,0 +1,220 @@
+"""The queue's `Store` in a database. It keeps no state, because the tables know every claim."""
+
+from __future__ import annotations
+
+import inspect
+import math
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from lychgate.backend import Depth
+from lychgate.clock import Clock
+from lychgate.errors import Refused
+from lychgate.queue.store import (
+    Claim,
+    DeadLetter,
+    Done,
+    GiveBack,
+    NewTask,
+    Outcome,
+    Receipt,
+    Retry,
+    Slot,
+)
+from lychgate.records import Codec, decode_value
+from lychgate.retention import Sweeps
+from lychgate.sql.driver import Connection, Values
+from lychgate.sql.options import SqlOptions
+from lychgate.sql.pool import Lane, Pool
+from lychgate.sql.rows import TaskRow, dead_row, encoded, new_row, shown, stored_id
+from lychgate.sql.statements import EXPIRED_MAX, Fence, Statements
+from lychgate.stats import Stats
+
+
+class SqlStore:
+    """`queue/store.py` says what each method does. `clock` is the one that made `publish_at`."""
+
+    def __init__(
+        self,
+        pool: Pool,
+        options: SqlOptions,
+        codec: Codec,
+        clock: Clock,
+        stats: Stats,
+        close: Callable[[], None],
+    ) -> None:
+        self.lease = float(options.stale_threshold)
+        self.poll_interval = float(options.claim_interval)
+        self._pool = pool
+        self._words = pool.driver.words
+        self._sql = Statements(self._words)
+        self._options = options
+        self._codec = codec
+        self._clock = clock
+        self._stats = stats
+        self._close = close
+        period = options.dead_tasks_retention_period
+        self._retention = None if period is None else Sweeps(period)
+
+    def put(self, tasks: Sequence[NewTask]) -> list[Receipt]:
+        rows = [new_row(self._codec, task, self._clock.now()) for task in tasks]
+        has_key = any(row.key is not None for row in rows)
+        ids = self._pool.transact(
+            "put",
+            lambda db: self._sql.put(db, rows),
+            lane=Lane.KEYS if has_key else Lane.MAIN,
+            single=len(rows) == 1 and len(self._sql.insertion(rows[0])) == 1,
+        )
+        return [Receipt(shown(it), it == row.id) for it, row in zip(ids, rows, strict=True)]
+
+    def put_within(self, transaction: Any, task: NewTask) -> Receipt:
+        statements, values = self._insertion(transaction, task)
+        cursor = transaction.cursor() if hasattr(transaction, "cursor") else transaction
+        if inspect.iscoroutinefunction(cursor.execute):
+            raise Refused("this connection belongs to asyncio; enqueue with lychgate.aio.Queue")
+        for statement in statements:
+            cursor.execute(statement, values)
+        return _receipt(task, [] if task.key is None else cursor.fetchall())
+
+    async def put_within_async(self, transaction: Any, task: NewTask) -> Receipt:
+        statements, values = self._insertion(transaction, task)
+        is_connection = hasattr(transaction, "cursor")
+        cursor = await _result(transaction.cursor()) if is_connection else transaction
+        for statement in statements:
+            await _result(cursor.execute(statement, values))
+        return _receipt(task, [] if task.key is None else await _result(cursor.fetchall()))
+
+    def _insertion(self, transaction: Any, task: NewTask) -> tuple[list[str], Values]:
+        """Return statements and values in the form that the application's driver takes."""
+        self._pool.check_open()
+        driver = self._pool.driver
+        row = new_row(self._codec, task, self._clock.now())
+        if driver.commits_alone(getattr(transaction, "connection", transaction)):
+            raise Refused("this connection has no transaction open: begin one, then enqueue")
+        return driver.for_application(self._sql.insertion(row), row._asdict())
+
+    def claim(self, slot: Slot) -> Claim | None:
+        def claim(db: Connection) -> list[TaskRow]:
+            return self._sql.renew(db, *slot) or self._sql.claim(db, *slot)
+
+        if not self._pool.read("poll", lambda db: self._sql.has_work(db, *slot)):
+            return None  # An idle worker asks often, so it must not take SQLite's write lock.
+        return self._as_claim(slot, self._pool.transact("claim", claim))
+
+    def update(self, claim: Claim, value: object) -> bool:
+        fence, payload = _fence(claim), encoded(self._codec, value)
+        return self._pool.transact(
+            "update", lambda db: self._sql.update(db, fence, payload), single=True
+        )
+
+    def finish(self, claim: Claim, outcome: Outcome) -> bool:
+        single = not isinstance(outcome, DeadLetter)
+        return self._pool.transact("finish", self._ending(claim, outcome), single=single)
+
+    def finish_and_claim(self, claim: Claim, outcome: Outcome) -> tuple[bool, Claim | None]:
+        end, slot = self._ending(claim, outcome), claim.slot
+        single = isinstance(outcome, Done) and self._words.changes_in_with
+
+        def work(db: Connection) -> tuple[bool, list[TaskRow]]:
+            if single:
+                return self._sql.delete_and_claim(db, _fence(claim), slot.number)
+            return (True, self._sql.claim(db, *slot)) if end(db) else (False, [])
+
+        was_held, rows = self._pool.transact("finish_and_claim", work, single=single)
+        # If this call is a repetition, the slot may already hold its next claim.
+        return was_held, self._as_claim(slot, rows) if was_held else self.claim(slot)
+
+    def _ending(self, claim: Claim, outcome: Outcome) -> Callable[[Connection], bool]:
+        """Encode an outcome, and return the function that stores it."""
+        fence, codec = _fence(claim), self._codec
+        match outcome:
+            case Done():
+                return partial(self._sql.delete, fence=fence)
+            case Retry(value, delay):
+                payload = encoded(codec, value)
+                return partial(self._sql.retry_after, fence=fence, payload=payload, delay=delay)
+            case GiveBack(value):
+                return partial(self._sql.give_back, fence=fence, payload=encoded(codec, value))
+            case DeadLetter(value, error, task_class, attempts):
+                row = dead_row(codec, fence.id, value, error, task_class, attempts)
+                return partial(self._sql.dead_letter, fence=fence, row=row)
+
+    def _as_claim(self, slot: Slot, rows: list[TaskRow]) -> Claim | None:
+        if not rows:
+            return None
+        [row] = rows
+        value = decode_value(self._codec, row.codec, row.data)
+        return Claim(slot, shown(row.id), row.token, value, row.interruptions > 0)
+
+    def heartbeat(self, worker_id: str) -> float:
+        transact = partial(self._pool.transact, lane=Lane.HEARTBEAT)
+        read = partial(self._pool.read, lane=Lane.HEARTBEAT)
+        sql, stale, patience = self._sql, self.lease, self._options.report_time
+        transact("heartbeat", lambda db: sql.beat(db, worker_id), single=True)
+        if read("overdue", lambda db: sql.has_overdue(db, stale)):
+            interrupted = transact("sweep", lambda db: sql.sweep(db, stale, patience))
+            self._stats.count("tasks_orphaned", interrupted)
+        for gone in read("gone_workers", lambda db: sql.gone_workers(db, stale)):
+            count = transact("forget", partial(sql.forget, owner=gone, stale=stale), single=True)
+            self._stats.count("workers_swept", count)
+        now = self._clock.now()
+        return min(self._options.heartbeat_interval, self.expire(now) - now)
+
+    def expire(self, now: float) -> float:
+        """Delete the dead tasks whose retention period is over. Return when to call again.
+
+        `now` only says when to look. The database's clock tells the age of a dead task (D35).
+        """
+        sweeps = self._retention
+        if sweeps is None:
+            return math.inf
+        if sweeps.begin(now):
+            expire = partial(self._sql.expire, period=sweeps.period)
+            count, age = self._pool.transact("expire", expire, lane=Lane.HEARTBEAT)
+            self._stats.count("dead_tasks_expired", count)
+            sweeps.end(now, math.inf if age is None else now - age)
+            if count == EXPIRED_MAX:
+                sweeps.due_at = now
+        return sweeps.due_at
+
+    def leave(self, worker_id: str) -> None:
+        self._pool.transact("leave", lambda db: self._sql.leave(db, worker_id, interruptions=1))
+
+    def retry_dead(self, successors: Sequence[tuple[str, NewTask]]) -> None:
+        now = self._clock.now()
+        pairs = [(stored_id(dead), new_row(self._codec, task, now)) for dead, task in successors]
+
+        def replace(db: Connection) -> None:
+            # The second of two operators finds no dead task, and so adds no successor.
+            dropped = self._sql.drop_dead(db, [dead for dead, _ in pairs])
+            self._sql.put(db, [row for dead, row in pairs if dead in dropped])
+
+        self._pool.transact("retry_dead", replace)
+
+    def backlog(self, limit: int) -> int:
+        return self._pool.read("backlog", lambda db: self._sql.backlog(db, limit))
+
+    def depth(self) -> Depth:
+        waiting, due, oldest = self._pool.read("depth", self._sql.depth)
+        return Depth(int(waiting), int(due), None if oldest is None else max(0.0, float(oldest)))
+
+    def close(self) -> None:
+        self._close()
+
+
+def _fence(claim: Claim) -> Fence:
+    return Fence(stored_id(claim.task_id), claim.slot.worker_id, claim.token)
+
+
+def _receipt(task: NewTask, rows: Sequence[Any]) -> Receipt:
+    """Read the id of the waiting task, from a row of whichever type the application has chosen."""
+    if not rows:
+        return Receipt(task.task_id)
+    found = rows[0]["id"] if isinstance(rows[0], dict) else rows[0][0]
+    task_id = shown(found.decode() if isinstance(found, bytes) else found)
+    return Receipt(task_id, task_id == task.task_id)
+
+
+async def _result(value: Any) -> Any:
+    return await value if inspect.isawaitable(value) else value
