@@ -25,10 +25,10 @@ from lychgate.backend import PendingTask
 from lychgate.disk.directory import make_directory
 from lychgate.disk.names import check_prefix
 from lychgate.disk.os_fs import OsFs
-from lychgate.records import check_id, checked_time, decode_value
+from lychgate.records import decode_value
 from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
-from lychgate.sql.rows import dead_row, encoded, shown, stored_id
+from lychgate.sql.rows import dead_row, shown, stored_id
 from lychgate.sql.schema import apply
 from lychgate_conformance.verdict import UsageError
 
@@ -47,22 +47,10 @@ class SqlStore(Sql):
         "survives_host_crash": True,
     }
 
-    def add_task(
-        self, task: object, publish_at: float | None = None, task_id: str | None = None
-    ) -> str:
-        self._mine()
-        due = checked_time(publish_at)
-        task_id = self._ids.next() if task_id is None else check_id(task_id)
-        key = stored_id(task_id)
-        codec, data = encoded(self._codec, task)
-        self._pool.transact(
-            "add_task", lambda db: self._db.add(db, "nobody", key, data, codec, due)
-        )
-        return task_id
+    def set_running(self, running: bool) -> None:
+        """Do nothing, so that no task gets an owner."""
 
     def pending_tasks(self) -> list[PendingTask]:
-        self._mine()
-
         def work(db: Connection) -> list[PendingTask]:
             rows = db.rows(
                 "SELECT id, codec, serialized_task, publish_at FROM lychgate_tasks "
@@ -71,21 +59,20 @@ class SqlStore(Sql):
             return [
                 (
                     shown(key),
-                    decode_value(self._codec, codec, bytes(data)),
+                    decode_value(self.codec, codec, bytes(data)),
                     None if at is None else float(at),
                 )
                 for key, codec, data, at in rows
             ]
 
-        return self._read("pending_tasks", work)
+        return self._pool.read("pending_tasks", work)
 
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
     ) -> None:
-        self._mine()
         key = stored_id(task_id)
-        row = dead_row(self._codec, key, context, exception, task_class, attempts)
-        self._pool.transact("add_dead_task", lambda db: self._db.add_dead(db, row))
+        row = dead_row(self.codec, key, context, exception, task_class, attempts)
+        self._pool.transact("add_dead_task", lambda db: self._sql.add_dead(db, row))
 
 
 class SqliteStore(SqlStore):

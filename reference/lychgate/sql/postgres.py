@@ -280,8 +280,8 @@ English, the message has the general remedy."""
 
 _SCHEMA = frozenset({"42P01", "3F000", "42703"})
 _AGAIN = frozenset({"40001", "40P01", "23505", "25006", "26000", "0A000"})
-"""The server has rolled back, and a second try may succeed. A unique index (23505) rejects the second
-claim of a slot if an earlier call commits late, and the second try then finds that claim."""
+"""The server has rolled back, and a second try may succeed. A unique index (23505) rejects the
+second claim of a slot if an earlier call commits late, and the next try then finds that claim."""
 _LOST = frozenset(
     {
         "25006",  # read-only: it was the primary before a failover

@@ -109,8 +109,8 @@ CREATE TABLE lychgate_schema (version integer PRIMARY KEY) ENGINE = InnoDB AS SE
 """
 # 1,530 bytes: an id of 255 bytes, each written as \u0000.
 # InnoDB locks the gaps of a unique index. An index on `task_key` itself would have its NULLs just
-# before the first key, so a put that waits for this key would block every put without a key. For the
-# same reason the index on slots is not unique. It need not be, because a locking read in InnoDB
+# before the first key, so a put that waits for this key would block every put without a key. For
+# the same reason the index on slots is not unique. It need not be, because a locking read in InnoDB
 # waits for a claim that has not yet committed.
 
 _TYPES: Mapping[str, Mapping[str, str]] = {

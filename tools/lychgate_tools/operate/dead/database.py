@@ -3,7 +3,7 @@
 Rules of this file
   * Rows are read in pages by their number, which only grows: one short transaction each, and what
     was added after the first is not met.
-  * Changes of dead tasks come one after the other, as the backend's do (`Words.alone`).
+  * Changes of dead tasks come one after the other, as the backend's do (`lock_dead`).
   * A requeued task belongs to nobody, so that the next worker that claims has it.
 """
 
@@ -18,8 +18,9 @@ from lychgate.records import encode_value
 from lychgate.sql.driver import Connection, Row
 from lychgate.sql.options import driver_of
 from lychgate.sql.pool import Pool
-from lychgate.sql.rows import dead_task, stored, stored_id
+from lychgate.sql.rows import DeadRow, dead_task, stored, stored_id
 from lychgate.sql.schema import check, version_of
+from lychgate.sql.statements import DEAD_COLUMNS, Statements
 from lychgate_tools.operate.dead.records import (
     AS_STORED,
     BadRecord,
@@ -32,10 +33,7 @@ from lychgate_tools.operate.dead.records import (
 _PAGE = 200
 """Rows in one transaction, and values in one IN list."""
 
-_COLUMNS = (
-    "id, task_id, task_class, failed_execution_count, serialized_task, codec, failure_class, "
-    "failure_message, failed_at, enqueued_at, failure_traceback"
-)
+_COLUMNS = f"id, {DEAD_COLUMNS}"
 _TABLE = "lychgate_dead_tasks"
 _INT_MAX = 2**63 - 1
 
@@ -49,7 +47,8 @@ class SqlDeadLetters:
         self._url = url
         self._driver = driver_of(url, os.path.abspath)
         self.shown, self.pasted = self._driver.shown, shlex.quote(self._driver.pasted)
-        self._pool = Pool(self._driver, 1, 30.0, os.getpid)
+        self._pool = Pool(self._driver, 1, os.getpid)
+        self._sql = Statements(self._driver.words)
         self._pool.transact("open", lambda db: check(self._driver, version_of(self._driver, db)))
         self._backend: Sql | None = None
         self.damaged = 0
@@ -89,10 +88,6 @@ class SqlDeadLetters:
 
     # --- changes ------------------------------------------------------------------------------
 
-    def _alone(self, db: Connection) -> None:
-        if self._driver.words.alone:
-            db.rows(self._driver.words.alone)
-
     def remove(self, refs: Sequence[Ref]) -> int:
         count = 0
         for start in range(0, len(refs), _PAGE):
@@ -101,7 +96,7 @@ class SqlDeadLetters:
             statement = f"DELETE FROM {_TABLE} WHERE id IN ({listed})"
 
             def work(db: Connection) -> int:
-                self._alone(db)
+                self._sql.lock_dead(db)
                 return db.change(statement, values)
 
             count += self._pool.transact("remove", work)
@@ -112,12 +107,10 @@ class SqlDeadLetters:
 
     def restore(self, batch: Sequence[DeadTask]) -> None:
         rows = [_values(dead) for dead in batch]
-        statement = self._driver.words.spelled(_INSERT)
 
         def work(db: Connection) -> None:
-            self._alone(db)
-            for values in rows:
-                db.change(statement, values)
+            for row in rows:
+                self._sql.add_dead(db, row)
 
         self._pool.transact("import", work)
 
@@ -143,28 +136,20 @@ def _record(row: Row) -> DeadRecord | None:
         return None  # somebody else wrote it
 
 
-def _values(dead: DeadTask) -> dict[str, object]:
+def _values(dead: DeadTask) -> DeadRow:
     """A record as the columns take it. Raises Refused."""
     codec, data = encode_value(AS_STORED, dead.context)
     if dead.attempts > _INT_MAX:
         raise Refused(f"attempts must be at most {_INT_MAX}")
-    return {
-        "id": stored_id(dead.task_id),
-        "class": stored(dead.task_class),
-        "data": data,
-        "codec": codec,
-        "attempts": dead.attempts,
-        "failure": stored(dead.error_class),
-        "message": stored(dead.error_message),
-        "traceback": stored(dead.traceback),
-        "failed": dead.failed_at,
-        "enqueued": dead.enqueued_at,
-    }
-
-
-_INSERT = f"""
-INSERT INTO {_TABLE}
-  (task_id, task_class, serialized_task, codec, failed_execution_count, failure_class,
-   failure_message, failure_traceback, failed_at, enqueued_at, created_at)
-VALUES (:id, :class, :data, :codec, :attempts, :failure, :message, :traceback,
-        :failed, :enqueued, {{now}})"""
+    return DeadRow(
+        id=stored_id(dead.task_id),
+        task_class=stored(dead.task_class),
+        attempts=dead.attempts,
+        codec=codec,
+        data=data,
+        failure_class=stored(dead.error_class),
+        failure_message=stored(dead.error_message),
+        enqueued_at=dead.enqueued_at,
+        traceback=stored(dead.traceback),
+        failed_at=dead.failed_at,
+    )
