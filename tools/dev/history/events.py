@@ -18,7 +18,7 @@ class Rules:
     """What the judge must know about the store and the limits."""
 
     atomic: bool = True  # This is False on disk, where a task moves to the dead tasks in two steps.
-    crashes_max: int = 3  # There are models for 2 and 3, and 1 acts like 2.
+    crashes_max: int = 3
 
 
 @dataclass(frozen=True)
@@ -30,7 +30,7 @@ class Time:
 
 @dataclass(frozen=True)
 class Enqueuing:
-    """An enqueue begins. If no `Enqueued` follows, the task may or may not be stored at any time."""
+    """An enqueue begins. If no result follows, the task may or may not be stored at any time."""
 
     task: str
     due: float | None = None  # The task must not run before this time.
@@ -84,6 +84,7 @@ class Stopping:
     """Somebody has asked the worker to stop, or it stops by itself because of an error."""
 
     worker: str
+    grace: float = 0.0  # No run is taken from its thread for at least this long.
 
 
 @dataclass(frozen=True)
@@ -137,7 +138,10 @@ class Retrying:
 
 @dataclass(frozen=True)
 class Retried:
-    """That call has ended. It has returned a new id, has found no such dead task, or has failed."""
+    """That call has ended. It has returned a new id, has found no such dead task, or has failed.
+
+    A call whose process was killed has failed.
+    """
 
     task: str
     result: Literal["retried", "not dead", "unknown"] = "retried"
@@ -153,7 +157,10 @@ class Seen:
 
 @dataclass(frozen=True)
 class Drained:
-    """The workers have had enough time without a fault, so no task is due or claimed any more."""
+    """The workers have had enough time without a fault, so no task is due or claimed any more.
+
+    No retry may wait any more whose `retry_in` has passed since the end of its run.
+    """
 
 
 Event = (

@@ -1,0 +1,75 @@
+--------------------------------------- MODULE OneTask ---------------------------------------
+(********************************************************************************************)
+(* The life of one task, as the queue promises it on every store.  Queue.tla refines this   *)
+(* module for each of its tasks, and tools/dev/history/judge.py looks for each task of a    *)
+(* recorded history in its state graph.  A run whose claim has ended has no part in it,     *)
+(* because nothing that such a run does may change the task.                                *)
+(********************************************************************************************)
+EXTENDS Naturals
+CONSTANTS CrashesMax,   \* A task may die after this many crashes in a row.
+          Modulus,      \* Attempts are counted modulo this number, which keeps the graph finite.
+          Atomic        \* This is FALSE on disk, where a task becomes dead in two steps.
+VARIABLE life
+
+Unborn == [place       |-> "new",    \* "new", "waiting", "claimed" or "gone"
+           due         |-> FALSE,
+           holdsKey    |-> FALSE,    \* An enqueue with the same key adds nothing.
+           run         |-> "none",   \* This says how far the run of the current claim has got.
+           attempts    |-> 0,
+           crashes     |-> 0,
+           alone       |-> FALSE,    \* The worker that has claimed it runs no other task.
+           interrupted |-> FALSE,    \* A claim was interrupted, and nobody has counted that yet.
+           dead        |-> "no"]     \* "yes", or "early" if the task has not left the log yet
+Init == life = Unborn
+
+Has(run)   == life.place = "claimed" /\ life.run = run
+IsReady    == Has("none") /\ ~life.interrupted
+IsToCount  == Has("none") /\ life.interrupted
+MustBeAlone == life.crashes + 1 >= CrashesMax
+IsToDie    == Has("exhausted") \/ (IsToCount /\ life.alone)
+Waiting    == [life EXCEPT !.place = "waiting", !.run = "none", !.alone = FALSE,
+                           !.interrupted = FALSE]
+OneMore    == (life.attempts + 1) % Modulus
+
+Put       == life.place = "new" /\ life' = [life EXCEPT !.place = "waiting", !.holdsKey = TRUE]
+BecomeDue == life.place = "waiting" /\ ~life.due /\ life' = [life EXCEPT !.due = TRUE]
+Claim     == /\ life.place = "waiting" /\ life.due
+             /\ life' = [life EXCEPT !.place = "claimed", !.holdsKey = FALSE]
+MarkAlone == IsReady /\ MustBeAlone /\ life' = [life EXCEPT !.alone = TRUE]
+
+\* THE RUN.  It succeeds, fails with a retry left, or fails and has exhausted its retries.
+Begin   == IsReady /\ life.alone = MustBeAlone /\ life' = [life EXCEPT !.run = "running"]
+Succeed == Has("running") /\ life' = [life EXCEPT !.run = "succeeded"]
+Fail    == Has("running") /\ life' = [life EXCEPT !.run = "failed"]
+Exhaust == Has("running") /\ life' = [life EXCEPT !.run = "exhausted"]
+
+\* THE END OF A CLAIM.  Only a failure and a crash count as attempts.
+Forget     == Has("succeeded") /\ life' = [Unborn EXCEPT !.place = "gone", !.dead = life.dead]
+Postpone   == /\ Has("failed")
+              /\ life' = [Waiting EXCEPT !.attempts = OneMore, !.crashes = 0, !.due = FALSE]
+GiveBack   == IsReady /\ life' = Waiting
+Abandon    == life.place = "claimed" /\ life.run # "none" /\ life' = Waiting
+Interrupt  == /\ life.place = "claimed"
+              /\ life' = [Waiting EXCEPT !.interrupted = TRUE, !.alone = life.alone]
+CountCrash == /\ IsToCount /\ ~life.alone
+              /\ life' = [Waiting EXCEPT !.attempts = OneMore,
+                                         !.crashes = IF MustBeAlone THEN @ ELSE @ + 1]
+
+\* THE DEAD TASKS.  The successor of a dead task continues its life here, but holds no key.
+AddDead  == ~Atomic /\ IsToDie /\ life' = [life EXCEPT !.dead = "early"]
+MoveDead == /\ IsToDie
+            /\ life' = [Unborn EXCEPT !.place = "gone", !.dead = "yes", !.attempts = OneMore]
+Revive   == /\ life.place = "gone" /\ life.dead # "no"
+            /\ life' = [Unborn EXCEPT !.place = "waiting", !.due = TRUE]
+
+Next == \/ Put \/ BecomeDue \/ Claim \/ MarkAlone
+        \/ Begin \/ Succeed \/ Fail \/ Exhaust
+        \/ Forget \/ Postpone \/ GiveBack \/ Abandon \/ Interrupt \/ CountCrash
+        \/ AddDead \/ MoveDead \/ Revive
+Spec == Init /\ [][Next]_life
+----------------------------------------------------------------------------------------------
+\* A task leaves the queue only after a run has succeeded, or to become a dead task.
+LeavesForAReason == [][life'.place = "gone" => Has("succeeded") \/ life'.dead = "yes"]_life
+
+THEOREM Spec => LeavesForAReason
+==============================================================================================
