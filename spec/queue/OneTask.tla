@@ -8,7 +8,8 @@
 EXTENDS Naturals
 CONSTANTS CrashesMax,   \* A task may die after this many crashes in a row.
           Modulus,      \* Attempts are counted modulo this number, which keeps the graph finite.
-          Atomic        \* This is FALSE on disk, where a task becomes dead in two steps.
+          Atomic,       \* This is FALSE on disk, where a task becomes dead in two steps.
+          Loadable      \* This is FALSE if some worker may not know the code of the task.
 VARIABLE life
 
 Unborn == [place       |-> "new",    \* "new", "waiting", "claimed" or "gone"
@@ -61,11 +62,17 @@ MoveDead == /\ IsToDie
             /\ life' = [Unborn EXCEPT !.place = "gone", !.dead = "yes", !.attempts = OneMore]
 Revive   == /\ life.place = "gone" /\ life.dead # "no"
             /\ life' = [Unborn EXCEPT !.place = "waiting", !.due = TRUE]
+StayGone == life.place = "gone" /\ UNCHANGED life
+\* A task that a worker cannot load may also become a dead task without a run.
+AddUnloadable  == ~Loadable /\ ~Atomic /\ IsReady /\ life' = [life EXCEPT !.dead = "early"]
+MoveUnloadable == /\ ~Loadable /\ IsReady
+                  /\ life' = [Unborn EXCEPT !.place = "gone", !.dead = "yes",
+                                            !.attempts = life.attempts]
 
 Next == \/ Put \/ BecomeDue \/ Claim \/ MarkAlone
         \/ Begin \/ Succeed \/ Fail \/ Exhaust
         \/ Forget \/ Postpone \/ GiveBack \/ Abandon \/ Interrupt \/ CountCrash
-        \/ AddDead \/ MoveDead \/ Revive
+        \/ AddDead \/ MoveDead \/ Revive \/ StayGone \/ AddUnloadable \/ MoveUnloadable
 Spec == Init /\ [][Next]_life
 ----------------------------------------------------------------------------------------------
 \* A task leaves the queue only after a run has succeeded, or to become a dead task.

@@ -1,518 +1,309 @@
--------------------------------- MODULE Queue --------------------------------
-(***************************************************************************)
-(* The queue over a backend: enqueue, run, retry under the same id,        *)
-(* give-up, retry of a dead task under a fresh id, restart and replay.     *)
-(* Requirements U1-U4, U7-U10, W15.                                        *)
-(*                                                                         *)
-(* A worker is a process, a fiber p is <<worker, k>>.  The backend is the  *)
-(* abstract one: the WAL as its callers see it (what the kernel shows,     *)
-(* what a host crash may make of it, who holds it) and the dead-task store *)
-(* at the level of DeadTasksSpec (durable when acknowledged, or not known  *)
-(* when failed).  TLC checks that what the queue makes of them is a        *)
-(* behaviour of BackendSpec.  Steps are calls on the backend, each one     *)
-(* atomic here: what happens inside one is the matter of Wal and           *)
-(* DeadTasks, and Store puts the pieces together again.                    *)
-(*                                                                         *)
-(* The actions are grouped by program, in this order:                      *)
-(*   a worker     Start, Stop, StopEarly, Enqueue, Adopt, Sync             *)
-(*   run          Count, then RunOk RemoveTask, or RunFails Retry          *)
-(*   dead-letter  RunFails or TakeExhausted, then AddDead RemoveTask       *)
-(*   requeue      RetryDead RetrySync RetryDrop                            *)
-(*                                                                         *)
-(* An id is <<job, k>>: k counts the retries out of the dead-task store,   *)
-(* so that fresh ids keep their link to the old one (U8).                  *)
-(*                                                                         *)
-(* A task that is taken out of its worker with the worker (U7) is told by  *)
-(* the WAL: before a run its record says that one began, and a retry's     *)
-(* that it was seen to end.  Who finds the first at a start counts a       *)
-(* death; too many in a row, and the task is given up unrun.  Attempts     *)
-(* (MaxAttempts) and deaths (DeathsMax) are counted apart.  A run that a   *)
-(* kill interrupts uses up an attempt, but is no failure.                  *)
-(*                                                                         *)
-(* Left out, with the reason: times and delays (a task that is not due is  *)
-(* one that no fiber has taken yet), backpressure (U5: it only delays      *)
-(* Enqueue), tasks that cannot be loaded (U6: a run that fails at once),   *)
-(* WAL calls that fail (Wal has them; tests cover their repetition), two   *)
-(* copies of one task after a crash inside a merge (the task then runs     *)
-(* twice, and every step below may as well have happened twice), a grace   *)
-(* time that ends while a fiber stores the end of a run (that is a Kill).  *)
-(***************************************************************************)
+---------------------------------------- MODULE Queue ----------------------------------------
+(********************************************************************************************)
+(* A worker owns only the tasks that it runs, and the store knows all others.  Each thread  *)
+(* claims one task, runs it, and stores the outcome.  Workers are stopped and killed, they  *)
+(* freeze and wake up, and the store loses answers.                                         *)
+(*                                                                                          *)
+(* Read this next to store.py, worker.py and outcomes.py in reference/lychgate/queue/.      *)
+(* QueueBroken.tla replaces one definition at a time, and shows what then goes wrong.       *)
+(********************************************************************************************)
 EXTENDS Naturals, FiniteSets
+CONSTANTS Workers, Threads, Tasks,
+          Keyed,        \* These tasks are enqueued with one and the same key.
+          Failing,      \* A run of these tasks may raise an error.
+          Killers,      \* Every run of these tasks kills its worker.
+          Retries,      \* A task may fail this often without becoming a dead task.
+          CrashesMax,
+          Revivals,     \* Operators may retry a dead task and its successors this often.
+          Atomic,       \* This is TRUE for a database, and FALSE for the disk.
+          Troubles,     \* This is a subset of {"stop", "kill", "freeze", "answer", "power"}.
+          TroublesMax
 
-CONSTANTS
-  Workers,
-  Fibers,       \* fibers of each worker
-  Jobs,
-  Retries,      \* how often a job may come back out of the dead-task store
-  MaxAttempts,  \* attempts, the first included, before a task that fails is given up
-  DeathsMax,    \* workers in a row that may die while they run a task (U7)
-  Poison,       \* jobs that kill their worker whenever they run (U7)
-  Nobody,       \* no worker; also no id
-  Producer,     \* TRUE: there is a process that enqueues and runs no tasks (U10)
-  Adopts,       \* TRUE: workers take over what has no owner while they run, too (W15)
-  KillMax,      \* kills and early stops together
-  CrashMax, TimeoutMax  \* budgets: in the guards, not in a CONSTRAINT, for liveness
+Slots       == Workers \X Threads       \* A slot is one thread of one worker.
+SlotsOf(w)  == {w} \X Threads
+Ids         == Tasks \X (0..Revivals)   \* <<t, 1>> is the successor of the dead task <<t, 0>>.
+Successor(i) == <<i[1], i[2] + 1>>
 
 VARIABLES
-  task, dead, owed,  \* as in BackendSpec
-  at,                \* at[i]: the worker whose WAL file holds i, or Nobody (a file without owner)
-  count,             \* count[i]: what the WAL has recorded of the runs of i, see NoRuns
-  used,              \* ids ever made
-  up,                \* workers that run
-  ready,             \* ready[w]: ids that w has in memory and no fiber has taken
-  pc, cur,           \* per fiber: where it is, and the id it has in hand
-  jobs,              \* history: jobs that some store has vouched for and nobody has finished
-  over,              \* history: jobs that ran well once, or that a person deleted
-  kills, crashes, timeouts
+  rows,      \* for each id: what the store knows of it
+  buried,    \* the dead tasks: for each id, the attempts in its record, or 0 if it has none
+  fsynced,   \* the rows to which a power cut may go back
+  reviving,  \* for each id: how far a retry of this dead task has got on disk
+  lapsed,    \* the workers whose lease has run out
+  mode,      \* for each worker: "down", "running" or "stopping"
+  thread,    \* for each slot: the line that it has reached, and its local variables
+  troubles,  \* for each kind of trouble: how often it has happened
+  told,      \* HISTORY: what callers have seen of each id
+  unserved   \* HISTORY: an enqueue was suppressed, and no run with its key has begun since
+store   == <<rows, buried, fsynced, reviving>>
+History == <<told, unserved>>
+vars    == <<store, lapsed, mode, thread, troubles, History>>
 
-History == <<jobs, over>>
-store == <<task, dead, owed>>
-vars == <<task, dead, owed, at, count, used, up, ready, pc, cur, jobs, over,
-          kills, crashes, timeouts>>
-budgets == <<kills, crashes, timeouts>>
+FreshJob == [attempts |-> 0, crashes |-> 0, alone |-> FALSE]
+NoRow == [place |-> "new", job |-> FreshJob, due |-> FALSE, holdsKey |-> FALSE,
+          interrupted |-> FALSE, holder |-> {}, token |-> 0]
+Gone  == [NoRow EXCEPT !.place = "gone"]
+Idle  == [at |-> "idle", id |-> << >>, row |-> NoRow, inLease |-> FALSE, suspect |-> FALSE,
+          run |-> "none", outcome |-> << >>, wantsNext |-> FALSE]
 
-Ids == Jobs \X (0..Retries)
-Procs == Workers \X Fibers
-Job(i) == i[1]
-Next0(i) == <<i[1], i[2] + 1>>  \* the id that a retry of the dead task i would get
-FibersOf(w) == {w} \X Fibers
+Init == /\ rows = [i \in Ids |-> NoRow] /\ fsynced = rows
+        /\ buried = [i \in Ids |-> 0] /\ reviving = [i \in Ids |-> "no"]
+        /\ lapsed = {} /\ mode = [w \in Workers |-> "running"]
+        /\ thread = [s \in Slots |-> Idle] /\ troubles = [kind \in Troubles |-> 0]
+        /\ told = [i \in Ids |-> [added |-> FALSE, mayRun |-> FALSE, succeeded |-> FALSE,
+                                  failures |-> 0]]
+        /\ unserved = FALSE
 
-Backend == INSTANCE BackendSpec
-BackendIsKept == Backend!Spec
+Count(kind)   == IF kind \in Troubles THEN troubles[kind] ELSE 0
+Faults        == Count("kill") + Count("freeze") + Count("answer") + Count("power")
+Trouble(kind) == /\ kind \in Troubles /\ Faults + Count("stop") < TroublesMax
+                 /\ troubles' = [troubles EXCEPT ![kind] = @ + 1]
+----------------------------------------------------------------------------------------------
+\* THE STORE (store.py).  Only the slot that holds a claim compares its token, so two values are
+\* enough: a new claim gets the token that this slot does not remember.
+IsStored(i) == rows[i].place \in {"waiting", "claimed"}
+HeldBy(s)   == {i \in Ids : rows[i].holder = {s}}
+Holds(s)    == thread[s].id \in HeldBy(s) /\ rows[thread[s].id].token = thread[s].row.token
+Claimable(s) == IF HeldBy(s) # {} THEN HeldBy(s)
+                ELSE {i \in Ids : rows[i].place = "waiting" /\ rows[i].due}
+WithClaim(r, s) == IF r.place = "claimed" THEN r
+                   ELSE [r EXCEPT !.place = "claimed", !.holdsKey = FALSE, !.holder = {s},
+                                  !.token = 1 - thread[s].row.token]
+AfterClaim(s, i) == [rows EXCEPT ![i] = WithClaim(@, s)]
+Queued(job, due) == [NoRow EXCEPT !.place = "waiting", !.job = job, !.due = due]
+Interrupted(r)   == [Queued(r.job, TRUE) EXCEPT !.interrupted = TRUE]
+Renew(s)         == lapsed' = lapsed \ {s[1]}
 
-\* Runs that began; whether nobody saw the end of the last one; workers in a row that had died
-\* when it began.
-NoRuns == [runs |-> 0, open |-> FALSE, deaths |-> 0]
-Deaths(i) == count[i].deaths + IF count[i].open THEN 1 ELSE 0
+\* An enqueue is durable when it returns.  Any other write to a disk waits for an fsync.
+Snapshot(r) == IF "power" \in Troubles THEN r ELSE fsynced
+Added(i)    == [told EXCEPT ![i].added = TRUE, ![i].mayRun = ~told[i].added \/ ~Atomic]
+FirstRow    == [Queued(FreshJob, FALSE) EXCEPT !.holdsKey = TRUE]
+KeyIsTaken  == \E i \in Ids : i[1] \in Keyed /\ rows[i].holdsKey
+Put(t) == /\ rows[<<t, 0>>].place = "new"
+          /\ IF t \in Keyed /\ KeyIsTaken
+             THEN unserved' = TRUE /\ UNCHANGED <<rows, fsynced, told>>
+             ELSE /\ rows' = [rows EXCEPT ![<<t, 0>>] = FirstRow]
+                  /\ fsynced' = Snapshot(rows') /\ told' = Added(<<t, 0>>) /\ UNCHANGED unserved
+          /\ UNCHANGED <<buried, reviving, lapsed, mode, thread, troubles>>
+BecomeDue(i) == /\ rows[i].place = "waiting" /\ ~rows[i].due
+                /\ rows' = [rows EXCEPT ![i].due = TRUE]
+                /\ UNCHANGED <<buried, fsynced, reviving, lapsed, mode, thread, troubles, History>>
+FsyncLog == /\ fsynced' = Snapshot(rows) /\ fsynced' # fsynced
+            /\ UNCHANGED <<rows, buried, reviving, lapsed, mode, thread, troubles, History>>
 
-TypeOK ==
-  /\ Backend!TypeOK
-  /\ at \in [Ids -> Workers \cup {Nobody}]
-  /\ \A i \in Ids : /\ count[i].runs \in 0..(MaxAttempts + DeathsMax * (1 + TimeoutMax))
-                      /\ count[i].deaths \in 0..DeathsMax
-  /\ used \subseteq Ids
-  /\ up \subseteq Workers
-  /\ ready \in [Workers -> SUBSET Ids]
-  /\ pc \in [Procs -> {"idle", "run", "retry", "giveup", "remove", "sync", "drop"}]
-  /\ cur \in [Procs -> Ids \cup {Nobody}]
-  /\ \A p \in Procs : pc[p] = "idle" <=> cur[p] = Nobody
-  /\ jobs \subseteq Jobs /\ over \subseteq Jobs
-  /\ kills <= KillMax /\ crashes <= CrashMax /\ timeouts <= TimeoutMax
+\* A heartbeat renews a lease.  The heartbeat of any worker interrupts the claims of a lapsed one.
+InterruptAll(ws) == [i \in Ids |-> IF \E s \in rows[i].holder : s[1] \in ws
+                                   THEN Interrupted(rows[i]) ELSE rows[i]]
+Heartbeat(w) == /\ w \in lapsed /\ lapsed' = lapsed \ {w}
+                /\ UNCHANGED <<store, mode, thread, troubles, History>>
+Sweep(w)     == /\ w \in lapsed /\ rows' = InterruptAll({w}) /\ rows' # rows
+                /\ UNCHANGED <<buried, fsynced, reviving, lapsed, mode, thread, troubles, History>>
 
-Init ==
-  /\ Backend!Init
-  /\ at = [i \in Ids |-> Nobody]
-  /\ count = [i \in Ids |-> NoRuns]
-  /\ used = {}
-  /\ up = {}
-  /\ ready = [w \in Workers |-> {}]
-  /\ pc = [p \in Procs |-> "idle"]
-  /\ cur = [p \in Procs |-> Nobody]
-  /\ jobs = {} /\ over = {}
-  /\ kills = 0 /\ crashes = 0 /\ timeouts = 0
+\* An operator may repeat `retry_dead` at any time.  A database needs one transaction for it.
+\* A disk adds the successor, makes it durable, and then removes the dead task.
+MayRevive(i) == i[2] < Revivals /\ buried[i] > 0
+AddSuccessor(i) == /\ rows' = [rows EXCEPT ![Successor(i)] = Queued(FreshJob, TRUE)]
+                   /\ told' = Added(Successor(i))
+RetryDead(i) == /\ MayRevive(i) /\ reviving[i] = "no"
+                /\ IF IsStored(Successor(i)) THEN UNCHANGED <<rows, told>> ELSE AddSuccessor(i)
+                /\ IF Atomic THEN buried' = [buried EXCEPT ![i] = 0] /\ UNCHANGED reviving
+                   ELSE reviving' = [reviving EXCEPT ![i] = "added"] /\ UNCHANGED buried
+                /\ UNCHANGED <<fsynced, lapsed, mode, thread, troubles, unserved>>
+FsyncSuccessor(i) == /\ reviving[i] = "added" /\ reviving' = [reviving EXCEPT ![i] = "durable"]
+                     /\ fsynced' = Snapshot(rows)
+                     /\ UNCHANGED <<rows, buried, lapsed, mode, thread, troubles, History>>
+RemoveDead(i) == /\ reviving[i] = "durable" /\ reviving' = [reviving EXCEPT ![i] = "no"]
+                 /\ buried' = [buried EXCEPT ![i] = 0]
+                 /\ UNCHANGED <<rows, fsynced, lapsed, mode, thread, troubles, History>>
+----------------------------------------------------------------------------------------------
+\* THE OUTCOMES (outcomes.py).  Nothing else counts attempts or crashes.
+Outcome(kind, job) == [kind |-> kind, job |-> job]
+IsSuspect(job)     == job.crashes + 1 >= CrashesMax
+AfterFailure(job)  == Outcome(IF job.attempts < Retries THEN "retry" ELSE "dead",
+                              [FreshJob EXCEPT !.attempts = job.attempts + 1])
+IsToBlame(job)     == job.alone
+AfterCrash(job)    == Outcome(IF IsToBlame(job) THEN "dead" ELSE "giveBack",
+                              [FreshJob EXCEPT !.attempts = job.attempts + 1,
+                                               !.crashes = job.crashes + 1])
+AfterStop(job)     == Outcome("giveBack", job)
+----------------------------------------------------------------------------------------------
+\* A THREAD OF THE WORKER (worker.py).
+IsAt(s, line)  == thread[s].at = line
+IsStopping(s)  == mode[s[1]] # "running"
+Others(s)      == SlotsOf(s[1]) \ {s}
+MayClaim(s)    == ~IsStopping(s) /\ \A other \in Others(s) : ~thread[other].suspect
+JobOf(s)       == thread[s].row.job
+Set(s, record) == thread' = [thread EXCEPT ![s] = record]
+Local(s, record) == Set(s, record) /\ UNCHANGED <<store, lapsed, mode, troubles, History>>
+Finishing(s, outcome) == [thread[s] EXCEPT !.at = "finish", !.outcome = outcome,
+                                           !.wantsNext = MayClaim(s), !.inLease = FALSE]
 
-Goto(p, where, i) == pc' = [pc EXCEPT ![p] = where] /\ cur' = [cur EXCEPT ![p] = i]
-Rest(p) == Goto(p, "idle", Nobody)
-Idle(p) == p[1] \in up /\ pc[p] = "idle"
+Poll(s)     == IsAt(s, "idle") /\ MayClaim(s) /\ Local(s, [Idle EXCEPT !.at = "claim"])
+Claim(s, i) == /\ IsAt(s, "claim") /\ i \in Claimable(s) /\ rows' = AfterClaim(s, i) /\ Renew(s)
+               /\ Set(s, [Idle EXCEPT !.at = "handle", !.id = i, !.row = rows'[i], !.inLease = TRUE])
+               /\ UNCHANGED <<buried, fsynced, reviving, mode, troubles, History>>
+\* The thread finds no task, or it does not repeat a failed claim because the worker stops.
+Rest(s)     == IsAt(s, "claim") /\ (Claimable(s) = {} \/ IsStopping(s)) /\ Local(s, Idle)
 
------------------------------------------------------------------------------
-(***************************************************************************)
-(* A worker starts and takes the tasks without an owner (W2).  Wal proves  *)
-(* that a start which is alone takes all of them (StartRecovers).  Of      *)
-(* starts that overlap it proves less: they go file by file, and pass over *)
-(* only what another one has (NoOrphanIsPassedOver).  A model that sets    *)
-(* Piecemeal assumes no more than that: a start takes any share, and       *)
-(* workers adopt the rest in further steps.                                *)
-(***************************************************************************)
-Piecemeal == FALSE
-Orphans == {i \in Ids : task[i].now /\ at[i] = Nobody}
-Shares == IF Piecemeal THEN SUBSET Orphans ELSE {Orphans}
+Handle(s) == /\ IsAt(s, "handle")
+             /\ Local(s, CASE thread[s].row.interrupted -> Finishing(s, AfterCrash(JobOf(s)))
+                           [] ~thread[s].row.interrupted /\ ~IsSuspect(JobOf(s)) ->
+                                [thread[s] EXCEPT !.at = "begin"]
+                           [] OTHER -> IF MayClaim(s)
+                                       THEN [thread[s] EXCEPT !.at = "update", !.suspect = TRUE]
+                                       ELSE Finishing(s, Outcome("giveBack", JobOf(s))))
 
-Start(w) ==
-  /\ w \notin up
-  /\ up' = up \cup {w}
-  /\ \E mine \in Shares :
-       /\ at' = [i \in Ids |-> IF i \in mine THEN w ELSE at[i]]
-       /\ ready' = [ready EXCEPT ![w] = mine]
-  /\ UNCHANGED <<task, dead, owed, count, used, pc, cur, jobs, over, kills, crashes, timeouts>>
+\* A suspect waits until all other threads are idle, and is then marked as alone in the store.
+IsAlone(s) == \A other \in Others(s) : IsAt(other, "idle")
+Marked(s)  == [rows EXCEPT ![thread[s].id].job.alone = TRUE]
+Update(s)  == /\ IsAt(s, "update") /\ IsAlone(s) /\ Holds(s) /\ rows' = Marked(s) /\ Renew(s)
+              /\ Set(s, [thread[s] EXCEPT !.at = "begin", !.inLease = TRUE])
+              /\ UNCHANGED <<buried, fsynced, reviving, mode, troubles, History>>
 
-\* A task that this worker holds and no fiber or memory of its own knows: its give-up has failed.
-Parked(w) ==
-  {i \in Ids : task[i].now /\ at[i] = w /\ i \notin ready[w] /\ \A p \in FibersOf(w) : cur[p] # i}
+MayBegin(s) == thread[s].inLease /\ ~IsStopping(s)
+Decline(s)  == /\ \/ IsAt(s, "begin") /\ ~MayBegin(s)
+                  \/ IsAt(s, "update") /\ (IsStopping(s) \/ ~Holds(s))
+               /\ Local(s, Finishing(s, Outcome("giveBack", JobOf(s))))
+Begin(s)    == /\ IsAt(s, "begin") /\ MayBegin(s)
+               /\ Set(s, [thread[s] EXCEPT !.at = "run", !.run = "running"])
+               /\ told' = [told EXCEPT ![thread[s].id].mayRun = FALSE]
+               /\ unserved' = (unserved /\ thread[s].id[1] \notin Keyed)
+               /\ UNCHANGED <<store, lapsed, mode, troubles>>
 
-\* A process ends: its memory is gone, its WAL file has no owner, the kernel keeps what it has (W8).
-Exits(w) ==
-  /\ up' = up \ {w}
-  /\ at' = [i \in Ids |-> IF at[i] = w THEN Nobody ELSE at[i]]
-  /\ ready' = [ready EXCEPT ![w] = {}]
-  /\ pc' = [p \in Procs |-> IF p[1] = w THEN "idle" ELSE pc[p]]
-  /\ cur' = [p \in Procs |-> IF p[1] = w THEN Nobody ELSE cur[p]]
-  /\ UNCHANGED <<task, dead, owed, used, jobs, over>>
+Succeed(s) == /\ IsAt(s, "run") /\ thread[s].id[1] \notin Killers
+              /\ Set(s, [Finishing(s, Outcome("done", FreshJob)) EXCEPT !.run = "succeeded"])
+              /\ told' = [told EXCEPT ![thread[s].id].succeeded = TRUE]
+              /\ UNCHANGED <<store, lapsed, mode, troubles, unserved>>
+Fail(s)    == /\ IsAt(s, "run") /\ thread[s].id[1] \in Failing
+              /\ Set(s, [Finishing(s, AfterFailure(JobOf(s))) EXCEPT
+                           !.run = IF JobOf(s).attempts < Retries THEN "failed" ELSE "exhausted"])
+              /\ told' = [told EXCEPT ![thread[s].id].failures = @ + 1,
+                                      ![thread[s].id].mayRun = @ \/ JobOf(s).attempts < Retries]
+              /\ UNCHANGED <<store, lapsed, mode, troubles, unserved>>
 
-\* A graceful stop (U7, U9).  The worker first writes into the WAL that its runs are no longer open.
-\* It takes back the runs that it cuts short.  The last run of a parked task has ended.
-UnderWay(w) == {cur[p] : p \in {q \in FibersOf(w) : pc[q] = "run"}}
-TakenBack(c) == [c EXCEPT !.runs = @ - 1, !.open = FALSE]
-SeenToEnd(c) == IF c.open THEN [c EXCEPT !.open = FALSE, !.deaths = 0] ELSE c
-StopsGracefully(w) ==
-  /\ w \in up /\ \A p \in FibersOf(w) : pc[p] \in {"idle", "run"}
-  /\ count' = [i \in Ids |-> IF i \in UnderWay(w) THEN TakenBack(count[i])
-                             ELSE IF i \in Parked(w) THEN SeenToEnd(count[i]) ELSE count[i]]
-  /\ Exits(w) /\ UNCHANGED <<crashes, timeouts>>
+\* A finish has no effect if its claim has ended.  A disk writes the dead task in a step before.
+IsToBury(s) == IsAt(s, "finish") /\ Holds(s) /\ thread[s].outcome.kind = "dead"
+WithRecord(s) == [buried EXCEPT ![thread[s].id] = thread[s].outcome.job.attempts]
+AddDead(s)  == /\ ~Atomic /\ IsToBury(s) /\ buried' = WithRecord(s)
+               /\ Set(s, [thread[s] EXCEPT !.outcome.kind = "buried"])
+               /\ UNCHANGED <<rows, fsynced, reviving, lapsed, mode, troubles, History>>
+RowAfter(outcome) == IF outcome.kind \in {"retry", "giveBack"}
+                     THEN Queued(outcome.job, outcome.kind = "giveBack") ELSE Gone
+MayStore(s) == Holds(s)
+StoreOutcome(s) == /\ IsAt(s, "finish") /\ (Atomic \/ ~IsToBury(s))
+                   /\ rows' = IF MayStore(s)
+                              THEN [rows EXCEPT ![thread[s].id] = RowAfter(thread[s].outcome)]
+                              ELSE rows
+                   /\ buried' = IF IsToBury(s) THEN WithRecord(s) ELSE buried
+                   /\ UNCHANGED <<fsynced, reviving, lapsed, mode, History>>
+Finish(s) == /\ StoreOutcome(s) /\ UNCHANGED troubles
+             /\ Set(s, IF thread[s].wantsNext THEN [Idle EXCEPT !.at = "claim"] ELSE Idle)
+----------------------------------------------------------------------------------------------
+\* THE END OF A WORKER, AND THE FAULTS.  A fault excuses one more run of the tasks that it hits.
+Excuse(ids) == told' = [i \in Ids |-> [told[i] EXCEPT !.mayRun = @ \/ i \in ids]]
+RunsOf(w)   == {thread[s].id : s \in {s \in SlotsOf(w) : thread[s].run # "none"}}
+\* Nobody can touch the claims of a worker that is gone, so they are interrupted in the same step.
+Vanish(ws)  == /\ mode' = [w \in Workers |-> IF w \in ws THEN "down" ELSE mode[w]]
+               /\ thread' = [s \in Slots |-> IF s[1] \in ws THEN Idle ELSE thread[s]]
+               /\ lapsed' = lapsed \ ws /\ UNCHANGED <<buried, unserved>>
+End(w)      == /\ Vanish({w}) /\ rows' = InterruptAll({w}) /\ Excuse(RunsOf(w))
+               /\ UNCHANGED <<fsynced, reviving>>
 
-\* A deployment may come between or during runs.  The budget keeps it from cutting all runs short.
-StopEarly(w) == kills < KillMax /\ kills' = kills + 1 /\ StopsGracefully(w)
+Stop(w)     == /\ mode[w] = "running" /\ Trouble("stop") /\ mode' = [mode EXCEPT ![w] = "stopping"]
+               /\ UNCHANGED <<store, lapsed, thread, History>>
+EndGrace(s) == /\ IsAt(s, "run") /\ IsStopping(s) /\ Set(s, Finishing(s, AfterStop(JobOf(s))))
+               /\ Excuse({thread[s].id}) /\ UNCHANGED <<store, lapsed, mode, troubles, unserved>>
+Leave(w)    == /\ mode[w] = "stopping" /\ \A s \in SlotsOf(w) : IsAt(s, "idle")
+               /\ End(w) /\ UNCHANGED troubles
+Start(w)    == /\ mode[w] = "down" /\ mode' = [mode EXCEPT ![w] = "running"]
+               /\ UNCHANGED <<store, lapsed, thread, troubles, History>>
 
-\* A worker that has only parked tasks is stopped some day.
-Stop(w) ==
-  /\ ready[w] \cup UnderWay(w) = {} /\ Parked(w) # {}
-  /\ StopsGracefully(w) /\ UNCHANGED kills
+Kill(w)        == mode[w] # "down" /\ Trouble("kill") /\ End(w)
+KillsWorker(s) == IsAt(s, "run") /\ thread[s].id[1] \in Killers /\ End(s[1]) /\ UNCHANGED troubles
+\* The worker sleeps for longer than its lease.  Its next step, whenever that is, wakes it up.
+Freeze(w) == /\ mode[w] # "down" /\ Trouble("freeze") /\ lapsed' = lapsed \cup {w}
+             /\ thread' = [s \in Slots |-> [thread[s] EXCEPT !.inLease = @ /\ s[1] # w]]
+             /\ Excuse(RunsOf(w)) /\ UNCHANGED <<store, mode, unserved>>
+\* Each row keeps or loses its latest writes.  The dead-letter file is durable (DeadLetter.tla).
+PowerCut(undone) ==
+  /\ Trouble("power") /\ Vanish(Workers) /\ Excuse(Ids) /\ reviving' = [i \in Ids |-> "no"]
+  /\ rows' = [i \in Ids |-> LET r == IF i \in undone THEN fsynced[i] ELSE rows[i]
+                            IN IF r.place = "claimed" THEN Interrupted(r) ELSE r]
+  /\ fsynced' = rows'
 
-\* U1: the backend first, then the schedule.
-Enqueue(p, j) ==
-  LET i == <<j, 0>>  w == p[1]
-  IN  /\ Idle(p)
-      /\ i \notin used
-      /\ used' = used \cup {i}
-      /\ Backend!AddTask(i)
-      /\ at' = [at EXCEPT ![i] = w]
-      /\ ready' = [ready EXCEPT ![w] = @ \cup {i}]
-      /\ UNCHANGED <<count, up, pc, cur, jobs, over, kills, crashes, timeouts>>
+\* A call takes effect, but the thread gets an error, and will repeat the call.
+LoseFinish(s)   == Trouble("answer") /\ Holds(s) /\ StoreOutcome(s) /\ UNCHANGED thread
+LoseClaim(s, i) == /\ IsAt(s, "claim") \/ (IsAt(s, "finish") /\ thread[s].wantsNext)
+                   /\ Trouble("answer") /\ HeldBy(s) = {} /\ i \in Claimable(s)
+                   /\ rows' = AfterClaim(s, i) /\ Renew(s)
+                   /\ UNCHANGED <<buried, fsynced, reviving, mode, thread, History>>
+LoseUpdate(s)   == /\ IsAt(s, "update") /\ IsAlone(s) /\ Holds(s) /\ Trouble("answer")
+                   /\ rows' = Marked(s) /\ Renew(s)
+                   /\ UNCHANGED <<buried, fsynced, reviving, mode, thread, History>>
 
-\* U10: a process that runs no tasks keeps none.  Its memory has no part in this: what it added is
-\* there for any worker.
-EnqueueElsewhere(j) ==
-  LET i == <<j, 0>>
-  IN  /\ Producer /\ i \notin used
-      /\ used' = used \cup {i}
-      /\ Backend!AddTask(i)
-      /\ UNCHANGED <<at, count, up, ready, pc, cur, jobs, over, kills, crashes, timeouts>>
-
-\* W15: what a producer or a dead worker has left need not wait for a start.
-Adopt(w) ==
-  /\ Adopts /\ w \in up
-  /\ \E mine \in Shares \ {{}} :
-       /\ at' = [i \in Ids |-> IF i \in mine THEN w ELSE at[i]]
-       /\ ready' = [ready EXCEPT ![w] = @ \cup mine]
-  /\ UNCHANGED <<task, dead, owed, count, used, up, pc, cur, jobs, over, kills, crashes, timeouts>>
-
-\* tick or sync: all that this worker holds, or has removed, becomes durable (D2).
-Handled(w) == {i \in used : at[i] = w \/ (at[i] = Nobody /\ ~task[i].now)}
-SyncAll(w) ==
-  LET held == {i \in Ids : at[i] = w /\ task[i].now}
-  IN  /\ Backend!Sync(Handled(w), held)
-      /\ jobs' = (jobs \cup {Job(i) : i \in held}) \ over
-
-Sync(w) ==
-  /\ w \in up
-  /\ \E i \in Handled(w) : task[i].disk # {task[i].now}
-  /\ SyncAll(w)
-  /\ UNCHANGED <<at, count, used, up, ready, pc, cur, over, kills, crashes, timeouts>>
-
------------------------------------------------------------------------------
-\* U7: the attempt is in the WAL before the task runs: a re-add of the same id.
-Count(p, i) ==
-  /\ Idle(p) /\ i \in ready[p[1]] /\ Deaths(i) < DeathsMax
-  /\ ready' = [ready EXCEPT ![p[1]] = @ \ {i}]
-  /\ count' = [count EXCEPT ![i] = [runs |-> @.runs + 1, open |-> TRUE, deaths |-> Deaths(i)]]
-  /\ Backend!AddTask(i)
-  /\ Goto(p, "run", i)
-  /\ UNCHANGED <<at, used, up, jobs, over, kills, crashes, timeouts>>
-
-\* A task that crashed too many workers: the next start moves it to the dead-letter store.
-TakeExhausted(p, i) ==
-  /\ Idle(p) /\ i \in ready[p[1]] /\ Deaths(i) >= DeathsMax
-  /\ ready' = [ready EXCEPT ![p[1]] = @ \ {i}]
-  /\ count' = [count EXCEPT ![i].open = FALSE, ![i].deaths = Deaths(i)]  \* as many deaths as before
-  /\ Goto(p, "giveup", i)
-  /\ UNCHANGED <<store, at, used, up, jobs, over, kills, crashes, timeouts>>
-
-RunOk(p) ==
-  /\ pc[p] = "run" /\ Job(cur[p]) \notin Poison
-  /\ Goto(p, "remove", cur[p])
-  /\ jobs' = jobs \ {Job(cur[p])}
-  /\ over' = over \cup {Job(cur[p])}
-  /\ UNCHANGED <<store, at, count, used, up, ready, kills, crashes, timeouts>>
-
-RunFails(p) ==
-  /\ pc[p] = "run" /\ Job(cur[p]) \notin Poison
-  /\ Goto(p, IF count[cur[p]].runs < MaxAttempts THEN "retry" ELSE "giveup", cur[p])
-  /\ UNCHANGED <<store, at, count, used, up, ready, jobs, over, kills, crashes, timeouts>>
-
-\* U2: the retry is persisted under the same id, then scheduled.  Its run was seen to end.
-Retry(p) ==
-  /\ pc[p] = "retry"
-  /\ Backend!AddTask(cur[p])
-  /\ count' = [count EXCEPT ![cur[p]].open = FALSE, ![cur[p]].deaths = 0]
-  /\ ready' = [ready EXCEPT ![p[1]] = @ \cup {cur[p]}]
-  /\ Rest(p)
-  /\ UNCHANGED <<at, used, up, jobs, over, kills, crashes, timeouts>>
-
------------------------------------------------------------------------------
-\* U3: give-up.  The dead-task store acknowledges first ...
-AddDead(p) ==
-  /\ pc[p] = "giveup"
-  /\ Backend!AddDead(cur[p])
-  /\ jobs' = (jobs \cup {Job(cur[p])}) \ over
-  /\ Goto(p, "remove", cur[p])
-  /\ UNCHANGED <<at, count, used, up, ready, over, kills, crashes, timeouts>>
-
-\* ... or does not: a time-out changes nothing (D14) and leaves the WAL entry ...
-AddDeadTimesOut(p) ==
-  /\ pc[p] = "giveup" /\ timeouts < TimeoutMax
-  /\ timeouts' = timeouts + 1
-  /\ Rest(p)
-  /\ UNCHANGED <<store, at, count, used, up, ready, jobs, over, kills, crashes>>
-
-\* ... and any other error leaves it unknown (D19).
-AddDeadFails(p) ==
-  /\ pc[p] = "giveup" /\ timeouts < TimeoutMax
-  /\ timeouts' = timeouts + 1
-  /\ Backend!TryDead(cur[p])
-  /\ Rest(p)
-  /\ UNCHANGED <<at, count, used, up, ready, jobs, over, kills, crashes>>
-
-\* The worker tries again, with a task that it holds and that no fiber or memory of it knows.
-AddDeadAgain(p, i) ==
-  /\ Idle(p) /\ i \in Parked(p[1])
-  /\ Goto(p, "giveup", i)
-  /\ UNCHANGED <<store, at, count, used, up, ready, jobs, over, kills, crashes, timeouts>>
-
-\* Of a task that ran, or that the dead-task store has.
-RemoveTask(p) ==
-  /\ pc[p] = "remove"
-  /\ Backend!RemoveTask(cur[p])
-  /\ at' = [at EXCEPT ![cur[p]] = Nobody]
-  /\ Rest(p)
-  /\ UNCHANGED <<count, used, up, ready, jobs, over, kills, crashes, timeouts>>
-
------------------------------------------------------------------------------
-\* U4, U8: retry of a dead task.  A fresh id goes into the WAL, and is scheduled like any other:
-\* whether it runs before the dead one is gone makes no difference to anybody.  Two people may retry
-\* the same dead task at once: each gets an id of his own, and the task runs twice.
-RetryDead(p, i) ==
-  \E new \in Ids :
-      /\ Idle(p)
-      /\ Job(new) = Job(i) /\ new[2] > i[2] /\ dead[i].now /\ new \notin used
-      /\ used' = used \cup {new}
-      /\ Backend!AddTask(new)
-      /\ at' = [at EXCEPT ![new] = p[1]]
-      /\ ready' = [ready EXCEPT ![p[1]] = @ \cup {new}]
-      /\ Goto(p, "sync", i)
-      /\ UNCHANGED <<count, up, jobs, over, kills, crashes, timeouts>>
-
-\* Without this step the next one would remove the only durable copy.
-RetrySync(p) ==
-  /\ pc[p] = "sync"
-  /\ SyncAll(p[1])
-  /\ Goto(p, "drop", cur[p])
-  /\ UNCHANGED <<at, count, used, up, ready, over, kills, crashes, timeouts>>
-
-RetryDrop(p) ==
-  /\ pc[p] = "drop"
-  /\ Backend!DropDead({cur[p]})
-  /\ dead'[cur[p]].disk = {FALSE}
-  /\ Rest(p)
-  /\ UNCHANGED <<at, count, used, up, ready, jobs, over, kills, crashes, timeouts>>
-
-\* A person deletes a dead task; the job is then owed no more.
-Forget(p, i) ==
-  /\ Idle(p) /\ dead[i].now /\ \A q \in Procs : cur[q] # i
-  /\ Backend!DropDead({i})
-  /\ dead'[i].disk = {FALSE}
-  /\ jobs' = jobs \ {Job(i)}
-  /\ over' = over \cup {Job(i)}
-  /\ UNCHANGED <<at, count, used, up, ready, pc, cur, kills, crashes, timeouts>>
-
------------------------------------------------------------------------------
-\* A process that dies leaves its runs open.
-Die(w) == Exits(w) /\ UNCHANGED count
-
-Kill(w) ==
-  w \in up /\ kills < KillMax /\ kills' = kills + 1 /\ Die(w) /\ UNCHANGED <<crashes, timeouts>>
-
-\* Not in any budget: only the count in the WAL ends it (U7).
-RunKills(p) ==
-  /\ pc[p] = "run" /\ Job(cur[p]) \in Poison
-  /\ Die(p[1])
-  /\ UNCHANGED budgets
-
-\* Recorded attempts are as little durable as the rest of the WAL: some may be forgotten.
-HostCrash ==
-  /\ crashes < CrashMax
-  /\ crashes' = crashes + 1
-  /\ Backend!HostCrash
-  /\ \E forget \in BOOLEAN : count' = IF forget THEN [i \in Ids |-> NoRuns] ELSE count
-  /\ up' = {}
-  /\ at' = [i \in Ids |-> Nobody]
-  /\ ready' = [w \in Workers |-> {}]
-  /\ pc' = [p \in Procs |-> "idle"]
-  /\ cur' = [p \in Procs |-> Nobody]
-  /\ UNCHANGED <<used, jobs, over, kills, timeouts>>
-
-\* Everything that could be done is done; keeps deadlock checking on.
-Done ==
-  /\ up = Workers
-  /\ \A p \in Procs : pc[p] = "idle"
-  /\ \A w \in Workers : ready[w] = {}
-  /\ UNCHANGED vars
-
-Step(p) ==
-  \/ RunOk(p) \/ RunFails(p) \/ RunKills(p) \/ Retry(p)
-  \/ AddDead(p) \/ AddDeadTimesOut(p) \/ AddDeadFails(p) \/ RemoveTask(p)
-  \/ RetrySync(p) \/ RetryDrop(p)
-
-Next ==
-  \/ \E w \in Workers : Start(w) \/ Stop(w) \/ StopEarly(w) \/ Adopt(w) \/ Sync(w) \/ Kill(w)
-  \/ \E j \in Jobs : EnqueueElsewhere(j)
-  \/ \E p \in Procs, j \in Jobs : Enqueue(p, j)
-  \/ \E p \in Procs, i \in Ids :
-       \/ Count(p, i) \/ TakeExhausted(p, i) \/ AddDeadAgain(p, i)
-       \/ RetryDead(p, i) \/ Forget(p, i)
-  \/ \E p \in Procs : Step(p)
-  \/ HostCrash
-  \/ Done
-
-(***************************************************************************)
-(* Fairness: workers are started again, fibers go on, a ready task is      *)
-(* taken, and a worker with parked tasks is stopped some day (deployments  *)
-(* do that).  None for enqueueing, for people, for kills and crashes, nor  *)
-(* for time-outs, which are bounded by their budget.                       *)
-(***************************************************************************)
-TakeReady(w) == \E p \in FibersOf(w), i \in Ids : Count(p, i) \/ TakeExhausted(p, i)
-Fairness ==
-  /\ \A w \in Workers : /\ WF_vars(Start(w)) /\ WF_vars(Stop(w)) /\ WF_vars(TakeReady(w))
-                         /\ WF_vars(Adopt(w))
-                         /\ WF_vars(\E p \in FibersOf(w), i \in Ids : AddDeadAgain(p, i))
-  /\ \A p \in Procs : WF_vars(Step(p))
-
+Work(s) == \/ Poll(s) \/ Rest(s) \/ Handle(s) \/ Update(s) \/ Decline(s) \/ Begin(s)
+           \/ Succeed(s) \/ Fail(s) \/ KillsWorker(s) \/ AddDead(s) \/ Finish(s)
+           \/ \E i \in Ids : Claim(s, i)
+Next == \/ \E t \in Tasks : Put(t)
+        \/ \E i \in Ids : BecomeDue(i) \/ RetryDead(i) \/ FsyncSuccessor(i) \/ RemoveDead(i)
+        \/ FsyncLog
+        \/ \E s \in Slots : Work(s) \/ EndGrace(s) \/ LoseFinish(s) \/ LoseUpdate(s)
+        \/ \E s \in Slots, i \in Ids : LoseClaim(s, i)
+        \/ \E w \in Workers : Heartbeat(w) \/ Sweep(w) \/ Stop(w) \/ Leave(w) \/ Start(w)
+        \/ \E w \in Workers : Kill(w) \/ Freeze(w)
+        \/ \E undone \in SUBSET Ids : PowerCut(undone)
 Spec == Init /\ [][Next]_vars
-FairSpec == Spec /\ Fairness
+----------------------------------------------------------------------------------------------
+\* THE GUARANTEES.
+IdsOf(t)  == {t} \X (0..Revivals)
+Begins(s) == ~IsAt(s, "run") /\ thread'[s].at = "run"
 
-\* The same when all workers but one may die or stop and never return.
-Last == CHOOSE w \in Workers : TRUE
-SurvivorSpec ==
-  /\ Spec /\ WF_vars(Start(Last))
-  /\ \A w \in Workers : WF_vars(Stop(w)) /\ WF_vars(TakeReady(w)) /\ WF_vars(Adopt(w))
-  /\ \A p \in Procs : WF_vars(Step(p))
+\* A task whose enqueue has returned has succeeded, is still stored, or is a dead task.
+NothingIsLost == \A t \in Tasks : told[<<t, 0>>].added =>
+                   \E i \in IdsOf(t) : told[i].succeeded \/ IsStored(i) \/ buried[i] > 0
+\* A task runs again only after it has failed, or after a fault or a stop has hit its run.
+\* On a database, this includes that a dead task has only one successor.
+RepeatsHaveACause == [][\A s \in Slots : Begins(s) => told[thread[s].id].mayRun]_vars
+\* No task waits behind the run of another one, where a free worker could not get it.
+NothingIsHoarded == \A s \in Slots : IsAt(s, "run") => HeldBy(s) \subseteq {thread[s].id}
+\* Only failures and faults cost attempts.  Stops are free.
+StopsAreFree == Killers = {} => \A i \in Ids : rows[i].job.attempts <= told[i].failures + Faults
+\* A task that kills its worker takes no sound task with it to the dead tasks.
+NeighboursSurvive == \A i \in Ids : buried[i] > 0 => i[1] \in Killers \cup Failing \/ Faults > 0
+\* A caller whose enqueue was suppressed can rely on a run that begins later.
+SuppressedIsServed == unserved => \E i \in Ids : /\ i[1] \in Keyed
+                                                 /\ told[i].mayRun \/ buried[i] > 0
+\* Of the tasks with one key, only one waits for its first claim.
+KeyIsUnique == Cardinality({i \in Ids : i[1] \in Keyed /\ rows[i].holdsKey}) <= 1
 
------------------------------------------------------------------------------
-(***************************************************************************)
-(* Every job that some store has vouched for and nobody has finished is in *)
-(* the WAL or in the dead-task store in every durable state: the given-up  *)
-(* ones (U3), those on their way back (U4), and those that wait.           *)
-(***************************************************************************)
-JobIsKept(j) == \E i \in Ids : Job(i) = j /\ Backend!Safe(i)
-NoGivenUpLoss == \A j \in jobs : JobIsKept(j)
+\* No run begins once the store may have given its task to another worker.
+RunsAreClaimed == [][\A s \in Slots : Begins(s) => Holds(s)]_vars
 
-\* A process crash loses no acknowledged task: what memory knows, the kernel has.
-MemoryIsBacked ==
-  \A w \in Workers : \A i \in ready[w] : task[i].now /\ at[i] = w
+\* On a database, each task lives as OneTask.tla says: it never runs early, its attempts are
+\* exact, and a run whose claim has ended changes nothing.
+Latest(t) == CHOOSE i \in IdsOf(t) : /\ i[2] = 0 \/ rows[i].place # "new"
+                                     /\ i[2] = Revivals \/ rows[Successor(i)].place = "new"
+LifeOf(i) ==
+  LET r == rows[i]
+      runs == {thread[s].run : s \in {s \in r.holder : thread[s].id = i /\ Holds(s)}}
+  IN [place |-> r.place, due |-> r.due, holdsKey |-> r.holdsKey, interrupted |-> r.interrupted,
+      run |-> IF runs = {} THEN "none" ELSE CHOOSE run \in runs : TRUE,
+      attempts |-> IF r.place = "gone" THEN buried[i] ELSE r.job.attempts,
+      crashes |-> IF IsSuspect(r.job) THEN CrashesMax - 1 ELSE r.job.crashes,
+      alone |-> r.job.alone, dead |-> IF buried[i] > 0 THEN "yes" ELSE "no"]
+One(t) == INSTANCE OneTask WITH life <- LifeOf(Latest(t)), Modulus <- 100
+EachTaskLivesAsPromised == [][\A t \in Tasks : One(t)!Next \/ UNCHANGED LifeOf(Latest(t))]_vars
 
-\* A task is in one pair of hands.  Somebody may retry the dead task before its WAL entry is gone.
-InHand(p) == pc[p] \in {"run", "retry", "giveup", "remove"}
-RunsOnce == \A p, q \in Procs : p # q /\ InHand(p) /\ InHand(q) => cur[p] # cur[q]
+THEOREM Spec => /\ [](NothingIsLost /\ NothingIsHoarded /\ StopsAreFree /\ NeighboursSurvive)
+                /\ [](SuppressedIsServed /\ KeyIsUnique) /\ RepeatsHaveACause /\ RunsAreClaimed
+THEOREM Atomic /\ Spec => EachTaskLivesAsPromised
 
------------------------------------------------------------------------------
-(***************************************************************************)
-(* What must happen, and not only what must not.                           *)
-(***************************************************************************)
-\* A file belongs to a worker that runs, and when all workers run, no task is without an owner.
-OwnersRun ==
-  /\ \A i \in Ids : at[i] # Nobody => at[i] \in up /\ task[i].now
-  /\ up = Workers /\ ~Producer /\ ~Piecemeal => \A i \in Ids : task[i].now => at[i] # Nobody
+\* PROGRESS.  Threads keep running, time passes, and a worker that has ended is replaced.
+FairSpec == /\ Spec /\ \A i \in Ids : WF_vars(BecomeDue(i))
+            /\ \A s \in Slots : WF_vars(Work(s))
+            /\ \A w \in Workers : WF_vars(Start(w)) /\ WF_vars(Leave(w))
+\* Every task succeeds or becomes a dead task, even one that kills its workers.
+EveryTaskEnds == <>[](\A i \in Ids : ~IsStored(i))
 
-\* A worker knows every task that it holds, unless the dead-task store has failed.
-HeldIsKnown == timeouts = 0 => \A w \in Workers : Parked(w) = {}
-
-\* Ids are used up when they show, and what the backend vouches for is counted as a job.
-HistoryIsWhole ==
-  /\ \A i \in Ids : task[i].now \/ dead[i].now => i \in used
-  /\ \A i \in owed : Job(i) \in jobs \cup over
-
-\* A fiber with something in hand can go on, and a run can end well or badly.
-CanGoOn ==
-  \A p \in Procs :
-    /\ pc[p] # "idle" => ENABLED Step(p)
-    /\ pc[p] = "run" /\ Job(cur[p]) \notin Poison => ENABLED RunOk(p) /\ ENABLED RunFails(p)
-
-\* What may begin: a start, a stop that waits for no run, a new task, the retry of a dead one, a
-\* sync that has something to write.
-CanBegin ==
-  /\ \A w \in Workers \ up : ENABLED (Start(w) /\ w \in up')
-  /\ \A w \in Workers : ENABLED (StopEarly(w) /\ w \notin up' /\ kills' > kills) <=>
-       w \in up /\ kills < KillMax /\ \A p \in FibersOf(w) : pc[p] \in {"idle", "run"}
-  /\ \A w \in up, i \in Ids : at[i] = w /\ task[i].disk # {task[i].now} => ENABLED Sync(w)
-  /\ \A j \in Jobs : Producer /\ <<j, 0>> \notin used => ENABLED EnqueueElsewhere(j)
-  /\ \A p \in Procs : p[1] \in up /\ pc[p] = "idle" =>
-       /\ \A j \in Jobs : <<j, 0>> \notin used => ENABLED Enqueue(p, j)
-       /\ \A i \in Ids : dead[i].now /\ i[2] < Retries /\ Next0(i) \notin used =>
-            ENABLED RetryDead(p, i)
-
-\* An id is made once, and for a retry there is a dead task.  Only a host crash brings one back.
-IdsAreMadeOnce ==
-  [][/\ \A i \in used' \ used : i[2] > 0 =>
-          \E k \in Ids : Job(k) = Job(i) /\ k[2] < i[2] /\ dead[k].now
-     /\ \A i \in used : ~task[i].now /\ task'[i].now => crashes' # crashes]_vars
-
-\* A job is owed until it has run well, or until somebody deletes its dead task.
-JobsEndWell ==
-  [][\A j \in jobs \ jobs' : \/ \E p \in Procs : pc[p] = "run" /\ Job(cur[p]) = j
-                             \/ \E i \in Ids : Job(i) = j /\ dead[i].now]_vars
-
-\* A start that is alone takes every task without an owner.
-StartTakesAll ==
-  [][\A w \in up' \ up, i \in Ids : task[i].now /\ at[i] = Nobody => i \in ready'[w]]_vars
-
-\* A graceful stop is no death, and a run that it cuts short is no attempt.  Any run that ends
-\* breaks a row of deaths.
-IsCutShort(w, i) == \E p \in FibersOf(w) : cur[p] = i
-RealDeaths(w) ==
-  [i \in Ids |-> IF IsCutShort(w, i) THEN count[i].deaths
-                 ELSE IF at[i] = w /\ i \notin ready[w] /\ count[i].open THEN 0 ELSE Deaths(i)]
-StopCountsNothing ==
-  [][\A w \in up \ up' : Stop(w) \/ StopEarly(w) =>
-       /\ Backend!StopIsNoCrash(Ids, RealDeaths(w), [i \in Ids |-> Deaths(i)])
-       /\ \A i \in Ids : count'[i].runs = count[i].runs - IF IsCutShort(w, i) THEN 1 ELSE 0]_vars
-
-\* A task is run again until its attempts are used up, and not once more; each run is counted.  A
-\* fiber is done with one task before it takes the next.
-AttemptsAreExact ==
-  [][\A p \in Procs :
-       /\ cur[p] # Nobody /\ cur'[p] # Nobody => cur'[p] = cur[p]
-       /\ pc[p] = "run" /\ pc'[p] = "retry" => count[cur[p]].runs < MaxAttempts
-       /\ pc[p] = "run" /\ pc'[p] = "giveup" => count[cur[p]].runs >= MaxAttempts
-       /\ pc[p] = "idle" /\ pc'[p] = "giveup" =>
-            \/ cur'[p] \in Parked(p[1])
-            \/ /\ Deaths(cur'[p]) >= DeathsMax
-               /\ ~count'[cur'[p]].open /\ count'[cur'[p]].deaths = Deaths(cur'[p])
-       /\ pc[p] = "idle" /\ pc'[p] \in {"run", "giveup"} =>
-            task[cur'[p]].now /\ at[cur'[p]] = p[1]
-       /\ pc[p] = "idle" /\ pc'[p] = "run" =>
-            Deaths(cur'[p]) < DeathsMax /\ count'[cur'[p]].runs = count[cur'[p]].runs + 1
-       /\ pc[p] = "retry" /\ pc'[p] = "idle" /\ p[1] \in up' =>
-            cur[p] \in ready'[p[1]] /\ ~count'[cur[p]].open /\ count'[cur[p]].deaths = 0]_vars
-
-\* Only the start of a run counts one, and keeps the deaths.  A run that ends well is the last one.
-RunsAreCounted ==
-  [][/\ \A i \in Ids : count'[i].runs > count[i].runs => \E p \in Procs : Idle(p) /\ cur'[p] = i
-     /\ \A p \in Procs :
-          /\ pc[p] = "idle" /\ pc'[p] = "run" =>
-               count'[cur'[p]].open /\ count'[cur'[p]].deaths = Deaths(cur'[p])
-          /\ RunOk(p) => pc'[p] = "remove"]_vars
-
-\* Liveness.  A task whose give-up timed out, or that a host crash brings back to the WAL, runs once
-\* more after the next start, and may run well then.
-GivingUp(i) == \E p \in Procs : pc[p] = "giveup" /\ cur[p] = i
-GiveUpReachesDeadTasks ==
-  \A i \in Ids : GivingUp(i) ~> (dead[i].now \/ Job(i) \in over \/ crashes > 0)
-EveryTaskSettles == \A i \in Ids : task[i].now ~> ~task[i].now
-
-THEOREM Spec => [](TypeOK /\ NoGivenUpLoss /\ MemoryIsBacked /\ RunsOnce) /\ BackendIsKept
-THEOREM Spec => [](OwnersRun /\ HeldIsKnown /\ HistoryIsWhole /\ CanGoOn /\ CanBegin)
-THEOREM ~Piecemeal /\ Spec => StartTakesAll
-THEOREM Spec => StopCountsNothing /\ AttemptsAreExact /\ RunsAreCounted
-THEOREM Spec => IdsAreMadeOnce /\ JobsEndWell
-THEOREM Adopts /\ SurvivorSpec => EveryTaskSettles
-THEOREM (Piecemeal => Adopts) /\ FairSpec => EveryTaskSettles /\ GiveUpReachesDeadTasks
-=============================================================================
+THEOREM FairSpec => EveryTaskEnds
+==============================================================================================

@@ -1,1 +1,1 @@
-"""`./dev soak` replaces the workers of a database while they are busy."""
+"""`./dev soak` makes random histories with real workers on a real database, and judges them."""

@@ -1,18 +1,16 @@
-"""`./dev soak`: workers on one database, replaced one after the other under load (Q10).
+"""`./dev soak` lets the specification judge random histories of real processes (Q10).
 
-Producers, which run no tasks, enqueue immediate and delayed ones, and some that always fail, while
-worker after worker is stopped gracefully or killed, in turn, and replaced. At the end every
-task must have run or be dead, none before its time. A task may run twice, if its worker was killed
-before the end of the run was committed, or was taken for dead; each such run is accounted for.
+In each round, a producer enqueues tasks that are delayed, share keys, fail, or kill their worker,
+and retries dead tasks. Meanwhile workers are killed, stopped and frozen, and lose their
+connections. The faults then end, the workers empty the queue, and the judge reads the history.
 
-Exit codes: 0 nothing lost, nothing early, every second run explained; 1 not so; 2 no server can be
-started here; 3 the database cannot be reached or refuses.
+The exit code is 0 if the specification allows every history, and 1 if it rejects one. It is 2 if
+no server can be started here, and 3 if the database cannot be reached or is not empty.
 """
 
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import random
 import signal
@@ -20,210 +18,177 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections import defaultdict
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager, suppress
 from dataclasses import asdict, dataclass
+from itertools import count
 from pathlib import Path
-from typing import Any
 
-from dev.bench.measure import surroundings
-from dev.soak.worker import PRODUCERS
-from lychgate import ConfigError, SchemaError, SqlError
+from dev.history import events
+from dev.history.judge import Rejected, judge
+from dev.soak.journal import LEASE_S, Journal
+from dev.soak.worker import LIMITS, MAX_RETRIES, TASKS, act
+from lychgate import ConfigError, NotRetriable, Queue, SchemaError, Sql, SqlError
+from lychgate.queue.job import from_json
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply, check, status
 from lychgate_tools.sql_server import SERVERS, connected
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json
 
 EXAMPLE = """./dev soak
-  ./dev soak --engine mariadb --workers 8 --tasks 2000
+  ./dev soak --engine mariadb --workers 8 --rounds 20
   ./dev soak 'postgresql://app@db.example/test'
 
 Without a URL a server is started in a temporary directory. The tables must be empty."""
+
+RULES = events.Rules(crashes_max=LIMITS.crashes_max)
+FAULTS = (signal.SIGKILL, signal.SIGSTOP, signal.SIGUSR1, signal.SIGTERM)
+FAULT_EVERY_S = 0.7
 PATIENCE_S = 120.0
-"""For the last tasks, once nobody is stopped any more."""
+"""After the last fault, the workers have this many seconds to empty the queue."""
+
+CLOCK_SLACK_S = 0.1
+"""The queue converts a time to the database's clock, which it knows only roughly."""
 
 
 @dataclass(frozen=True, slots=True)
-class SoakPlan:
-    """What to do: `tasks` tasks, half of them delayed, a hundredth of them failing."""
+class Plan:
+    """The size of one round. The first task kills every worker that runs it."""
 
-    tasks: int = 10_000
+    tasks: int = 200
     workers: int = 3
-    replacements: int = 24
-    """Every second one is a SIGKILL, the others are SIGTERM."""
+    faults: int = 12
     seed: int = 0
-
-    @property
-    def failing(self) -> int:
-        return max(1, self.tasks // 100)
-
-
-@dataclass(frozen=True, slots=True)
-class SoakOutcome:
-    """What came of it. `runs` are of tasks that do not fail."""
-
-    tasks: int
-    runs: int
-    lost: int
-    early: int
-    dead: int
-    dead_twice: int
-    kills: int
-    stops: int
-    twice_by_kill: int
-    """Runs after which the worker was killed, and others ran the task."""
-    twice_by_lost_claim: int
-    """Runs whose worker was taken for dead meanwhile, and told so by ClaimLost."""
-    twice_unexplained: int
-    seconds: float
-
-    @property
-    def is_well(self) -> bool:
-        return not (self.lost or self.early or self.dead_twice or self.twice_unexplained)
-
-
-def _start(url: str, *words: object) -> subprocess.Popen[str]:
-    """One of the two programs of `worker.py`."""
-    return subprocess.Popen(
-        [sys.executable, "-m", "dev.soak.worker", *map(str, words)],
-        env={**os.environ, "LYCHGATE_SQL_URL": url},
-        text=True,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-    )
 
 
 class Fleet:
-    """Workers that are killed and stopped, and others in their place."""
+    """The worker processes. One that has ended is replaced."""
 
-    def __init__(self, url: str, log: Path, count: int) -> None:
-        self._url, self._log = url, log
-        self.killed: set[int] = set()
-        self.stopped = 0
-        self.claims_lost = 0
-        self._workers = [self._new() for _ in range(count)]
+    def __init__(self, url: str, journal: Journal, size: int) -> None:
+        self._url = url
+        self._journal = journal
+        self._size = size
+        self._numbers = count()
+        self._thaw_at: dict[str, float] = {}
+        self._processes: dict[str, subprocess.Popen[bytes]] = {}
 
-    def _new(self) -> subprocess.Popen[str]:
-        return _start(self._url, "run", self._log)
+    def keep_up(self, seconds: float) -> None:
+        """Replace workers and wake frozen ones for this long."""
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            for name, process in list(self._processes.items()):
+                if process.poll() is not None:
+                    self._bury(name)
+                elif name in self._thaw_at and self._thaw_at[name] <= time.monotonic():
+                    del self._thaw_at[name]
+                    process.send_signal(signal.SIGCONT)
+            while len(self._processes) < self._size:
+                name = f"w{next(self._numbers)}"
+                self._processes[name] = subprocess.Popen(
+                    [sys.executable, "-m", "dev.soak.worker", str(self._journal.path), name],
+                    env={**os.environ, "LYCHGATE_SQL_URL": self._url},
+                    stdin=subprocess.DEVNULL,
+                )
+            time.sleep(0.02)
 
-    def replace(self, index: int, by: int) -> None:
-        """End one, by SIGKILL or gracefully, and start another."""
-        index %= len(self._workers)
-        self._end(self._workers[index], by)
-        self._workers[index] = self._new()
+    def hit(self, chance: random.Random, fault: signal.Signals) -> None:
+        """Send a signal to a worker that has started, and is not frozen."""
+        while not (names := self._at_work()):
+            self.keep_up(0.1)
+        name = chance.choice(names)
+        if fault == signal.SIGTERM:
+            self._journal.record(events.Stopping(name, LIMITS.grace))
+        elif fault == signal.SIGSTOP:
+            self._thaw_at[name] = time.monotonic() + chance.uniform(0.5, 2.5) * LEASE_S
+        self._processes[name].send_signal(fault)
 
-    def _end(self, worker: subprocess.Popen[str], by: int) -> None:
-        assert worker.stdout is not None
-        if worker.stdout.readline() != "up\n":
-            raise UserError(f"a worker did not start: {worker.communicate()[1].strip()[-500:]}")
-        worker.send_signal(by)
-        try:
-            said, errors = worker.communicate(timeout=60)
-        except subprocess.TimeoutExpired:
-            raise UserError("a worker did not stop within 60 s of SIGTERM") from None
-        if by == signal.SIGKILL:
-            self.killed.add(worker.pid)
-        elif worker.returncode:
-            raise UserError(f"a worker failed: {errors.strip()[-500:]}")
-        else:
-            self.stopped += 1
-            self.claims_lost += json.loads(said).get("queue_claims_lost", 0)
+    def close(self) -> None:
+        for process in self._processes.values():
+            process.kill()
+            process.wait()
 
-    def stop(self) -> None:
-        """Stop them all, gracefully."""
-        for worker in self._workers:
-            self._end(worker, signal.SIGTERM)
+    def _at_work(self) -> list[str]:
+        said = self._journal.path.read_text("ascii")
+        started = [name for name in self._processes if f'"worker": "{name}"' in said]
+        return [name for name in started if name not in self._thaw_at]
 
-    def kill(self) -> None:
-        """Leave none behind, whatever happened."""
-        for worker in self._workers:
-            if worker.poll() is None:
-                worker.kill()
-            worker.communicate()
+    def _bury(self, name: str) -> None:
+        if self._processes.pop(name).returncode > 0:
+            raise UserError(f"worker {name} has failed; its error is above", ExitCode.SHORT)
+        # The server may still commit what the process has sent to it.
+        self._journal.record(events.Killed(name), at=time.monotonic() + LEASE_S / 5)
 
 
-def soak(url: str, plan: SoakPlan, log: Path, show: Callable[[float, str], None]) -> SoakOutcome:
-    """Run the plan on a database with empty tables. Raises SqlError and UserError."""
-    if _left(url):
-        raise UserError("there are tasks in this database: name one that is empty")
-    begun = time.monotonic()
+def _produce(queue: Queue, journal: Journal, plan: Plan) -> None:
     chance = random.Random(plan.seed)
-    fleet = Fleet(url, log, plan.workers)
-    producers = [
-        _start(url, "enqueue", first, plan.tasks, plan.failing, plan.seed)
-        for first in range(PRODUCERS)
-    ]
+    doomed: list[tuple[str, str]] = []
+    for number in range(plan.tasks):
+        time.sleep(plan.faults * FAULT_EVERY_S / plan.tasks)
+        label = f"t{number}"
+        delay = chance.choice([None, None, chance.uniform(0.2, 1.5)])
+        key = chance.choice([None, None, None, None, "k", "l"])
+        seconds = chance.choice([0, 0, 0, 0.02, 0.1, 0.5])
+        failures = chance.choice([0, 0, 0, 0, 0, 1, MAX_RETRIES + 1])
+        due = None if delay is None else time.monotonic() + delay - CLOCK_SLACK_S
+        journal.record(events.Enqueuing(label, due, key, MAX_RETRIES))
+        with suppress(SqlError):  # The judge knows that such a task may or may not be stored.
+            options = queue.options(delay=delay, key=key)
+            receipt = options.enqueue(act, label, seconds, failures, kills=number == 0)
+            added = getattr(receipt, "added", True)
+            journal.record(events.Enqueued(label, None if added else receipt))
+            if added:
+                journal.note("Id", task_id=receipt, task=label)
+            if added and failures > MAX_RETRIES:
+                doomed.append((label, receipt))
+        if len(doomed) > 3:
+            _retry(queue, journal, *doomed.pop(0))
+
+
+def _retry(queue: Queue, journal: Journal, label: str, task_id: str) -> None:
+    journal.record(events.Retrying(label))
     try:
-        for turn in range(plan.replacements):
-            show(turn, "")
-            time.sleep(chance.uniform(0.05, 0.6))
-            fleet.replace(turn, signal.SIGKILL if turn % 2 == 0 else signal.SIGTERM)
-        for producer in producers:
-            errors = producer.communicate()[1]
-            if producer.returncode:
-                raise UserError(f"a producer failed: {errors.strip()[-500:]}")
-        _drain(url, lambda left: show(plan.replacements, f"{left} tasks left"))
-        fleet.stop()
-    finally:
-        for producer in producers:
-            producer.kill()
-            producer.communicate()
-        fleet.kill()
-    seconds = time.monotonic() - begun
-    return outcome(url, plan, fleet, log.read_text(encoding="ascii"), seconds)
+        queue.retry_dead(task_id)
+    except NotRetriable:
+        journal.record(events.Retried(label, "not dead"))
+    except SqlError:
+        pass  # The call may still take effect, so it has no end in the history.
+    else:
+        journal.record(events.Retried(label))
 
 
-def _left(url: str) -> int:
-    return int(_ask(url, "SELECT count(*) FROM lychgate_tasks")[0][0])
-
-
-def _drain(url: str, show: Callable[[int], None]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while left := _left(url):
-        show(left)
-        if time.monotonic() > deadline:
-            sql = "SELECT owner_id, claim_count, due_at FROM lychgate_tasks LIMIT 3"
-            raise UserError(
-                f"{left} tasks are left after {PATIENCE_S:g} s: {_ask(url, sql)}", ExitCode.SHORT
-            )
-        time.sleep(0.1)
-
-
-def _ask(url: str, statement: str) -> list[tuple[Any, ...]]:
+def _rows_in(url: str, table: str) -> int:
     with connected(url) as connection:
-        return connection.rows(statement)
+        return int(connection.rows(f"SELECT count(*) FROM {table}")[0][0])
 
 
-def outcome(url: str, plan: SoakPlan, fleet: Fleet, log: str, seconds: float) -> SoakOutcome:
-    """What the tables and the log of runs say once all workers have ended."""
-    runs: defaultdict[int, list[int]] = defaultdict(list)
-    early = 0
-    for line in log.splitlines():
-        number, pid, when = line.split()
-        runs[int(number)].append(int(pid))
-        early += when == "early"
-    by_kill = sum(pid in fleet.killed for pids in runs.values() for pid in pids[:-1])
-    further = sum(len(pids) - 1 for pids in runs.values()) - by_kill
-    dead = _ask(url, "SELECT task_id FROM lychgate_dead_tasks")
-    return SoakOutcome(
-        tasks=plan.tasks,
-        runs=sum(map(len, runs.values())),
-        lost=plan.tasks - len(runs) - len(set(dead)),
-        early=early,
-        dead=len(set(dead)),
-        dead_twice=len(dead) - len(set(dead)),
-        kills=len(fleet.killed),
-        stops=fleet.stopped,
-        twice_by_kill=by_kill,
-        twice_by_lost_claim=min(further, fleet.claims_lost),
-        twice_unexplained=max(0, further - fleet.claims_lost),
-        seconds=seconds,
-    )
-
-
-# --- the command --------------------------------------------------------------------------------
+def soak(url: str, plan: Plan, path: Path) -> list[events.Event]:
+    """Make one history in a database with empty tables. Raise SqlError and UserError."""
+    if _rows_in(url, "lychgate_tasks") or _rows_in(url, "lychgate_dead_tasks"):
+        raise UserError("there are tasks in this database: name one that is empty")
+    path.touch()
+    journal, chance, backend = Journal(path), random.Random(plan.seed), Sql(url)
+    with Queue(backend, registry=TASKS) as queue:
+        with ThreadPoolExecutor(1) as pool, closing(Fleet(url, journal, plan.workers)) as fleet:
+            fleet.hit(chance, signal.SIGCONT)  # This waits for the first worker.
+            producer = pool.submit(_produce, queue, journal, plan)
+            for turn in range(plan.faults):
+                fleet.keep_up(chance.uniform(0, 2 * FAULT_EVERY_S))
+                fleet.hit(chance, FAULTS[turn % len(FAULTS)])
+            deadline = time.monotonic() + PATIENCE_S
+            while not producer.done() or _rows_in(url, "lychgate_tasks"):
+                if time.monotonic() > deadline:
+                    break
+                fleet.keep_up(0.2)
+        producer.result()
+        dead = backend.list_dead_tasks()
+        backend.remove_dead_tasks([it.task_id for it in dead])
+    attempts = {str(from_json(it.context).args[0]): it.attempts for it in dead}
+    if len(attempts) < len(dead):
+        raise Rejected("A task has two records among the dead tasks.")
+    stored: set[str] | None = None if _rows_in(url, "lychgate_tasks") else set()
+    return [*journal.history(), events.Drained(), events.Seen(attempts, stored)]
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -236,50 +201,60 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default="postgres",
         help="without a URL: database engine (default: %(default)s)",
     )
+    defaults = {"rounds": 3, **asdict(Plan())}
     for name, what in (
-        ("tasks", "tasks to enqueue, half of them delayed"),
+        ("rounds", "histories to make and to judge"),
+        ("tasks", "tasks in each round"),
         ("workers", "processes at a time"),
-        ("replacements", "workers that are stopped or killed, in turn, and replaced"),
+        ("faults", "kills, freezes, dropped connections and stops in each round"),
         ("seed", "for what is left to chance"),
     ):
         parser.add_argument(
             f"--{name}",
             type=int,
-            default=getattr(SoakPlan(), name),
+            default=defaults[name],
             metavar="N",
             help=f"{what} (default: %(default)s)",
         )
 
 
 def run(args: argparse.Namespace) -> int:
-    plan = SoakPlan(args.tasks, args.workers, args.replacements, args.seed)
-    if plan.tasks < 100 or plan.workers < 1 or plan.replacements < 0:
-        raise UserError("at least 100 tasks, a worker, no replacement", ExitCode.USAGE)
+    if min(args.rounds, args.tasks, args.workers) < 1 or args.faults < 0:
+        raise UserError("a soak needs at least a round, a task and a worker", ExitCode.USAGE)
+    counts: Counter[str] = Counter()
+    rejection = None
     try:
         with (
             tempfile.TemporaryDirectory(prefix="lychgate-soak-") as directory,
             _place(args, directory) as url,
-            Progress("soak", plan.replacements, "replacements") as progress,
+            Progress("soak", args.rounds, "rounds") as progress,
         ):
-            outcome = soak(url, plan, Path(directory, "runs"), progress.update)
-            where = surroundings(directory, [])
+            for number in range(args.rounds):
+                progress.update(number, "")
+                plan = Plan(args.tasks, args.workers, args.faults, args.seed + number)
+                history = soak(url, plan, Path(directory, f"journal-{number}"))
+                counts.update(type(event).__name__ for event in history)
+                judge(history, RULES)
+    except Rejected as error:
+        rejection = str(error)
     except ConfigError as error:
         raise UserError(str(error), ExitCode.USAGE) from error
     except (SqlError, SchemaError) as error:
         raise UserError(str(error), ExitCode.FAULT) from error
-    del where["command"]
     if args.json:
-        said = {"where": where, "plan": asdict(plan), "outcome": asdict(outcome)}
-        print_json({**said, "well": outcome.is_well})
+        print_json({"events": dict(counts), "rejection": rejection})
     else:
-        name = driver_of(args.url, str).shown if args.url else args.engine
-        _show(name, outcome, where)
-    return ExitCode.OK if outcome.is_well else ExitCode.SHORT
+        print(
+            f"{counts['Enqueuing']:,} enqueues led to {counts['Began']:,} runs in "
+            f"{counts['Started']} workers, and {counts['Retrying']} calls of retry_dead."
+        )
+        print(rejection or "The specification allows every history.")
+    return ExitCode.SHORT if rejection else ExitCode.OK
 
 
 @contextmanager
 def _place(args: argparse.Namespace, directory: str) -> Iterator[str]:
-    """A database with its tables."""
+    """Yield the URL of a database that has the tables."""
     if args.url is not None:
         driver = driver_of(args.url, str)
         check(driver, status(driver))
@@ -293,16 +268,3 @@ def _place(args: argparse.Namespace, directory: str) -> Iterator[str]:
         url = f"sqlite:///{directory}/tasks.db"
         apply(driver_of(url, str))
         yield url
-
-
-def _show(name: str, it: SoakOutcome, where: dict[str, str]) -> None:
-    for what, text in where.items():
-        print(f"{what + ':':13}{text}")
-    print(
-        f"\n{it.tasks:,} tasks in {it.seconds:.1f} s, {it.tasks / it.seconds:,.0f} a second; "
-        f"{it.kills} workers killed, {it.stops} stopped\n"
-        f"lost {it.lost}, before their time {it.early}, dead {it.dead}, twice {it.dead_twice}\n"
-        f"run once more: {it.twice_by_kill} after a kill, {it.twice_by_lost_claim} after a lost "
-        f"claim, {it.twice_unexplained} without an explanation"
-    )
-    print("nothing was lost" if it.is_well else f"{name} breaks a guarantee")

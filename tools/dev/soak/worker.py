@@ -1,98 +1,113 @@
-"""Two programs over the SQL backend, for `./dev soak` and tests: a worker, and a producer.
+"""The worker process of a soak, and its task: `python -m dev.soak.worker JOURNAL NAME`.
 
-    python -m dev.soak.worker run LOG
-    python -m dev.soak.worker enqueue FIRST TASKS FAILING SEED
-
-LYCHGATE_SQL_URL names the database: other users of a machine can read a command line.
-
-The worker runs until SIGTERM. It says `up` when it takes tasks, and at its end, as JSON, what the
-queue counted. Every run of a task appends a line to LOG: the task's number, this process, and
-whether it came before its time. The producer is like a web server: it runs no task, and has default
-options and limits.
+LYCHGATE_SQL_URL names the database, because other users of a machine can read a command line.
+SIGUSR1 makes the worker drop all its connections, whatever they are doing.
 """
 
 from __future__ import annotations
 
-import json
 import logging
 import os
-import random
 import signal
+import socket
 import sys
 import threading
 import time
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+from typing import TypeVar
 
-from lychgate import Limits, Queue, Registry, Sql
+from dev.history.events import Began, Ended, Heard, Silent, Started, Stopped
+from dev.soak.journal import LEASE_S, Journal
+from lychgate import Limits, Queue, Registry, Sql, current
+from lychgate.clock import SystemClock
+
+T = TypeVar("T")
 
 TASKS = Registry()
-CONCURRENCY = 8
-PRODUCERS = 2
-_DELAY_S = 5.0
-"""Delayed tasks are due within so many seconds of their enqueue."""
-_log = -1
+LIMITS = Limits(concurrency=4, grace=0.2, crashes_max=2)
+MAX_RETRIES, RETRY_S = 2, 0.3
 
 
-@TASKS.task(name="note")
-def note(number: int, due: float | None) -> None:
-    """Done: one line, written at once."""
-    is_early = due is not None and time.time() < due
-    os.write(_log, f"{number} {os.getpid()} {'early' if is_early else 'ok'}\n".encode())
+class Recorder(SystemClock, threading.local):
+    """The clock of the worker, which remembers its last two readings in each thread."""
+
+    readings = (0.0, 0.0)
+
+    def elapsed(self) -> float:
+        self.readings = (self.readings[1], super().elapsed())
+        return self.readings[1]
 
 
-@TASKS.task(name="fail", retry_in={ValueError: 0.05}, max_retries=1)
-def fail(number: int) -> None:
-    """Fails twice, and is dead."""
-    raise ValueError(number)
+_clock = Recorder()
+_runs = count(os.getpid() * 10**6)
 
 
-def open_worker(url: str) -> Sql:
-    """Quick to notice the dead, and patient with those that die."""
-    return Sql(
+@TASKS.task(name="act", max_retries=MAX_RETRIES, retry_in={ValueError: RETRY_S})
+def act(label: str, seconds: float, failures: int, kills: bool) -> None:
+    """Sleep, and then kill the worker, or fail in the first attempts, or succeed."""
+    journal, name, run, this = Journal(Path(sys.argv[1])), sys.argv[2], next(_runs), current()
+    assert this is not None
+    # A run begins when the worker looks at its lease, which is the last reading but one. No
+    # worker can prevent a SIGSTOP between that moment and this line.
+    journal.record(Began(label, name, this.attempt, run), at=_clock.readings[0])
+    journal.note("Id", task_id=this.task_id, task=label)
+    time.sleep(seconds)
+    if kills:
+        os.kill(os.getpid(), signal.SIGKILL)
+    fails = this.attempt <= failures
+    journal.record(Ended(run, fails, RETRY_S))
+    if fails:
+        raise ValueError(label)
+
+
+def _drop_connections(*_: object) -> None:
+    for fd in os.listdir("/proc/self/fd"):
+        with suppress(OSError):  # Most descriptors are not sockets.
+            connection = socket.socket(fileno=int(fd))
+            try:
+                connection.shutdown(socket.SHUT_RDWR)
+            finally:
+                connection.detach()
+
+
+def work(url: str, journal: Journal, name: str) -> None:
+    """Run tasks until SIGTERM."""
+    failed: list[str] = []
+    has_left = threading.Event()
+
+    def intercept(step: str, transaction: Callable[[], T]) -> T:
+        began = time.monotonic()
+        if step == "leave" and failed:  # A claim whose answer was lost is now interrupted.
+            journal.record(Silent(name))
+            journal.record(Heard(name))
+        try:
+            result = transaction()
+        except Exception:
+            failed.append(step)
+            raise
+        if step == "heartbeat":
+            journal.note("Heartbeat", began, worker=name)
+        elif step == "leave":
+            has_left.set()
+        return result
+
+    backend = Sql(
         url,
-        batch_size=50,
         claim_interval=0.05,
-        heartbeat_interval=0.4,
-        stale_threshold=2.0,
-        claims_max=1000,
+        heartbeat_interval=LEASE_S / 5,
+        stale_threshold=LEASE_S,
+        intercept=intercept,
     )
-
-
-def _say_up() -> None:
-    """Once SIGTERM is a graceful stop: before that it would be a kill."""
-    while signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
-        time.sleep(0.005)
-    print("up", flush=True)
-
-
-def enqueue(url: str, first: int, tasks: int, failing: int, seed: int) -> None:
-    """This producer's share of the tasks: half of them delayed, the first `failing` fail."""
-    chance = random.Random(seed + first)
-    with Queue(Sql(url), registry=TASKS) as queue:
-        for number in range(first, tasks, PRODUCERS):
-            if number < failing:
-                queue.enqueue(fail, number)
-            elif chance.random() < 0.5:
-                due = time.time() + chance.uniform(0.5, _DELAY_S)
-                queue.enqueue(note, number, due, delay_until=due)
-            else:
-                queue.enqueue(note, number, None)
-
-
-def work(url: str, log: str) -> None:
-    """Run tasks."""
-    global _log
-    _log = os.open(log, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
-    logging.disable(logging.CRITICAL)
-    limits = Limits(concurrency=CONCURRENCY, grace=5.0)
-    with Queue(open_worker(url), limits, registry=TASKS) as queue:
-        threading.Thread(target=_say_up, daemon=True).start()
-        queue.run()
-        print(json.dumps(queue.stats()))
+    journal.record(Started(name))
+    Queue(backend, LIMITS, registry=TASKS, clock=_clock).run()
+    if has_left.is_set():
+        journal.record(Stopped(name))
 
 
 if __name__ == "__main__":
-    place, (role, *words) = os.environ["LYCHGATE_SQL_URL"], sys.argv[1:]
-    if role == "run":
-        work(place, *words)
-    else:
-        enqueue(place, *map(int, words))
+    logging.disable(logging.CRITICAL)
+    signal.signal(signal.SIGUSR1, _drop_connections)
+    work(os.environ["LYCHGATE_SQL_URL"], Journal(Path(sys.argv[1])), sys.argv[2])
