@@ -106,6 +106,12 @@ ROWS: dict[str, Row] = {
         "still claimed",
     ),
     "dead too soon": ([*RUNS, Ended(1, True)], [Seen({})], [Seen({"a": 1})], "without a cause"),
+    "dead without a run": (
+        [Started("v")],
+        [Enqueuing("a", unloadable=True), Seen({"a": 0})],
+        [Enqueuing("a"), Seen({"a": 0})],
+        "without a cause",
+    ),
     "dead too late": (DEAD, [Drained(), Seen({"a": 2})], run("v", 3, 3), "without a claim"),
     "attempts of the dead": (DEAD, [Seen({"a": 2})], [Seen({"a": 3})], "after 3 attempts"),
     "dead record lost": ([*DEAD, Drained()], [Seen({"a": 2})], [EMPTY], "missing from the dead"),

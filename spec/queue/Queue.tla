@@ -140,7 +140,8 @@ Finishing(s, outcome) == [thread[s] EXCEPT !.at = "finish", !.outcome = outcome,
 
 Poll(s)     == IsAt(s, "idle") /\ MayClaim(s) /\ Local(s, [Idle EXCEPT !.at = "claim"])
 Claim(s, i) == /\ IsAt(s, "claim") /\ i \in Claimable(s) /\ rows' = AfterClaim(s, i) /\ Renew(s)
-               /\ Set(s, [Idle EXCEPT !.at = "handle", !.id = i, !.row = rows'[i], !.inLease = TRUE])
+               /\ Set(s, [Idle EXCEPT !.at = "handle", !.id = i, !.row = rows'[i],
+                                      !.inLease = TRUE])
                /\ UNCHANGED <<buried, fsynced, reviving, mode, troubles, History>>
 \* The thread finds no task, or it does not repeat a failed claim because the worker stops.
 Rest(s)     == IsAt(s, "claim") /\ (Claimable(s) = {} \/ IsStopping(s)) /\ Local(s, Idle)
@@ -271,8 +272,8 @@ StopsAreFree == Killers = {} => \A i \in Ids : rows[i].job.attempts <= told[i].f
 \* A task that kills its worker takes no sound task with it to the dead tasks.
 NeighboursSurvive == \A i \in Ids : buried[i] > 0 => i[1] \in Killers \cup Failing \/ Faults > 0
 \* A caller whose enqueue was suppressed can rely on a run that begins later.
-SuppressedIsServed == unserved => \E i \in Ids : /\ i[1] \in Keyed
-                                                 /\ told[i].mayRun \/ buried[i] > 0
+SuppressedIsServed == unserved => \E i \in Keyed \X (0..Revivals) :
+                                    (IsStored(i) /\ told[i].mayRun) \/ buried[i] > 0
 \* Of the tasks with one key, only one waits for its first claim.
 KeyIsUnique == Cardinality({i \in Ids : i[1] \in Keyed /\ rows[i].holdsKey}) <= 1
 
@@ -291,7 +292,7 @@ LifeOf(i) ==
       attempts |-> IF r.place = "gone" THEN buried[i] ELSE r.job.attempts,
       crashes |-> IF IsSuspect(r.job) THEN CrashesMax - 1 ELSE r.job.crashes,
       alone |-> r.job.alone, dead |-> IF buried[i] > 0 THEN "yes" ELSE "no"]
-One(t) == INSTANCE OneTask WITH life <- LifeOf(Latest(t)), Modulus <- 100
+One(t) == INSTANCE OneTask WITH life <- LifeOf(Latest(t)), Modulus <- 100, Loadable <- TRUE
 EachTaskLivesAsPromised == [][\A t \in Tasks : One(t)!Next \/ UNCHANGED LifeOf(Latest(t))]_vars
 
 THEOREM Spec => /\ [](NothingIsLost /\ NothingIsHoarded /\ StopsAreFree /\ NeighboursSurvive)

@@ -59,7 +59,7 @@ class Held:
         self, task_id: str, context: object, error: object, task_class: str, attempts: int
     ) -> None:
         if not self.is_dead_lettered:  # If only the removal has failed, we add no second record.
-            self.backend.add_dead_task(task_id, context, error, task_class, attempts)
+            self.backend.add_dead_task(task_id, context, error, task_class, attempts)  # AddDead
             self.is_dead_lettered = True
 
     def remove_task(self, task_id: str) -> None:
@@ -162,9 +162,11 @@ class BackendStore:
             with self._choosing:  # An earlier call may have added a successor, which may run now.
                 stored = self._tasks.read_tasks([task.task_id for _, task in successors])
                 known = {task_id for task_id, _, _ in stored}
-                self._add([task for _, task in successors if task.task_id not in known])
-            getattr(self._backend, "sync", lambda: None)()
-            self._backend.remove_dead_tasks([dead_id for dead_id, _ in successors])
+                self._add(
+                    [task for _, task in successors if task.task_id not in known]
+                )  # RetryDead
+            getattr(self._backend, "sync", lambda: None)()  # FsyncSuccessor
+            self._backend.remove_dead_tasks([dead_id for dead_id, _ in successors])  # RemoveDead
 
     def backlog(self, limit: int) -> int:
         with self._state:

@@ -4,7 +4,7 @@ The store knows which tasks a worker has, and the state of a run is the line tha
 reached. One more thread sends heartbeats. The thread that calls `run` only watches the time. It
 never calls the store, so a store that hangs cannot keep the worker from stopping.
 
-Specification: spec/queue/Queue.tla.
+The comments in CamelCase name the actions of spec/queue/Queue.tla.
 """
 
 from __future__ import annotations
@@ -115,12 +115,12 @@ class Worker:
 
     def stop(self) -> None:
         """Begin no more runs. `run` returns when the runs have ended, or after the grace (U9)."""
-        self._advance(Phase.STOPPING)
+        self._advance(Phase.STOPPING)  # Stop
 
     def end_grace(self) -> None:
         """Take the runs that are under way from their threads, and give their tasks back."""
         with self._state:
-            taken, self._runs = self._runs, {}
+            taken, self._runs = self._runs, {}  # EndGrace
             self._busy -= taken.keys()
             self._runs_to_give_back += len(taken)
             self._advance(Phase.LEAVING)
@@ -143,12 +143,12 @@ class Worker:
         try:
             self._wait(lambda: self._phase >= Phase.RUNNING)
             while not self._is_stopping():
-                lease = self._claim(slot)
+                lease = self._claim(slot)  # Claim
                 while lease is not None:
                     self.wake()  # More tasks may be due.
                     lease = self._handle(lease)
-                self._become_idle(slot)
-                self._wait_for_poll(slot)
+                self._become_idle(slot)  # Rest
+                self._wait_for_poll(slot)  # Poll
         except GaveUp:
             pass
         except BaseException as error:  # This is a bug of ours, and must not go unnoticed.
@@ -164,7 +164,7 @@ class Worker:
 
     def _handle(self, lease: Lease) -> Lease | None:
         """Do what a claim needs, store its outcome, and return the next claim of this slot."""
-        run = self._runner.load(lease.claim)
+        run = self._runner.load(lease.claim)  # Handle
         if not isinstance(run, Run):
             return self._finish(lease.claim, run)
         if is_suspect(run.job, self._limits.crashes_max):
@@ -179,10 +179,10 @@ class Worker:
             # interrupted the claim just before. Half of the lease is our margin.
             may_begin = now - renewed_at <= self._store.lease / 2 and not self._is_stopping()
             if may_begin:
-                self._runs[slot] = (run, now + run.hangs_after)
+                self._runs[slot] = (run, now + run.hangs_after)  # Begin
         if not may_begin:
-            return self._finish(run.claim, GiveBack(run.claim.value))
-        error = self._runner.call(run, self._run_coroutine)
+            return self._finish(run.claim, GiveBack(run.claim.value))  # Decline
+        error = self._runner.call(run, self._run_coroutine)  # Succeed, Fail
         with self._state:
             if self._runs.pop(slot, None) is None:
                 return None  # The grace has ended, and `_give_back` stores the outcome.
@@ -199,14 +199,14 @@ class Worker:
                 self._state.wait_for(lambda: self._busy == {slot} or self._is_stopping())
         try:
             if self._suspect != slot or self._is_stopping():
-                return self._finish(claim, GiveBack(claim.value))
+                return self._finish(claim, GiveBack(claim.value))  # Decline
             update = partial(self._store.update, claim, to_json(run.job._replace(alone=True)))
             try:
-                is_held, renewed_at = self._repeat(update, self._limits.store_timeout)
+                is_held, renewed_at = self._repeat(update, self._limits.store_timeout)  # Update
             except Refused as error:
                 return self._finish(claim, after_refusal(claim.value, error))
             if not is_held:
-                return self._finish(claim, GiveBack(claim.value))
+                return self._finish(claim, GiveBack(claim.value))  # Decline
             return self._run(run, renewed_at)
         finally:
             with self._state:
@@ -220,8 +220,8 @@ class Worker:
 
         def finish() -> tuple[bool, Claim | None]:
             if wants_next:
-                return self._store.finish_and_claim(claim, outcome)
-            return self._store.finish(claim, outcome), None
+                return self._store.finish_and_claim(claim, outcome)  # Finish, Claim
+            return self._store.finish(claim, outcome), None  # Finish
 
         try:
             (was_held, following), began = self._repeat(finish, self._limits.store_timeout)
@@ -265,14 +265,14 @@ class Worker:
         pause = 0.0
         while not self._wait(lambda: has_no_claim() or self._phase is Phase.ENDED, pause):
             try:
-                pause = self._store.heartbeat(self._id)
+                pause = self._store.heartbeat(self._id)  # Heartbeat, Sweep
             except Exception as error:
                 self._report(error, is_first=True)
                 pause = self._error_pause()
             self._advance(Phase.RUNNING)
         self._wait(has_no_claim)
         with suppress(GaveUp):
-            self._repeat(partial(self._store.leave, self._id), math.inf)
+            self._repeat(partial(self._store.leave, self._id), math.inf)  # Leave
         self._advance(Phase.ENDED)
 
     def _check_time_limits(self) -> None:

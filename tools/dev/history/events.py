@@ -36,6 +36,7 @@ class Enqueuing:
     due: float | None = None  # The task must not run before this time.
     key: str | None = None
     max_retries: int = 20
+    unloadable: bool = False  # Some worker may not know the task, and make it a dead task.
 
 
 @dataclass(frozen=True)

@@ -67,6 +67,7 @@ class Causes(NamedTuple):
     past_grace: frozenset[str]
     times_passed: frozenset[float]
     retries: int
+    unloadable: bool
 
 
 @dataclass(frozen=True, eq=False)
@@ -110,6 +111,10 @@ def _hidden_steps(model: Model, guess: Guess, causes: Causes) -> Iterator[Guess]
             case "Revive" if guess.revivals < causes.retries:
                 yield unclaimed._replace(revivals=guess.revivals + 1)
             case "MarkAlone" if guess.worker in causes.workers - causes.busy:
+                yield guess._replace(life=life)
+            case "MoveUnloadable" if causes.unloadable:
+                yield unclaimed
+            case "AddUnloadable" if causes.unloadable:
                 yield guess._replace(life=life)
             case "AddDead":
                 yield guess._replace(life=life)
@@ -178,7 +183,9 @@ class Judge:
         for task in self._tasks.values():
             if task.guesses and not task.may_repeat:
                 passed = frozenset(it.due for it in task.guesses if it.due <= self._now)
-                causes = Causes(*shared, passed | {-math.inf}, task.retries_begun)
+                causes = Causes(
+                    *shared, passed | {-math.inf}, task.retries_begun, task.call.unloadable
+                )
                 if task.closed_under != (task.guesses, causes):
                     task.guesses = _after_hidden_steps(self._model, task.guesses, causes)
                     task.closed_under = task.guesses, causes
