@@ -72,6 +72,7 @@ class Model(EngineBinding):
         }
         super().__init__(graph.load(spec.modules(), model.module, config, signatures), config)
         self.name = name
+        self.config = config
         self._calls: dict[str, tuple[str, dict[str, Any]]] = {}
         self._edges: dict[int, dict[str, list[Edge]]] = {}
         self._reached_by = tour.shortest_ways(self.graph, self.starts())

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
+import sqlite3
 from collections.abc import Callable
 from typing import Any
 
-from lychgate import Sql
-from lychgate.sql.driver import Connection, Failure
+from lychgate import Sql, SqlError
+from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
 
 ENDS: dict[str, Callable[[Sql, str], object]] = {
@@ -42,71 +42,52 @@ def do(url: str, statement: str, **values: object) -> None:
         connection.close()
 
 
-def make_stale(url: str, worker: Sql, seconds: float = 3600.0) -> None:
-    """This worker's last heartbeat was long ago."""
-    do(
-        url,
-        "UPDATE lychgate_workers SET heartbeat_at = heartbeat_at - :s WHERE id = :me",
-        s=seconds,
-        me=worker._worker.name,
-    )
+def connect_as_application(url: str) -> Any:
+    """Connect with the driver's defaults, so that a transaction begins by itself."""
+    if url.startswith("sqlite:"):
+        return sqlite3.connect(url.removeprefix("sqlite:///"))
+    if url.startswith("postgresql:"):
+        import psycopg
+
+        return psycopg.connect(url)
+    import pymysql
+
+    return pymysql.connect(**vars(driver_of(url, str))["_options"])
 
 
-def sweep(worker: Sql) -> None:
-    """What this worker does when a heartbeat is due."""
-    worker._worker.keep_alive(time.time(), at_once=True)
+def pass_time(db: Connection, seconds: float) -> None:
+    """Make all heartbeats, claims and suspicions older."""
+    db.change("UPDATE lychgate_workers SET heartbeat_at = heartbeat_at - :s", {"s": seconds})
+    older = "claimed_at = claimed_at - :s, suspected_at = suspected_at - :s"
+    db.change(f"UPDATE lychgate_tasks SET {older}", {"s": seconds})
 
 
-def rows(url: str) -> dict[str, tuple[str | None, int]]:
-    """Owner and claim count of every task."""
-    found = ask(url, "SELECT id, owner_id, claim_count FROM lychgate_tasks")
-    return {row[0]: (row[1], row[2]) for row in found}
+def interrupt_all(backend: Sql) -> None:
+    """Let another worker find that all workers have been silent for hours."""
+    for _ in range(2):
+        backend._pool.transact("test", lambda db: pass_time(db, 3600.0))
+        backend._store.heartbeat("sweeper")
+    backend._store.leave("sweeper")
 
 
-class LosesAnswers:
-    """A connection that breaks at the COMMIT of a change, before or after the database has it."""
-
-    def __init__(self, inner: Connection, after: bool) -> None:
-        self._inner = inner
-        self._after = after
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._inner, name)
-
-    def begin(self, write: bool) -> None:
-        self._writes = write
-        self._inner.begin(write)
-
-    def commit(self) -> None:
-        if not self._writes:
-            self._inner.commit()
-            return
-        if self._after:
-            self._inner.commit()
-        self._inner.close()
-        raise LostAnswer
+def owners(url: str) -> dict[str, str | None]:
+    return {task: owner for task, owner in ask(url, "SELECT id, owner_id FROM lychgate_tasks")}
 
 
-class LostAnswer(Exception):
-    """The connection is gone, and with it the answer."""
+def idle_connections(backend: Sql) -> list[Any]:
+    return [connection for lane in backend._pool._lanes.values() for connection in lane.idle]
 
 
-def lose_next_answer(worker: Sql, after: bool) -> None:
-    """The next transaction's connection breaks at its commit."""
-    pool = worker._pool
-    driver: Any = pool.driver
-    pool._idle = [LosesAnswers(connection, after) for connection in pool._idle[-1:]]
-    assert pool._idle, "a connection was used before"
-    known = driver.failure
+def lose_answer(backend: Sql, step: str, has_committed: bool) -> None:
+    """Let the next transaction of this step fail with an unknown result."""
+    original = backend._pool.intercept
 
-    def failure(error: Exception) -> object:
-        if isinstance(error, LostAnswer):
-            return Failure("test", "the connection broke", "call again", lost=True)
-        return known(error)
+    def intercept(name: str, transaction: Callable[[], object]) -> object:
+        if name != step:
+            return transaction()
+        backend._pool.intercept = original
+        if has_committed:
+            transaction()
+        raise SqlError(step, "test", "the connection broke", "call again", definite=False)
 
-    driver.failure = failure
-
-
-def make_stale_all(url: str) -> None:
-    """Every worker that is listed was last heard of long ago."""
-    do(url, "UPDATE lychgate_workers SET heartbeat_at = heartbeat_at - 3600.0")
+    backend._pool.intercept = intercept

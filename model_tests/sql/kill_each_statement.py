@@ -18,9 +18,9 @@ from typing import Any
 
 from lychgate import Sql
 from lychgate.sql import backend
-from sql.database import ask, do, make_stale_all
+from sql.database import ask, do, interrupt_all
 
-COUNTED = ("begin", "rows", "change", "commit")
+COUNTED = ("begin", "rows", "change", "change_each", "commit")
 
 
 class Killing:
@@ -100,8 +100,8 @@ def check(url: str, done: list[list[str]], open_call: list[str] | None) -> None:
         if ("dead_letter", task_id) in verbs:
             assert task_id in dead, f"not dead: {task_id}"
     # Another worker can have all that is left.
-    make_stale_all(url)
     with Sql(url) as other:
+        interrupt_all(other)
         claimed = {it[0] for it in other.pending_tasks()}
         dead_ones = {dead.task_id for dead in other.list_dead_tasks()}
         assert claimed | (dead_ones & tasks) == tasks, f"out of reach: {tasks - claimed}"

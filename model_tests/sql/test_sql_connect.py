@@ -165,9 +165,9 @@ def test_a_mariadb_with_other_defaults(mariadb: SqlServer) -> None:
             for number in range(5):
                 worker.add_task(f'\\"{number}', 1.0)
             assert len(worker.pending_tasks()) == 5
-            worker._worker._held.clear()  # as if the answer had been lost
-            worker._worker._unsure = True
-            assert worker.stats()["connections"] == 1 and len(worker.pending_tasks()) == 5
+            worker._caller().tokens.clear()  # This is the state after a lost answer.
+            worker._caller().may_have_unknown_claims = True
+            assert len(worker.pending_tasks()) == 5
     finally:
         for name in odd:
             do(url, f"SET GLOBAL {name} = DEFAULT")

@@ -26,7 +26,7 @@ def test_immediate_tasks_are_owned_and_delayed_ones_are_not(make: MakeSql, url: 
     assert other.pending_tasks() == [(due, {"n": 2}, now - 5)]
     assert one.pending_tasks() == [] and other.pending_tasks() == []
     owners = {row[0]: row[1] for row in ask(url, "SELECT id, owner_id FROM lychgate_tasks")}
-    assert owners == {mine: one._worker.name, due: other._worker.name, later: None}
+    assert owners == {mine: one._caller().id, due: other._caller().id, later: None}
 
 
 def test_the_oldest_come_first_in_bounded_batches(make: MakeSql) -> None:

@@ -15,7 +15,7 @@ from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate_tools.sql_server import SqlServer
-from sql.database import do
+from sql.database import do, idle_connections
 from sql.replicas import Primary, Standby, pgbouncer
 
 
@@ -65,11 +65,11 @@ def test_a_server_that_becomes_read_only(server: SqlServer) -> None:
     apply(driver_of(url, str))
     with Sql(url) as worker:
         worker.add_task("before", 1.0)
-        connection = worker._pool._idle[-1]
+        connection = idle_connections(worker)[-1]
         name = "default_transaction_read_only" if server.engine == "postgres" else "tx_read_only"
         connection.change(f"SET SESSION {name} = 1")
         worker.add_task("after", 1.0)
-        assert connection not in worker._pool._idle
+        assert connection not in idle_connections(worker)
         assert sorted(str(task) for _, task, _ in worker.pending_tasks()) == ["after", "before"]
 
 
@@ -88,7 +88,7 @@ def test_sessions_that_an_administrator_ends(server: SqlServer) -> None:
             if not ended:
                 ended.append(session)
                 do(server.url(), end.format(session))
-            return db.change("UPDATE lychgate_workers SET created_at = 1")
+            return db.change("UPDATE lychgate_workers SET heartbeat_at = 1")
 
         worker.pending_tasks()
         assert worker._pool.transact("test", work) == 1 and ended
@@ -123,11 +123,10 @@ def test_a_pooler_that_shares_sessions(postgres: SqlServer, size: int) -> None:
 
 
 def test_a_pooler_that_does_not(postgres: SqlServer) -> None:
-    """Q13: a pooler in session mode is as good as none, also when it has one session left."""
+    """Q13: a pooler in session mode is as good as none, also when it has one session for a producer."""
     apply(driver_of(postgres.url(), str))
     for size in (3, 1):
         with pgbouncer(postgres, "session", size) as url, Sql(url, pool_size=1) as worker:
-            worker.add_task(size, 1.0)
-            ((task_id, task, _),) = worker.pending_tasks()
-            assert task == size
+            task_id = worker.add_task(size, 1.0)
+            assert worker.depth().due == 1
             worker.remove_task(task_id)

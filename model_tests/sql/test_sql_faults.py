@@ -11,11 +11,12 @@ import pytest
 
 from lychgate import ConfigError, LychgateError, Refused, SchemaError, Sql, SqlError
 from lychgate.sql.options import driver_of
+from lychgate.sql.pool import Lane
 from lychgate.sql.schema import VERSION, apply, statements, status
 from lychgate_tools.cli import main
 from lychgate_tools.sql_server import SqlServer
 from sql.conftest import MakeSql
-from sql.database import ask, do
+from sql.database import ask, do, idle_connections
 
 
 def test_no_tables(bare_url: str) -> None:
@@ -194,9 +195,7 @@ def test_a_server_that_crashes(own_server: SqlServer) -> None:
         assert worker.stats()["connections"] <= 1
         own_server.start()
         worker.remove_task(claimed[1][0])
-        pool = worker._pool
-        for connection in [pool._take("test")[0] for _ in range(8)]:
-            pool._give(connection, True)
+        worker._pool._lanes[Lane.MAIN].idle += [worker._pool.driver.connect() for _ in range(7)]
         own_server.restart_immediately()
         worker.remove_task(claimed[2][0])  # all connections in the pool have died
         assert worker.stats()["connections"] == 1
@@ -281,7 +280,7 @@ def test_rows_that_another_session_holds(server: SqlServer) -> None:
     waits = {"postgres": "SET lock_timeout = '50ms'", "mariadb": "SET innodb_lock_wait_timeout = 1"}
     with Sql(url, pool_size=1) as worker:
         held, free = worker.add_task("held", 1.0), worker.add_task("free", 2.0)
-        worker._pool._idle[0].change(waits[server.engine])
+        idle_connections(worker)[0].change(waits[server.engine])
         holder = driver.connect()
         holder.begin(True)
         holder.rows("SELECT 1 FROM lychgate_tasks WHERE id = :id FOR UPDATE", {"id": held})
@@ -300,7 +299,7 @@ def test_more_than_a_packet(mariadb: SqlServer) -> None:
     apply(driver_of(url, str))
     with Sql(url) as worker:
         worker.sync()
-        connection: Any = worker._pool._idle[0]
+        connection: Any = idle_connections(worker)[0]
         connection._bytes_max = 2000
         with pytest.raises(Refused, match="raise max_allowed_packet"):
             worker.add_task("x" * 2000)
@@ -337,7 +336,7 @@ def test_a_full_disk(sqlite_url: str) -> None:
     """F2: the task is refused, what was there stays, and a later call works."""
     with Sql(sqlite_url) as worker:
         kept = worker.add_task("kept")
-        (connection,) = worker._pool._idle
+        (connection,) = worker._pool._lanes[Lane.WRITER].idle
         pages = connection.rows("PRAGMA page_count")[0][0]
         connection.rows(f"PRAGMA max_page_count = {pages + 2}")
         with pytest.raises(SqlError, match="free space") as failed:
@@ -386,16 +385,16 @@ def test_a_driver_that_is_not_installed(monkeypatch: pytest.MonkeyPatch) -> None
 def test_the_pool_is_bounded(make: MakeSql) -> None:
     """Q8: who waits too long for a connection is told; errors give theirs back."""
     worker = make(pool_size=2, stale_threshold=1e300)
-    pool = worker._pool
-    assert pool._wait <= threading.TIMEOUT_MAX
-    pool._wait = 0.05
-    taken = [pool._take("test")[0], pool._take("test")[0]]
+    pool, lane = worker._pool, worker._pool._lanes[Lane.MAIN]
+    pool.driver.deadline = 0.05
+    taken = [pool._take("test", lane) for _ in range(2)]
     with pytest.raises(SqlError, match="pool_size"):
-        worker.add_task("task")
+        worker.depth()
+    pool.driver.deadline = 20.0
     for connection in taken:
-        pool._give(connection, True)
+        pool._give(lane, connection, True)
     for _ in range(5):
         with pytest.raises(ZeroDivisionError):
-            pool.transact("test", lambda db: 1 // 0)
-    assert worker.stats()["connections"] == 2
-    worker.add_task("task")
+            pool.read("test", lambda db: 1 // 0)
+    assert worker.stats()["connections"] == 1
+    worker.depth()

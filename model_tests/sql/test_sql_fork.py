@@ -10,6 +10,7 @@ from functools import partial
 import pytest
 
 from lychgate import Sql, SqlError
+from lychgate.sql.pool import Lane
 from sql.conftest import MakeSql
 from sql.database import ask
 
@@ -84,13 +85,14 @@ def test_a_transaction_that_does_not_end(sqlite_url: str, monkeypatch: pytest.Mo
     """D23: a child that inherits one is told so; it could not trust the locks. The parent can."""
     monkeypatch.setattr("lychgate.sql.pool._FORK_WAIT_S", 0.01)
     with Sql(sqlite_url) as worker:
-        connection, _ = worker._pool._take("test")
+        lane = worker._pool._lanes[Lane.MAIN]
+        connection = worker._pool._take("test", lane)
 
         def child() -> None:
             with pytest.raises(SqlError, match="was under way when this process was forked"):
                 worker.add_task("lost")
 
         assert in_child(child) == 0
-        worker._pool._give(connection, True)
+        worker._pool._give(lane, connection, True)
         worker.add_task("kept", LATER)
     assert len(ask(sqlite_url, "SELECT id FROM lychgate_tasks")) == 1

@@ -87,7 +87,7 @@ def test_no_socket_is_left(mariadb: SqlServer) -> None:
     def refused(*_: object) -> socket.socket:
         raise OSError(errno.EMFILE, "Too many open files")
 
-    pool = Pool(driver_of(mariadb.plain_url, str), 1, 1.0, lambda: 1)
+    pool = Pool(driver_of(mariadb.plain_url, str), 1, lambda: 1)
     with pytest.MonkeyPatch.context() as patch, pytest.raises(SqlError) as caught:
         patch.setattr(socket, "socket", refused)
         pool.transact("list", lambda db: None)

@@ -33,6 +33,7 @@ def age(url: str, task_id: str, seconds: float) -> None:
 def test_what_is_over_goes_and_nothing_else(make: MakeSql, url: str) -> None:
     """D35: a second before the end it stays, at the end it goes and is counted."""
     keeper, sweeper = make(), make(dead_tasks_retention_period=PERIOD)
+    sweeper.set_running(False)
     add_dead(keeper, "old", "new", "older")
     age(url, "old", PERIOD)
     age(url, "older", PERIOD * 9)
@@ -66,6 +67,19 @@ def test_an_add_looks_where_nobody_ticks(make: MakeSql, url: str) -> None:
     worker = make(dead_tasks_retention_period=PERIOD)
     add_dead(worker, "b")
     assert ids(worker) == ["b"] and worker.stats()["dead_tasks_expired"] == 1
+
+
+def test_heartbeats_go_on_until_all_are_gone(
+    make: MakeSql, url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """D35: one heartbeat deletes only a batch, and asks for the next heartbeat at once."""
+    for module in ("statements", "store"):
+        monkeypatch.setattr(f"lychgate.sql.{module}.EXPIRED_MAX", 2)
+    add_dead(make(), "a", "b", "c")
+    do(url, "UPDATE lychgate_dead_tasks SET failed_at = 0")
+    worker = make(dead_tasks_retention_period=PERIOD)
+    assert worker._store.heartbeat("worker") == 0 and len(ids(worker)) == 1
+    assert worker._store.heartbeat("worker") == 30 and ids(worker) == []
 
 
 @pytest.mark.parametrize("period", [0, -1, math.inf, "1d", True])

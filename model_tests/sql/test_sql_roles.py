@@ -8,9 +8,9 @@ import time
 
 import pytest
 
-from lychgate import Queue, Registry, Sql, SqlError, aio
+from lychgate import Queue, Registry, Sql, aio
 from sql.conftest import MakeSql
-from sql.database import ask, make_stale, rows
+from sql.database import ask, owners
 
 
 def _workers(url: str) -> int:
@@ -25,7 +25,7 @@ def test_a_producer_keeps_nothing(url: str, make: MakeSql) -> None:
         web.tick(time.time())
         web.remove_task(web.add_task("taken back"))
         assert _workers(url) == 0
-        assert rows(url) == {now: (None, 0), due: (None, 0)}
+        assert owners(url) == {now: None, due: None}
         assert {it[0] for it in make().pending_tasks()} == {now, due}
 
 
@@ -40,7 +40,7 @@ def test_a_role_may_change(url: str, make: MakeSql) -> None:
     assert {it[0] for it in other.pending_tasks()} == {held, later}
     one.set_running(True)
     own = one.add_task("own")
-    assert rows(url)[own] == (one._worker.name, 1)
+    assert owners(url)[own] == one._caller().id
 
 
 def test_a_web_process_and_a_worker(url: str) -> None:
@@ -67,6 +67,8 @@ def test_depth_and_backlog(url: str, make: MakeSql) -> None:
         waiting, due, oldest = web.depth()
         assert (waiting, due) == (4, 3) and oldest is not None and oldest > 1e9
         assert (web.backlog(10), web.backlog(2)) == (3, 2)
+        make().pending_tasks()
+        assert web.depth() == (4, 3, None), "a task that runs does not wait"
 
 
 @pytest.mark.parametrize("off", [-7200.0, 7200.0])
@@ -77,12 +79,12 @@ def test_a_producer_whose_clock_is_wrong(
     retry."""
     web = make()
     real = time.time
-    monkeypatch.setattr(web._facts, "_clock", lambda: real() + off)
-    later = web.add_task("later", web._facts.now() + 60.0)
+    monkeypatch.setattr(web._clock, "now", lambda: real() + off)
+    later = web.add_task("later", web._clock.now() + 60.0)
     again = web.add_task("again")
-    web.add_task("again", web._facts.now() + 60.0, again)
-    found = ask(url, "SELECT id, due_at - created_at FROM lychgate_tasks")
-    assert {key for key, delay in found if 50.0 < delay < 120.0} == {later, again}
+    web.add_task("again", web._clock.now() + 60.0, again)
+    found = ask(url, "SELECT id, due_at - :now FROM lychgate_tasks", now=real())
+    assert {key for key, delay in found if 0.0 < delay < 120.0} == {later, again}
 
 
 def test_what_is_due_by_the_callers_clock_is_due_at_once(
@@ -91,30 +93,11 @@ def test_what_is_due_by_the_callers_clock_is_due_at_once(
     """U11: a retry without a delay waited for the database's clock, if that was a little behind.
     SQLite's always is, because it drops fractions of a millisecond."""
     worker = make()
-    monkeypatch.setattr(worker._facts, "_clock", lambda: time.time() + 0.9)
+    monkeypatch.setattr(worker._clock, "now", lambda: time.time() + 0.9)
     again = worker.add_task("first")
-    worker.add_task("again", worker._facts.now(), again)
-    new = worker.add_task("new", worker._facts.now())
+    worker.add_task("again", worker._clock.now(), again)
+    new = worker.add_task("new", worker._clock.now())
     assert {it[0] for it in worker.pending_tasks()} == {again, new}
-
-
-def test_a_worker_that_cannot_load_at_first(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Q13: the database fails while the first tasks are claimed: the worker tries again."""
-    tasks, ran = Registry(), list[int]()
-    note = tasks.task(name="note")(ran.append)
-    with Queue(Sql(url), registry=tasks) as queue:
-        queue.enqueue(note, 1)
-        backend = queue._backend
-        claim, left = backend.pending_tasks, [SqlError("claim", "57P01", "down", "wait", True)]
-
-        def pending_tasks() -> object:
-            if left:
-                raise left.pop()
-            return claim()
-
-        monkeypatch.setattr(backend, "pending_tasks", pending_tasks)
-        queue.run(until_idle=True, signals=False)
-    assert ran == [1]
 
 
 def test_cancelled_opens_leave_nothing(sqlite_url: str) -> None:
@@ -127,7 +110,7 @@ def test_cancelled_opens_leave_nothing(sqlite_url: str) -> None:
             await asyncio.sleep(number / 1000)
             opening.cancel()
             try:
-                opened.append((await opening)._inner)
+                opened.append((await opening).blocking)
             except asyncio.CancelledError:
                 pass
 
@@ -135,12 +118,3 @@ def test_cancelled_opens_leave_nothing(sqlite_url: str) -> None:
     for it in opened:
         it.close()
     assert _workers(sqlite_url) == 0
-
-
-def test_a_dead_worker_is_swept_by_the_first_claim(make: MakeSql, url: str) -> None:
-    """Q10: what it owned is there for a worker that has just begun."""
-    dead = make()
-    task_id = dead.add_task("task")
-    make_stale(url, dead)
-    with Sql(url) as fresh:
-        assert [it[0] for it in fresh.pending_tasks()] == [task_id]

@@ -14,8 +14,9 @@ from typing import Any
 import pytest
 
 from lychgate import ConfigError, Nil, Queue, Refused, Registry, Sql, aio
-from lychgate.sql.options import driver_of
+from lychgate.queue.store import NewTask
 from sql.database import ask, do
+from sql.database import connect_as_application as connect
 
 TASKS = Registry()
 
@@ -23,20 +24,6 @@ TASKS = Registry()
 @TASKS.task(name="mail")
 def mail(order: int) -> None:
     """Tell the customer."""
-
-
-def connect(url: str) -> Any:
-    """As an application does it, with its driver's defaults: a transaction begins by itself."""
-    if url.startswith("sqlite:"):
-        return sqlite3.connect(url.removeprefix("sqlite:///"))
-    if url.startswith("postgresql:"):
-        import psycopg
-
-        return psycopg.connect(url)
-    import pymysql
-
-    options = driver_of(url, str)._options  # type: ignore[attr-defined]  # MariaDB's alone
-    return pymysql.connect(**options)
 
 
 def orders_and_mails(url: str) -> tuple[list[Any], list[Any]]:
@@ -62,8 +49,9 @@ def test_both_or_neither(shop: str) -> None:
             cursor = own.cursor()
             cursor.execute(f"INSERT INTO orders VALUES ({number})")
             by = own if number % 2 else cursor
-            queue.options(transaction=by, task_id=f"t{number}").enqueue(mail, number)
-            queue.options(transaction=by, task_id=f"t{number}").enqueue(mail, number)  # again
+            first = queue.options(transaction=by, key=f"é{number}").enqueue(mail, number)
+            again = queue.options(transaction=by, key=f"é{number}").enqueue(mail, number)
+            assert (first.added, again.added, again) == (True, False, first)
             if number == 1:
                 own.commit()
             else:
@@ -71,7 +59,7 @@ def test_both_or_neither(shop: str) -> None:
             expected = [1] if number else []
             assert orders_and_mails(shop) == (expected, expected)
     with Sql(shop) as worker:
-        assert [it[0] for it in worker.pending_tasks()] == ["t1"]
+        assert len(worker.pending_tasks()) == 1
 
 
 def test_a_kill_at_every_statement(shop: str) -> None:
@@ -82,7 +70,7 @@ def test_a_kill_at_every_statement(shop: str) -> None:
                 own = connect(shop)
                 steps: list[Callable[[], object]] = [
                     lambda: own.cursor().execute(f"INSERT INTO orders VALUES ({last})"),
-                    lambda: backend.add_task_within(own, [last]),
+                    lambda: backend._store.put_within(own, NewTask("id", [last])),
                     lambda: own.cursor().execute("DELETE FROM orders WHERE number = 98"),
                     own.commit,
                 ]
@@ -114,9 +102,9 @@ def test_a_connection_without_a_transaction(shop: str) -> None:
         else:
             own.autocommit = True
         with pytest.raises(Refused, match="begin one"):
-            backend.add_task_within(own, "task")
+            backend._store.put_within(own, NewTask("id", "task"))
         own.cursor().execute("BEGIN")
-        backend.add_task_within(own, "task")
+        backend._store.put_within(own, NewTask("id", "task"))
         own.cursor().execute("ROLLBACK")
         assert ask(shop, "SELECT id FROM lychgate_tasks") == []
 
@@ -124,7 +112,7 @@ def test_a_connection_without_a_transaction(shop: str) -> None:
 def test_other_backends_have_no_transactions() -> None:
     """Q12: they say so."""
     with Queue(Nil(), registry=TASKS) as queue, closing(sqlite3.connect(":memory:")) as own:
-        with pytest.raises(ConfigError, match="only an SQL backend"):
+        with pytest.raises(ConfigError, match="only the SQL backend"):
             queue.options(transaction=own).enqueue(mail, 1)
 
 
@@ -140,7 +128,7 @@ def test_under_asyncio(shop: str) -> None:
                 import psycopg
 
                 async with await psycopg.AsyncConnection.connect(shop) as other:
-                    await queue.options(transaction=other).enqueue(mail, 2)
+                    assert (await queue.options(transaction=other, key="k").enqueue(mail, 2)).added
 
     asyncio.run(enqueue())
     assert orders_and_mails(shop)[1] == ([1, 2] if shop.startswith("postgresql:") else [1])

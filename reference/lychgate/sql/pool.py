@@ -185,6 +185,7 @@ class Pool:
         is_sound = may_commit = False
         try:
             if connection is not None and connection.has_hung_up():
+                self._drop_idle()
                 _end(connection)
                 connection, is_reused = None, False
             connection = connection or self.driver.connect()

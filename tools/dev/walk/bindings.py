@@ -19,8 +19,6 @@ from dev.walk import (
     delivery,
     delivery_leases,
     delivery_space,
-    sql,
-    sql_graph,
 )
 from dev.walk.compare import EngineBinding
 from dev.walk.graph import Graph
@@ -32,7 +30,6 @@ from lychgate_tools.tlc import cfg
 SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
     "MCLock": dead_letters.DeadLettersBinding,
     "MCDeadTasks": dead_letters.DeadLettersBinding,
-    "Sql": sql.SqlBinding,
     "Delivery": delivery.DeliveryBinding,
     "DeliverySpace": delivery_space.DeliverySpaceBinding,
     "DeliverySpec": delivery_leases.DeliveryLeasesBinding,
@@ -42,6 +39,7 @@ SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
 MACHINES = {
     "DeadLetter": "derived.test_dead_letter:DeadLetter",
     "GroupCommit": "derived.test_group_commit:GroupCommit",
+    "Sql": "derived.test_sql_store:SqlStore",
     "Wal": "derived.test_wal:Wal",
 }
 """The modules that have a twin in model_tests/derived/, whose rules then take the steps."""
@@ -62,6 +60,7 @@ _WITHOUT_ENGINE = {
 
 _NOT_WALKED = {
     "DeadLetterProgress": "it has the same graph as DeadLetterThreads",
+    "SqlWithin": "SQLite has one writer, so model_tests/sql walks it on the servers",
     "LockSymmetric": "symmetry merges its states, and the model Lock has its whole graph",
 }
 
@@ -90,11 +89,6 @@ def machine(module: str) -> tuple[ModuleType, Any]:
     if tests not in sys.path:
         sys.path.append(tests)
     return import_module("derived.harness"), resolve_name(MACHINES[module])
-
-
-def walked(root: str, graph: Graph) -> Graph:
-    """The part of a graph that the engine's side can take: of Sql, what one writer leaves."""
-    return sql_graph.atomic(graph) if root == "Sql" else graph
 
 
 def constants(config: str) -> AbstractContextManager[None]:

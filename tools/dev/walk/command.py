@@ -133,7 +133,7 @@ def _side(spec: Spec, model: TlcModel) -> EngineBinding:
     root, config = model.module, spec.config(model.config)
     found = graph.load(spec.modules(), root, config)
     _require_recorded_size(model, found)
-    return bindings.SIDES[root](bindings.walked(root, found), config)
+    return bindings.SIDES[root](found, config)
 
 
 def _require_recorded_size(model: TlcModel, found: graph.Graph) -> None:

@@ -1,0 +1,268 @@
+"""The twin of spec/sql/Sql.tla: the real store takes its steps on a real database (Q5, Q6, U13).
+
+A step of the model is a call of `Sql.as_store`. Time passes when the machine makes every time in
+the tables older. This file runs the machine on SQLite, and sql/test_sql_twin.py on the servers.
+"""
+
+from __future__ import annotations
+
+import atexit
+import tempfile
+from collections.abc import Callable, Mapping
+from functools import cache, partial
+from typing import Any, ClassVar
+from unittest import mock
+
+import pytest
+from hypothesis.stateful import invariant
+
+from derived.harness import Model, Twin, action, walk_every_edge
+from lychgate import Sql
+from lychgate.clock import SystemClock
+from lychgate.queue.store import Claim, DeadLetter, Done, GiveBack, NewTask, Outcome, Retry, Slot
+from lychgate.sql import statements
+from lychgate.sql.driver import Connection
+from lychgate.sql.options import driver_of
+from lychgate.sql.schema import apply
+from lychgate_tools.tlc import cfg
+from lychgate_tools.tlc.values import mapping, parse
+from sql.database import connect_as_application, pass_time
+
+TICK_S = 10_000.0
+OUTCOMES: Mapping[str, Outcome] = {
+    "Done": Done(),
+    "Retry": Retry("Retry", 0.0),
+    "GiveBack": GiveBack("GiveBack"),
+    "DeadLetter": DeadLetter("DeadLetter", ValueError(), "task", 1),
+}
+
+
+class NoAnswer(Exception):
+    """The client has stopped waiting for a transaction."""
+
+
+def open_backend(url: str) -> Sql:
+    """A claim is overdue after two ticks, and is interrupted one tick after it was suspected."""
+    clock = SystemClock()  # SQLite's own clock counts milliseconds, so two steps could tie.
+    return Sql(url, heartbeat_interval=0.9 * TICK_S, stale_threshold=1.5 * TICK_S, clock=clock)
+
+
+@cache
+def own_sqlite() -> tuple[str, Sql]:
+    directory = tempfile.TemporaryDirectory(prefix="lychgate-twin-")
+    atexit.register(directory.cleanup)
+    url = f"sqlite:///{directory.name}/tasks.db"
+    apply(driver_of(url, str))
+    backend = open_backend(url)
+    atexit.register(backend.close)
+    backend._pool.transact("open", lambda db: None)
+    for lane in backend._pool._lanes.values():
+        for connection in lane.idle:
+            connection.rows("PRAGMA synchronous = OFF")  # No power fails here.
+    return url, backend
+
+
+class SqlStore(Twin):
+    sets = {
+        "slot": "Slots",
+        "worker": "Workers",
+        "task": "Tasks",
+        "outcome": "Outcomes",
+        "answer": "Answers",
+    }
+    database: ClassVar[Callable[[], tuple[str, Sql]]] = staticmethod(own_sqlite)
+
+    def __init__(self, model: Model) -> None:
+        super().__init__(model)
+        self.url, backend = type(self).database()
+        self.pool = backend._pool
+        self.store = backend.as_store(SystemClock())
+        self.keyed: Any = parse(str(cfg.constant(model.config, "Keyed")))
+        self.claims: dict[int, Claim | None] = {}
+        self.late: list[Callable[[], object]] = []
+        self.application: Any = None
+
+        def empty(db: Connection) -> None:
+            for table in ("tasks", "workers", "dead_tasks"):
+                db.change(f"DELETE FROM lychgate_{table}")
+
+        self.pool.transact("test", empty)
+
+    def teardown(self) -> None:
+        if self.application is not None:
+            self.application.close()
+
+    def call(self, answer: str, call: Callable[[], Any]) -> Any:
+        """Make a call. If it is late, keep its transaction for `commit_late`."""
+
+        def keep(step: str, transaction: Callable[[], object]) -> bool:
+            if step == "poll":  # A task may have been due when the thread looked.
+                return True
+            self.late.append(transaction)
+            raise NoAnswer
+
+        if answer != "late":
+            return call()
+        with mock.patch.object(self.pool, "intercept", keep), pytest.raises(NoAnswer):
+            call()
+        return None
+
+    def claim_of(self, slot: int) -> Claim:
+        claim = self.claims[slot]
+        assert claim is not None
+        return claim
+
+    def receive(self, slot: int, claim: Claim | None) -> None:
+        told = mapping(mapping(self.state["held"])[slot])
+        got = (0, 0) if claim is None else (int(claim.task_id), claim.token)
+        assert got == (told["id"], told["token"]), "the thread got another claim"
+        if claim is not None:
+            row = rows_of(self.state)[int(claim.task_id)]
+            assert (claim.value, claim.was_interrupted) == (row["value"], row["interrupted"])
+        self.claims[slot] = claim
+
+    def check_fence(self, slot: int, was_held: bool) -> None:
+        claim = self.claim_of(slot)
+        row = rows_of(self.before).get(int(claim.task_id), {"slot": 0, "token": 0})
+        assert was_held == ((row["slot"], row["token"]) == (slot, claim.token)), (
+            "the fence is wrong"
+        )
+
+    @action
+    def claim(self, slot: int, answer: str) -> None:
+        claim = self.call(answer, partial(self.store.claim, Slot(str(slot // 10), slot % 10)))
+        if answer == "answered":
+            self.receive(slot, claim)
+
+    @action
+    def update(self, slot: int, answer: str) -> None:
+        was_held = self.call(answer, partial(self.store.update, self.claim_of(slot), "update"))
+        if answer == "answered":
+            self.check_fence(slot, was_held)
+
+    @action
+    def finish(self, slot: int, outcome: str, answer: str) -> None:
+        finish = partial(self.store.finish, self.claim_of(slot), OUTCOMES[outcome])
+        was_held = self.call(answer, finish)
+        if answer == "answered":
+            self.check_fence(slot, was_held)
+
+    @action
+    def finish_and_claim(self, slot: int, outcome: str, answer: str) -> None:
+        finish = partial(self.store.finish_and_claim, self.claim_of(slot), OUTCOMES[outcome])
+        result = self.call(answer, finish)
+        if answer == "answered":
+            self.check_fence(slot, result[0])
+            self.receive(slot, result[1])
+
+    @action
+    def commit_late(self) -> None:
+        self.late.pop()()
+
+    @action
+    def heartbeat(self, worker: int) -> None:
+        self.store.heartbeat(str(worker))
+
+    @action
+    def leave(self, worker: int) -> None:
+        self.store.leave(str(worker))
+
+    def add(self, task: int, put: Callable[[NewTask], Any]) -> None:
+        key = "key" if task in self.keyed else None
+        holders = [number for number, row in rows_of(self.before).items() if key and row["hasKey"]]
+        receipt = put(NewTask(str(task), "put", key=key))
+        assert (receipt, receipt.added) == (str([*holders, task][0]), not holders)
+
+    @action
+    def put(self, task: int) -> None:
+        self.add(task, lambda new: self.store.put([new])[0])
+
+    @action
+    def put_within(self, task: int) -> None:
+        self.application = self.application or connect_as_application(self.url)
+        self.add(task, partial(self.store.put_within, self.application))
+
+    @action
+    def application_commits(self) -> None:
+        self.application.commit()
+
+    @action
+    def retry_dead(self, task: int) -> None:
+        self.store.retry_dead([(str(task), NewTask(str(task + 10), "put"))])
+
+    @action
+    def tick(self) -> None:
+        self.pool.transact("test", partial(pass_time, seconds=TICK_S))
+
+    @action
+    def freeze(self, worker: int) -> None:
+        """The model lets a frozen worker make no calls."""
+
+    @action
+    def wake(self, worker: int) -> None:
+        """The worker makes calls again."""
+
+    @action
+    def begin_outage(self) -> None:
+        """The model lets no call reach the database."""
+
+    @action
+    def end_outage(self) -> None:
+        """Calls reach the database again."""
+
+    @action
+    def done(self) -> None:
+        """The callers have stopped."""
+
+    @invariant()
+    def the_tables_match(self) -> None:
+        columns = "id, owner_id, slot, token, interruptions, task_key, serialized_task"
+        select = f"SELECT {columns} FROM lychgate_tasks ORDER BY due_at, id"
+        found = [
+            (int(task), int(owner or 0) * 10 + (slot or 0), token, count > 0, bool(key), data)
+            for task, owner, slot, token, count, key, data in self.read(select)
+        ]
+        tables: Any = mapping(self.state["db"])
+        rows = rows_of(self.state)
+        expected = [
+            (task, *(rows[task][field] for field in ("slot", "token", "interrupted", "hasKey")))
+            + (f'"{rows[task]["value"]}"'.encode(),)
+            for task in tables["line"]
+        ]
+        assert found == expected, f"the tasks differ: {found} are stored, and not {expected}"
+        dead = [int(task) for (task,) in self.read("SELECT task_id FROM lychgate_dead_tasks")]
+        assert sorted(dead) == sorted(tables["dead"]), "the dead tasks differ"
+
+    def read(self, select: str) -> list[Any]:
+        return self.pool.read("test", lambda db: db.rows(select))
+
+
+def rows_of(state: Mapping[str, Any]) -> dict[Any, Any]:
+    return {task: mapping(row) for task, row in mapping(mapping(state["db"])["row"]).items()}
+
+
+SMALL_MODELS = ["SqlAnswers", "SqlFreeze", "SqlOutage", "SqlLeave", "SqlKeys", "SqlDead"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("model", SMALL_MODELS)
+def test_sqlite_takes_every_edge(model: str) -> None:
+    assert walk_every_edge(SqlStore, model).edges > 30
+
+
+BUGS = {
+    "no token": ("SqlAnswers", "_FENCE", " AND token = :token", ""),
+    "the key is kept": ("SqlKeys", "_CLAIMED", ", task_key = NULL", ""),
+    "heartbeats are ignored": ("SqlOutage", "_OVERDUE", "w.id = owner_id", "w.id = ''"),
+    "a suspicion stays": ("SqlFreeze", "_OVERDUE", ">= suspected_at", ">= {now}"),
+    "the claim's time is ignored": ("SqlFreeze", "_OVERDUE", "(claimed_at <", "(0 <"),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_bug_in_a_statement_is_noticed(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    model, name, right, wrong = BUGS[bug]
+    monkeypatch.setattr(statements, name, getattr(statements, name).replace(right, wrong))
+    with pytest.raises(AssertionError, match="the tasks differ|the fence is wrong"):
+        walk_every_edge(SqlStore, model)
