@@ -169,7 +169,8 @@ class Judge:
         self._grace_ends: dict[str, float] = {}
 
     def judge(self) -> None:
-        for self._position, event in enumerate(self._history):
+        for position, event in enumerate(self._history):
+            self._position = position
             self._take_hidden_steps()
             self._take(event)
 
