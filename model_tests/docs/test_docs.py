@@ -242,8 +242,8 @@ def _counters() -> set[str]:
     found: set[str] = set()
     for path in engine.rglob("*.py"):
         text = path.read_text(encoding="utf-8")
-        prefix = "queue_" if "queue" in path.parent.name or path.parent.name == "aio" else ""
-        found |= {prefix + name for name in re.findall(r'\bcount\(\s*"(\w+)"', text)}
+        for arguments in re.findall(r'\bcount\(\s*("\w+"(?: if \w+ else "\w+")?)', text):
+            found |= set(re.findall(r'"(\w+)"', arguments))
         for stats in re.findall(r"def (?:stats|snapshot|counts)\(.*?(?=\n    \S|\Z)", text, re.S):
             found |= set(re.findall(r'"([a-z]+(?:_[a-z]+)*)"(?=:|\])', stats))
     return found | {"items"}
@@ -264,9 +264,11 @@ def test_counters_have_their_documented_names(tmp_path: Path) -> None:
 
     class Failing(Disk):
         def remove_task(self, task_id: str) -> None:
-            raise OSError(5, "input/output error")
+            if errors:
+                raise errors.pop()
+            super().remove_task(task_id)
 
-    registry = Registry()
+    registry, errors = Registry(), [OSError(5, "input/output error")]
 
     @registry.task(name="send", max_retries=0)
     def send() -> None:

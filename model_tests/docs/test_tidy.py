@@ -22,6 +22,7 @@ OUTSIDE_ALLOWED = {
     "disk/os_fs.py": "the port on the real system",
     "aio/threads.py": "hears of forks, and lets its threads run",
     "clock.py": "the queue's clock and chance, behind an interface of their own",
+    "threads.py": "the port to threads, which also lets one sleep",
     "queue/signals.py": "hears of forks, so that a child gets the handlers of the program",
     "sql/sqlite_files.py": "names of files, beside what SQLite itself does with them",
     "sql/fork.py": "hears of forks",

@@ -68,7 +68,8 @@ def test_a_wrong_enqueue_stores_nothing(app: App) -> None:
     with pytest.raises(Refused, match="not both"):
         queue.enqueue(work, 1, delay=1, delay_until=2)
     with pytest.raises(TypeError, match="too many positional arguments"):
-        queue.enqueue_many([TaskCall(work, 1), TaskCall(work, 2, 3)])  # type: ignore[call-overload]
+        wrong = TaskCall(work, 2, 3)  # type: ignore[call-overload]  # That is the test.
+        queue.enqueue_many([TaskCall(work, 1), wrong])
     for value in ({1: 2}, cycle, object(), float("nan")):
         with pytest.raises(Refused):
             queue.enqueue(work, value)

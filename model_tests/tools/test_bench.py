@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from dev.bench import peers, sql_peers
+from dev.bench import peers, queue_peers
 from dev.bench.command import BENCHES
 from dev.bench.measure import compare, in_child
 from dev.bench.store import PREFIX, Plan, task_id, write_dead, write_wal
@@ -80,22 +80,14 @@ def test_a_missing_peer_is_not_a_pass(
     assert ".venv/bin/pip install -e .[bench]" in capsys.readouterr().out
 
 
-@pytest.mark.skipif(bool(PostgresServer.missing()), reason="needs a PostgreSQL server")
-def test_missing_peers_of_the_sql_backend(
+def test_missing_peers_of_the_queue(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Q5: the same where there is no server, or a server and no peer."""
-
-    def missing(module: str) -> None:
-        raise ImportError(module)
-
-    with monkeypatch.context() as patch:
-        patch.setattr(sql_peers, "_import", missing)
-        assert dev(["bench", "sql-peers", "--path", str(tmp_path), *SMALL]) == 2
-    assert ".venv/bin/pip install -e .[bench]" in capsys.readouterr().out
+    """Q5: the same holds for the bench of whole queues."""
     monkeypatch.setattr(PostgresServer, "missing", lambda: "no server here")
-    assert dev(["bench", "sql-peers", "--path", str(tmp_path), *SMALL]) == 2
-    assert "no server here" in capsys.readouterr().out
+    monkeypatch.setattr(queue_peers, "version_of", lambda peer: None)
+    assert dev(["bench", "queue-peers", "--path", str(tmp_path), *SMALL]) == 2
+    assert ".venv/bin/pip install -e .[bench]" in capsys.readouterr().out
 
 
 def test_peers_take_part(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -172,13 +172,14 @@ class Queue:
         try:
             with handling:
                 await asyncio.shield(ended)
-        except asyncio.CancelledError:
+        except (Exception, asyncio.CancelledError):
             process.stop()
             worker.end_grace()
-            await asyncio.shield(ended)
-            raise
-        finally:
+            await asyncio.wait([ended])
             await coroutines.cancel()
+            ended.result()  # An error of the worker matters more than a cancellation.
+            raise
+        await coroutines.cancel()
 
     def stop(self) -> None:
         """Begin no more runs. `run` returns when the runs have ended, or after the grace."""

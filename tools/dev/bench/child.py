@@ -13,7 +13,7 @@ import time
 from collections.abc import Sequence
 
 from dev.bench.measure import peak_bytes
-from lychgate import DeliveryQueue, Disk
+from lychgate import DeliveryQueue, Disk, Queue, Sql
 
 PAGE = 50
 SEGMENTS_MAX = 256  # of a delivery queue with a big log
@@ -24,6 +24,10 @@ def main(arguments: Sequence[str]) -> int:
     start = time.perf_counter()
     if job == "open-delivery":
         DeliveryQueue(path, segments_max=SEGMENTS_MAX).close()
+        return _say(time.perf_counter() - start)
+    if job == "work":
+        with Queue(Sql(path) if "://" in path else Disk(path)) as queue:
+            queue.run(until_idle=True)
         return _say(time.perf_counter() - start)
     with Disk(path) as disk:
         if job == "open":

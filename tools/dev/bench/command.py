@@ -21,11 +21,12 @@ from dev.bench import (
     loads,
     peers,
     programs,
+    queue_peers,
     sql,
-    sql_peers,
     start_peers,
     store,
     suite,
+    workers,
 )
 from dev.bench.measure import Figure, surroundings
 from dev.bench.store import Plan
@@ -35,7 +36,6 @@ from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, table, 
 EXAMPLE = "./dev bench dead-add compaction --path /srv/queue --size 100000"
 BENCHES: dict[str, Callable[[Plan], list[Figure]]] = {
     "callers": loads.callers,
-    "lives": loads.lives,
     "retry-all": loads.retry_all,
     "dead-add": store.dead_add,
     "wal-add": store.wal_add,
@@ -47,7 +47,9 @@ BENCHES: dict[str, Callable[[Plan], list[Figure]]] = {
     "designs": designs.designs,
     "peers": peers.peers,
     "sql": sql.sql,
-    "sql-peers": sql_peers.peers,
+    "spread": workers.spread,
+    "delayed": workers.delayed,
+    "queue-peers": queue_peers.peers,
     "start-peers": start_peers.peers,
     "delivery": delivery.delivery,
     "suite": suite.suite,

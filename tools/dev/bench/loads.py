@@ -1,4 +1,4 @@
-"""Benchmarks of the store under load: many callers, many retries, and the whole life of a task.
+"""Benchmarks of the store under load: many callers, and many retries.
 
 Rules of this file
   * A row is time next to time, so less is better.
@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
-from dev.bench.measure import Figure, compare, timed, together
-from dev.bench.peers import PEERS, run_huey, run_litequeue
+from dev.bench.measure import Figure, compare, together
+from dev.bench.peers import PEERS
 from dev.bench.store import (
     PREFIX,
     TASK,
@@ -25,7 +25,7 @@ from dev.bench.store import (
     scratch,
     task_id,
 )
-from lychgate import DeadTask, Disk, JsonCodec, Limits, Queue, Registry, aio
+from lychgate import DeadTask, Disk, JsonCodec, Queue, Registry, aio
 from lychgate.disk.format import dead_line
 from lychgate.disk.names import dead_data_name
 
@@ -152,35 +152,5 @@ def _retry(base: Path, size: int) -> float:
         return (time.perf_counter() - start) / size
 
 
-# --- the life of a task -------------------------------------------------------------------------
-
-
 def _work() -> None:
     """A task that does nothing."""
-
-
-def lives(plan: Plan) -> list[Figure]:
-    """The life of a task next to other queues."""
-    with scratch(plan, "lives") as base:
-        return list(_lives(plan, base))
-
-
-def _lives(plan: Plan, base: Path) -> Iterator[Figure]:
-    """Enqueue, run and finish, with the fsyncs that each makes when it need not be durable. The
-    peers run their tasks in one thread."""
-    tasks = Registry()
-    tasks.task(name="work")(_work)
-
-    def own(queue: Queue) -> None:
-        for _ in range(plan.count):
-            queue.enqueue(_work)
-        queue.run(until_idle=True, signals=False)
-
-    for limits in (Limits(concurrency=1), Limits()):
-        for name, make in {"huey": run_huey, "litequeue": run_litequeue}.items():
-            place = base / f"life-{name}-{limits.concurrency}"
-            with Queue(Disk(place), limits, registry=tasks) as queue:
-                peer = make(place, _work, plan.count)
-                times = compare(timed(partial(own, queue)), timed(peer), _rounds(plan))
-            what = f"enqueue, run and finish {plan.count:,}, threads: {limits.concurrency}"
-            yield times.row(what, name)

@@ -61,36 +61,6 @@ PEERS: dict[str, tuple[str, Callable[[Path, bool], Callable[[], object]]]] = {
 }
 
 
-def run_huey(path: Path, work: Callable[[], object], count: int) -> Callable[[], object]:
-    """Enqueue, run and finish so many tasks; not durable."""
-    queue = _import("huey").SqliteHuey(filename=str(path / "queue.sqlite3"), fsync=False)
-    task = queue.task()(work)
-
-    def run() -> None:
-        for _ in range(count):
-            task()
-        while (one := queue.dequeue()) is not None:
-            queue.execute(one)
-
-    return run
-
-
-def run_litequeue(path: Path, work: Callable[[], object], count: int) -> Callable[[], object]:
-    """The same; litequeue's own synchronous=NORMAL syncs at checkpoints alone."""
-    queue = _import("litequeue").LiteQueue(str(path / "queue.sqlite3"))
-
-    def run() -> None:
-        for _ in range(count):
-            queue.put(json.dumps(TASK))
-        while (message := queue.pop()) is not None:
-            json.loads(message.data)
-            work()
-            claim = {"claim_id": message.claim_id} if hasattr(message, "claim_id") else {}
-            queue.done(message.message_id, **claim)  # version 0.9 has no claims
-
-    return run
-
-
 def peers(plan: Plan) -> list[Figure]:
     """The engine's calls next to those of the peers; PeerMissing when none is there."""
     results: list[Figure] = []

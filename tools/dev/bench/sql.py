@@ -31,36 +31,37 @@ SMALL = 1000
 _TASKS_MAX = 8000
 _ROUNDS = 9
 
+_INSERT = "INSERT INTO lychgate_tasks (id, due_at, codec, serialized_task)"
 _FILL = {
-    "sqlite": """
+    "sqlite": f"""
 WITH RECURSIVE s(n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM s WHERE n < :last)
-INSERT INTO lychgate_tasks SELECT printf('%08d', n), NULL, x'31', 'json', 1, n, 0, 1 FROM s""",
-    "postgres": """
-INSERT INTO lychgate_tasks
-SELECT lpad(CAST(n AS text), 8, '0'), NULL, CAST('1' AS bytea), 'json', 1, n, 0, 1
+{_INSERT} SELECT printf('%08d', n), n + :due_at, 'json', x'31' FROM s""",
+    "postgres": f"""
+{_INSERT} SELECT lpad(CAST(n AS text), 8, '0'), n + CAST(:due_at AS bigint), 'json', '1'
 FROM generate_series(0, CAST(:last AS integer)) AS n""",
-    "mariadb": """
-INSERT INTO lychgate_tasks
-  (id, owner_id, serialized_task, codec, publish_at, due_at, claim_count, created_at)
-SELECT lpad(seq, 8, '0'), NULL, '1', 'json', 1, seq, 0, 1
+    "mariadb": f"""
+{_INSERT} SELECT lpad(seq, 8, '0'), seq + :due_at, 'json', '1'
 FROM seq_0_to_9999999 WHERE seq <= :last""",
 }
+
+
+def engines() -> list[str]:
+    """Return the names of the databases that can run here."""
+    return ["sqlite", *(name for name, server in SERVERS.items() if server.missing() is None)]
 
 
 def sql(plan: Plan) -> list[Figure]:
     """Both comparisons on each engine that is here."""
     found: list[Figure] = []
-    for engine in ("sqlite", *SERVERS):
-        if engine in SERVERS and SERVERS[engine].missing() is not None:
-            continue
-        with _places(engine, plan) as places:
+    for engine in engines():
+        with new_places(engine, plan) as places:
             found.append(_backlog(engine, plan, places))
             found += _processes(engine, plan, places)
     return found
 
 
 @contextmanager
-def _places(engine: str, plan: Plan) -> Iterator[Iterator[str]]:
+def new_places(engine: str, plan: Plan) -> Iterator[Iterator[str]]:
     """URLs of fresh databases with their tables."""
     if engine in SERVERS:
         with SERVERS[engine]() as server:
@@ -75,12 +76,12 @@ def _made(url: str) -> str:
     return url
 
 
-def filled(url: str, count: int) -> str:
-    """The database, with so many tasks that are due."""
+def filled(url: str, count: int, due_at: int = 0) -> str:
+    """Add tasks that are due from `due_at` on, a second apart. Return the URL."""
     driver = driver_of(url, str)
     connection = driver.connect()
     try:
-        connection.change(_FILL[driver.name], {"last": count - 1})
+        connection.change(_FILL[driver.name], {"last": count - 1, "due_at": due_at})
         if driver.name == "postgres":
             connection.change("ANALYZE lychgate_tasks")
     finally:

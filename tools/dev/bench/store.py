@@ -92,10 +92,10 @@ def write_dead(directory: Path, records: int) -> Path:
     return path
 
 
-def write_wal(path: Path, records: int) -> None:
+def write_wal(path: Path, records: int, publish_at: int = 0) -> None:
     """A WAL file with this many live tasks, as a dead process leaves it."""
-    body = 'add:%s:0:{"task":"mail.send","args":["ada@example.org",%d],"kwargs":{}}'
-    _write(path, records, lambda number: (body % (task_id(number), number)).encode("ascii"))
+    body = 'add:%s:%d:{"task":"mail.send","args":["ada@example.org",%d],"kwargs":{}}'
+    _write(path, records, lambda n: (body % (task_id(n), publish_at, n)).encode("ascii"))
 
 
 def _write(path: Path, records: int, body: Callable[[int], bytes]) -> None:

@@ -1,0 +1,158 @@
+"""Tasks from their enqueue to their stored outcome, next to other queues (bench `queue-peers`).
+
+One caller enqueues tasks that do nothing, one at a time. Then one worker runs them all. Every
+enqueue is durable when it returns, and every commit is fsynced. The peers differ in what they store:
+
+    huey           deletes a task before it runs it, so it stores no outcome, and a crash loses it
+    procrastinate  claims one job at a time, and here deletes it after its run
+    pgqueuer       stores outcomes in batches, and cannot be limited to fewer than two jobs at a time
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from importlib import import_module
+
+from dev.bench.measure import Figure, compare, timed, version_of
+from dev.bench.peers import INSTALL, PeerMissing
+from dev.bench.store import Plan, scratch
+from lychgate import Disk, Limits, Queue, Registry, Sql
+from lychgate.sql.options import driver_of
+from lychgate.sql.schema import apply
+from lychgate_tools.sql_server import PostgresServer
+
+Round = Callable[[int], None]
+"""A function that enqueues this many tasks, and runs them."""
+
+_ROUNDS = 5
+
+
+def _nothing() -> None:
+    """This is the task."""
+
+
+async def _nothing_async(*job: object) -> None:
+    """This is the task of the peers that are built on asyncio."""
+
+
+@contextmanager
+def own(place: str, concurrency: int) -> Iterator[Round]:
+    tasks = Registry()
+    tasks.task(name="nothing")(_nothing)
+    if "://" in place:
+        apply(driver_of(place, str))
+    backend = Sql(place) if "://" in place else Disk(place, fsync_frequency=0)
+
+    def one_round(count: int) -> None:
+        for _ in range(count):
+            queue.enqueue(_nothing)
+        queue.run(until_idle=True, signals=False)
+
+    with Queue(backend, Limits(concurrency), registry=tasks) as queue:
+        yield one_round
+        assert queue.depth().waiting == 0, "every task has run"
+
+
+@contextmanager
+def _huey(path: str, concurrency: int) -> Iterator[Round]:
+    huey = import_module("huey").SqliteHuey(filename=path, fsync=True)
+    enqueue = huey.task()(_nothing)
+
+    def work(number: int) -> None:
+        while (task := huey.dequeue()) is not None:
+            huey.execute(task)
+
+    def one_round(count: int) -> None:
+        for _ in range(count):
+            enqueue()
+        with ThreadPoolExecutor(concurrency) as threads:
+            list(threads.map(work, range(concurrency)))
+
+    yield one_round
+    huey.storage.close()
+
+
+@contextmanager
+def _procrastinate(url: str, concurrency: int) -> Iterator[Round]:
+    module = import_module("procrastinate")
+    app = module.App(connector=module.PsycopgConnector(conninfo=url, max_size=concurrency + 4))
+    task = app.task(name="nothing")(_nothing_async)
+
+    async def one_round(count: int) -> None:
+        for _ in range(count):
+            await task.defer_async()
+        await app.run_worker_async(
+            concurrency=concurrency, wait=False, delete_jobs="always", install_signal_handlers=False
+        )
+
+    async def start() -> None:
+        await app.open_async()
+        await app.schema_manager.apply_schema_async()
+
+    with asyncio.Runner() as runner:
+        runner.run(start())
+        yield lambda count: runner.run(one_round(count))
+        assert not runner.run(app.job_manager.list_jobs_async()), "every task has run"
+        runner.run(app.close_async())
+
+
+@contextmanager
+def _pgqueuer(url: str, concurrency: int) -> Iterator[Round]:
+    module, types = import_module("pgqueuer"), import_module("pgqueuer.types")
+    connect = import_module("psycopg").AsyncConnection.connect
+    batch = max(1, concurrency // 2)  # It demands room for two batches.
+
+    async def one_round(count: int) -> None:
+        async with await connect(url, autocommit=True) as connection:
+            queries = module.Queries(module.PsycopgDriver(connection))
+            for _ in range(count):
+                await queries.enqueue("nothing", None)
+            manager = module.QueueManager(queries)
+            manager.entrypoint("nothing")(_nothing_async)
+            drain = types.QueueExecutionMode.drain
+            await manager.run(batch_size=batch, max_concurrent_tasks=2 * batch, mode=drain)
+            assert not await queries.queue_size(), "every task has run"
+
+    async def install() -> None:
+        async with await connect(url, autocommit=True) as connection:
+            await module.Queries(module.PsycopgDriver(connection)).install(create_schema=False)
+
+    asyncio.run(install())
+    yield lambda count: asyncio.run(one_round(count))
+
+
+PEERS: dict[str, Callable[[str, int], AbstractContextManager[Round]]] = {
+    "huey": _huey,
+    "procrastinate": _procrastinate,
+    "pgqueuer": _pgqueuer,
+}
+
+
+def peers(plan: Plan) -> list[Figure]:
+    """Compare each store with the peers that are installed. Raise PeerMissing if none is."""
+    found = []
+    with scratch(plan, "queues") as base, ExitStack() as stack:
+        server = None if PostgresServer.missing() else stack.enter_context(PostgresServer())
+        for threads in (1, 8):
+            place = f"{base}/{threads}"
+            pairs = [
+                ("disk", place, "huey", f"{place}-huey.db"),
+                ("SQLite", f"sqlite:///{place}.db", "huey", f"{place}-huey.db"),
+            ]
+            if server is not None:
+                for peer in ("procrastinate", "pgqueuer"):
+                    pairs.append(("PostgreSQL", server.new_schema(), peer, server.new_schema()))
+            for store, our_place, peer, their_place in pairs:
+                if (version := version_of(peer)) is None:
+                    continue
+                what = f"{plan.count:,} tasks on {store}, concurrency {threads}"
+                plan.note(f"{what}, next to {peer}")
+                with own(our_place, threads) as ours, PEERS[peer](their_place, threads) as theirs:
+                    sides = timed(lambda: ours(plan.count)), timed(lambda: theirs(plan.count))
+                    found.append(compare(*sides, _ROUNDS).row(what, f"{peer} {version}"))
+    if not found:
+        raise PeerMissing(f"{', '.join(PEERS)}: {INSTALL}")
+    return found
