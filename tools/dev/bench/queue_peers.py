@@ -1,11 +1,11 @@
 """Tasks from their enqueue to their stored outcome, next to other queues (bench `queue-peers`).
 
 One caller enqueues tasks that do nothing, one at a time. Then one worker runs them all. Every
-enqueue is durable when it returns, and every commit is fsynced. The peers differ in what they store:
+enqueue is durable when it returns, and every commit is fsynced. The peers do different work:
 
     huey           deletes a task before it runs it, so it stores no outcome, and a crash loses it
     procrastinate  claims one job at a time, and here deletes it after its run
-    pgqueuer       stores outcomes in batches, and cannot be limited to fewer than two jobs at a time
+    pgqueuer       stores outcomes in batches, and has no limit below two jobs at a time
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ def _nothing() -> None:
     """This is the task."""
 
 
-async def _nothing_async(*job: object) -> None:
-    """This is the task of the peers that are built on asyncio."""
+async def _nothing_async() -> None:
+    """This is the task of procrastinate, which is built on asyncio."""
 
 
 @contextmanager
@@ -101,7 +101,7 @@ def _procrastinate(url: str, concurrency: int) -> Iterator[Round]:
 
 @contextmanager
 def _pgqueuer(url: str, concurrency: int) -> Iterator[Round]:
-    module, types = import_module("pgqueuer"), import_module("pgqueuer.types")
+    module = import_module("pgqueuer")
     connect = import_module("psycopg").AsyncConnection.connect
     batch = max(1, concurrency // 2)  # It demands room for two batches.
 
@@ -110,11 +110,19 @@ def _pgqueuer(url: str, concurrency: int) -> Iterator[Round]:
             queries = module.Queries(module.PsycopgDriver(connection))
             for _ in range(count):
                 await queries.enqueue("nothing", None)
-            manager = module.QueueManager(queries)
-            manager.entrypoint("nothing")(_nothing_async)
-            drain = types.QueueExecutionMode.drain
-            await manager.run(batch_size=batch, max_concurrent_tasks=2 * batch, mode=drain)
-            assert not await queries.queue_size(), "every task has run"
+            manager, ended = module.QueueManager(queries), asyncio.Semaphore(0)
+
+            async def nothing(job: object) -> None:
+                ended.release()
+
+            # Its mode `drain` would add a wait of five seconds after the last job.
+            manager.entrypoint("nothing")(nothing)
+            run = asyncio.create_task(manager.run(batch_size=batch, max_concurrent_tasks=2 * batch))
+            for _ in range(count):
+                await ended.acquire()
+            manager.shutdown.set()
+            await run
+            assert not await queries.queue_size(), "every outcome is stored"
 
     async def install() -> None:
         async with await connect(url, autocommit=True) as connection:
