@@ -41,12 +41,6 @@ NOT_HERE = {
     "DeadTasksReaderBelieves": "no bug of the engine: a caller believes too much (D34)",
     "DeadTasksRenameNotAtomic": "an assumption is gone (F1), as in the model posix-min",
     "DeadTasksFsyncLies": "an assumption is gone (F1), as with the knob +lying",
-    "QueueUnwritten": "a memory without a store behind it; nothing was acknowledged (U1)",
-    "QueueRunsTwice": "two runs at a time: the queue's own tests (U2)",
-    "QueueDeadUnsynced": "no-fsync-data: the same fault, seen from above",
-    "QueueStopCounts": "the simulator stops no worker so: a mutant of the state-graph test (U7)",
-    "QueueStopParked": "the same",
-    "QueueNoRestart": "liveness: TLC's business",
     "WalNeverAdopted": "recovers-nothing: the same bug, as a lack of progress",
     "WalTwins": "no bug of the engine, but a limit (W12)",
 }
@@ -102,8 +96,11 @@ def test_there_are_many_and_every_one_says_what_it_breaks() -> None:
         assert "(" in mutant.about and mutant.about.endswith(")"), mutant.name
 
 
-def test_every_negative_model_of_store_and_queue_has_its_mutant() -> None:
-    """A fault that the spec rejects is injected into the engine too, or it is said why not."""
+def test_every_negative_model_of_a_store_has_its_mutant() -> None:
+    """A fault that the spec rejects is injected into the engine too, or it is said why not.
+
+    The bugs of the queue are planted in model_tests/derived/test_queue_bugs.py.
+    """
     broken = {
         model.name: model.module
         for model in manifest.load(Spec(ROOT / "spec")).models
@@ -111,7 +108,7 @@ def test_every_negative_model_of_store_and_queue_has_its_mutant() -> None:
     }
     embodied = {mutant.like for mutant in MUTANTS if mutant.like}
     assert embodied <= set(broken)
-    stores = ("LockBroken", "DeadTasksBroken", "WalBroken", "QueueBroken")
+    stores = ("LockBroken", "DeadTasksBroken", "WalBroken")
     wanted = {name for name, module in broken.items() if module in stores}
     assert wanted - embodied == set(NOT_HERE)
 

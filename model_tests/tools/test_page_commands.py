@@ -170,7 +170,7 @@ def test_a_counter_example_without_files_becomes_a_page(
     path = tmp_path / "t.json"
     code, out, _ = said(["check", "--trace", "QueueRemoveFirst", "--page", str(path)], capsys)
     document = json.loads(path.read_bytes())
-    assert code == ExitCode.OK and "violates NoGivenUpLoss" in out
+    assert code == ExitCode.OK and "violates NothingIsLost" in out
     assert document["objects"] == [] and document["steps"][-1]["verdicts"].count("broken") == 1
     assert all(it.get("says") for it in document["steps"][1:])
     assert document["steps"][-1]["links"]["spec"].startswith("spec:spec/queue/QueueBroken.tla")

@@ -1,9 +1,9 @@
 ----------------------------- MODULE BackendSpec -----------------------------
 (***************************************************************************)
 (* What a caller may rely on from a whole backend, in one page: tasks      *)
-(* waiting to run and dead tasks, whatever stores them.  The disk backend  *)
-(* refines this module, and an SQL backend must (there a change and its    *)
-(* durability are one step, and the sets below never hold two values).     *)
+(* waiting to run and dead tasks, whatever stores them.  The conformance   *)
+(* suite asks this of every backend.  In a database, a change and its      *)
+(* durability are one step, and the sets below never hold two values.      *)
 (*                                                                         *)
 (* An entry is [now |-> whether the running system shows it,               *)
 (*              disk |-> what a host crash may make of that].              *)
@@ -133,10 +133,6 @@ DoubtsAreSettled ==
     /\ ENABLED (SettleDead({i}) /\ IsSettled(dead'[i]))
     /\ ENABLED (HostCrash /\ IsSettled(task'[i]) /\ IsSettled(dead'[i]))
     /\ i \in owed /\ dead[i].disk = {TRUE} => ENABLED (RemoveTask(i) /\ i \in owed')
-
-\* A graceful stop is no crash.  It changes no entry, and adds no death to the tasks that it leaves.
-\* died[i] workers have really died while they ran i, and a worker that takes i counts blamed[i].
-StopIsNoCrash(ids, died, blamed) == UNCHANGED vars /\ \A i \in ids : blamed'[i] = died[i]
 
 THEOREM Spec => [](TypeOK /\ Promise /\ CallsWork /\ DoubtsAreSettled)
 =============================================================================

@@ -23,11 +23,11 @@ Unborn == [place       |-> "new",    \* "new", "waiting", "claimed" or "gone"
            dead        |-> "no"]     \* "yes", or "early" if the task has not left the log yet
 Init == life = Unborn
 
-Has(run)   == life.place = "claimed" /\ life.run = run
-IsReady    == Has("none") /\ ~life.interrupted
-IsToCount  == Has("none") /\ life.interrupted
+RunIs(run) == life.place = "claimed" /\ life.run = run
+IsReady    == RunIs("none") /\ ~life.interrupted
+IsToCount  == RunIs("none") /\ life.interrupted
 MustBeAlone == life.crashes + 1 >= CrashesMax
-IsToDie    == Has("exhausted") \/ (IsToCount /\ life.alone)
+IsToDie    == RunIs("exhausted") \/ (IsToCount /\ life.alone)
 Waiting    == [life EXCEPT !.place = "waiting", !.run = "none", !.alone = FALSE,
                            !.interrupted = FALSE]
 OneMore    == (life.attempts + 1) % Modulus
@@ -39,18 +39,18 @@ Claim     == /\ life.place = "waiting" /\ life.due
 MarkAlone == IsReady /\ MustBeAlone /\ life' = [life EXCEPT !.alone = TRUE]
 
 \* THE RUN.  It succeeds, fails with a retry left, or fails and has exhausted its retries.
-Begin   == IsReady /\ life.alone = MustBeAlone /\ life' = [life EXCEPT !.run = "running"]
-Succeed == Has("running") /\ life' = [life EXCEPT !.run = "succeeded"]
-Fail    == Has("running") /\ life' = [life EXCEPT !.run = "failed"]
-Exhaust == Has("running") /\ life' = [life EXCEPT !.run = "exhausted"]
+BeginRun     == IsReady /\ life.alone = MustBeAlone /\ life' = [life EXCEPT !.run = "running"]
+RunSucceeds  == RunIs("running") /\ life' = [life EXCEPT !.run = "succeeded"]
+RunFails     == RunIs("running") /\ life' = [life EXCEPT !.run = "failed"]
+RunFailsLast == RunIs("running") /\ life' = [life EXCEPT !.run = "exhausted"]
 
 \* THE END OF A CLAIM.  Only a failure and a crash count as attempts.
-Forget     == Has("succeeded") /\ life' = [Unborn EXCEPT !.place = "gone", !.dead = life.dead]
-Postpone   == /\ Has("failed")
+Forget     == RunIs("succeeded") /\ life' = [Unborn EXCEPT !.place = "gone", !.dead = life.dead]
+Postpone   == /\ RunIs("failed")
               /\ life' = [Waiting EXCEPT !.attempts = OneMore, !.crashes = 0, !.due = FALSE]
 GiveBack   == IsReady /\ life' = Waiting
 Abandon    == life.place = "claimed" /\ life.run # "none" /\ life' = Waiting
-Interrupt  == /\ life.place = "claimed"
+BreakClaim == /\ life.place = "claimed"
               /\ life' = [Waiting EXCEPT !.interrupted = TRUE, !.alone = life.alone]
 CountCrash == /\ IsToCount /\ ~life.alone
               /\ life' = [Waiting EXCEPT !.attempts = OneMore,
@@ -70,13 +70,13 @@ MoveUnloadable == /\ ~Loadable /\ IsReady
                                             !.attempts = life.attempts]
 
 Next == \/ Put \/ BecomeDue \/ Claim \/ MarkAlone
-        \/ Begin \/ Succeed \/ Fail \/ Exhaust
-        \/ Forget \/ Postpone \/ GiveBack \/ Abandon \/ Interrupt \/ CountCrash
+        \/ BeginRun \/ RunSucceeds \/ RunFails \/ RunFailsLast
+        \/ Forget \/ Postpone \/ GiveBack \/ Abandon \/ BreakClaim \/ CountCrash
         \/ AddDead \/ MoveDead \/ Revive \/ StayGone \/ AddUnloadable \/ MoveUnloadable
 Spec == Init /\ [][Next]_life
 ----------------------------------------------------------------------------------------------
 \* A task leaves the queue only after a run has succeeded, or to become a dead task.
-LeavesForAReason == [][life'.place = "gone" => Has("succeeded") \/ life'.dead = "yes"]_life
+LeavesForAReason == [][life'.place = "gone" => RunIs("succeeded") \/ life'.dead = "yes"]_life
 
 THEOREM Spec => LeavesForAReason
 ==============================================================================================

@@ -55,8 +55,8 @@ Init == /\ rows = [i \in Ids |-> NoRow] /\ fsynced = rows
         /\ unserved = FALSE
 
 Count(kind)   == IF kind \in Troubles THEN troubles[kind] ELSE 0
-Faults        == Count("kill") + Count("freeze") + Count("answer") + Count("power")
-Trouble(kind) == /\ kind \in Troubles /\ Faults + Count("stop") < TroublesMax
+FaultCount    == Count("kill") + Count("freeze") + Count("answer") + Count("power")
+Trouble(kind) == /\ kind \in Troubles /\ FaultCount + Count("stop") < TroublesMax
                  /\ troubles' = [troubles EXCEPT ![kind] = @ + 1]
 ----------------------------------------------------------------------------------------------
 \* THE STORE (store.py).  Only the slot that holds a claim compares its token, so two values are
@@ -75,20 +75,20 @@ Interrupted(r)   == [Queued(r.job, TRUE) EXCEPT !.interrupted = TRUE]
 Renew(s)         == lapsed' = lapsed \ {s[1]}
 
 \* An enqueue is durable when it returns.  Any other write to a disk waits for an fsync.
-Snapshot(r) == IF "power" \in Troubles THEN r ELSE fsynced
-Added(i)    == [told EXCEPT ![i].added = TRUE, ![i].mayRun = ~told[i].added \/ ~Atomic]
+AsSynced(r) == IF "power" \in Troubles THEN r ELSE fsynced
+AfterAdd(i) == [told EXCEPT ![i].added = TRUE, ![i].mayRun = ~told[i].added \/ ~Atomic]
 FirstRow    == [Queued(FreshJob, FALSE) EXCEPT !.holdsKey = TRUE]
 KeyIsTaken  == \E i \in Ids : i[1] \in Keyed /\ rows[i].holdsKey
 Put(t) == /\ rows[<<t, 0>>].place = "new"
           /\ IF t \in Keyed /\ KeyIsTaken
              THEN unserved' = TRUE /\ UNCHANGED <<rows, fsynced, told>>
              ELSE /\ rows' = [rows EXCEPT ![<<t, 0>>] = FirstRow]
-                  /\ fsynced' = Snapshot(rows') /\ told' = Added(<<t, 0>>) /\ UNCHANGED unserved
+                  /\ fsynced' = AsSynced(rows') /\ told' = AfterAdd(<<t, 0>>) /\ UNCHANGED unserved
           /\ UNCHANGED <<buried, reviving, lapsed, mode, thread, troubles>>
 BecomeDue(i) == /\ rows[i].place = "waiting" /\ ~rows[i].due
                 /\ rows' = [rows EXCEPT ![i].due = TRUE]
                 /\ UNCHANGED <<buried, fsynced, reviving, lapsed, mode, thread, troubles, History>>
-FsyncLog == /\ fsynced' = Snapshot(rows) /\ fsynced' # fsynced
+FsyncLog == /\ fsynced' = AsSynced(rows) /\ fsynced' # fsynced
             /\ UNCHANGED <<rows, buried, reviving, lapsed, mode, thread, troubles, History>>
 
 \* A heartbeat renews a lease.  The heartbeat of any worker interrupts the claims of a lapsed one.
@@ -103,29 +103,29 @@ Sweep(w)     == /\ w \in lapsed /\ rows' = InterruptAll({w}) /\ rows' # rows
 \* A disk adds the successor, makes it durable, and then removes the dead task.
 MayRevive(i) == i[2] < Revivals /\ buried[i] > 0
 AddSuccessor(i) == /\ rows' = [rows EXCEPT ![Successor(i)] = Queued(FreshJob, TRUE)]
-                   /\ told' = Added(Successor(i))
+                   /\ told' = AfterAdd(Successor(i))
 RetryDead(i) == /\ MayRevive(i) /\ reviving[i] = "no"
                 /\ IF IsStored(Successor(i)) THEN UNCHANGED <<rows, told>> ELSE AddSuccessor(i)
                 /\ IF Atomic THEN buried' = [buried EXCEPT ![i] = 0] /\ UNCHANGED reviving
                    ELSE reviving' = [reviving EXCEPT ![i] = "added"] /\ UNCHANGED buried
                 /\ UNCHANGED <<fsynced, lapsed, mode, thread, troubles, unserved>>
 FsyncSuccessor(i) == /\ reviving[i] = "added" /\ reviving' = [reviving EXCEPT ![i] = "durable"]
-                     /\ fsynced' = Snapshot(rows)
+                     /\ fsynced' = AsSynced(rows)
                      /\ UNCHANGED <<rows, buried, lapsed, mode, thread, troubles, History>>
 RemoveDead(i) == /\ reviving[i] = "durable" /\ reviving' = [reviving EXCEPT ![i] = "no"]
                  /\ buried' = [buried EXCEPT ![i] = 0]
                  /\ UNCHANGED <<rows, fsynced, lapsed, mode, thread, troubles, History>>
 ----------------------------------------------------------------------------------------------
 \* THE OUTCOMES (outcomes.py).  Nothing else counts attempts or crashes.
-Outcome(kind, job) == [kind |-> kind, job |-> job]
+OutcomeOf(kind, job) == [kind |-> kind, job |-> job]
 IsSuspect(job)     == job.crashes + 1 >= CrashesMax
-AfterFailure(job)  == Outcome(IF job.attempts < Retries THEN "retry" ELSE "dead",
-                              [FreshJob EXCEPT !.attempts = job.attempts + 1])
+AfterFailure(job)  == OutcomeOf(IF job.attempts < Retries THEN "retry" ELSE "dead",
+                                [FreshJob EXCEPT !.attempts = job.attempts + 1])
 IsToBlame(job)     == job.alone
-AfterCrash(job)    == Outcome(IF IsToBlame(job) THEN "dead" ELSE "giveBack",
-                              [FreshJob EXCEPT !.attempts = job.attempts + 1,
-                                               !.crashes = job.crashes + 1])
-AfterStop(job)     == Outcome("giveBack", job)
+AfterCrash(job)    == OutcomeOf(IF IsToBlame(job) THEN "dead" ELSE "giveBack",
+                                [FreshJob EXCEPT !.attempts = job.attempts + 1,
+                                                 !.crashes = job.crashes + 1])
+AfterStop(job)     == OutcomeOf("giveBack", job)
 ----------------------------------------------------------------------------------------------
 \* A THREAD OF THE WORKER (worker.py).
 IsAt(s, line)  == thread[s].at = line
@@ -152,7 +152,7 @@ Handle(s) == /\ IsAt(s, "handle")
                                 [thread[s] EXCEPT !.at = "begin"]
                            [] OTHER -> IF MayClaim(s)
                                        THEN [thread[s] EXCEPT !.at = "update", !.suspect = TRUE]
-                                       ELSE Finishing(s, Outcome("giveBack", JobOf(s))))
+                                       ELSE Finishing(s, OutcomeOf("giveBack", JobOf(s))))
 
 \* A suspect waits until all other threads are idle, and is then marked as alone in the store.
 IsAlone(s) == \A other \in Others(s) : IsAt(other, "idle")
@@ -164,23 +164,25 @@ Update(s)  == /\ IsAt(s, "update") /\ IsAlone(s) /\ Holds(s) /\ rows' = Marked(s
 MayBegin(s) == thread[s].inLease /\ ~IsStopping(s)
 Decline(s)  == /\ \/ IsAt(s, "begin") /\ ~MayBegin(s)
                   \/ IsAt(s, "update") /\ (IsStopping(s) \/ ~Holds(s))
-               /\ Local(s, Finishing(s, Outcome("giveBack", JobOf(s))))
-Begin(s)    == /\ IsAt(s, "begin") /\ MayBegin(s)
+               /\ Local(s, Finishing(s, OutcomeOf("giveBack", JobOf(s))))
+BeginRun(s) == /\ IsAt(s, "begin") /\ MayBegin(s)
                /\ Set(s, [thread[s] EXCEPT !.at = "run", !.run = "running"])
                /\ told' = [told EXCEPT ![thread[s].id].mayRun = FALSE]
                /\ unserved' = (unserved /\ thread[s].id[1] \notin Keyed)
                /\ UNCHANGED <<store, lapsed, mode, troubles>>
 
-Succeed(s) == /\ IsAt(s, "run") /\ thread[s].id[1] \notin Killers
-              /\ Set(s, [Finishing(s, Outcome("done", FreshJob)) EXCEPT !.run = "succeeded"])
-              /\ told' = [told EXCEPT ![thread[s].id].succeeded = TRUE]
-              /\ UNCHANGED <<store, lapsed, mode, troubles, unserved>>
-Fail(s)    == /\ IsAt(s, "run") /\ thread[s].id[1] \in Failing
-              /\ Set(s, [Finishing(s, AfterFailure(JobOf(s))) EXCEPT
-                           !.run = IF JobOf(s).attempts < Retries THEN "failed" ELSE "exhausted"])
-              /\ told' = [told EXCEPT ![thread[s].id].failures = @ + 1,
-                                      ![thread[s].id].mayRun = @ \/ JobOf(s).attempts < Retries]
-              /\ UNCHANGED <<store, lapsed, mode, troubles, unserved>>
+RunSucceeds(s) ==
+  /\ IsAt(s, "run") /\ thread[s].id[1] \notin Killers
+  /\ Set(s, [Finishing(s, OutcomeOf("done", FreshJob)) EXCEPT !.run = "succeeded"])
+  /\ told' = [told EXCEPT ![thread[s].id].succeeded = TRUE]
+  /\ UNCHANGED <<store, lapsed, mode, troubles, unserved>>
+RunFails(s) ==
+  /\ IsAt(s, "run") /\ thread[s].id[1] \in Failing
+  /\ Set(s, [Finishing(s, AfterFailure(JobOf(s))) EXCEPT
+               !.run = IF JobOf(s).attempts < Retries THEN "failed" ELSE "exhausted"])
+  /\ told' = [told EXCEPT ![thread[s].id].failures = @ + 1,
+                          ![thread[s].id].mayRun = @ \/ JobOf(s).attempts < Retries]
+  /\ UNCHANGED <<store, lapsed, mode, troubles, unserved>>
 
 \* A finish has no effect if its claim has ended.  A disk writes the dead task in a step before.
 IsToBury(s) == IsAt(s, "finish") /\ Holds(s) /\ thread[s].outcome.kind = "dead"
@@ -204,10 +206,10 @@ Finish(s) == /\ StoreOutcome(s) /\ UNCHANGED troubles
 Excuse(ids) == told' = [i \in Ids |-> [told[i] EXCEPT !.mayRun = @ \/ i \in ids]]
 RunsOf(w)   == {thread[s].id : s \in {s \in SlotsOf(w) : thread[s].run # "none"}}
 \* Nobody can touch the claims of a worker that is gone, so they are interrupted in the same step.
-Vanish(ws)  == /\ mode' = [w \in Workers |-> IF w \in ws THEN "down" ELSE mode[w]]
+GoDown(ws)  == /\ mode' = [w \in Workers |-> IF w \in ws THEN "down" ELSE mode[w]]
                /\ thread' = [s \in Slots |-> IF s[1] \in ws THEN Idle ELSE thread[s]]
                /\ lapsed' = lapsed \ ws /\ UNCHANGED <<buried, unserved>>
-End(w)      == /\ Vanish({w}) /\ rows' = InterruptAll({w}) /\ Excuse(RunsOf(w))
+Die(w)      == /\ GoDown({w}) /\ rows' = InterruptAll({w}) /\ Excuse(RunsOf(w))
                /\ UNCHANGED <<fsynced, reviving>>
 
 Stop(w)     == /\ mode[w] = "running" /\ Trouble("stop") /\ mode' = [mode EXCEPT ![w] = "stopping"]
@@ -215,19 +217,19 @@ Stop(w)     == /\ mode[w] = "running" /\ Trouble("stop") /\ mode' = [mode EXCEPT
 EndGrace(s) == /\ IsAt(s, "run") /\ IsStopping(s) /\ Set(s, Finishing(s, AfterStop(JobOf(s))))
                /\ Excuse({thread[s].id}) /\ UNCHANGED <<store, lapsed, mode, troubles, unserved>>
 Leave(w)    == /\ mode[w] = "stopping" /\ \A s \in SlotsOf(w) : IsAt(s, "idle")
-               /\ End(w) /\ UNCHANGED troubles
+               /\ Die(w) /\ UNCHANGED troubles
 Start(w)    == /\ mode[w] = "down" /\ mode' = [mode EXCEPT ![w] = "running"]
                /\ UNCHANGED <<store, lapsed, thread, troubles, History>>
 
-Kill(w)        == mode[w] # "down" /\ Trouble("kill") /\ End(w)
-KillsWorker(s) == IsAt(s, "run") /\ thread[s].id[1] \in Killers /\ End(s[1]) /\ UNCHANGED troubles
+Kill(w)        == mode[w] # "down" /\ Trouble("kill") /\ Die(w)
+KillsWorker(s) == IsAt(s, "run") /\ thread[s].id[1] \in Killers /\ Die(s[1]) /\ UNCHANGED troubles
 \* The worker sleeps for longer than its lease.  Its next step, whenever that is, wakes it up.
 Freeze(w) == /\ mode[w] # "down" /\ Trouble("freeze") /\ lapsed' = lapsed \cup {w}
              /\ thread' = [s \in Slots |-> [thread[s] EXCEPT !.inLease = @ /\ s[1] # w]]
              /\ Excuse(RunsOf(w)) /\ UNCHANGED <<store, mode, unserved>>
 \* Each row keeps or loses its latest writes.  The dead-letter file is durable (DeadLetter.tla).
 PowerCut(undone) ==
-  /\ Trouble("power") /\ Vanish(Workers) /\ Excuse(Ids) /\ reviving' = [i \in Ids |-> "no"]
+  /\ Trouble("power") /\ GoDown(Workers) /\ Excuse(Ids) /\ reviving' = [i \in Ids |-> "no"]
   /\ rows' = [i \in Ids |-> LET r == IF i \in undone THEN fsynced[i] ELSE rows[i]
                             IN IF r.place = "claimed" THEN Interrupted(r) ELSE r]
   /\ fsynced' = rows'
@@ -242,13 +244,13 @@ LoseUpdate(s)   == /\ IsAt(s, "update") /\ IsAlone(s) /\ Holds(s) /\ Trouble("an
                    /\ rows' = Marked(s) /\ Renew(s)
                    /\ UNCHANGED <<buried, fsynced, reviving, mode, thread, History>>
 
-Work(s) == \/ Poll(s) \/ Rest(s) \/ Handle(s) \/ Update(s) \/ Decline(s) \/ Begin(s)
-           \/ Succeed(s) \/ Fail(s) \/ KillsWorker(s) \/ AddDead(s) \/ Finish(s)
+Step(s) == \/ Poll(s) \/ Rest(s) \/ Handle(s) \/ Update(s) \/ Decline(s) \/ BeginRun(s)
+           \/ RunSucceeds(s) \/ RunFails(s) \/ KillsWorker(s) \/ AddDead(s) \/ Finish(s)
            \/ \E i \in Ids : Claim(s, i)
 Next == \/ \E t \in Tasks : Put(t)
         \/ \E i \in Ids : BecomeDue(i) \/ RetryDead(i) \/ FsyncSuccessor(i) \/ RemoveDead(i)
         \/ FsyncLog
-        \/ \E s \in Slots : Work(s) \/ EndGrace(s) \/ LoseFinish(s) \/ LoseUpdate(s)
+        \/ \E s \in Slots : Step(s) \/ EndGrace(s) \/ LoseFinish(s) \/ LoseUpdate(s)
         \/ \E s \in Slots, i \in Ids : LoseClaim(s, i)
         \/ \E w \in Workers : Heartbeat(w) \/ Sweep(w) \/ Stop(w) \/ Leave(w) \/ Start(w)
         \/ \E w \in Workers : Kill(w) \/ Freeze(w)
@@ -257,20 +259,20 @@ Spec == Init /\ [][Next]_vars
 ----------------------------------------------------------------------------------------------
 \* THE GUARANTEES.
 IdsOf(t)  == {t} \X (0..Revivals)
-Begins(s) == ~IsAt(s, "run") /\ thread'[s].at = "run"
+BeginsRun(s) == ~IsAt(s, "run") /\ thread'[s].at = "run"
 
 \* A task whose enqueue has returned has succeeded, is still stored, or is a dead task.
 NothingIsLost == \A t \in Tasks : told[<<t, 0>>].added =>
                    \E i \in IdsOf(t) : told[i].succeeded \/ IsStored(i) \/ buried[i] > 0
 \* A task runs again only after it has failed, or after a fault or a stop has hit its run.
 \* On a database, this includes that a dead task has only one successor.
-RepeatsHaveACause == [][\A s \in Slots : Begins(s) => told[thread[s].id].mayRun]_vars
+RepeatsHaveACause == [][\A s \in Slots : BeginsRun(s) => told[thread[s].id].mayRun]_vars
 \* No task waits behind the run of another one, where a free worker could not get it.
 NothingIsHoarded == \A s \in Slots : IsAt(s, "run") => HeldBy(s) \subseteq {thread[s].id}
 \* Only failures and faults cost attempts.  Stops are free.
-StopsAreFree == Killers = {} => \A i \in Ids : rows[i].job.attempts <= told[i].failures + Faults
+StopsAreFree == Killers = {} => \A i \in Ids : rows[i].job.attempts <= told[i].failures + FaultCount
 \* A task that kills its worker takes no sound task with it to the dead tasks.
-NeighboursSurvive == \A i \in Ids : buried[i] > 0 => i[1] \in Killers \cup Failing \/ Faults > 0
+NeighboursSurvive == \A i \in Ids : buried[i] > 0 => i[1] \in Killers \cup Failing \/ FaultCount > 0
 \* A caller whose enqueue was suppressed can rely on a run that begins later.
 SuppressedIsServed == unserved => \E i \in Keyed \X (0..Revivals) :
                                     (IsStored(i) /\ told[i].mayRun) \/ buried[i] > 0
@@ -278,11 +280,11 @@ SuppressedIsServed == unserved => \E i \in Keyed \X (0..Revivals) :
 KeyIsUnique == Cardinality({i \in Ids : i[1] \in Keyed /\ rows[i].holdsKey}) <= 1
 
 \* No run begins once the store may have given its task to another worker.
-RunsAreClaimed == [][\A s \in Slots : Begins(s) => Holds(s)]_vars
+RunsAreClaimed == [][\A s \in Slots : BeginsRun(s) => Holds(s)]_vars
 
 \* On a database, each task lives as OneTask.tla says: it never runs early, its attempts are
 \* exact, and a run whose claim has ended changes nothing.
-Latest(t) == CHOOSE i \in IdsOf(t) : /\ i[2] = 0 \/ rows[i].place # "new"
+Newest(t) == CHOOSE i \in IdsOf(t) : /\ i[2] = 0 \/ rows[i].place # "new"
                                      /\ i[2] = Revivals \/ rows[Successor(i)].place = "new"
 LifeOf(i) ==
   LET r == rows[i]
@@ -292,8 +294,8 @@ LifeOf(i) ==
       attempts |-> IF r.place = "gone" THEN buried[i] ELSE r.job.attempts,
       crashes |-> IF IsSuspect(r.job) THEN CrashesMax - 1 ELSE r.job.crashes,
       alone |-> r.job.alone, dead |-> IF buried[i] > 0 THEN "yes" ELSE "no"]
-One(t) == INSTANCE OneTask WITH life <- LifeOf(Latest(t)), Modulus <- 100, Loadable <- TRUE
-EachTaskLivesAsPromised == [][\A t \in Tasks : One(t)!Next \/ UNCHANGED LifeOf(Latest(t))]_vars
+One(t) == INSTANCE OneTask WITH life <- LifeOf(Newest(t)), Modulus <- 100, Loadable <- TRUE
+EachTaskLivesAsPromised == [][\A t \in Tasks : One(t)!Next \/ UNCHANGED LifeOf(Newest(t))]_vars
 
 THEOREM Spec => /\ [](NothingIsLost /\ NothingIsHoarded /\ StopsAreFree /\ NeighboursSurvive)
                 /\ [](SuppressedIsServed /\ KeyIsUnique) /\ RepeatsHaveACause /\ RunsAreClaimed
@@ -301,7 +303,7 @@ THEOREM Atomic /\ Spec => EachTaskLivesAsPromised
 
 \* PROGRESS.  Threads keep running, time passes, and a worker that has ended is replaced.
 FairSpec == /\ Spec /\ \A i \in Ids : WF_vars(BecomeDue(i))
-            /\ \A s \in Slots : WF_vars(Work(s))
+            /\ \A s \in Slots : WF_vars(Step(s))
             /\ \A w \in Workers : WF_vars(Start(w)) /\ WF_vars(Leave(w))
 \* Every task succeeds or becomes a dead task, even one that kills its workers.
 EveryTaskEnds == <>[](\A i \in Ids : ~IsStored(i))

@@ -22,11 +22,11 @@ BlameByCount(job) == job.crashes + 1 >= CrashesMax
 \* A suspect does not wait for the runs that are under way.
 AlwaysAlone(s)    == TRUE
 \* No task is ever a suspect, so one that kills its workers does that for ever.
-ForgetCrash(job)  == Outcome("giveBack", job)
+ForgetCrash(job)  == OutcomeOf("giveBack", job)
 
 \* A run that outlasts the grace counts as a crash, or as a success.
 StopAsCrash(job)   == AfterCrash(job)
-StopAsSuccess(job) == Outcome("done", job)
+StopAsSuccess(job) == OutcomeOf("done", job)
 
 \* An operator who has once seen a dead task can add its successor.
 MayReviveAgain(i) == i[2] < Revivals /\ rows[i].place = "gone" /\ ~told[i].succeeded

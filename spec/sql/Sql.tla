@@ -65,25 +65,25 @@ Init ==
 -----------------------------------------------------------------------------
 (* The statements. Each maps the tables d to the tables after it. *)
 
-Stored(d) == DOMAIN d.row
+RowIds(d) == DOMAIN d.row
 Without(line, t) == SelectSeq(line, LAMBDA u : u # t)
-ClaimsOf(d, s) == {t \in Stored(d) : d.row[t].slot = s}
-KeyHolders(d) == {t \in Stored(d) : d.row[t].hasKey}
+ClaimsOf(d, s) == {t \in RowIds(d) : d.row[t].slot = s}
+KeyHolders(d) == {t \in RowIds(d) : d.row[t].hasKey}
 
 Insert(d, t) ==
   LET new == [slot |-> 0, token |-> 0, age |-> 0, suspicion |-> "none", interrupted |-> FALSE,
               hasKey |-> t \in Keyed, value |-> "put"]
-  IN  [d EXCEPT !.row = [u \in Stored(d) \cup {t} |-> IF u = t THEN new ELSE d.row[u]],
+  IN  [d EXCEPT !.row = [u \in RowIds(d) \cup {t} |-> IF u = t THEN new ELSE d.row[u]],
                 !.line = Append(@, t)]
 
-Delete(d, t) == [d EXCEPT !.row = [u \in Stored(d) \ {t} |-> d.row[u]], !.line = Without(@, t)]
+Unlist(d, t) == [d EXCEPT !.row = [u \in RowIds(d) \ {t} |-> d.row[u]], !.line = Without(@, t)]
 
 Renewed(row) == [row EXCEPT !.age = 0, !.suspicion = "none"]
 Unclaimed(row) == [Renewed(row) EXCEPT !.slot = 0]
 Interrupted(row) == [Unclaimed(row) EXCEPT !.interrupted = TRUE]
 
 \* SqlBroken replaces each of the following definitions by a design that fails.
-Locked == open.duplicateOf
+Pinned == open.duplicateOf
 KeepsKeyWhenClaimed(row) == FALSE
 ClaimsToReturn(d, s) == ClaimsOf(d, s)
 RenewedByClaim(row) == Renewed(row)
@@ -93,14 +93,14 @@ MayInterrupt(row) == row.suspicion = "old"
 AddsSuccessor(t) == t \in db.dead
 
 DoClaim(d, s) ==
-  LET due == SelectSeq(d.line, LAMBDA t : d.row[t].slot = 0 /\ t \notin Locked)
+  LET due == SelectSeq(d.line, LAMBDA t : d.row[t].slot = 0 /\ t \notin Pinned)
   IN  IF ClaimsToReturn(d, s) # {}
       THEN [d EXCEPT !.row[CHOOSE t \in ClaimsOf(d, s) : TRUE] = RenewedByClaim(@)]
       ELSE IF due = << >> THEN d
       ELSE [d EXCEPT !.row[Head(due)] =
               [@ EXCEPT !.slot = s, !.token = @ + 1, !.hasKey = KeepsKeyWhenClaimed(d.row[Head(due)])]]
 
-Holds(d, s, claim) == claim.id \in Stored(d) /\ PassesFence(d.row[claim.id], s, claim)
+Holds(d, s, claim) == claim.id \in RowIds(d) /\ PassesFence(d.row[claim.id], s, claim)
 
 DoUpdate(d, s, claim) ==
   IF Holds(d, s, claim) THEN [d EXCEPT !.row[claim.id] = [Renewed(@) EXCEPT !.value = "update"]]
@@ -111,13 +111,13 @@ DoFinish(d, s, claim) ==
       waits == [d EXCEPT !.row[t] =
                   [Unclaimed(@) EXCEPT !.interrupted = FALSE, !.value = claim.outcome]]
   IN  CASE ~Holds(d, s, claim) -> d
-        [] Holds(d, s, claim) /\ claim.outcome = "Done" -> Delete(d, t)
+        [] Holds(d, s, claim) /\ claim.outcome = "Done" -> Unlist(d, t)
         [] Holds(d, s, claim) /\ claim.outcome = "DeadLetter" ->
-             [Delete(d, t) EXCEPT !.dead = @ \cup {t}]
+             [Unlist(d, t) EXCEPT !.dead = @ \cup {t}]
         [] Holds(d, s, claim) /\ claim.outcome = "GiveBack" -> waits
         [] OTHER -> [waits EXCEPT !.line = Append(Without(@, t), t)]
 
-After(call) ==
+Apply(call) ==
   CASE call.name = "claim" -> DoClaim(db, call.slot)
     [] call.name = "update" -> DoUpdate(db, call.slot, call.claim)
     [] call.name = "finish" -> DoFinish(db, call.slot, call.claim)
@@ -125,19 +125,19 @@ After(call) ==
 
 \* If its fence fails, finish_and_claim needs a second transaction, which a late call never sends.
 AfterLate(call) ==
-  IF call.name = "finish and claim" /\ ~Holds(db, call.slot, call.claim) THEN db ELSE After(call)
+  IF call.name = "finish and claim" /\ ~Holds(db, call.slot, call.claim) THEN db ELSE Apply(call)
 
 Commit(d) ==
-  /\ \A t \in Stored(d) : d.row[t].token <= TokenMax
+  /\ \A t \in RowIds(d) : d.row[t].token <= TokenMax
   /\ db' = d
-  /\ unserved' = (unserved /\ ~\E t \in Keyed \cap Stored(d) :
+  /\ unserved' = (unserved /\ ~\E t \in Keyed \cap RowIds(d) :
                                  db.row[t].token = 0 /\ d.row[t].token = 1)
 
 -----------------------------------------------------------------------------
 (* The calls of a thread. *)
 
 MayCall(w) == isUp /\ worker[w] = "awake"
-Fault(kind) == kind \in Faults /\ faults < FaultMax /\ faults' = faults + 1
+Spend(kind) == kind \in Faults /\ faults < FaultMax /\ faults' = faults + 1
 
 ClaimIn(d, s) ==
   IF ClaimsOf(d, s) = {} THEN NoClaim
@@ -148,9 +148,9 @@ ClaimIn(d, s) ==
 Call(s, name, claim, answer, Told(_)) ==
   LET call == [name |-> name, slot |-> s, claim |-> [claim EXCEPT !.age = 0]]
   IN  /\ MayCall(WorkerOf(s))
-      /\ IF answer = "answered" THEN UNCHANGED faults ELSE Fault(answer)
+      /\ IF answer = "answered" THEN UNCHANGED faults ELSE Spend(answer)
       /\ IF answer = "late" THEN late = NoCall /\ late' = call /\ UNCHANGED <<db, unserved>>
-         ELSE Commit(After(call)) /\ UNCHANGED late
+         ELSE Commit(Apply(call)) /\ UNCHANGED late
       /\ held' = [held EXCEPT ![s] = IF answer = "answered" THEN Told(db') ELSE claim]
       /\ UNCHANGED <<beat, open, worker, isUp, added, froze>>
 
@@ -192,7 +192,7 @@ Heartbeat(w) ==
                     ELSE IF row.suspicion = "none" THEN [row EXCEPT !.suspicion = "new"] ELSE row
   IN  /\ "time" \in Features /\ MayCall(w)
       /\ beat' = [beat EXCEPT ![w] = 0]
-      /\ db' = [db EXCEPT !.row = [t \in Stored(db) |-> Swept(db.row[t])]]
+      /\ db' = [db EXCEPT !.row = [t \in RowIds(db) |-> Swept(db.row[t])]]
       /\ UNCHANGED <<held, late, open, worker, isUp, faults, history>>
 
 Leave(w) ==
@@ -200,7 +200,7 @@ Leave(w) ==
   /\ worker' = [worker EXCEPT ![w] = "left"]
   /\ beat' = [beat EXCEPT ![w] = Stale]
   /\ held' = [s \in Slots |-> IF WorkerOf(s) = w THEN NoClaim ELSE held[s]]
-  /\ db' = [db EXCEPT !.row = [t \in Stored(db) |->
+  /\ db' = [db EXCEPT !.row = [t \in RowIds(db) |->
               IF WorkerOf(db.row[t].slot) = w THEN Interrupted(db.row[t]) ELSE db.row[t]]]
   /\ UNCHANGED <<late, open, isUp, faults, history>>
 
@@ -241,13 +241,13 @@ Tick ==
   /\ beat' = [w \in Workers |-> Older(beat[w])]
   /\ held' = [s \in Slots |-> IF held[s] = NoClaim THEN NoClaim
                               ELSE [held[s] EXCEPT !.age = Older(@)]]
-  /\ db' = [db EXCEPT !.row = [t \in Stored(db) |->
+  /\ db' = [db EXCEPT !.row = [t \in RowIds(db) |->
               IF db.row[t].slot = 0 THEN db.row[t]
               ELSE [db.row[t] EXCEPT !.age = Older(@), !.suspicion = IF @ = "new" THEN "old" ELSE @]]]
   /\ UNCHANGED <<late, open, worker, isUp, faults, history>>
 
 Freeze(w) ==
-  /\ w # 1 /\ worker[w] = "awake" /\ Fault("freeze")
+  /\ w # 1 /\ worker[w] = "awake" /\ Spend("freeze")
   /\ worker' = [worker EXCEPT ![w] = "frozen"] /\ froze' = froze \cup {w}
   /\ UNCHANGED <<db, beat, held, late, open, isUp, added, unserved>>
 
@@ -256,7 +256,7 @@ Wake(w) ==
   /\ UNCHANGED <<db, beat, held, late, open, isUp, faults, history>>
 
 BeginOutage ==
-  /\ isUp /\ Fault("outage") /\ isUp' = FALSE
+  /\ isUp /\ Spend("outage") /\ isUp' = FALSE
   /\ UNCHANGED <<db, beat, held, late, open, worker, history>>
 
 EndOutage ==
@@ -296,7 +296,7 @@ LivingWorkersKeepClaims == \A s \in Slots : Runs(s) /\ WorkerOf(s) \notin froze 
 \* A thread never has a second claim, which it would not know of and its heartbeats would keep.
 OneClaimPerThread == \A s \in Slots : Cardinality(ClaimsOf(db, s)) <= 1
 
-WaitsForFirstRun == {t \in Keyed \cap Stored(db) : db.row[t].token = 0}
+WaitsForFirstRun == {t \in Keyed \cap RowIds(db) : db.row[t].token = 0}
 
 KeySuppressesDuplicates == Cardinality(WaitsForFirstRun) <= 1
 
@@ -304,8 +304,8 @@ KeySuppressesDuplicates == Cardinality(WaitsForFirstRun) <= 1
 DuplicateIsNotLost == unserved => WaitsForFirstRun # {}
 
 \* A task that has ended never waits again. So two operators make one successor.
-EndedStaysEnded == [][\A t \in added \ Stored(db) : t \notin Stored(db')]_vars
+EndedStaysEnded == [][\A t \in added \ RowIds(db) : t \notin RowIds(db')]_vars
 
 \* No task stays stored for ever, even if its worker was killed.
-EveryTaskEnds == \A t \in Tasks : t \in Stored(db) ~> t \notin Stored(db)
+EveryTaskEnds == \A t \in Tasks : t \in RowIds(db) ~> t \notin RowIds(db)
 =============================================================================

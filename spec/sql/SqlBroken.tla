@@ -36,5 +36,5 @@ KeyKept(row) == row.hasKey
 NoKeyHolders(d) == {}
 
 \* The second operator adds the successor again, after it has run.
-AddsUnlessStored(t) == Successor(t) \notin Stored(db)
+AddsUnlessStored(t) == Successor(t) \notin RowIds(db)
 =============================================================================

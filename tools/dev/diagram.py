@@ -24,6 +24,7 @@ from typing import Any
 from dev.walk import graph
 from lychgate_tools.check import manifest as manifests
 from lychgate_tools.check.spec_dir import Spec, locate
+from lychgate_tools.tlc.values import mapping
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, unknown, wrapped
 
 ANYWHERE = "anywhere"
@@ -89,8 +90,8 @@ def _one(at: State) -> Places:
     return {"": str(at("pc"))}
 
 
-def _workers(at: State) -> Places:
-    return {worker: str(step) for worker, step in at("pc").items()}
+def _threads(at: State) -> Places:
+    return {slot: str(thread["at"]) for slot, thread in at("thread").items()}
 
 
 def _log_steps(at: State) -> Places:
@@ -98,28 +99,27 @@ def _log_steps(at: State) -> Places:
 
 
 def _queue_tasks(at: State) -> Places:
-    """What became of each task: in which stores it is, and whether a fiber has it in hand."""
-    in_hand = set(at("cur").values())
+    """Return where each task is, and whether the dead tasks have it."""
     found = {}
-    for task, entry in at("task").items():
-        stores = [
-            name for name, it in (("waiting", entry), ("dead", at("dead")[task])) if it["now"]
-        ]
-        place = " and ".join(stores) or ("gone" if task in at("used") else "not made")
-        found[task] = f"{place}, in hand" if task in in_hand else place
+    for task, row in at("rows").items():
+        place = str(row["place"])
+        if at("buried")[task]:
+            place = "dead" if place == "gone" else f"{place} and dead"
+        found[task] = place
     return found
 
 
 def _sql_tasks(at: State) -> Places:
-    """What the committed rows say of each task."""
-    found = {}
-    for task in at("n"):
-        if task in at("here"):
-            owned = str(at("owner")[task]) != "Nobody"
-            found[task] = "claimed" if owned else "not due" if at("wait")[task] else "due"
+    """Return what the committed rows say of each task."""
+    rows, found = mapping(at("db")["row"]), {}
+    for task in {1, *at("added")}:  # Every model has task 1, whose put is then drawn.
+        row: Any = rows.get(task)
+        if row is not None:
+            found[task] = "claimed" if row["slot"] else "waiting"
+        elif task in at("db")["dead"]:
+            found[task] = "dead"
         else:
-            made = "gone" if task in at("used") else "not made"
-            found[task] = "dead" if task in at("dead") else made
+            found[task] = "gone" if task in at("added") else "new"
     return found
 
 
@@ -135,9 +135,9 @@ DIAGRAMS: dict[str, Diagram] = {
     "wal": Diagram(
         f"the next step of a worker in its WAL{_WELL}", "Wal", _log_steps, ("Fail", "Meddle")
     ),
-    "queue-fiber": Diagram("the next step of a thread of the queue", "Queue", _workers),
-    "queue-task": Diagram("what becomes of a task on disk", "Queue", _queue_tasks),
-    "sql-task": Diagram("what the committed rows say of a task", "Sql", _sql_tasks),
+    "queue-fiber": Diagram("the next step of a thread of the queue", "QueueThreads", _threads),
+    "queue-task": Diagram("what becomes of a task on disk", "QueueDisk", _queue_tasks),
+    "sql-task": Diagram("what the committed rows say of a task", "SqlAnswers", _sql_tasks),
     "delivery": Diagram("the next step of the delivery queue", "DeliveryKill", _one),
 }
 """Every diagram, by name."""

@@ -179,10 +179,10 @@ class Worker:
             # interrupted the claim just before. Half of the lease is our margin.
             may_begin = now - renewed_at <= self._store.lease / 2 and not self._is_stopping()
             if may_begin:
-                self._runs[slot] = (run, now + run.hangs_after)  # Begin
+                self._runs[slot] = (run, now + run.hangs_after)  # BeginRun
         if not may_begin:
             return self._finish(run.claim, GiveBack(run.claim.value))  # Decline
-        error = self._runner.call(run, self._run_coroutine)  # Succeed, Fail
+        error = self._runner.call(run, self._run_coroutine)  # RunSucceeds, RunFails
         with self._state:
             if self._runs.pop(slot, None) is None:
                 return None  # The grace has ended, and `_give_back` stores the outcome.

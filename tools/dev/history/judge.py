@@ -104,7 +104,7 @@ def _hidden_steps(model: Model, guess: Guess, causes: Causes) -> Iterator[Guess]
                 yield unclaimed
             case "BecomeDue" if guess.due in causes.times_passed:
                 yield unclaimed._replace(due=-math.inf)
-            case "Interrupt" if guess.at_risk:
+            case "BreakClaim" if guess.at_risk:
                 yield unclaimed._replace(due=-math.inf)
             case "Abandon" if guess.worker in causes.past_grace:
                 yield unclaimed._replace(due=-math.inf)
@@ -304,13 +304,13 @@ class Judge:
         )
         self._keep(
             task,
-            lambda it: bool(self._step(it, "Begin")),
+            lambda it: bool(self._step(it, "BeginRun")),
             "runs although its crash was not counted, or it is a suspect and is not alone",
         )
         task.guesses = frozenset(
             it._replace(life=life, run=run.run)
             for it in task.guesses
-            for life in self._step(it, "Begin")
+            for life in self._step(it, "BeginRun")
         )
         for other in self._tasks.values():
             if other is not task:
@@ -321,13 +321,13 @@ class Judge:
         run = self._runs[end.run]
         task = self._tasks[run.task]
         self._under_way.discard(end.run)
-        action, due = "Succeed", -math.inf
+        action, due = "RunSucceeds", -math.inf
         if not end.failed:
             task.is_owed, task.successes = False, task.successes + 1
         elif end.retry_in is None or run.attempt > task.call.max_retries:
-            action = "Exhaust"
+            action = "RunFailsLast"
         else:
-            action, due = "Fail", self._now + end.retry_in if end.retry_in else -math.inf
+            action, due = "RunFails", self._now + end.retry_in if end.retry_in else -math.inf
         task.guesses = frozenset(
             it._replace(life=self._step(it, action)[0], due=due, run=None)
             if it.run == end.run

@@ -47,8 +47,9 @@ MACHINES = {
 _TRIES = 2  # attempts on a lock where the model does not count them
 
 _WITHOUT_ENGINE = {
-    "BackendSpec": "a guarantee without steps of its own: Queue and Sql refine it",
-    "Queue": "it judges the histories of the simulated queue, in model_tests/derived/",
+    "BackendSpec": "a guarantee without steps of its own, which the conformance suite checks",
+    "OneTask": "it judges the histories of the simulated queue, in model_tests/derived/",
+    "Queue": "it refines OneTask, which judges the histories of the queue",
     "WalRefinement": "it only adds a derived variable to Wal, whose own graphs are walked",
     "Journal": "a design that was not taken: no engine is built so",
     "SharedLock": "the lock of the original design, which the engine does not use",
