@@ -173,7 +173,7 @@ def test_a_counter_example_without_files_becomes_a_page(
     assert code == ExitCode.OK and "violates NothingIsLost" in out
     assert document["objects"] == [] and document["steps"][-1]["verdicts"].count("broken") == 1
     assert all(it.get("says") for it in document["steps"][1:])
-    assert document["steps"][-1]["links"]["spec"].startswith("spec:spec/queue/QueueBroken.tla")
+    assert document["steps"][-2]["links"]["spec"].startswith("spec:spec/queue/QueueBroken.tla")
 
 
 def test_a_run_on_real_files_is_told(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -115,9 +115,9 @@ Adopt(w, f) == /\ w \in Adopters /\ f \notin LockedBy(w)
 
 \* 1. APPEND.  A line after a torn one joins it, and fails its checksum.  After a failed fsync the
 \* kernel has forgotten what it still had to write, so that another fsync proves nothing.
-Log(w, content) == /\ file' = IF me[w].flaw = "torn" THEN file
-                              ELSE [file EXCEPT ![LogOf(w)] = content]
-                   /\ UNCHANGED dir
+ToLog(w, content) == /\ file' = IF me[w].flaw = "torn" THEN file
+                                ELSE [file EXCEPT ![LogOf(w)] = content]
+                     /\ UNCHANGED dir
 IsReachable(f) == f \in dir.now  \* The port makes the fsync of a deleted file fail.
 Persist(w) == /\ IsReachable(LogOf(w)) /\ UNCHANGED dir
               /\ file' = IF me[w].flaw = "spoiled" THEN file
@@ -126,9 +126,9 @@ Write(w) ==
   LET tasks == me[w].job.tasks
   IN  /\ At(w, "Write")
       /\ IF me[w].job.call = "add"
-         THEN /\ Log(w, Plus(file[LogOf(w)], tasks))
+         THEN /\ ToLog(w, Plus(file[LogOf(w)], tasks))
               /\ Do(w, [me[w] EXCEPT !.waiting = @ \cup tasks])
-         ELSE /\ Log(w, Minus(file[LogOf(w)], tasks))
+         ELSE /\ ToLog(w, Minus(file[LogOf(w)], tasks))
               /\ Do(w, [me[w] EXCEPT !.waiting = @ \ tasks, !.removed = @ \cup tasks])
 Fsync(w) == At(w, "Fsync") /\ Persist(w) /\ Do(w, me[w])
 
@@ -143,7 +143,7 @@ Own(w) == /\ At(w, "Own") /\ UNCHANGED stored
              THEN Do(w, [me[w] EXCEPT !.new = 0, !.held = Append(@, me[w].new), !.flaw = "none"])
              ELSE /\ Becomes(w, [me[w] EXCEPT !.new = 0, !.todo = <<"Create">> \o @])
                   /\ UNCHANGED <<faults, History>>
-Copy(w) == At(w, "Copy") /\ Log(w, Plus(file[LogOf(w)], me[w].waiting)) /\ Do(w, me[w])
+Copy(w) == At(w, "Copy") /\ ToLog(w, Plus(file[LogOf(w)], me[w].waiting)) /\ Do(w, me[w])
 FsyncCopy(w) == At(w, "FsyncCopy") /\ Persist(w) /\ Do(w, me[w])
 PersistNames == /\ dir' = Stable(dir.now)  \* The model forgets the files that cannot come back.
                 /\ file' = [f \in Files |-> IF f \in dir.now THEN file[f] ELSE Stable({})]
@@ -164,7 +164,7 @@ Claim(w) ==
      THEN LET steps == IF Inherited(w) = {} THEN Lacking(Adoption, "Merge") ELSE Adoption
           IN  Do(w, [me[w] EXCEPT !.todo = @ \o IfStale(w, FALSE) \o steps, !.stale = FALSE])
      ELSE Becomes(w, AfterCall(me[w])) /\ UNCHANGED <<faults, History>>
-Merge(w) == At(w, "Merge") /\ Log(w, Plus(file[LogOf(w)], Inherited(w))) /\ Do(w, me[w])
+Merge(w) == At(w, "Merge") /\ ToLog(w, Plus(file[LogOf(w)], Inherited(w))) /\ Do(w, me[w])
 TakeIn(w) == [me[w] EXCEPT !.waiting = @ \cup Inherited(w), !.held = <<me[w].job.orphan>> \o @,
                            !.job.orphan = 0]
 FsyncMerge(w) == At(w, "FsyncMerge") /\ Persist(w) /\ Do(w, TakeIn(w))
