@@ -113,7 +113,7 @@ def test_every_connection_syncs_before_its_first_write(
         worker.add_task("task")
         size = os.stat(f"{path}-wal").st_size
         with Sql(url_of(path)):
-            assert size and found == [0, size]
+            assert size and found == [0, 0, size], "a reader and a writer, and then the other"
 
 
 def test_a_database_of_others_is_left_in_place(tmp_path: Path) -> None:

@@ -78,8 +78,10 @@ Insert(d, t) ==
 
 Unlist(d, t) == [d EXCEPT !.row = [u \in RowIds(d) \ {t} |-> d.row[u]], !.line = Without(@, t)]
 
-Renewed(row) == [row EXCEPT !.age = 0, !.suspicion = "none"]
-Unclaimed(row) == [Renewed(row) EXCEPT !.slot = 0]
+\* A suspicion is "new", and then "old". After a sign of life it stays in the row, but is "void".
+Alive(row) == [row EXCEPT !.suspicion = IF @ = "none" THEN "none" ELSE "void"]
+Renewed(row) == [Alive(row) EXCEPT !.age = 0]
+Unclaimed(row) == [row EXCEPT !.slot = 0, !.age = 0, !.suspicion = "none"]
 Interrupted(row) == [Unclaimed(row) EXCEPT !.interrupted = TRUE]
 
 \* SqlBroken replaces each of the following definitions by a design that fails.
@@ -186,10 +188,10 @@ CommitLate ==
 
 Heartbeat(w) ==
   LET Swept(row) == IF row.slot = 0 THEN row
-                    ELSE IF WorkerOf(row.slot) = w THEN [row EXCEPT !.suspicion = "none"]
+                    ELSE IF WorkerOf(row.slot) = w THEN Alive(row)
                     ELSE IF ~IsOverdue(row) THEN row
                     ELSE IF MayInterrupt(row) THEN Interrupted(row)
-                    ELSE IF row.suspicion = "none" THEN [row EXCEPT !.suspicion = "new"] ELSE row
+                    ELSE IF row.suspicion = "old" THEN row ELSE [row EXCEPT !.suspicion = "new"]
   IN  /\ "time" \in Features /\ MayCall(w)
       /\ beat' = [beat EXCEPT ![w] = 0]
       /\ db' = [db EXCEPT !.row = [t \in RowIds(db) |-> Swept(db.row[t])]]
