@@ -46,8 +46,8 @@ VARIABLES
   froze,     \* History: these workers were frozen at some time.
   unserved   \* History: a put with the key has committed since a keyed task was last first claimed.
 
-history == <<added, froze, unserved>>
-vars == <<db, beat, held, late, open, worker, isUp, faults, history>>
+History == <<added, froze, unserved>>
+vars == <<db, beat, held, late, open, worker, isUp, faults, History>>
 
 NoClaim == [id |-> 0, token |-> 0, age |-> 0, outcome |-> "none"]
 NoCall == [name |-> "none", slot |-> 0, claim |-> NoClaim]
@@ -195,7 +195,7 @@ Heartbeat(w) ==
   IN  /\ "time" \in Features /\ MayCall(w)
       /\ beat' = [beat EXCEPT ![w] = 0]
       /\ db' = [db EXCEPT !.row = [t \in RowIds(db) |-> Swept(db.row[t])]]
-      /\ UNCHANGED <<held, late, open, worker, isUp, faults, history>>
+      /\ UNCHANGED <<held, late, open, worker, isUp, faults, History>>
 
 Leave(w) ==
   /\ "leave" \in Features /\ MayCall(w) /\ w # 1
@@ -204,7 +204,7 @@ Leave(w) ==
   /\ held' = [s \in Slots |-> IF WorkerOf(s) = w THEN NoClaim ELSE held[s]]
   /\ db' = [db EXCEPT !.row = [t \in RowIds(db) |->
               IF WorkerOf(db.row[t].slot) = w THEN Interrupted(db.row[t]) ELSE db.row[t]]]
-  /\ UNCHANGED <<late, open, isUp, faults, history>>
+  /\ UNCHANGED <<late, open, isUp, faults, History>>
 
 -----------------------------------------------------------------------------
 (* The calls of producers and operators. *)
@@ -223,7 +223,7 @@ Put(t) == MayPut(t) /\ CommitPut(NewPut(t))
 
 PutWithin(t) ==
   /\ "within" \in Features /\ MayPut(t) /\ open' = NewPut(t)
-  /\ UNCHANGED <<db, beat, held, late, worker, isUp, faults, history>>
+  /\ UNCHANGED <<db, beat, held, late, worker, isUp, faults, History>>
 
 ApplicationCommits == open # NoPut /\ isUp /\ CommitPut(open)
 
@@ -246,7 +246,7 @@ Tick ==
   /\ db' = [db EXCEPT !.row = [t \in RowIds(db) |->
               IF db.row[t].slot = 0 THEN db.row[t]
               ELSE [db.row[t] EXCEPT !.age = Older(@), !.suspicion = IF @ = "new" THEN "old" ELSE @]]]
-  /\ UNCHANGED <<late, open, worker, isUp, faults, history>>
+  /\ UNCHANGED <<late, open, worker, isUp, faults, History>>
 
 Freeze(w) ==
   /\ w # 1 /\ worker[w] = "awake" /\ Spend("freeze")
@@ -255,15 +255,15 @@ Freeze(w) ==
 
 Wake(w) ==
   /\ worker[w] = "frozen" /\ worker' = [worker EXCEPT ![w] = "awake"]
-  /\ UNCHANGED <<db, beat, held, late, open, isUp, faults, history>>
+  /\ UNCHANGED <<db, beat, held, late, open, isUp, faults, History>>
 
 BeginOutage ==
   /\ isUp /\ Spend("outage") /\ isUp' = FALSE
-  /\ UNCHANGED <<db, beat, held, late, open, worker, history>>
+  /\ UNCHANGED <<db, beat, held, late, open, worker, History>>
 
 EndOutage ==
   /\ ~isUp /\ isUp' = TRUE
-  /\ UNCHANGED <<db, beat, held, late, open, worker, faults, history>>
+  /\ UNCHANGED <<db, beat, held, late, open, worker, faults, History>>
 
 \* Once every task was put, the callers may stop. That is no deadlock.
 Done == Tasks \subseteq added /\ UNCHANGED vars
@@ -310,4 +310,9 @@ EndedStaysEnded == [][\A t \in added \ RowIds(db) : t \notin RowIds(db')]_vars
 
 \* No task stays stored for ever, even if its worker was killed.
 EveryTaskEnds == \A t \in Tasks : t \in RowIds(db) ~> t \notin RowIds(db)
+
+THEOREM Spec => /\ [](LeaseIsKept /\ OneClaimPerThread /\ KeySuppressesDuplicates /\ DuplicateIsNotLost)
+                /\ EndedStaysEnded
+THEOREM FaultMax <= 1 \/ "outage" \notin Faults => (Spec => []LivingWorkersKeepClaims)
+THEOREM FairSpec => EveryTaskEnds
 =============================================================================
