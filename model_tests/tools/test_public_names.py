@@ -79,7 +79,7 @@ place = sys.argv[1]
 assert lychgate.__file__.startswith(sys.argv[2]), lychgate.__file__
 errors = {}
 for found in pkgutil.walk_packages(lychgate.__path__, "lychgate."):
-    if found.name in ("lychgate.sql.postgres", "lychgate.sql.mariadb"):
+    if found.name.startswith(("lychgate.sql.postgres", "lychgate.sql.mariadb")):
         continue  # their drivers may be missing
     for kind in vars(importlib.import_module(found.name)).values():
         if inspect.isclass(kind) and issubclass(kind, Exception):

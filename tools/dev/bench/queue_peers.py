@@ -11,21 +11,19 @@ enqueue is durable when it returns, and every commit is fsynced. The peers do di
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from importlib import import_module
 
-from dev.bench.measure import Figure, compare, timed, version_of
+from dev.bench.measure import Figure, Side, compare, timed, version_of
 from dev.bench.peers import INSTALL, PeerMissing
 from dev.bench.store import Plan, scratch
 from lychgate import Disk, Limits, Queue, Registry, Sql
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate_tools.sql_server import PostgresServer
-
-Round = Callable[[int], None]
-"""A function that enqueues this many tasks, and runs them."""
 
 _ROUNDS = 5
 
@@ -39,25 +37,25 @@ async def _nothing_async() -> None:
 
 
 @contextmanager
-def own(place: str, concurrency: int) -> Iterator[Round]:
+def own(place: str, concurrency: int, count: int) -> Iterator[Side]:
     tasks = Registry()
     tasks.task(name="nothing")(_nothing)
     if "://" in place:
         apply(driver_of(place, str))
     backend = Sql(place) if "://" in place else Disk(place, fsync_frequency=0)
 
-    def one_round(count: int) -> None:
+    def one_round() -> None:
         for _ in range(count):
             queue.enqueue(_nothing)
         queue.run(until_idle=True, signals=False)
 
     with Queue(backend, Limits(concurrency), registry=tasks) as queue:
-        yield one_round
+        yield timed(one_round)
         assert queue.depth().waiting == 0, "every task has run"
 
 
 @contextmanager
-def _huey(path: str, concurrency: int) -> Iterator[Round]:
+def _huey(path: str, concurrency: int, count: int) -> Iterator[Side]:
     huey = import_module("huey").SqliteHuey(filename=path, fsync=True)
     enqueue = huey.task()(_nothing)
 
@@ -65,23 +63,23 @@ def _huey(path: str, concurrency: int) -> Iterator[Round]:
         while (task := huey.dequeue()) is not None:
             huey.execute(task)
 
-    def one_round(count: int) -> None:
+    def one_round() -> None:
         for _ in range(count):
             enqueue()
         with ThreadPoolExecutor(concurrency) as threads:
             list(threads.map(work, range(concurrency)))
 
-    yield one_round
+    yield timed(one_round)
     huey.storage.close()
 
 
 @contextmanager
-def _procrastinate(url: str, concurrency: int) -> Iterator[Round]:
+def _procrastinate(url: str, concurrency: int, count: int) -> Iterator[Side]:
     module = import_module("procrastinate")
     app = module.App(connector=module.PsycopgConnector(conninfo=url, max_size=concurrency + 4))
     task = app.task(name="nothing")(_nothing_async)
 
-    async def one_round(count: int) -> None:
+    async def one_round() -> None:
         for _ in range(count):
             await task.defer_async()
         await app.run_worker_async(
@@ -94,20 +92,21 @@ def _procrastinate(url: str, concurrency: int) -> Iterator[Round]:
 
     with asyncio.Runner() as runner:
         runner.run(start())
-        yield lambda count: runner.run(one_round(count))
+        yield timed(lambda: runner.run(one_round()))
         assert not runner.run(app.job_manager.list_jobs_async()), "every task has run"
         runner.run(app.close_async())
 
 
 @contextmanager
-def _pgqueuer(url: str, concurrency: int) -> Iterator[Round]:
+def _pgqueuer(url: str, concurrency: int, count: int) -> Iterator[Side]:
     module = import_module("pgqueuer")
     connect = import_module("psycopg").AsyncConnection.connect
     batch = max(1, concurrency // 2)  # It demands room for two batches.
 
-    async def one_round(count: int) -> None:
+    async def one_round() -> float:
         async with await connect(url, autocommit=True) as connection:
             queries = module.Queries(module.PsycopgDriver(connection))
+            start = time.perf_counter()
             for _ in range(count):
                 await queries.enqueue("nothing", None)
             manager, ended = module.QueueManager(queries), asyncio.Semaphore(0)
@@ -115,24 +114,26 @@ def _pgqueuer(url: str, concurrency: int) -> Iterator[Round]:
             async def nothing(job: object) -> None:
                 ended.release()
 
-            # Its mode `drain` would add a wait of five seconds after the last job.
             manager.entrypoint("nothing")(nothing)
             run = asyncio.create_task(manager.run(batch_size=batch, max_concurrent_tasks=2 * batch))
             for _ in range(count):
                 await ended.acquire()
+            while await queries.queue_size():
+                await asyncio.sleep(0.001)
+            seconds = time.perf_counter() - start  # The manager takes seconds to shut down.
             manager.shutdown.set()
             await run
-            assert not await queries.queue_size(), "every outcome is stored"
+            return seconds
 
     async def install() -> None:
         async with await connect(url, autocommit=True) as connection:
             await module.Queries(module.PsycopgDriver(connection)).install(create_schema=False)
 
     asyncio.run(install())
-    yield lambda count: asyncio.run(one_round(count))
+    yield lambda: asyncio.run(one_round())
 
 
-PEERS: dict[str, Callable[[str, int], AbstractContextManager[Round]]] = {
+PEERS: dict[str, Callable[[str, int, int], AbstractContextManager[Side]]] = {
     "huey": _huey,
     "procrastinate": _procrastinate,
     "pgqueuer": _pgqueuer,
@@ -158,9 +159,11 @@ def peers(plan: Plan) -> list[Figure]:
                     continue
                 what = f"{plan.count:,} tasks on {store}, concurrency {threads}"
                 plan.note(f"{what}, next to {peer}")
-                with own(our_place, threads) as ours, PEERS[peer](their_place, threads) as theirs:
-                    sides = timed(lambda: ours(plan.count)), timed(lambda: theirs(plan.count))
-                    found.append(compare(*sides, _ROUNDS).row(what, f"{peer} {version}"))
+                with (
+                    own(our_place, threads, plan.count) as ours,
+                    PEERS[peer](their_place, threads, plan.count) as theirs,
+                ):
+                    found.append(compare(ours, theirs, _ROUNDS).row(what, f"{peer} {version}"))
     if not found:
         raise PeerMissing(f"{', '.join(PEERS)}: {INSTALL}")
     return found
