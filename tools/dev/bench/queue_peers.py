@@ -5,7 +5,8 @@ enqueue is durable when it returns, and every commit is fsynced. The peers do di
 
     huey           deletes a task before it runs it, so it stores no outcome, and a crash loses it
     procrastinate  claims one job at a time, and here deletes it after its run
-    pgqueuer       stores outcomes in batches, and has no limit below two jobs at a time
+    pgqueuer       stores outcomes in batches, and runs at least two jobs at a time. A limit slows
+                   it down, so it is also measured with its defaults, which have none
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager
+from functools import partial
 from importlib import import_module
 
 from dev.bench.measure import Figure, Side, compare, timed, version_of
@@ -25,7 +27,7 @@ from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate_tools.sql_server import PostgresServer
 
-_ROUNDS = 5
+_ROUNDS = 3
 
 
 def _nothing() -> None:
@@ -98,14 +100,22 @@ def _procrastinate(url: str, concurrency: int, count: int) -> Iterator[Side]:
 
 
 @contextmanager
-def _pgqueuer(url: str, concurrency: int, count: int) -> Iterator[Side]:
+def _pgqueuer(url: str, concurrency: int, count: int, is_limited: bool = True) -> Iterator[Side]:
     module = import_module("pgqueuer")
-    connect = import_module("psycopg").AsyncConnection.connect
+    # It is much slower through psycopg. asyncpg reads a URL in another way.
+    parts = import_module("psycopg.conninfo").conninfo_to_dict(url)
+    connect = partial(
+        import_module("asyncpg").create_pool,
+        **{name: parts.get(name) for name in ("host", "port", "user")},
+        database=parts["dbname"],
+        server_settings={"options": parts["options"]},
+    )
     batch = max(1, concurrency // 2)  # It demands room for two batches.
+    limits = {"batch_size": batch, "max_concurrent_tasks": 2 * batch} if is_limited else {}
 
     async def one_round() -> float:
-        async with await connect(url, autocommit=True) as connection:
-            queries = module.Queries(module.PsycopgDriver(connection))
+        async with connect() as pool:
+            queries = module.Queries(module.AsyncpgPoolDriver(pool))
             start = time.perf_counter()
             for _ in range(count):
                 await queries.enqueue("nothing", None)
@@ -115,7 +125,7 @@ def _pgqueuer(url: str, concurrency: int, count: int) -> Iterator[Side]:
                 ended.release()
 
             manager.entrypoint("nothing")(nothing)
-            run = asyncio.create_task(manager.run(batch_size=batch, max_concurrent_tasks=2 * batch))
+            run = asyncio.create_task(manager.run(**limits))
             for _ in range(count):
                 await ended.acquire()
             while await queries.queue_size():
@@ -126,8 +136,8 @@ def _pgqueuer(url: str, concurrency: int, count: int) -> Iterator[Side]:
             return seconds
 
     async def install() -> None:
-        async with await connect(url, autocommit=True) as connection:
-            await module.Queries(module.PsycopgDriver(connection)).install(create_schema=False)
+        async with connect() as pool:
+            await module.Queries(module.AsyncpgPoolDriver(pool)).install(create_schema=False)
 
     asyncio.run(install())
     yield lambda: asyncio.run(one_round())
@@ -137,6 +147,7 @@ PEERS: dict[str, Callable[[str, int, int], AbstractContextManager[Side]]] = {
     "huey": _huey,
     "procrastinate": _procrastinate,
     "pgqueuer": _pgqueuer,
+    "pgqueuer without a limit": partial(_pgqueuer, is_limited=False),
 }
 
 
@@ -152,10 +163,10 @@ def peers(plan: Plan) -> list[Figure]:
                 ("SQLite", f"sqlite:///{place}.db", "huey", f"{place}-huey.db"),
             ]
             if server is not None:
-                for peer in ("procrastinate", "pgqueuer"):
+                for peer in ("procrastinate", "pgqueuer", "pgqueuer without a limit"):
                     pairs.append(("PostgreSQL", server.new_schema(), peer, server.new_schema()))
             for store, our_place, peer, their_place in pairs:
-                if (version := version_of(peer)) is None:
+                if (version := version_of(peer.split()[0])) is None:
                     continue
                 what = f"{plan.count:,} tasks on {store}, concurrency {threads}"
                 plan.note(f"{what}, next to {peer}")
@@ -163,7 +174,7 @@ def peers(plan: Plan) -> list[Figure]:
                     own(our_place, threads, plan.count) as ours,
                     PEERS[peer](their_place, threads, plan.count) as theirs,
                 ):
-                    found.append(compare(ours, theirs, _ROUNDS).row(what, f"{peer} {version}"))
+                    found.append(compare(ours, theirs, _ROUNDS).row(what, f"{peer} ({version})"))
     if not found:
-        raise PeerMissing(f"{', '.join(PEERS)}: {INSTALL}")
+        raise PeerMissing(f"huey, procrastinate and pgqueuer are {INSTALL}")
     return found
