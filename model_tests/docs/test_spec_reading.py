@@ -77,7 +77,7 @@ def _readers_of_history(root: str, steps: str) -> set[str]:
         ("Handover", "Next", set()),
         ("Journal", "JNext", set()),
         ("Queue", "Next", set()),
-        ("Sql", "Next", {"CallerMayUse"}),
+        ("Sql", "Next", {"MayPut", "RetryDead", "Done"}),
         ("Wal", "Next", {"Add"}),
     ],
 )

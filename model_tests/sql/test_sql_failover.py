@@ -123,7 +123,7 @@ def test_a_pooler_that_shares_sessions(postgres: SqlServer, size: int) -> None:
 
 
 def test_a_pooler_that_does_not(postgres: SqlServer) -> None:
-    """Q13: a pooler in session mode is as good as none, also when it has one session for a producer."""
+    """Q13: a pooler in session mode is as good as none. A producer needs only one session."""
     apply(driver_of(postgres.url(), str))
     for size in (3, 1):
         with pgbouncer(postgres, "session", size) as url, Sql(url, pool_size=1) as worker:

@@ -10,6 +10,7 @@ import pytest
 
 from lychgate import Sql
 from lychgate.queue.store import Done, Slot
+from lychgate.sql.driver import NONE
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate_tools.sql_server import SqlServer
@@ -44,7 +45,7 @@ def test_a_worker_reads_no_backlog(
         connection.change(FILL + NUMBERS[driver.name], {"data": b"1"})
         real, sent = type(connection).rows, []
 
-        def rows(self: Any, statement: str, values: Any = {}) -> Any:
+        def rows(self: Any, statement: str, values: Any = NONE) -> Any:
             sent.append((statement, values))
             return real(self, statement, values)
 

@@ -6,9 +6,10 @@ import pytest
 
 from derived import test_sql_store as twin
 from derived.harness import run_examples, walk_every_edge
-from lychgate import Sql
+from lychgate.queue.store import NewTask, Receipt
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
+from lychgate.sql.store import SqlStore
 from lychgate_tools.sql_server import SqlServer
 from sql.database import do
 
@@ -21,16 +22,18 @@ def test_a_server_follows_the_model(
     """Hypothesis samples the larger graphs, because a server takes some milliseconds for a step."""
     url = server.new_schema()
     apply(driver_of(url, str))
+    put_within = SqlStore.put_within
 
-    def database() -> tuple[str, Sql]:
-        if (server.engine, model) == ("mariadb", "SqlWithin"):
-            # The machine uses its ids again, which a queue never does. InnoDB would find them among
-            # the deleted rows, and lock the gaps around them until the application commits.
-            do(url, "TRUNCATE lychgate_tasks")
-        return url, backend
+    def put_after_purge(store: SqlStore, transaction: object, task: NewTask) -> Receipt:
+        # If InnoDB finds the key among its deleted rows, it also locks the neighbouring task until
+        # the application commits. The model has no such wait, and docs/databases.md names it.
+        do(url, "SET GLOBAL innodb_max_purge_lag_wait = 0")
+        return put_within(store, transaction, task)
 
+    if server.engine == "mariadb":
+        monkeypatch.setattr(SqlStore, "put_within", put_after_purge)
     with twin.open_backend(url) as backend:
-        monkeypatch.setattr(twin.SqlStore, "database", database)
+        monkeypatch.setattr(twin.SqlStore, "database", lambda: (url, backend))
         if model in ("SqlKeys", "SqlWithin"):
             assert walk_every_edge(twin.SqlStore, model).edges > 30
         else:
