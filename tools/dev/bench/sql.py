@@ -104,8 +104,7 @@ def _claimer(worker: Sql) -> Side:
         claimed = worker.pending_tasks()
         seconds = time.perf_counter() - start
         assert claimed, "there is a backlog"
-        worker._worker.stop()  # off the clock: all goes back
-        worker._worker.register()
+        worker.set_running(False)  # off the clock: all goes back
         return seconds
 
     return side
