@@ -1,0 +1,288 @@
+"""Real threads of which only one runs at a time, under a virtual clock.
+
+A thread may lose its turn whenever it takes or frees a lock, and it loses it when it waits. A
+seeded generator picks the next thread, so one seed always gives the same history. Time moves only
+when every thread waits. `Process` offers the engine's ports for time and for threads, and an event
+loop is one more thread.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextvars import copy_context
+from functools import partial
+from random import Random
+from typing import Any, TypeVar
+
+R = TypeVar("R")
+
+EPOCH = 1_700_000_000.0
+_STEPS_AT_ONE_TIME_MAX = 100_000
+
+
+class Shutdown(BaseException):
+    """Unwinds a thread after the simulation has ended."""
+
+
+def never() -> bool:
+    return False
+
+
+class Thread:
+    def __init__(self, process: Process, name: str) -> None:
+        self.process, self.name = process, name
+        self.is_ready: Callable[[], bool] = never
+        self.deadline = 0.0
+        self.baton = threading.Lock()  # The thread runs when it has acquired this lock.
+        self.baton.acquire()
+
+    def can_run_at(self, now: float) -> float:
+        at = now if self.deadline <= now or self.is_ready() else self.deadline
+        return max(at, self.process.frozen_until)
+
+
+class Scheduler:
+    """The thread that creates a scheduler is its *driver*, which goes first whenever it can.
+
+    `switching` is the chance that a thread loses its turn where it could go on. `before_time_moves`
+    is called when every thread waits. What it raises, or what ends a thread, goes to `failures`.
+    """
+
+    def __init__(self, seed: int, switching: float, before_time_moves: Callable[[], None]) -> None:
+        self.now = 0.0
+        self.clock_error = 0.0  # Somebody has set the wall clock ahead by this many seconds.
+        self.random = Random(seed)
+        self.steps = 0
+        self.failures: list[BaseException] = []
+        self.has_ended = False
+        self.current = self._driver = Thread(Process(self, 0), "driver")
+        self.threads = [self._driver]
+        self._switching = switching
+        self._before_time_moves = before_time_moves
+        self._time_moved_at_step = 0
+        self._started: list[tuple[Thread, threading.Thread]] = []
+
+    def wall(self) -> float:
+        return EPOCH + self.now + self.clock_error
+
+    def wait(self, is_ready: Callable[[], bool], seconds: float = math.inf) -> None:
+        """Let other threads run until the condition holds, or until the seconds have passed."""
+        if self.has_ended:
+            raise Shutdown
+        me = self.current
+        me.is_ready, me.deadline = is_ready, self.now + seconds
+        self._choose_next()
+        if self.current is not me:
+            self.current.baton.release()
+            me.baton.acquire()
+        if self.has_ended:
+            raise Shutdown
+
+    def pause(self) -> None:
+        """Let the calling thread lose its turn by chance, or because its process is frozen."""
+        if self.has_ended:
+            raise Shutdown
+        self.steps += 1
+        is_frozen = self.current.process.frozen_until > self.now
+        if is_frozen or self._driver.is_ready() or self.random.random() < self._switching:
+            self.wait(never, 0)
+
+    def start(self, process: Process, function: Callable[[], object], name: str) -> None:
+        if self.has_ended:
+            raise Shutdown
+        thread = Thread(process, name)
+        real = threading.Thread(target=self._main, args=(thread, function), daemon=True)
+        self.threads.append(thread)
+        self._started.append((thread, real))
+        real.start()
+
+    def shut_down(self) -> None:
+        """Unwind the remaining threads, one after another."""
+        self.has_ended = True
+        for thread, real in self._started:
+            thread.baton.release()
+            real.join()
+
+    def _main(self, thread: Thread, function: Callable[[], object]) -> None:
+        thread.baton.acquire()
+        try:
+            if not self.has_ended:
+                function()
+        except BaseException as error:
+            if not self.has_ended:
+                self.failures.append(error)
+        if not self.has_ended:
+            self.threads.remove(thread)
+            self._choose_next()
+            self.current.baton.release()
+
+    def _choose_next(self) -> None:
+        self.steps += 1
+        if self.steps - self._time_moved_at_step > _STEPS_AT_ONE_TIME_MAX:
+            self.failures.append(AssertionError("a thread spins, and no time passes"))
+        times = [thread.can_run_at(self.now) for thread in self.threads]
+        soonest = min(times)
+        if soonest > self.now and not self.failures:
+            try:
+                self._before_time_moves()
+            except Exception as error:
+                self.failures.append(error)
+            self.now, self._time_moved_at_step = soonest, self.steps
+        if self.failures or times[0] == soonest:
+            self.current = self._driver
+        else:
+            ready = [it for it, at in zip(self.threads, times, strict=True) if at == soonest]
+            self.current = self.random.choice(ready)
+
+
+class Condition:
+    """A reentrant lock with a condition variable.
+
+    Only `notify_all` or its time-out wakes a waiter, so a missing notification shows.
+    """
+
+    def __init__(self, scheduler: Scheduler) -> None:
+        self._scheduler = scheduler
+        self._holder: Thread | None = None
+        self._depth = 0
+        self._notifications = 0
+
+    def acquire(self, *, timeout: float = -1) -> bool:
+        scheduler = self._scheduler
+        scheduler.pause()
+        if self._holder not in (None, scheduler.current):
+            scheduler.wait(lambda: self._holder is None, math.inf if timeout == -1 else timeout)
+            if self._holder is not None:
+                return False
+        self._holder = scheduler.current
+        self._depth += 1
+        return True
+
+    def release(self) -> None:
+        if self._scheduler.has_ended:
+            return
+        self._check_held()
+        self._depth -= 1
+        if self._depth == 0:
+            self._holder = None
+            self._scheduler.pause()
+
+    def wait_for(self, predicate: Callable[[], bool], timeout: float | None = None) -> bool:
+        scheduler = self._scheduler
+        deadline = math.inf if timeout is None else scheduler.now + timeout
+        self._check_held()
+        while not predicate():
+            if scheduler.now >= deadline:
+                return False
+            depth, self._depth, self._holder = self._depth, 0, None
+            scheduler.wait(partial(self._notified, self._notifications), deadline - scheduler.now)
+            self.acquire()
+            self._depth = depth
+        return True
+
+    def notify_all(self) -> None:
+        self._check_held()
+        self._notifications += 1
+
+    def __enter__(self) -> None:
+        self.acquire()
+
+    def __exit__(self, *raised: object) -> None:
+        self.release()
+
+    def _notified(self, seen: int) -> bool:
+        return self._notifications != seen
+
+    def _check_held(self) -> None:
+        if self._holder is not self._scheduler.current:
+            raise RuntimeError("this thread does not hold the lock")
+
+
+class Process:
+    """Threads that freeze and die together. It is the engine's `Clock` and its `LoopThreads`."""
+
+    def __init__(self, scheduler: Scheduler, pid: int) -> None:
+        self._scheduler = scheduler
+        self._pid = pid
+        self.frozen_until = 0.0
+
+    def freeze(self, seconds: float) -> None:
+        """Let no thread run for these seconds. A killed process is frozen for ever."""
+        self.frozen_until = max(self.frozen_until, self._scheduler.now + seconds)
+
+    def now(self) -> float:
+        return self._scheduler.wall()
+
+    def elapsed(self) -> float:
+        return self._scheduler.now
+
+    def draw(self, most: int) -> int:
+        return self._scheduler.random.randint(0, most)
+
+    def random(self, size: int) -> bytes:
+        return self._scheduler.random.randbytes(size)
+
+    def pid(self) -> int:
+        return self._pid
+
+    def lock(self) -> Condition:
+        return Condition(self._scheduler)
+
+    def condition(self) -> Condition:
+        return Condition(self._scheduler)
+
+    def current(self) -> int:
+        return id(self._scheduler.current)
+
+    def start(self, function: Callable[[], object], name: str) -> None:
+        self._scheduler.start(self, function, name)
+
+    def sleep(self, seconds: float) -> None:
+        self._scheduler.wait(never, seconds)
+
+    def call(self, function: Callable[[], R]) -> asyncio.Future[R]:
+        ended: Future[R] = Future()
+
+        def main() -> None:
+            if ended.set_running_or_notify_cancel():
+                try:
+                    ended.set_result(function())
+                except Exception as error:
+                    ended.set_exception(error)
+
+        self.start(partial(copy_context().run, main), "call")
+        return asyncio.wrap_future(ended)
+
+    call_for_long = call
+
+
+class Loop(asyncio.BaseEventLoop):
+    """An event loop that waits in the scheduler, where a real one waits in a selector."""
+
+    def __init__(self, scheduler: Scheduler) -> None:
+        super().__init__()
+        self._scheduler = scheduler
+        self._selector = self
+        self._was_woken = False
+
+    def time(self) -> float:
+        return self._scheduler.now
+
+    def select(self, timeout: float | None) -> list[object]:
+        self._scheduler.wait(lambda: self._was_woken, math.inf if timeout is None else timeout)
+        self._was_woken = False
+        return []
+
+    def call_exception_handler(self, context: dict[str, Any]) -> None:
+        if not self._scheduler.has_ended:
+            self._scheduler.failures.append(AssertionError(f"the event loop reports {context}"))
+
+    def _write_to_self(self) -> None:
+        self._was_woken = True
+
+    def _process_events(self, events: list[object]) -> None:
+        """Do nothing, because this loop has no sockets."""
