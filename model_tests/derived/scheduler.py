@@ -1,6 +1,6 @@
 """Real threads of which only one runs at a time, under a virtual clock.
 
-A thread may lose its turn whenever it takes or frees a lock, and it loses it when it waits. A
+A thread may lose its turn whenever it takes a lock, and it loses it when it waits. A
 seeded generator picks the next thread, so one seed always gives the same history. Time moves only
 when every thread waits. `Process` offers the engine's ports for time and for threads, and an event
 loop is one more thread.
@@ -64,10 +64,18 @@ class Scheduler:
         self._switching = switching
         self._before_time_moves = before_time_moves
         self._time_moved_at_step = 0
+        self._last_step = math.inf
         self._started: list[tuple[Thread, threading.Thread]] = []
 
     def wall(self) -> float:
         return EPOCH + self.now + self.clock_error
+
+    def is_driving(self) -> bool:
+        return self.current is self._driver
+
+    def is_settled(self) -> bool:
+        """Return True if no thread but the driver can run before time moves."""
+        return all(thread.can_run_at(self.now) > self.now for thread in self.threads[1:])
 
     def wait(self, is_ready: Callable[[], bool], seconds: float = math.inf) -> None:
         """Let other threads run until the condition holds, or until the seconds have passed."""
@@ -82,13 +90,26 @@ class Scheduler:
         if self.has_ended:
             raise Shutdown
 
+    def take_steps(self, steps: int) -> None:
+        """Let the driver wait for some steps of the others, and return in the midst of their work."""
+        self._last_step = self.steps + steps
+        self.wait(lambda: self.steps >= self._last_step or self.is_settled())
+        self._last_step = math.inf
+
+    def sleep(self, seconds: float) -> None:
+        """Let seconds pass. For the driver none do, because it looks at a single moment."""
+        if not self.is_driving():
+            self.wait(never, seconds)
+
     def pause(self) -> None:
         """Let the calling thread lose its turn by chance, or because its process is frozen."""
         if self.has_ended:
             raise Shutdown
+        if self.is_driving():
+            return
         self.steps += 1
-        is_frozen = self.current.process.frozen_until > self.now
-        if is_frozen or self._driver.is_ready() or self.random.random() < self._switching:
+        must_wait = self.current.process.frozen_until > self.now or self.steps >= self._last_step
+        if must_wait or self.random.random() < self._switching:
             self.wait(never, 0)
 
     def start(self, process: Process, function: Callable[[], object], name: str) -> None:
@@ -169,7 +190,6 @@ class Condition:
         self._depth -= 1
         if self._depth == 0:
             self._holder = None
-            self._scheduler.pause()
 
     def wait_for(self, predicate: Callable[[], bool], timeout: float | None = None) -> bool:
         scheduler = self._scheduler
@@ -242,7 +262,7 @@ class Process:
         self._scheduler.start(self, function, name)
 
     def sleep(self, seconds: float) -> None:
-        self._scheduler.wait(never, seconds)
+        self._scheduler.sleep(seconds)
 
     def call(self, function: Callable[[], R]) -> asyncio.Future[R]:
         ended: Future[R] = Future()

@@ -1,0 +1,419 @@
+"""The promises of the queue that need a clock or a count, which the specification does not have.
+
+`WatchedStore` stands between each queue and its store, and tells `Promises` what happens. Most
+promises are checked whenever every thread waits, unless a fault has struck a short time ago.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from derived.queue_storages import POLL_S
+from dev.history import events
+from lychgate.backend import Depth
+from lychgate.errors import ClosedError, ConfigError
+from lychgate.queue.errors import StoreUnavailable, TimeLimitExceeded
+from lychgate.queue.store import Claim, DeadLetter, Done, GiveBack, NewTask, Outcome, Receipt, Retry, Slot
+from lychgate.queue.task import current
+
+if TYPE_CHECKING:
+    from derived.queue_world import Node, World
+
+RETRY_S = 1.0
+
+# The documented times are repeated here, so that a change of the engine's constants shows.
+HAND_OVER_S = 0.5
+LEAVE_S = 5.0
+CLEAN_UP_S = 1.0
+CANCEL_S = 5.0
+WATCH_S = 0.5
+ROUNDING_S = 0.01
+
+
+@dataclass(eq=False)
+class Shift:
+    """One call of `run`."""
+
+    name: str
+    node: Node
+    until_idle: bool
+    began_at: float
+    worker: Any = None
+    stopped_at: float | None = None
+    was_asked_to_stop: bool = False
+    is_silent: bool = False
+    has_claimed: bool = False
+    has_overrun: bool = False
+    frozen_s: float = 0.0
+    free_since: float = math.inf  # A thread has been idle since then.
+    woken: tuple[float, int] = (-math.inf, 0)  # This is the time and step of the last `wake`.
+    heartbeat_due_at: float = math.inf
+    idle_polls: int = 0
+    reasons_to_poll: int = 0
+    claims: dict[int, Claim] = field(default_factory=dict)  # The keys are the slots' numbers.
+    runs: list[RunUnderWay] = field(default_factory=list)
+    unstored: set[int] = field(default_factory=set)  # These slots have tried to store an outcome.
+
+    def is_stopping(self) -> bool:
+        return self.worker is not None and bool(self.worker._is_stopping())
+
+
+@dataclass(eq=False)
+class RunUnderWay:
+    number: int
+    shift: Shift
+    claim: Claim
+    limit_at: float
+    hangs_at: float
+    has_ended: bool = False
+
+
+@dataclass(eq=False)
+class Waiting:
+    """A task that waits. It has its times once the call that stores it has returned."""
+
+    due_at: float = math.inf
+    publish_at: float = math.inf  # This is `due_at` on the wall clock.
+    step: int = 0
+    owner: Shift | None = None  # Unless the store is shared, only this worker has the task.
+
+
+class Promises:
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._scheduler = world.scheduler
+        self.waiting: dict[str, Waiting] = {}
+        self.stored: set[str] = set()  # The store may have these tasks, and has no others.
+        self.last_work_at = 0.0
+        self._most_stored = 0  # This is the largest size of `stored` at this moment.
+        self.has_doubts = False  # `stored` may be too large.
+        self._stalled: Counter[Node] = Counter()
+        self._handed_over_at = 0.0  # A worker has last left its tasks to others at this time.
+
+    def check(self) -> None:
+        """Check a moment at which every thread waits."""
+        world, now = self._world, self._scheduler.now
+        self._most_stored = len(self.stored)
+        for shift in world.shifts:
+            self._a_stop_ends_in_time(shift)
+            self._an_idle_worker_polls_once(shift)
+            if shift.claims:
+                self.last_work_at = now
+            if now < world.calm_at:
+                shift.free_since = math.inf
+        if now < world.calm_at:
+            return
+        for node in world.nodes:
+            since = world.storage.unsynced_since(node.process)
+            is_late = since is not None and now > since + world.fsync_frequency + ROUNDING_S
+            assert not is_late, "an fsync is late"
+        for shift in world.shifts:
+            self._a_worker_ends_when_it_can(shift)
+            if shift.stopped_at is None:
+                self._a_worker_owns_only_what_it_runs(shift)
+                self._no_task_waits_beside_an_idle_thread(shift)
+                is_late = any(now > run.hangs_at + WATCH_S + ROUNDING_S for run in shift.runs)
+                assert not is_late, "a run exceeds its time limit, and the worker goes on"
+            assert not shift.runs or now <= shift.heartbeat_due_at, "a heartbeat is late"
+
+    def _a_stop_ends_in_time(self, shift: Shift) -> None:
+        if shift.stopped_at is not None:
+            allowed = self._world.limits.grace + LEAVE_S + CLEAN_UP_S + shift.frozen_s
+            assert self._scheduler.now <= shift.stopped_at + allowed + ROUNDING_S, "a stop is late"
+
+    def _an_idle_worker_polls_once(self, shift: Shift) -> None:
+        due_polls = (self._scheduler.now - shift.began_at) / POLL_S
+        allowed = self._world.limits.concurrency + due_polls + shift.reasons_to_poll + 1
+        assert shift.idle_polls <= allowed, "an idle worker polls too often"
+
+    def _a_worker_ends_when_it_can(self, shift: Shift) -> None:
+        must_end = shift.until_idle or shift.was_asked_to_stop or shift.stopped_at is not None
+        is_busy = shift.node.coroutines or self._at_work(shift)
+        assert is_busy or not must_end, "a worker that has nothing to wait for does not end"
+
+    def _a_worker_owns_only_what_it_runs(self, shift: Shift) -> None:
+        at_work = self._at_work(shift)
+        waits_to_run_alone = at_work > 0 and self._has_suspect(shift)
+        assert len(shift.claims) <= at_work + waits_to_run_alone, "a claimed task does not run"
+
+    def _no_task_waits_beside_an_idle_thread(self, shift: Shift) -> None:
+        now = self._scheduler.now
+        if self._at_work(shift) >= self._world.limits.concurrency or self._has_suspect(shift):
+            shift.free_since = math.inf
+            return
+        shift.free_since = min(shift.free_since, now)
+        polls_s = POLL_S * (1 + self._stalled[shift.node])  # A poll that stalls finds nothing.
+        for task_id, task in self.waiting.items():
+            since, label = self._available_since(task, shift), self._world.labels[task_id]
+            is_late = now > max(since, shift.free_since) + polls_s + ROUNDING_S
+            assert not is_late, f"{label} waits beside an idle thread"
+            was_woken = since <= now and (now, task.step) <= shift.woken
+            assert self._stalled[shift.node] or not was_woken, f"{label} waits for the next poll"
+
+    def _available_since(self, task: Waiting, shift: Shift) -> float:
+        """Return the time from which a claim of this worker must find the task."""
+        world, now = self._world, self._scheduler.now
+        if not world.storage.is_shared and task.owner is shift:
+            return task.due_at
+        since = max(task.due_at, now + (task.publish_at - self._scheduler.wall()))
+        if world.storage.is_shared or world.storage.is_for_one_process:
+            return since
+        if len(world.shifts) > 1:  # On disk, another worker may have adopted the task.
+            return math.inf
+        return max(since, self._handed_over_at, world.calm_at) + HAND_OVER_S + ROUNDING_S
+
+    def _at_work(self, shift: Shift) -> int:
+        return len(shift.runs) + self._stalled[shift.node]
+
+    def _has_suspect(self, shift: Shift) -> bool:
+        crashes = [_field(claim, "crashes") for claim in shift.claims.values()]
+        return bool(max(crashes, default=0) >= max(1, self._world.limits.crashes_max - 1))
+
+    # The application calls the following methods.
+
+    def is_undisturbed(self) -> bool:
+        return self._world.trouble_ends_at < 0 and not self.has_doubts
+
+    def returned(self, shift: Shift, error: BaseException | None) -> None:
+        """Check that `run` has ended for a reason."""
+        world, now = self._world, self._scheduler.now
+        had_trouble = world.trouble_ends_at > shift.began_at
+        if isinstance(error, TimeLimitExceeded):
+            is_overdue = any(run.hangs_at <= now for run in shift.runs)
+            assert shift.has_overrun or is_overdue, "no run has exceeded its time limit"
+        elif isinstance(error, StoreUnavailable):
+            has_waited = now >= shift.began_at + world.limits.store_timeout
+            assert had_trouble and has_waited, "a worker gives up too early"
+        elif not shift.was_asked_to_stop:
+            assert shift.until_idle, "run has returned without a reason"
+            due = [self._available_since(task, shift) for task in self.waiting.values()]
+            is_idle = min(due, default=math.inf) >= shift.began_at
+            assert is_idle or had_trouble, "until_idle has left a task that was due"
+        assert had_trouble or not shift.claims, "run has returned, and a task is still claimed"
+        self._handed_over_at = max(now, world.trouble_ends_at)
+
+    def refused(self, began_at: float) -> None:
+        """Check an enqueue that has raised QueueFull."""
+        limits = self._world.limits
+        assert current() is None, "a task has waited for room"
+        waited = self._scheduler.now - began_at
+        assert waited >= limits.enqueue_timeout - ROUNDING_S, "QueueFull comes too early"
+        is_full = self._most_stored > limits.low
+        assert is_full or not self.is_undisturbed(), "a queue that has room raises QueueFull"
+
+    def check_depth(self, depth: Depth) -> None:
+        stored, due, _ = depth
+        assert due <= stored <= len(self.stored), "depth counts too many tasks"
+        if self.is_undisturbed():
+            now = self._scheduler.now
+            surely_later = sum(task.due_at > now + 2 * ROUNDING_S for task in self.waiting.values())
+            maybe_later = sum(task.due_at > now for task in self.waiting.values())
+            assert stored == len(self.stored), "depth counts too few tasks"
+            assert surely_later <= stored - due <= maybe_later, "depth is wrong about what is due"
+
+    def began(self, shift: Shift, number: int) -> RunUnderWay:
+        claim = shift.claims[int(self._scheduler.current.name.removeprefix("worker-"))]
+        limit_at = self._scheduler.now + (self._world.limits.time_limit or math.inf)
+        is_coroutine = shift.node.is_coroutine(_field(claim, "task"))
+        run = RunUnderWay(number, shift, claim, limit_at, limit_at + CANCEL_S * is_coroutine)
+        shift.runs.append(run)
+        return run
+
+    def end(self, run: RunUnderWay, has_failed: bool) -> None:
+        now = self._scheduler.now
+        run.shift.has_overrun |= now >= run.hangs_at
+        if run in run.shift.runs:
+            run.shift.runs.remove(run)
+        if not run.has_ended:
+            run.has_ended = True
+            self._world.record(events.Ended(run.number, has_failed, RETRY_S - ROUNDING_S))
+        if self.is_undisturbed() and run.limit_at < run.hangs_at and now > run.limit_at + ROUNDING_S:
+            assert has_failed, "a coroutine was not cancelled at its time limit"
+
+    @contextmanager
+    def stalled(self, node: Node) -> Iterator[None]:
+        self._stalled[node] += 1
+        yield
+        self._stalled[node] -= 1
+
+    def killed(self) -> None:
+        self.has_doubts = True
+        self._handed_over_at = max(self._handed_over_at, self._scheduler.now)
+
+    def lost_power(self) -> None:
+        self.waiting.clear()
+        self.stored |= self._world.labels.keys()
+
+    # `WatchedStore` calls the following methods.
+
+    def storing(self, task_id: str) -> Waiting:
+        self.stored.add(task_id)
+        self._most_stored = max(self._most_stored, len(self.stored))
+        self.waiting[task_id] = Waiting()
+        return self.waiting[task_id]
+
+    def has_stored(self, task: Waiting, publish_at: float | None, shift: Shift | None) -> None:
+        now, wall = self._scheduler.now, self._scheduler.wall()
+        task.publish_at = wall if publish_at is None else publish_at + ROUNDING_S
+        task.due_at = now + max(0.0, task.publish_at - wall)
+        task.step, task.owner = self._scheduler.steps, shift
+
+    def finishing(self, shift: Shift, claim: Claim, outcome: Outcome) -> None:
+        """Check an outcome that is stored while its run is still under way."""
+        now, limits = self._scheduler.now, self._world.limits
+        for run in [run for run in shift.runs if run.claim is claim]:
+            if isinstance(outcome, GiveBack):
+                assert shift.stopped_at is not None, "a worker gives back a task that it runs"
+                is_over = now >= shift.stopped_at + limits.grace - ROUNDING_S
+                assert is_over or shift.node.was_cancelled, "the grace is too short"
+                shift.has_overrun |= now >= run.hangs_at
+                shift.runs.remove(run)
+            else:
+                assert now >= run.hangs_at, "an outcome is stored before its run has ended"
+                self.end(run, has_failed=True)
+
+
+class WatchedStore:
+    """Puts a seam before and after each call of a store, and notes what the call has done."""
+
+    poll_interval = POLL_S
+
+    def __init__(self, store: Any, node: Node) -> None:
+        self._store = store
+        self._node = node
+        self._world = node.world
+        self._promises = node.world.promises
+        self._finished: list[Claim] = []
+        self.lease, self.depth, self.close = store.lease, store.depth, store.close
+
+    def put(self, tasks: Sequence[NewTask]) -> list[Receipt]:
+        with self._seams("put"):
+            shift = self._node.shift
+            owner = shift if shift is not None and shift.has_claimed else None
+            entries = [self._storing(task) for task in tasks]
+            try:
+                receipts: list[Receipt] = self._store.put(tasks)
+            except (ConfigError, ClosedError):
+                self._promises.stored -= {task.task_id for task in tasks}
+                raise
+            for task, entry, receipt in zip(tasks, entries, receipts, strict=True):
+                if receipt.added:
+                    self._promises.has_stored(entry, task.publish_at, owner)
+                else:
+                    self._promises.stored.discard(task.task_id)
+                    del self._promises.waiting[task.task_id]
+        self._node.counts["queue_enqueued"] += sum(receipt.added for receipt in receipts)
+        if any(task.publish_at is None for task in tasks):
+            self._note_wake(self._node.shift)
+        return receipts
+
+    def claim(self, slot: Slot) -> Claim | None:
+        shift = self._shift(slot.worker_id)
+        with self._seams("claim"):
+            claim = self._note_claim(shift, self._store.claim(slot))
+            shift.has_claimed = True
+        if claim is None:
+            shift.idle_polls += 1
+        else:
+            self._note_wake(shift)
+        return claim
+
+    def update(self, claim: Claim, value: object) -> bool:
+        with self._seams("update"):
+            return bool(self._store.update(claim, value))
+
+    def finish(self, claim: Claim, outcome: Outcome) -> bool:
+        return self._finish(claim, outcome, lambda: (self._store.finish(claim, outcome), None))[0]
+
+    def finish_and_claim(self, claim: Claim, outcome: Outcome) -> tuple[bool, Claim | None]:
+        return self._finish(claim, outcome, lambda: self._store.finish_and_claim(claim, outcome))
+
+    def heartbeat(self, worker_id: str) -> float:
+        shift = self._shift(worker_id)
+        with self._seams("heartbeat"):
+            seconds: float = self._store.heartbeat(worker_id)
+        shift.heartbeat_due_at = self._world.scheduler.now + seconds + ROUNDING_S
+        return seconds
+
+    def leave(self, worker_id: str) -> None:
+        shift = self._shift(worker_id)
+        has_given_up = shift.worker._failure is not None or shift not in self._world.shifts
+        with self._world.checking():
+            assert has_given_up or not shift.unstored, "a worker leaves without storing an outcome"
+        with self._seams("leave"):
+            self._store.leave(worker_id)
+
+    def retry_dead(self, successors: Sequence[tuple[str, NewTask]]) -> None:
+        with self._seams("retry_dead"):
+            for _, task in successors:
+                self._storing(task)
+            self._promises.has_doubts = True  # We do not learn whether the call adds a task.
+            self._store.retry_dead(successors)
+
+    def backlog(self, limit: int) -> int:
+        with self._seams("backlog"):
+            return int(self._store.backlog(limit))
+
+    def _finish(
+        self, claim: Claim, outcome: Outcome, call: Callable[[], tuple[bool, Claim | None]]
+    ) -> tuple[bool, Claim | None]:
+        shift, promises = self._shift(claim.slot.worker_id), self._promises
+        self._world.record_states()
+        if not any(claim is earlier for earlier in self._finished):
+            self._finished.append(claim)
+            self._node.counts["queue_completed"] += isinstance(outcome, Done)
+            with self._world.checking():
+                promises.finishing(shift, claim, outcome)
+        shift.unstored.add(claim.slot.number)
+        with self._seams("finish"):
+            waits_again = isinstance(outcome, Retry | GiveBack)
+            entry = promises.waiting.setdefault(claim.task_id, Waiting()) if waits_again else None
+            was_held, following = call()
+            shift.unstored.discard(claim.slot.number)
+            shift.claims.pop(claim.slot.number, None)
+            if was_held and entry is not None:
+                delay = outcome.delay if isinstance(outcome, Retry) else 0.0
+                promises.has_stored(entry, self._world.highest_wall() + delay, shift)
+            elif was_held and not self._world.may_have_copies():
+                promises.stored.discard(claim.task_id)
+            self._note_claim(shift, following)
+        self._node.counts["queue_dead_lettered"] += was_held and isinstance(outcome, DeadLetter)
+        if following is not None:
+            self._note_wake(shift)
+        return was_held, following
+
+    def _storing(self, task: NewTask) -> Waiting:
+        value: Any = task.value
+        self._world.labels[task.task_id] = value["args"][0]
+        return self._promises.storing(task.task_id)
+
+    def _note_claim(self, shift: Shift, claim: Claim | None) -> Claim | None:
+        if claim is not None:
+            shift.claims[claim.slot.number] = claim
+            self._promises.waiting.pop(claim.task_id, None)
+            self._promises.last_work_at = self._world.scheduler.now
+        return claim
+
+    def _note_wake(self, shift: Shift | None) -> None:
+        if shift is not None:
+            shift.woken = self._world.scheduler.now, self._world.scheduler.steps
+            shift.reasons_to_poll += 1
+
+    def _shift(self, worker_id: str) -> Shift:
+        return self._node.shifts[worker_id]
+
+    @contextmanager
+    def _seams(self, call: str) -> Iterator[None]:
+        self._world.seam(f"before {call}")
+        yield
+        self._world.seam(f"after {call}")
+
+
+def _field(claim: Claim, name: str) -> Any:
+    value: Any = claim.value
+    return value[name]

@@ -1,0 +1,208 @@
+"""The four kinds of store under the simulated queue, and the places where faults can strike them.
+
+A *seam* is a place where the running thread may lose its turn, and where a fault may strike. Each
+call of `Store` has one before and one after it. Disk has another one at each system call, and the
+plain backend around each of its methods. A call on SQLite or on Memory is a single step.
+"""
+
+from __future__ import annotations
+
+import errno
+import sqlite3
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from functools import partial
+from typing import Any, NamedTuple, Protocol, cast
+
+from derived.scheduler import Process, Scheduler
+from dev.history.events import Event, MayRepeat
+from lychgate import Disk
+from lychgate.backend import REQUIRED
+from lychgate.disk.backend import PREFIX
+from lychgate.records import DeadTask
+from lychgate.testing import Memory
+from lychgate_conformance.crash.enumerate import read_free
+from lychgate_conformance.crash.file_states import assemble
+from lychgate_conformance.crash.models import PORTABLE
+from lychgate_conformance.crash.state import DIRECTORY, crash_state_of
+from lychgate_tools.simulator.faults import SimulatedFault
+from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
+
+LEASE_S = 4.0
+POLL_S = 0.5
+STORE = "/store"
+
+
+class Injected(OSError):
+    """The simulation has made a call fail."""
+
+
+class Surroundings(Protocol):
+    scheduler: Scheduler
+    history: list[Event]
+
+    def seam(self, name: str) -> None:
+        """Let other threads run, and let a fault strike. Raise Injected if the call must fail."""
+
+    def record(self, event: Event) -> None: ...
+
+
+class Storage:
+    """What outlasts the processes. This one is `Memory`, which never fails."""
+
+    can_fail = False
+    has_keys = True
+    has_leases = False
+    is_shared = True  # Any worker can claim any task, and each call is atomic.
+    is_for_one_process = False
+
+    def __init__(self, world: Surroundings, fsync_frequency: float) -> None:
+        self._world = world
+        self._memory = Memory()
+        self._memory.clock = Process(world.scheduler, 0)
+
+    def open(self, process: Process) -> Any:
+        return self._memory
+
+    def kill(self, process: Process) -> None:
+        """Do what the system does when a process ends."""
+
+    def cut_power(self) -> int | None:
+        """Lose what was not durable. Return how long the history was at the first such write."""
+        return None
+
+    def unsynced_since(self, process: Process) -> float | None:
+        """Return the time of the oldest write of a process that is not durable."""
+        return None
+
+    def dead_tasks(self) -> list[DeadTask]:
+        return self._memory.list_dead_tasks()
+
+    def values(self) -> list[Any]:
+        """Return the values of the tasks that wait or are claimed, after all processes ended."""
+        return [value for _, value, _ in self._memory.pending_tasks()]
+
+    def close(self) -> None:
+        """Remove what the simulation has left outside of its memory."""
+
+
+class PlainStorage(Storage):
+    """A backend that has only the seven methods."""
+
+    can_fail = is_for_one_process = True
+    has_keys = is_shared = False
+
+    def open(self, process: Process) -> Any:
+        methods = {name: partial(self._call, name) for name in REQUIRED}
+        return type("Plain", (), {"codec": self._memory.codec, **methods})()
+
+    def _call(self, name: str, *arguments: object) -> object:
+        self._world.seam("backend")
+        result = getattr(self._memory, name)(*arguments)
+        self._world.seam("backend")
+        return result
+
+
+class Write(NamedTuple):
+    process: Process
+    time: float
+    history_length: int
+
+
+class DiskStorage(Storage):
+    """The real `Disk` on a simulated file system."""
+
+    can_fail = True
+    has_keys = is_shared = False
+
+    def __init__(self, world: Surroundings, fsync_frequency: float) -> None:
+        self._world = world
+        self._fsync_frequency = fsync_frequency
+        self._machine = Machine(crash_state_of({"store": DIRECTORY}))
+        self._fs: dict[Process, SimFs] = {}
+        self._unsynced: dict[str, Write] = {}  # Each log has its oldest such write.
+
+    def open(self, process: Process) -> Disk:
+        self._fs[process] = SimFs(self._machine)
+        port = cast(Any, _Port(self, process))
+        return Disk(STORE, fsync_frequency=self._fsync_frequency, fs=port, threads=process)
+
+    def kill(self, process: Process) -> None:
+        self._note_copies(process)
+        self._fs[process].kill()
+
+    def cut_power(self) -> int | None:
+        """Leave the durable or the latest names, and of each file the durable or latest bytes."""
+        disk, choose = self._machine.disk, self._world.scheduler.random.choice
+        durable, directory = read_free(disk, len(disk.log), PORTABLE), self._machine.directory(STORE)
+        files = {}
+        for name, inode in choose([durable.dirs[directory.number], directory]).entries.items():
+            state = durable.files[inode]
+            synced = assemble(state, {}, disk.unit)[: state.size]
+            files[f"store/{name}"] = choose([synced, synced, bytes(disk.nodes[inode].data)])
+        boot = f"{self._machine.boot}+"
+        self._machine = Machine(crash_state_of({"store": DIRECTORY, **files}), boot=boot)
+        self._world.record(MayRepeat())
+        lost, self._unsynced = self._unsynced.values(), {}
+        return min((it.history_length for it in lost if self._fsync_frequency), default=None)
+
+    def unsynced_since(self, process: Process) -> float | None:
+        held = self._open_logs(process)
+        own = [write.time for path, write in self._unsynced.items() if path in held]
+        return min(own, default=None)
+
+    def dead_tasks(self) -> list[DeadTask]:
+        return self.open(Process(self._world.scheduler, 0)).list_dead_tasks()
+
+    def values(self) -> list[Any]:
+        tasks = self.open(Process(self._world.scheduler, 0)).pending_tasks()
+        return [value for _, value, _ in tasks]
+
+    def system_call(self, process: Process, name: str, *arguments: Any) -> object:
+        fs = self._fs[process]
+        try:
+            self._world.seam("backend")
+        except Injected:
+            self._note_copies(process)
+            fs.inject(SimulatedFault(at=fs.calls + 1, code=errno.EIO))
+        result = getattr(fs, name)(*arguments)
+        if name == "append" and (path := fs.path_of(arguments[0])) in self._open_logs(process):
+            write = Write(process, process.elapsed(), len(self._world.history))
+            self._unsynced.setdefault(path, write)
+        elif name == "fsync":
+            self._unsynced.pop(fs.path_of(arguments[0]), None)
+        elif name == "unlink":
+            self._unsynced.pop(arguments[0], None)
+        return result
+
+    def _open_logs(self, process: Process) -> list[str]:
+        paths = [description.path for description in self._fs[process].descriptors().values()]
+        return [path for path in paths if path.startswith(f"{STORE}/{PREFIX}0-")]
+
+    def _note_copies(self, process: Process) -> None:
+        """Tell the judge if a fault strikes while the process moves tasks between two logs."""
+        if len(self._open_logs(process)) > 1:
+            self._world.record(MayRepeat())
+
+
+class _Port:
+    """The port `Fs` of one process. It has the clocks and the random numbers of that process."""
+
+    def __init__(self, storage: DiskStorage, process: Process) -> None:
+        self._system_call = partial(storage.system_call, process)
+        self.now, self.elapsed, self.random = process.now, process.elapsed, process.random
+        self.pid = process.pid
+        self.boot, self.resolve = storage._fs[process].boot, storage._fs[process].resolve
+        self.sleep = storage._world.scheduler.sleep
+
+    def __getattr__(self, name: str) -> Callable[..., object]:
+        return partial(self._system_call, name)
+
+
+STORAGES: dict[str, type[Storage]] = {
+    "memory": Storage,
+    "plain": PlainStorage,
+    "disk": DiskStorage,
+}

@@ -1,0 +1,550 @@
+"""Processes that use the public `Queue` or `aio.Queue`, their tasks, and the faults that hit them.
+
+The world writes down the history that the specification judges. It also tells `Promises` about each
+call of the store, for the checks that need time. The application's code is written once, as
+coroutines. On a blocking queue these never suspend, and each runs in a thread of its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import math
+from collections import Counter
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from dataclasses import dataclass
+from functools import partial
+from itertools import count
+from typing import Any, NamedTuple
+
+from derived.queue_promises import RETRY_S, Promises, Shift, WatchedStore
+from derived.queue_storages import STORAGES, Injected
+from derived.scheduler import EPOCH, Loop, Process, Scheduler, Shutdown, never
+from dev.history import events
+from lychgate import Queue, aio
+from lychgate.errors import ClosedError, ConfigError, DeadTasksLockTimeout, StorageError
+from lychgate.queue.errors import (
+    NotRetriable,
+    QueueBusy,
+    QueueClosed,
+    QueueFull,
+    StoreUnavailable,
+    TimeLimitExceeded,
+)
+from lychgate.queue.options import TaskCall
+from lychgate.queue.policy import Limits
+from lychgate.queue.task import Current, Registry
+
+MAX_RETRIES = 1
+DURATIONS = {"short": 0.25, "long": 3.0, "hang": 20.0}
+STORE_ERRORS = (Injected, StorageError, DeadTasksLockTimeout)
+
+# The thread that ticks has the name "heartbeat", because no heartbeat reaches such a backend.
+_store_call = ContextVar("store_call", default="heartbeat")
+_own_shift: ContextVar[list[Shift]] = ContextVar("own_shift")
+
+RECOVERY_S = 2.5
+"""This long after a fault, each failed call has been repeated, and each worker has been heard."""
+
+
+class Work(NamedTuple):
+    """A task. Each run does the next step of the script, and the last step is repeated."""
+
+    script: tuple[str, ...] = ("succeed",)
+    name: str = "coroutine"  # Only `aio.Queue` has a coroutine, and an old release lacks "new".
+
+
+@dataclass
+class Trap:
+    """A fault that strikes the process that passes a seam, after `skip` others have passed it."""
+
+    seam: str
+    skip: int
+    fault: str
+    seconds: float
+
+
+class World:
+    def __init__(
+        self, storage: str, limits: Limits, fsync_frequency: float, seed: int, switching: float
+    ) -> None:
+        self.scheduler = Scheduler(seed, switching, self._before_time_moves)
+        self.history: list[events.Event] = []
+        self.limits, self.fsync_frequency = limits, fsync_frequency
+        self.storage = STORAGES[storage](self, fsync_frequency)
+        self.promises = Promises(self)
+        self.nodes: list[Node] = []  # These are the processes that live.
+        self.shifts: list[Shift] = []  # These are the calls of `run` that have not ended.
+        self.traps: list[Trap] = []
+        self.labels: dict[str, str] = {}  # Each id has the label of its task.
+        self.runs: Counter[str] = Counter()
+        self.numbers = count(1)
+        self.calm_at = 0.0  # From this time on, the promises about time hold again.
+        self.trouble_ends_at = -math.inf  # Unlike `calm_at`, this includes single stalled calls.
+        self._outage_ends_at = 0.0
+        self.highest_clock_error = 0.0
+        self._jumps_ahead = 0.0
+        self._recorded_time = 0.0
+
+    def let_pass(self, seconds: float, until: Callable[[], bool] = never) -> None:
+        """Let the threads run, and raise the first failure."""
+        if not self.scheduler.failures:
+            self.scheduler.wait(until, seconds)
+        if self.scheduler.failures:
+            raise self.scheduler.failures[0]
+
+    def take_steps(self, steps: int) -> None:
+        self.scheduler.take_steps(steps)
+        self.let_pass(0)
+
+    def settle(self) -> None:
+        """Let the threads run until all of them wait."""
+        self.let_pass(math.inf, self.scheduler.is_settled)
+
+    def start_node(self, is_async: bool, is_old_release: bool = False) -> Node:
+        self.nodes.append(Node(self, is_async, is_old_release))
+        return self.nodes[-1]
+
+    def close(self) -> None:
+        self.scheduler.shut_down()
+        self.storage.close()
+
+    @contextmanager
+    def checking(self) -> Iterator[None]:
+        """Report a failed check that the worker would take for an error of a task or the store."""
+        try:
+            yield
+        except AssertionError as failure:
+            if not self.scheduler.has_ended:
+                self.scheduler.failures.append(failure)
+            raise
+
+    def _before_time_moves(self) -> None:
+        self.record_states()
+        self.promises.check()
+
+    # The following methods write the history.
+
+    def time(self) -> float:
+        """Return a time that follows the wall clock ahead but not back, as due times may."""
+        return self.scheduler.now + self._jumps_ahead
+
+    def record(self, event: events.Event) -> None:
+        if not self.scheduler.has_ended:
+            self.record_states()
+            self.history.append(event)
+
+    def record_states(self) -> None:
+        """Record the time, which workers have begun to stop, and which may be taken for dead."""
+        if self.time() != self._recorded_time:
+            self._recorded_time = self.time()
+            self.history.append(events.Time(self.time()))
+        has_trouble = self.scheduler.now < self.trouble_ends_at
+        for shift in self.shifts:
+            if shift.stopped_at is None and shift.is_stopping():
+                shift.stopped_at = self.scheduler.now
+                self.history.append(events.Stopping(shift.name))
+            if shift.stopped_at is None:
+                is_silent = has_trouble and self.storage.has_leases
+            else:
+                is_silent = has_trouble or shift.is_silent
+            if is_silent != shift.is_silent:
+                shift.is_silent = is_silent
+                self.history.append((events.Silent if is_silent else events.Heard)(shift.name))
+
+    def highest_wall(self) -> float:
+        return EPOCH + self.scheduler.now + self.highest_clock_error
+
+    def may_have_copies(self) -> bool:
+        return any(isinstance(event, events.MayRepeat) for event in self.history)
+
+    def dead_labels(self) -> dict[str, int]:
+        return {self.labels[dead.task_id]: dead.attempts for dead in self.storage.dead_tasks()}
+
+    def look(self) -> None:
+        with suppress(DeadTasksLockTimeout):
+            self.record(events.Seen(self.dead_labels()))
+
+    def oldest_dead_id(self) -> str | None:
+        """Return the id of the oldest dead task. If there is none, return any id."""
+        with suppress(DeadTasksLockTimeout):
+            for dead in self.storage.dead_tasks():
+                return dead.task_id
+        return next(iter(self.labels), None)
+
+    def has_callers(self) -> bool:
+        """Return True if a call other than `run` is under way."""
+        return sum(node.calls_under_way for node in self.nodes) > len(self.shifts)
+
+    # The following methods are the faults.
+
+    def seam(self, name: str) -> None:
+        scheduler = self.scheduler
+        scheduler.pause()
+        if scheduler.is_driving():
+            return
+        self.record_states()
+        is_lowest = name.startswith("before") if self.storage.is_shared else name == "backend"
+        if name == "backend":
+            name = f"inside {_store_call.get()}"
+        else:
+            _store_call.set(name.split()[1])
+        for trap in [trap for trap in self.traps if trap.seam == name]:
+            trap.skip -= 1
+        if trap := next((it for it in self.traps if it.seam == name and it.skip < 0), None):
+            self.traps.remove(trap)
+            [node] = [node for node in self.nodes if node.process is scheduler.current.process]
+            self._spring(trap, node)
+            scheduler.pause()
+        if is_lowest and scheduler.now < self._outage_ends_at:
+            raise Injected("the store is down")
+
+    def _spring(self, trap: Trap, node: Node) -> None:
+        match trap.fault:
+            case "error":
+                self.disturb(0)
+                raise Injected(f"an injected error at {trap.seam}")
+            case "stall":
+                holds_up_others = "inside" in trap.seam or "heartbeat" in trap.seam
+                self.disturb(trap.seconds, is_calm=not holds_up_others)
+                with self.promises.stalled(node):
+                    self.scheduler.sleep(trap.seconds)
+            case fault:
+                self.strike(fault, node, trap.seconds)
+
+    def strike(self, fault: str, node: Node, seconds: float) -> None:
+        match fault:
+            case "stop":
+                node.spawn(node.stop)
+            case "kill":
+                self.kill(node)
+            case "power cut":
+                self.cut_power()
+            case "freeze":
+                self.disturb(seconds)
+                if node.shift is not None:
+                    node.shift.frozen_s += seconds
+                node.process.freeze(seconds)
+            case "outage":
+                self.disturb(seconds)
+                self._outage_ends_at = max(self._outage_ends_at, self.scheduler.now + seconds)
+            case _:
+                raise ValueError(fault)
+
+    def disturb(self, seconds: float, is_calm: bool = False) -> None:
+        over_at = self.scheduler.now + seconds + RECOVERY_S
+        self.trouble_ends_at = max(self.trouble_ends_at, over_at)
+        if not is_calm:
+            self.calm_at = max(self.calm_at, over_at)
+        self.record_states()
+
+    def set_clock(self, seconds: float) -> None:
+        self.disturb(0)
+        self.scheduler.clock_error += seconds
+        self.highest_clock_error = max(self.highest_clock_error, self.scheduler.clock_error)
+        self._jumps_ahead += max(0.0, seconds)
+
+    def kill(self, node: Node) -> None:
+        while (shift := node.shift) is not None:
+            self.record(events.Killed(shift.name))
+            self.shifts.remove(shift)
+        self.nodes.remove(node)
+        self.promises.killed()
+        self.storage.kill(node.process)
+        node.process.freeze(math.inf)
+
+    def cut_power(self) -> None:
+        for node in list(self.nodes):
+            self.kill(node)
+        self.promises.lost_power()
+        if (first := self.storage.cut_power()) is not None:
+            # An enqueue that was not yet synced promises as little as one that has not returned.
+            later = self.history[first:]
+            self.history[first:] = [it for it in later if not isinstance(it, events.Enqueued)]
+
+
+class Node:
+    """One process with one queue."""
+
+    def __init__(self, world: World, is_async: bool, is_old_release: bool) -> None:
+        self.world = world
+        self.process = Process(world.scheduler, next(world.numbers))
+        self.shifts: dict[str, Shift] = {}  # The keys are the ids of the workers.
+        self.is_stopping = self.has_stopped = self.is_closing = self.is_closed = False
+        self.was_cancelled = False
+        self.coroutines = 0  # This many tasks run on the loop.
+        self.calls_under_way = 0
+        self.counts: Counter[str] = Counter()  # The queue's own counters must agree with these.
+        self.loop = Loop(world.scheduler) if is_async else None
+        self._calls: list[asyncio.Task[None]] = []
+        registry = Registry()
+        self._tasks = {name: self._declare(registry, name) for name in ("function", "coroutine")}
+        if not is_old_release:
+            self._tasks["new"] = self._declare(registry, "new")
+        self.queue: Any = (aio.Queue if is_async else Queue)(
+            world.storage.open(self.process),
+            world.limits,
+            registry=registry,
+            around_run=self._around_run,
+            clock=self.process,
+            threads=self.process,
+        )
+        self.inside = self.queue._processes.mine()
+        self.inside.store = self.inside.pressure._store = WatchedStore(self.inside.store, self)
+        self.inside.new_worker = partial(self._new_worker, self.inside.new_worker)
+        if self.loop is not None:
+            self.process.start(partial(self._run_loop, self.loop), "loop")
+
+    def knows(self, name: str) -> bool:
+        return name in self._tasks
+
+    def spawn(self, call: Callable[..., Coroutine[Any, Any, None]], *arguments: object) -> None:
+        """Let the application begin a call of the queue."""
+
+        async def main() -> None:
+            self.calls_under_way += 1
+            try:
+                await call(*arguments)
+            except (QueueClosed, ClosedError):
+                assert self.is_closing, "a queue that is open says that it is closed"
+            except STORE_ERRORS:
+                assert self.world.trouble_ends_at > 0, "a call has failed without a fault"
+            finally:
+                self.calls_under_way -= 1
+
+        def begin() -> None:
+            self._calls.append(asyncio.create_task(main()))
+            self._calls[-1].add_done_callback(lambda task: task.cancelled() or task.result())
+
+        if self.loop is None:
+            self.process.start(lambda: _complete(main()), "application")
+        else:
+            self.loop.call_soon_threadsafe(begin)
+
+    def cancel(self, index: int | None) -> None:
+        """Cancel one call of the application, or every task, as a loop does when it ends."""
+
+        def cancel() -> None:
+            calls = [task for task in self._calls if not task.done()]
+            if index is None:
+                others = asyncio.all_tasks() - set(calls)
+                for task in calls + sorted(others, key=lambda it: int(it.get_name()[5:])):
+                    task.cancel()
+            elif calls:
+                calls[index % len(calls)].cancel()
+
+        assert self.loop is not None
+        self.was_cancelled = True
+        self.loop.call_soon_threadsafe(cancel)
+
+    def _run_loop(self, loop: Loop) -> None:
+        try:
+            loop.run_forever()
+        finally:  # The simulation has ended, and each call that the tasks now make raises Shutdown.
+            for task in asyncio.all_tasks(loop):
+                with suppress(BaseException):
+                    task.get_coro().throw(Shutdown())  # type: ignore[union-attr]
+            loop.close()
+
+    # The following methods are the calls of the application.
+
+    async def enqueue(
+        self, works: list[Work], delay: float | None = None, key: str | None = None
+    ) -> bool:
+        """Enqueue one task or a batch. Return False if the queue was full."""
+        world, began = self.world, self.process.elapsed()
+        calls = [self._announce(work, delay, key) for work in works]
+        try:
+            if key is not None:
+                enqueuer = self.queue.options(key=key, delay=delay)
+                ids = [await _result(enqueuer.enqueue(calls[0].task, *calls[0].args))]
+            elif len(calls) == 1:
+                ids = [await _result(self.queue.enqueue(calls[0].task, *calls[0].args, delay=delay))]
+            else:
+                ids = await _result(self.queue.enqueue_many(calls, delay=delay))
+        except (QueueFull, ConfigError) as error:
+            if isinstance(error, QueueFull):
+                world.promises.refused(began)
+            else:
+                assert key is not None and not world.storage.has_keys, error
+            for call in calls:
+                world.record(events.NotEnqueued(str(call.args[0])))
+            return False
+        for call, task_id in zip(calls, ids, strict=True):
+            self._acknowledge(call, task_id)
+        return True
+
+    async def fill(self) -> None:
+        """Check that a lone producer is stopped at the high-water mark, if no worker makes room."""
+        world, first = self.world, len(self.world.history)
+        accepted = [await self.enqueue([Work()]) for _ in range(world.limits.high_water + 1)]
+        has_worker = any(isinstance(it, events.Started) for it in world.history[first:])
+        if world.promises.is_undisturbed() and not has_worker and self.calls_under_way == 1:
+            assert not all(accepted), "a producer passes the high-water mark"
+
+    def _announce(self, work: Work, delay: float | None, key: str | None) -> TaskCall:
+        world, label = self.world, f"task-{next(self.world.numbers)}"
+        name = work.name if self.knows(work.name) else "function"
+        due = None if delay is None else world.time() + delay - 0.01
+        world.record(events.Enqueuing(label, due, key, MAX_RETRIES))
+        return TaskCall(self._tasks[name], label, work.script)
+
+    def _acknowledge(self, call: TaskCall, task_id: str) -> None:
+        label, stored = str(call.args[0]), self.world.labels[task_id]
+        was_added = getattr(task_id, "added", True)
+        assert was_added == (stored == label), "an enqueue returns the id of another task"
+        self.world.record(events.Enqueued(label, None if was_added else stored))
+
+    async def retry(self, dead_id: str | None) -> None:
+        """Retry one dead task, or all of them."""
+        world = self.world
+        labels = sorted({*world.labels.values()}) if dead_id is None else [world.labels[dead_id]]
+        for label in labels:
+            world.record(events.Retrying(label))
+        results: dict[str, Any] = dict.fromkeys(labels, "unknown")
+        try:
+            if dead_id is None:
+                old_ids = await _result(self.queue.retry_all_dead())
+            else:
+                old_ids = {dead_id: await _result(self.queue.retry_dead(dead_id))}
+            results |= {world.labels[old_id]: "retried" for old_id in old_ids}
+        except NotRetriable:
+            pass
+        for label, result in results.items():
+            world.record(events.Retried(label, result))
+
+    async def run(self, until_idle: bool) -> None:
+        world, had_stopped = self.world, self.has_stopped
+        mine: list[Shift] = []
+        _own_shift.set(mine)
+        error: BaseException | None = None
+        try:
+            await _result(self.queue.run(until_idle=until_idle, signals=False))
+        except (QueueClosed, QueueBusy) as rejected:
+            assert self.shifts or self.is_stopping, f"the first run has raised {rejected!r}"
+            return
+        except (TimeLimitExceeded, StoreUnavailable) as raised:
+            error, self.has_stopped = raised, True
+        except asyncio.CancelledError:
+            mine[0].was_asked_to_stop = self.has_stopped = True
+        assert not had_stopped, "a queue that had stopped has run again"
+        world.promises.returned(mine[0], error)
+        world.record(events.Stopped(mine[0].name))
+        world.shifts.remove(mine[0])
+
+    def _new_worker(self, new_worker: Any, until_idle: bool, run_coroutine: object) -> Any:
+        """Note the moment at which a call of `run` is accepted."""
+        world, worker = self.world, new_worker(until_idle, run_coroutine)
+        name = f"worker-{next(world.numbers)}"
+        shift = self.shifts[worker._id] = Shift(name, self, until_idle, world.scheduler.now, worker)
+        shift.was_asked_to_stop = self.is_stopping
+        _own_shift.get().append(shift)
+        world.record(events.Started(name))
+        world.shifts.append(shift)
+        return worker
+
+    @property
+    def shift(self) -> Shift | None:
+        """Return the latest call of `run`, unless it has ended."""
+        return next((it for it in reversed(self.world.shifts) if it.node is self), None)
+
+    async def stop(self) -> None:
+        self._note_stop()
+        self.queue.stop()
+        self.has_stopped = True
+
+    def _note_stop(self) -> None:
+        self.is_stopping = True
+        for shift in self.shifts.values():
+            shift.was_asked_to_stop = True
+
+    async def inspect(self) -> None:
+        """Check `depth` and `stats`, while no other thread of the world can run."""
+        world, steps = self.world, len(self.world.history)
+        depth, stats = await _result(self.queue.depth()), await _result(self.queue.stats())
+        if len(world.history) == steps and world.scheduler.now >= world.trouble_ends_at:
+            world.promises.check_depth(depth)
+            running = len(self.shift.runs) if self.shift else 0
+            for name, value in {**self.counts, "queue_running": running}.items():
+                assert stats.get(name, 0) == value, f"the counter {name} is wrong"
+
+    async def close(self) -> None:
+        self._note_stop()
+        self.is_closing = True
+        with suppress(*STORE_ERRORS):
+            await _result(self.queue.close())
+        self.is_closed = True
+
+    # The following methods are the tasks.
+
+    def _declare(self, registry: Registry, name: str) -> Callable[..., object]:
+        async def sleep_in_thread(seconds: float) -> None:
+            self.process.sleep(seconds)
+
+        def function(label: str, script: list[str]) -> None:
+            _complete(self._behave(label, script, sleep_in_thread, self.loop is None))
+
+        async def coroutine(label: str, script: list[str]) -> None:
+            self.coroutines += 1
+            try:
+                await self._behave(label, script, asyncio.sleep, True)
+            finally:
+                self.coroutines -= 1
+
+        declare = registry.task(name=name, max_retries=MAX_RETRIES, retry_in={BaseException: RETRY_S})
+        task: Callable[..., object] = coroutine if self.is_coroutine(name) else function
+        return declare(task)
+
+    def is_coroutine(self, name: str) -> bool:
+        return self.loop is not None and name == "coroutine"
+
+    async def _behave(self, label: str, script: list[str], sleep: Any, can_enqueue: bool) -> None:
+        step = script[min(self.world.runs[label], len(script) - 1)]
+        self.world.runs[label] += 1
+        script[:] = ["changed"]
+        assert step != "changed", "a run sees what an earlier one did to its arguments"
+        if step in DURATIONS:
+            await sleep(DURATIONS[step])
+        elif step == "ignore cancellation":
+            try:
+                await sleep(DURATIONS["long"])
+            except asyncio.CancelledError:
+                await sleep(DURATIONS["hang"])
+                raise
+        elif step == "fail":
+            raise ValueError("the task fails")
+        elif step == "exit":
+            raise SystemExit(1)
+        elif step == "cancel":
+            raise asyncio.CancelledError
+        elif step == "enqueue" and can_enqueue:
+            await self.enqueue([Work()])
+        elif step == "kill" and self.world.storage.can_fail:
+            await sleep(DURATIONS["short"])  # Neighbours get the time to begin.
+            self.world.kill(self)
+            self.world.scheduler.pause()
+
+    @contextmanager
+    def _around_run(self, running: Current) -> Iterator[None]:
+        world, shift, number = self.world, self.shift, next(self.world.numbers)
+        assert shift is not None
+        world.record(events.Began(world.labels[running.task_id], shift.name, running.attempt, number))
+        run, has_failed = world.promises.began(shift, number), True
+        with world.checking():
+            try:
+                yield
+                has_failed = False
+            finally:
+                world.promises.end(run, has_failed)
+
+
+async def _result(returned: Any) -> Any:
+    return await returned if inspect.isawaitable(returned) else returned
+
+
+def _complete(coroutine: Coroutine[Any, Any, None]) -> None:
+    """Run a coroutine that never suspends."""
+    with suppress(StopIteration):
+        coroutine.send(None)

@@ -1,0 +1,294 @@
+"""Hypothesis chooses calls, schedules and faults for the real queue, and Queue.tla judges the history.
+
+    scheduler.py       runs one thread at a time, under a virtual clock
+    queue_storages.py  has the stores: Disk on the simulated file system, SQLite, Memory, and a
+                       backend with only the seven methods
+    queue_world.py     has the processes, their tasks and the faults, and writes the history
+    queue_promises.py  checks what needs a clock or a count, which the specification does not have
+
+A rule only begins a call or sets a trap. Its last argument says how long the threads then run, so
+calls overlap in every way. At the end the faults cease, and a worker must finish all tasks.
+"""
+
+from __future__ import annotations
+
+import logging
+import sys
+from collections.abc import Iterator
+
+import pytest
+from hypothesis import HealthCheck, Phase, settings
+from hypothesis import strategies as st
+from hypothesis.stateful import (
+    RuleBasedStateMachine,
+    initialize,
+    precondition,
+    rule,
+    run_state_machine_as_test,
+)
+
+from derived.queue_storages import LEASE_S, STORAGES
+from derived.queue_world import DURATIONS, Node, Trap, Work, World
+from dev.history import events
+from dev.history.judge import judge
+from lychgate.queue.policy import Limits
+
+NODES_MAX = 3
+QUIET_S = 3 * LEASE_S  # Without a claim for this long, no task is left that could become due.
+
+LIMITS = st.builds(
+    Limits,
+    concurrency=st.sampled_from([2, 1, 3]),
+    high_water=st.sampled_from([100, 3]),
+    enqueue_timeout=st.just(2.0),
+    grace=st.sampled_from([1.0, 0.0, 5.0]),
+    crashes_max=st.sampled_from([2, 3, 1]),
+    unloadable_timeout=st.sampled_from([4.0, 0.0]),
+    time_limit=st.sampled_from([None, None, 2.0]),
+    store_timeout=st.sampled_from([600.0, 600.0, 2.0]),
+)
+STEPS = ["succeed", "fail", *DURATIONS, "kill", "enqueue", "cancel", "exit", "ignore cancellation"]
+SCRIPTS = st.sampled_from([("succeed",), ("fail",), ("long",), ("kill",)]) | st.tuples(
+    st.sampled_from(STEPS), st.sampled_from(["succeed", "fail", "short", "long"])
+)
+WORKS = st.builds(Work, SCRIPTS, st.sampled_from(["coroutine"] * 3 + ["function"] * 2 + ["new"]))
+DELAYS = st.sampled_from([None, None, None, 0.3, 6.0])
+SEAMS = st.sampled_from(
+    [
+        f"{when} {call}"
+        for call in ("finish", "claim", "put", "heartbeat", "update", "leave", "retry_dead")
+        for when in ("after", "before")
+    ]
+)
+FAULTS = ["error", "stall", "freeze", "kill", "stop", "outage", "power cut"]
+SECONDS = st.sampled_from([1.0, 2 * LEASE_S, 15.0])
+WHO = st.integers(0, NODES_MAX - 1)
+
+THEN = st.sampled_from([0.0, 0.3, 1.0, 4.0]) | st.integers(0, 40)
+"""A float lets that many seconds pass. An integer lets the threads take only that many steps."""
+
+
+class QueueMachine(RuleBasedStateMachine):
+    storage = "memory"
+    world: World
+
+    @initialize(
+        limits=LIMITS,
+        fsync_frequency=st.sampled_from([0.0, 0.5, 2.0]),
+        seed=st.integers(0, 2**16),
+        switching=st.sampled_from([0.1, 0.5, 1.0]),
+        is_async=st.booleans(),
+        workers=st.sampled_from([1, 2, 0]),
+    )
+    def begin(
+        self,
+        limits: Limits,
+        fsync_frequency: float,
+        seed: int,
+        switching: float,
+        is_async: bool,
+        workers: int,
+    ) -> None:
+        self.world = World(self.storage, limits, fsync_frequency, seed, switching)
+        self.is_async = is_async
+        for _ in range(workers):
+            node = self._new_node(is_async)
+            node.spawn(node.run, False)
+
+    # THE APPLICATION
+
+    @rule(is_async=st.booleans(), is_old_release=st.booleans(), runs=st.booleans(), then=THEN)
+    def start_process(self, is_async: bool, is_old_release: bool, runs: bool, then: float) -> None:
+        node = self._new_node(is_async, is_old_release)
+        if runs:
+            node.spawn(node.run, False)
+        self._go_on(then)
+
+    @rule(who=WHO, works=st.lists(WORKS, min_size=1, max_size=4), delay=DELAYS, then=THEN)
+    def enqueue(self, who: int, works: list[Work], delay: float | None, then: float) -> None:
+        node = self._node(who)
+        node.spawn(node.enqueue, works, delay)
+        self._go_on(then)
+
+    @rule(who=WHO, work=WORKS, delay=DELAYS, times=st.integers(1, 2), then=THEN)
+    def enqueue_with_key(
+        self, who: int, work: Work, delay: float | None, times: int, then: float
+    ) -> None:
+        for other in range(times):
+            node = self._node(who + other)
+            node.spawn(node.enqueue, [work], delay, "key")
+            self._go_on(then)
+
+    @rule(who=WHO, until_idle=st.booleans(), then=THEN)
+    def run(self, who: int, until_idle: bool, then: float) -> None:
+        node = self._node(who)
+        node.spawn(node.run, until_idle)
+        self._go_on(then)
+
+    @rule(who=WHO, closes=st.booleans(), then=THEN)
+    def stop(self, who: int, closes: bool, then: float) -> None:
+        node = self._node(who)
+        node.spawn(node.close if closes else node.stop)
+        self._go_on(then)
+
+    @precondition(lambda self: any(node.loop for node in self.world.nodes))
+    @rule(who=WHO, call=st.none() | st.integers(0, 3), then=THEN)
+    def cancel(self, who: int, call: int | None, then: float) -> None:
+        nodes = [node for node in self.world.nodes if node.loop]
+        nodes[who % len(nodes)].cancel(call)
+        self._go_on(then)
+
+    @rule(callers=st.lists(st.tuples(WHO, st.booleans()), min_size=1, max_size=2), then=THEN)
+    def retry_dead(self, callers: list[tuple[int, bool]], then: float) -> None:
+        """Let operators retry the oldest dead task, or all, at the same time."""
+        oldest = self.world.oldest_dead_id()
+        for who, retries_all in callers:
+            node = self._node(who)
+            node.spawn(node.retry, None if retries_all else oldest)
+        self._go_on(then)
+
+    @rule(who=WHO)
+    def inspect(self, who: int) -> None:
+        node = self._node(who)
+        self.world.settle()
+        self.world.look()
+        node.spawn(node.inspect)
+        self.world.settle()
+
+    @precondition(lambda self: not self.world.shifts and self.world.limits.high_water < 10)
+    @rule(who=WHO)
+    def fill(self, who: int) -> None:
+        node = self._node(who)
+        self.world.settle()
+        node.spawn(node.fill)
+        self.world.settle()
+
+    # TIME AND FAULTS
+
+    @rule(seconds=st.sampled_from([1.0, 3.0, 10.0]))
+    def wait(self, seconds: float) -> None:
+        self.world.let_pass(seconds)
+
+    @rule(seconds=st.sampled_from([-10.0, 10.0, -2.0, 2.0]), then=THEN)
+    def set_clock(self, seconds: float, then: float) -> None:
+        self.world.set_clock(seconds)
+        self._go_on(then)
+
+    @rule(seam=SEAMS, skip=st.integers(0, 2), fault=st.sampled_from(FAULTS), seconds=SECONDS)
+    def trap_a_call(self, seam: str, skip: int, fault: str, seconds: float) -> None:
+        if self._allows(fault):
+            self.world.traps.append(Trap(seam, skip, fault, seconds))
+
+    @precondition(lambda self: not self.world.storage.is_shared)
+    @rule(seam=SEAMS, skip=st.integers(0, 24), fault=st.sampled_from(FAULTS), seconds=SECONDS)
+    def trap_the_backend(self, seam: str, skip: int, fault: str, seconds: float) -> None:
+        """Let a fault strike inside of a call, before one of the backend's own steps."""
+        self.world.traps.append(Trap(f"inside {seam.split()[1]}", skip, fault, seconds))
+
+    @rule(who=WHO, fault=st.sampled_from(FAULTS[2:]), seconds=SECONDS, then=THEN)
+    def strike(self, who: int, fault: str, seconds: float, then: float) -> None:
+        if self._allows(fault):
+            self.world.strike(fault, self._node(who), seconds)
+            self._go_on(then)
+
+    # THE END
+
+    def teardown(self) -> None:
+        if not hasattr(self, "world"):
+            return
+        try:
+            if sys.exception() is None:
+                self._drain()
+                self._close_all()
+                self._judge()
+        except AssertionError as failure:
+            failure.add_note("\n".join(map(repr, self.world.history)))
+            raise
+        finally:
+            self.world.close()
+
+    def _drain(self) -> None:
+        """Keep a worker alive until nothing is left to do. One that still runs will do."""
+        world, scheduler = self.world, self.world.scheduler
+        world.let_pass(1.0)
+        world.traps.clear()
+        if scheduler.clock_error < world.highest_clock_error:
+            world.set_clock(world.highest_clock_error - scheduler.clock_error)
+        began = since = max(scheduler.now, world.trouble_ends_at)
+        while scheduler.now < began or world.promises.stored or world.has_callers():
+            if scheduler.now > max(since, world.promises.last_work_at) + QUIET_S:
+                break
+            assert scheduler.now < began + 2000, "the work never ends"
+            if all(it.until_idle or it.is_stopping() for it in world.shifts):
+                node, since = self._new_node(self.is_async), max(since, scheduler.now)
+                node.spawn(node.run, False)
+            world.let_pass(1.0)
+        world.record(events.Drained())
+
+    def _close_all(self) -> None:
+        world = self.world
+        for node in world.nodes:
+            node.spawn(node.close)
+        world.let_pass(2 * DURATIONS["hang"])
+        left = [it.name for it in world.scheduler.threads[1:] if it.process.frozen_until < 1e9]
+        assert set(left) <= {"loop"}, f"these threads are left after close: {left}"
+        assert all(node.calls_under_way == 0 for node in world.nodes), "a call never returns"
+
+    def _judge(self) -> None:
+        world = self.world
+        stored = {value["args"][0] for value in world.storage.values()}
+        world.record(events.Seen(world.dead_labels(), stored))
+        rules = events.Rules(world.storage.is_shared, max(2, world.limits.crashes_max))
+        judge(world.history, rules)
+        assert not stored, f"{stored} are stuck in the store"
+
+    def _go_on(self, then: float) -> None:
+        if isinstance(then, int):
+            self.world.take_steps(then)
+        else:
+            self.world.let_pass(then)
+            self.world.settle()
+
+    def _allows(self, fault: str) -> bool:
+        return self.world.storage.can_fail or fault in ("stall", "freeze", "stop")
+
+    def _node(self, who: int) -> Node:
+        nodes = [node for node in self.world.nodes if not node.is_closed]
+        return nodes[who % len(nodes)] if nodes else self._new_node(self.is_async)
+
+    def _new_node(self, is_async: bool, is_old_release: bool = False) -> Node:
+        """Start a process. If there are too many, one ends, and it is one that is done if any is."""
+        world = self.world
+        if world.storage.can_fail:
+            most = 1 if world.storage.is_for_one_process else NODES_MAX
+            if len(world.nodes) >= most:
+                world.kill(min(world.nodes, key=lambda node: node.shift is not None))
+        return world.start_node(is_async, is_old_release)
+
+
+def search(storage: str, examples: int, *, shrinks: bool = True, repeatable: bool = False) -> None:
+    """Run the machine on one kind of store, and raise the failure that it finds."""
+    run_state_machine_as_test(  # type: ignore[no-untyped-call]
+        type("QueueMachine", (QueueMachine,), {"storage": storage}),
+        settings=settings(
+            max_examples=examples,
+            stateful_step_count=20,
+            phases=list(Phase)[:-1] if shrinks else [Phase.generate],
+            derandomize=repeatable,
+            report_multiple_bugs=False,
+            suppress_health_check=list(HealthCheck),
+        ),
+    )
+
+
+@pytest.fixture(autouse=True)
+def no_log() -> Iterator[None]:
+    """Formatting the tracebacks of all failed tasks would take most of the time."""
+    logging.disable()
+    yield
+    logging.disable(logging.NOTSET)
+
+
+@pytest.mark.parametrize("storage", STORAGES)
+def test_random_histories(storage: str) -> None:
+    search(storage, examples=250)
