@@ -17,7 +17,7 @@ from derived.queue_storages import POLL_S
 from dev.history import events
 from lychgate.backend import Depth
 from lychgate.errors import ClosedError, ConfigError
-from lychgate.queue.errors import StoreUnavailable, TimeLimitExceeded
+from lychgate.queue.errors import StoreUnavailable, TimeLimitExceeded, Unloadable
 from lychgate.queue.store import Claim, DeadLetter, Done, GiveBack, NewTask, Outcome, Receipt, Retry, Slot
 from lychgate.queue.task import current
 
@@ -92,6 +92,7 @@ class Promises:
         self.last_work_at = 0.0
         self._most_stored = 0  # This is the largest size of `stored` at this moment.
         self.has_doubts = False  # `stored` may be too large.
+        self._first_claimed_at: dict[str, float] = {}
         self._stalled: Counter[Node] = Counter()
         self._handed_over_at = 0.0  # A worker has last left its tasks to others at this time.
 
@@ -263,14 +264,30 @@ class Promises:
         task.due_at = now + max(0.0, task.publish_at - wall)
         task.step, task.owner = self._scheduler.steps, shift
 
+    def has_not_stored(self, task_id: str) -> None:
+        self.stored.discard(task_id)
+        self.waiting.pop(task_id, None)
+
+    def claimed(self, shift: Shift, claim: Claim) -> None:
+        shift.claims[claim.slot.number] = claim
+        self.waiting.pop(claim.task_id, None)
+        self.last_work_at = self._scheduler.now
+        self._first_claimed_at.setdefault(claim.task_id, self._scheduler.now)
+
     def finishing(self, shift: Shift, claim: Claim, outcome: Outcome) -> None:
-        """Check an outcome that is stored while its run is still under way."""
+        """Check an outcome for which no run has ended."""
         now, limits = self._scheduler.now, self._world.limits
+        if isinstance(outcome, DeadLetter) and isinstance(outcome.error, Unloadable):
+            # The specification knows only one release, so it can only say that nothing is lost.
+            self._world.record(events.MayRepeat({self._world.labels[claim.task_id]}))
+            waited = now - self._first_claimed_at[claim.task_id]
+            assert not shift.node.knows(_field(claim, "task")), "a known task is unloadable"
+            assert waited >= limits.unloadable_timeout, "a task dies before a new release can come"
         for run in [run for run in shift.runs if run.claim is claim]:
             if isinstance(outcome, GiveBack):
                 assert shift.stopped_at is not None, "a worker gives back a task that it runs"
                 is_over = now >= shift.stopped_at + limits.grace - ROUNDING_S
-                assert is_over or shift.node.was_cancelled, "the grace is too short"
+                assert is_over or shift.node.may_cancel, "the grace is too short"
                 shift.has_overrun |= now >= run.hangs_at
                 shift.runs.remove(run)
             else:
@@ -289,7 +306,9 @@ class WatchedStore:
         self._world = node.world
         self._promises = node.world.promises
         self._finished: list[Claim] = []
-        self.lease, self.depth, self.close = store.lease, store.depth, store.close
+        for name in ("lease", "depth", "close", "put_within", "put_within_async"):
+            if hasattr(store, name):
+                setattr(self, name, getattr(store, name))
 
     def put(self, tasks: Sequence[NewTask]) -> list[Receipt]:
         with self._seams("put"):
@@ -299,14 +318,14 @@ class WatchedStore:
             try:
                 receipts: list[Receipt] = self._store.put(tasks)
             except (ConfigError, ClosedError):
-                self._promises.stored -= {task.task_id for task in tasks}
+                for task in tasks:
+                    self._promises.has_not_stored(task.task_id)
                 raise
             for task, entry, receipt in zip(tasks, entries, receipts, strict=True):
                 if receipt.added:
                     self._promises.has_stored(entry, task.publish_at, owner)
                 else:
-                    self._promises.stored.discard(task.task_id)
-                    del self._promises.waiting[task.task_id]
+                    self._promises.has_not_stored(task.task_id)
         self._node.counts["queue_enqueued"] += sum(receipt.added for receipt in receipts)
         if any(task.publish_at is None for task in tasks):
             self._note_wake(self._node.shift)
@@ -394,9 +413,7 @@ class WatchedStore:
 
     def _note_claim(self, shift: Shift, claim: Claim | None) -> Claim | None:
         if claim is not None:
-            shift.claims[claim.slot.number] = claim
-            self._promises.waiting.pop(claim.task_id, None)
-            self._promises.last_work_at = self._world.scheduler.now
+            self._promises.claimed(shift, claim)
         return claim
 
     def _note_wake(self, shift: Shift | None) -> None:

@@ -1,26 +1,30 @@
 """The four kinds of store under the simulated queue, and the places where faults can strike them.
 
 A *seam* is a place where the running thread may lose its turn, and where a fault may strike. Each
-call of `Store` has one before and one after it. Disk has another one at each system call, and the
-plain backend around each of its methods. A call on SQLite or on Memory is a single step.
+call of `Store` has one before and one after it. Disk has another one at each system call, SQLite
+around each transaction, and the plain backend around each of its methods.
 """
 
 from __future__ import annotations
 
 import errno
+import json
+import os
 import sqlite3
 import tempfile
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Callable
+from contextlib import closing
 from functools import partial
 from typing import Any, NamedTuple, Protocol, cast
 
 from derived.scheduler import Process, Scheduler
 from dev.history.events import Event, MayRepeat
-from lychgate import Disk
+from lychgate import Disk, Sql
 from lychgate.backend import REQUIRED
 from lychgate.disk.backend import PREFIX
 from lychgate.records import DeadTask
+from lychgate.sql import schema
+from lychgate.sql.sqlite import Sqlite
 from lychgate.testing import Memory
 from lychgate_conformance.crash.enumerate import read_free
 from lychgate_conformance.crash.file_states import assemble
@@ -201,8 +205,50 @@ class _Port:
         return partial(self._system_call, name)
 
 
+class SqliteStorage(Storage):
+    """The real `Sql` on a real file. A power cut is only a kill, because SQLite syncs each commit."""
+
+    can_fail = has_leases = True
+
+    def __init__(self, world: Surroundings, fsync_frequency: float) -> None:
+        self._world = world
+        in_memory = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None  # It needs no fsync.
+        self._directory = tempfile.TemporaryDirectory(dir=in_memory)
+        self.path = f"{self._directory.name}/tasks.db"
+        self._url = f"sqlite:///{self.path}"
+        schema.apply(Sqlite(self.path, str, None))
+        self._reader = Sql(self._url)
+        self._opened = [self._reader]
+
+    def open(self, process: Process) -> Sql:
+        times: Any = {"heartbeat_interval": 1.0, "stale_threshold": LEASE_S}
+        backend = Sql(self._url, **times, clock=process, threads=process, intercept=self._intercept)
+        self._opened.append(backend)
+        return backend
+
+    def dead_tasks(self) -> list[DeadTask]:
+        return self._reader.list_dead_tasks()
+
+    def values(self) -> list[Any]:
+        with closing(sqlite3.connect(self.path)) as db:
+            rows = db.execute("SELECT serialized_task FROM lychgate_tasks").fetchall()
+        return [json.loads(data) for (data,) in rows]
+
+    def close(self) -> None:
+        for backend in self._opened:
+            backend.close()
+        self._directory.cleanup()
+
+    def _intercept(self, step: str, transaction: Callable[[], object]) -> object:
+        self._world.seam("backend")
+        result = transaction()
+        self._world.seam("backend")
+        return result
+
+
 STORAGES: dict[str, type[Storage]] = {
     "memory": Storage,
     "plain": PlainStorage,
     "disk": DiskStorage,
+    "sqlite": SqliteStorage,
 }

@@ -10,17 +10,18 @@ from __future__ import annotations
 import asyncio
 import inspect
 import math
+import sqlite3
 from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
 
-from derived.queue_promises import RETRY_S, Promises, Shift, WatchedStore
-from derived.queue_storages import STORAGES, Injected
+from derived.queue_promises import RETRY_S, ROUNDING_S, Promises, Shift, WatchedStore
+from derived.queue_storages import LEASE_S, STORAGES, Injected, SqliteStorage
 from derived.scheduler import EPOCH, Loop, Process, Scheduler, Shutdown, never
 from dev.history import events
 from lychgate import Queue, aio
@@ -66,6 +67,15 @@ class Trap:
     seconds: float
 
 
+@dataclass(eq=False)
+class RetryCall:
+    """A call under way that may retry these dead tasks."""
+
+    node: Node
+    labels: list[str]
+    is_for_all: bool
+
+
 class World:
     def __init__(
         self, storage: str, limits: Limits, fsync_frequency: float, seed: int, switching: float
@@ -77,13 +87,14 @@ class World:
         self.promises = Promises(self)
         self.nodes: list[Node] = []  # These are the processes that live.
         self.shifts: list[Shift] = []  # These are the calls of `run` that have not ended.
+        self.retries: list[RetryCall] = []
         self.traps: list[Trap] = []
         self.labels: dict[str, str] = {}  # Each id has the label of its task.
-        self.runs: Counter[str] = Counter()
+        self.tasks: dict[str, int] = {}  # Each label has the number of its runs.
         self.numbers = count(1)
         self.calm_at = 0.0  # From this time on, the promises about time hold again.
         self.trouble_ends_at = -math.inf  # Unlike `calm_at`, this includes single stalled calls.
-        self._outage_ends_at = 0.0
+        self._silence_ends_at = self._outage_ends_at = 0.0
         self.highest_clock_error = 0.0
         self._jumps_ahead = 0.0
         self._recorded_time = 0.0
@@ -145,14 +156,23 @@ class World:
         for shift in self.shifts:
             if shift.stopped_at is None and shift.is_stopping():
                 shift.stopped_at = self.scheduler.now
-                self.history.append(events.Stopping(shift.name))
+                grace = 0.0 if shift.node.may_cancel else max(0.0, self.limits.grace - ROUNDING_S)
+                self.history.append(events.Stopping(shift.name, grace))
             if shift.stopped_at is None:
-                is_silent = has_trouble and self.storage.has_leases
+                is_silent = self.scheduler.now < self._silence_ends_at
             else:
                 is_silent = has_trouble or shift.is_silent
             if is_silent != shift.is_silent:
                 shift.is_silent = is_silent
                 self.history.append((events.Silent if is_silent else events.Heard)(shift.name))
+
+    def end_retry(self, retry: RetryCall, retried: set[str] | None) -> None:
+        self.retries.remove(retry)
+        for label in retry.labels:
+            if retried is not None and label in retried:
+                self.record(events.Retried(label, "retried"))
+            else:
+                self.record(events.Retried(label, "unknown" if retried is None else "not dead"))
 
     def highest_wall(self) -> float:
         return EPOCH + self.scheduler.now + self.highest_clock_error
@@ -186,8 +206,8 @@ class World:
         if scheduler.is_driving():
             return
         self.record_states()
-        is_lowest = name.startswith("before") if self.storage.is_shared else name == "backend"
-        if name == "backend":
+        is_lowest = name == "backend"
+        if is_lowest:
             name = f"inside {_store_call.get()}"
         else:
             _store_call.set(name.split()[1])
@@ -204,7 +224,7 @@ class World:
     def _spring(self, trap: Trap, node: Node) -> None:
         match trap.fault:
             case "error":
-                self.disturb(0)
+                self.disturb(0, keeps_leases=True)
                 raise Injected(f"an injected error at {trap.seam}")
             case "stall":
                 holds_up_others = "inside" in trap.seam or "heartbeat" in trap.seam
@@ -233,9 +253,11 @@ class World:
             case _:
                 raise ValueError(fault)
 
-    def disturb(self, seconds: float, is_calm: bool = False) -> None:
+    def disturb(self, seconds: float, is_calm: bool = False, keeps_leases: bool = False) -> None:
         over_at = self.scheduler.now + seconds + RECOVERY_S
         self.trouble_ends_at = max(self.trouble_ends_at, over_at)
+        if self.storage.has_leases and not keeps_leases:
+            self._silence_ends_at = max(self._silence_ends_at, over_at)
         if not is_calm:
             self.calm_at = max(self.calm_at, over_at)
         self.record_states()
@@ -250,10 +272,19 @@ class World:
         while (shift := node.shift) is not None:
             self.record(events.Killed(shift.name))
             self.shifts.remove(shift)
+        for retry in [retry for retry in self.retries if retry.node is node]:
+            self.end_retry(retry, None)
         self.nodes.remove(node)
+        self.await_sweep()
         self.promises.killed()
         self.storage.kill(node.process)
         node.process.freeze(math.inf)
+
+    def await_sweep(self) -> None:
+        """Allow for the time in which the store finds the claims of a worker that is gone."""
+        if self.storage.has_leases:
+            gone_at = max(self.scheduler.now, self.trouble_ends_at)
+            self.calm_at = max(self.calm_at, gone_at + 2 * LEASE_S)
 
     def cut_power(self) -> None:
         for node in list(self.nodes):
@@ -273,7 +304,7 @@ class Node:
         self.process = Process(world.scheduler, next(world.numbers))
         self.shifts: dict[str, Shift] = {}  # The keys are the ids of the workers.
         self.is_stopping = self.has_stopped = self.is_closing = self.is_closed = False
-        self.was_cancelled = False
+        self.may_cancel = False
         self.coroutines = 0  # This many tasks run on the loop.
         self.calls_under_way = 0
         self.counts: Counter[str] = Counter()  # The queue's own counters must agree with these.
@@ -336,7 +367,10 @@ class Node:
                 calls[index % len(calls)].cancel()
 
         assert self.loop is not None
-        self.was_cancelled = True
+        self.may_cancel = True
+        for shift in self.world.shifts:
+            if shift.node is self and shift.stopped_at is not None:
+                self.world.record(events.Stopping(shift.name))  # The grace may end at once.
         self.loop.call_soon_threadsafe(cancel)
 
     def _run_loop(self, loop: Loop) -> None:
@@ -376,6 +410,25 @@ class Node:
             self._acknowledge(call, task_id)
         return True
 
+    async def enqueue_in_transaction(self, work: Work, key: str | None, commits: bool) -> None:
+        """Enqueue through the application's connection. No other thread runs meanwhile."""
+        world, call = self.world, self._announce(work, None, key)
+        assert isinstance(world.storage, SqliteStorage)
+        with closing(sqlite3.connect(world.storage.path)) as db:
+            enqueuer = self.queue.options(key=key, transaction=db)
+            task_id = await _result(enqueuer.enqueue(call.task, *call.args))
+            was_added = getattr(task_id, "added", True)
+            self.counts["queue_enqueued"] += was_added
+            if was_added:
+                world.labels[task_id] = str(call.args[0])
+            if not commits:
+                world.record(events.NotEnqueued(str(call.args[0])))
+                return
+            db.commit()
+        if was_added:
+            world.promises.has_stored(world.promises.storing(task_id), None, None)
+        self._acknowledge(call, task_id)
+
     async def fill(self) -> None:
         """Check that a lone producer is stopped at the high-water mark, if no worker makes room."""
         world, first = self.world, len(self.world.history)
@@ -389,6 +442,11 @@ class Node:
         name = work.name if self.knows(work.name) else "function"
         due = None if delay is None else world.time() + delay - 0.01
         world.record(events.Enqueuing(label, due, key, MAX_RETRIES))
+        world.tasks[label] = 0
+        for retry in world.retries:
+            if retry.is_for_all:  # The new task may be dead before that call reads the list.
+                retry.labels.append(label)
+                world.record(events.Retrying(label))
         return TaskCall(self._tasks[name], label, work.script)
 
     def _acknowledge(self, call: TaskCall, task_id: str) -> None:
@@ -400,20 +458,23 @@ class Node:
     async def retry(self, dead_id: str | None) -> None:
         """Retry one dead task, or all of them."""
         world = self.world
-        labels = sorted({*world.labels.values()}) if dead_id is None else [world.labels[dead_id]]
+        labels = list(world.tasks) if dead_id is None else [world.labels[dead_id]]
         for label in labels:
             world.record(events.Retrying(label))
-        results: dict[str, Any] = dict.fromkeys(labels, "unknown")
+        world.retries.append(retry := RetryCall(self, labels, dead_id is None))
         try:
             if dead_id is None:
                 old_ids = await _result(self.queue.retry_all_dead())
             else:
                 old_ids = {dead_id: await _result(self.queue.retry_dead(dead_id))}
-            results |= {world.labels[old_id]: "retried" for old_id in old_ids}
         except NotRetriable:
-            pass
-        for label, result in results.items():
-            world.record(events.Retried(label, result))
+            old_ids = {}
+        except Exception:  # A call that is only cancelled goes on in its thread.
+            world.end_retry(retry, None)
+            raise
+        world.end_retry(retry, {world.labels[old_id] for old_id in old_ids})
+        if self.shift is not None:
+            self.shift.reasons_to_poll += 1
 
     async def run(self, until_idle: bool) -> None:
         world, had_stopped = self.world, self.has_stopped
@@ -431,6 +492,8 @@ class Node:
             mine[0].was_asked_to_stop = self.has_stopped = True
         assert not had_stopped, "a queue that had stopped has run again"
         world.promises.returned(mine[0], error)
+        if mine[0].is_silent:
+            world.await_sweep()
         world.record(events.Stopped(mine[0].name))
         world.shifts.remove(mine[0])
 
@@ -501,8 +564,8 @@ class Node:
         return self.loop is not None and name == "coroutine"
 
     async def _behave(self, label: str, script: list[str], sleep: Any, can_enqueue: bool) -> None:
-        step = script[min(self.world.runs[label], len(script) - 1)]
-        self.world.runs[label] += 1
+        step = script[min(self.world.tasks[label], len(script) - 1)]
+        self.world.tasks[label] += 1
         script[:] = ["changed"]
         assert step != "changed", "a run sees what an earlier one did to its arguments"
         if step in DURATIONS:

@@ -61,6 +61,7 @@ class Scheduler:
         self.has_ended = False
         self.current = self._driver = Thread(Process(self, 0), "driver")
         self.threads = [self._driver]
+        self._driver_id = threading.get_ident()
         self._switching = switching
         self._before_time_moves = before_time_moves
         self._time_moved_at_step = 0
@@ -71,7 +72,7 @@ class Scheduler:
         return EPOCH + self.now + self.clock_error
 
     def is_driving(self) -> bool:
-        return self.current is self._driver
+        return threading.get_ident() == self._driver_id
 
     def is_settled(self) -> bool:
         """Return True if no thread but the driver can run before time moves."""
@@ -103,10 +104,10 @@ class Scheduler:
 
     def pause(self) -> None:
         """Let the calling thread lose its turn by chance, or because its process is frozen."""
-        if self.has_ended:
-            raise Shutdown
         if self.is_driving():
             return
+        if self.has_ended:
+            raise Shutdown
         self.steps += 1
         must_wait = self.current.process.frozen_until > self.now or self.steps >= self._last_step
         if must_wait or self.random.random() < self._switching:
@@ -175,6 +176,8 @@ class Condition:
     def acquire(self, *, timeout: float = -1) -> bool:
         scheduler = self._scheduler
         scheduler.pause()
+        if scheduler.has_ended:  # The driver cleans up.
+            self._holder = None
         if self._holder not in (None, scheduler.current):
             scheduler.wait(lambda: self._holder is None, math.inf if timeout == -1 else timeout)
             if self._holder is not None:
@@ -299,7 +302,7 @@ class Loop(asyncio.BaseEventLoop):
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         if not self._scheduler.has_ended:
-            self._scheduler.failures.append(AssertionError(f"the event loop reports {context}"))
+            self._scheduler.failures.append(context.get("exception") or AssertionError(context))
 
     def _write_to_self(self) -> None:
         self._was_woken = True

@@ -17,7 +17,7 @@ import sys
 from collections.abc import Iterator
 
 import pytest
-from hypothesis import HealthCheck, Phase, settings
+from hypothesis import HealthCheck, Phase, note, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import (
     RuleBasedStateMachine,
@@ -119,6 +119,15 @@ class QueueMachine(RuleBasedStateMachine):
             node.spawn(node.enqueue, [work], delay, "key")
             self._go_on(then)
 
+    @precondition(lambda self: self.storage == "sqlite")
+    @rule(who=WHO, work=WORKS, key=st.sampled_from([None, "key"]), commits=st.booleans(), then=THEN)
+    def enqueue_in_transaction(
+        self, who: int, work: Work, key: str | None, commits: bool, then: float
+    ) -> None:
+        node = self._node(who)
+        node.spawn(node.enqueue_in_transaction, work, key, commits)
+        self._go_on(then)
+
     @rule(who=WHO, until_idle=st.booleans(), then=THEN)
     def run(self, who: int, until_idle: bool, then: float) -> None:
         node = self._node(who)
@@ -179,10 +188,11 @@ class QueueMachine(RuleBasedStateMachine):
         if self._allows(fault):
             self.world.traps.append(Trap(seam, skip, fault, seconds))
 
-    @precondition(lambda self: not self.world.storage.is_shared)
+    @precondition(lambda self: self.world.storage.can_fail)
     @rule(seam=SEAMS, skip=st.integers(0, 24), fault=st.sampled_from(FAULTS), seconds=SECONDS)
     def trap_the_backend(self, seam: str, skip: int, fault: str, seconds: float) -> None:
         """Let a fault strike inside of a call, before one of the backend's own steps."""
+        skip %= 25 if self.storage == "disk" else 5  # Other calls have fewer steps.
         self.world.traps.append(Trap(f"inside {seam.split()[1]}", skip, fault, seconds))
 
     @rule(who=WHO, fault=st.sampled_from(FAULTS[2:]), seconds=SECONDS, then=THEN)
@@ -201,10 +211,9 @@ class QueueMachine(RuleBasedStateMachine):
                 self._drain()
                 self._close_all()
                 self._judge()
-        except AssertionError as failure:
-            failure.add_note("\n".join(map(repr, self.world.history)))
-            raise
         finally:
+            if sys.exception() is not None:
+                note("\n".join(map(repr, self.world.history)))
             self.world.close()
 
     def _drain(self) -> None:
