@@ -20,6 +20,7 @@ from lychgate.errors import ClosedError, ConfigError
 from lychgate.queue.errors import StoreUnavailable, TimeLimitExceeded, Unloadable
 from lychgate.queue.store import Claim, DeadLetter, Done, GiveBack, NewTask, Outcome, Receipt, Retry, Slot
 from lychgate.queue.task import current
+from lychgate.queue.worker import Phase
 
 if TYPE_CHECKING:
     from derived.queue_world import Node, World
@@ -93,6 +94,7 @@ class Promises:
         self._most_stored = 0  # This is the largest size of `stored` at this moment.
         self.has_doubts = False  # `stored` may be too large.
         self._first_claimed_at: dict[str, float] = {}
+        self._runs: dict[int, RunUnderWay] = {}  # The keys are the ids of the claims.
         self._stalled: Counter[Node] = Counter()
         self._handed_over_at = 0.0  # A worker has last left its tasks to others at this time.
 
@@ -223,6 +225,7 @@ class Promises:
         is_coroutine = shift.node.is_coroutine(_field(claim, "task"))
         run = RunUnderWay(number, shift, claim, limit_at, limit_at + CANCEL_S * is_coroutine)
         shift.runs.append(run)
+        self._runs[id(claim)] = run
         return run
 
     def end(self, run: RunUnderWay, has_failed: bool) -> None:
@@ -283,7 +286,10 @@ class Promises:
             waited = now - self._first_claimed_at[claim.task_id]
             assert not shift.node.knows(_field(claim, "task")), "a known task is unloadable"
             assert waited >= limits.unloadable_timeout, "a task dies before a new release can come"
-        for run in [run for run in shift.runs if run.claim is claim]:
+        run = self._runs.get(id(claim))
+        if run is not None and now >= run.hangs_at and isinstance(outcome, Retry | DeadLetter):
+            self._world.let_fail(run.number)  # It may have returned just after it was taken away.
+        if run is not None and run in shift.runs:
             if isinstance(outcome, GiveBack):
                 assert shift.stopped_at is not None, "a worker gives back a task that it runs"
                 is_over = now >= shift.stopped_at + limits.grace - ROUNDING_S
@@ -361,7 +367,7 @@ class WatchedStore:
 
     def leave(self, worker_id: str) -> None:
         shift = self._shift(worker_id)
-        has_given_up = shift.worker._failure is not None or shift not in self._world.shifts
+        has_given_up = shift.worker._failure is not None or shift.worker._phase is Phase.ENDED
         with self._world.checking():
             assert has_given_up or not shift.unstored, "a worker leaves without storing an outcome"
         with self._seams("leave"):

@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
@@ -165,6 +165,12 @@ class World:
             if is_silent != shift.is_silent:
                 shift.is_silent = is_silent
                 self.history.append((events.Silent if is_silent else events.Heard)(shift.name))
+
+    def let_fail(self, run: int) -> None:
+        """Say that a run has failed by its time limit, whatever it has returned."""
+        for position, event in enumerate(self.history):
+            if isinstance(event, events.Ended) and event.run == run:
+                self.history[position] = replace(event, failed=True)
 
     def end_retry(self, retry: RetryCall, retried: set[str] | None) -> None:
         self.retries.remove(retry)
