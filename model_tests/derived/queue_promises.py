@@ -18,7 +18,17 @@ from dev.history import events
 from lychgate.backend import Depth
 from lychgate.errors import ClosedError, ConfigError
 from lychgate.queue.errors import StoreUnavailable, TimeLimitExceeded, Unloadable
-from lychgate.queue.store import Claim, DeadLetter, Done, GiveBack, NewTask, Outcome, Receipt, Retry, Slot
+from lychgate.queue.store import (
+    Claim,
+    DeadLetter,
+    Done,
+    GiveBack,
+    NewTask,
+    Outcome,
+    Receipt,
+    Retry,
+    Slot,
+)
 from lychgate.queue.task import current
 from lychgate.queue.worker import Phase
 
@@ -47,6 +57,7 @@ class Shift:
     worker: Any = None
     stopped_at: float | None = None
     was_asked_to_stop: bool = False
+    had_run_at_stop: bool = False
     is_silent: bool = False
     has_claimed: bool = False
     has_overrun: bool = False
@@ -90,6 +101,7 @@ class Promises:
         self._scheduler = world.scheduler
         self.waiting: dict[str, Waiting] = {}
         self.stored: set[str] = set()  # The store may have these tasks, and has no others.
+        self.successors: dict[str, str] = {}
         self.last_work_at = 0.0
         self._most_stored = 0  # This is the largest size of `stored` at this moment.
         self.has_doubts = False  # `stored` may be too large.
@@ -196,6 +208,9 @@ class Promises:
             assert shift.until_idle, "run has returned without a reason"
             due = [self._available_since(task, shift) for task in self.waiting.values()]
             is_idle = min(due, default=math.inf) >= shift.began_at
+            assert shift.node.may_cancel or not shift.had_run_at_stop, (
+                "until_idle ends during a run"
+            )
             assert is_idle or had_trouble, "until_idle has left a task that was due"
         assert had_trouble or not shift.claims, "run has returned, and a task is still claimed"
         self._handed_over_at = max(now, world.trouble_ends_at)
@@ -220,6 +235,7 @@ class Promises:
             assert surely_later <= stored - due <= maybe_later, "depth is wrong about what is due"
 
     def began(self, shift: Shift, number: int) -> RunUnderWay:
+        assert shift.stopped_at is None, "a run begins after a stop"
         claim = shift.claims[int(self._scheduler.current.name.removeprefix("worker-"))]
         limit_at = self._scheduler.now + (self._world.limits.time_limit or math.inf)
         is_coroutine = shift.node.is_coroutine(_field(claim, "task"))
@@ -236,7 +252,11 @@ class Promises:
         if not run.has_ended:
             run.has_ended = True
             self._world.record(events.Ended(run.number, has_failed, RETRY_S - ROUNDING_S))
-        if self.is_undisturbed() and run.limit_at < run.hangs_at and now > run.limit_at + ROUNDING_S:
+        if (
+            self.is_undisturbed()
+            and run.limit_at < run.hangs_at
+            and now > run.limit_at + ROUNDING_S
+        ):
             assert has_failed, "a coroutine was not cancelled at its time limit"
 
     @contextmanager
@@ -311,7 +331,7 @@ class WatchedStore:
         self._node = node
         self._world = node.world
         self._promises = node.world.promises
-        self._finished: list[Claim] = []
+        self._outcomes: dict[int, tuple[Claim, Outcome]] = {}  # The keys are the claims' ids.
         for name in ("lease", "depth", "close", "put_within", "put_within_async"):
             if hasattr(store, name):
                 setattr(self, name, getattr(store, name))
@@ -339,9 +359,10 @@ class WatchedStore:
 
     def claim(self, slot: Slot) -> Claim | None:
         shift = self._shift(slot.worker_id)
-        with self._seams("claim"):
-            claim = self._note_claim(shift, self._store.claim(slot))
-            shift.has_claimed = True
+        self._world.seam("before claim")
+        claim = self._note_claim(shift, self._store.claim(slot))
+        shift.has_claimed = True
+        self._world.seam("after poll" if claim is None else "after claim")
         if claim is None:
             shift.idle_polls += 1
         else:
@@ -389,11 +410,12 @@ class WatchedStore:
     ) -> tuple[bool, Claim | None]:
         shift, promises = self._shift(claim.slot.worker_id), self._promises
         self._world.record_states()
-        if not any(claim is earlier for earlier in self._finished):
-            self._finished.append(claim)
-            self._node.counts["queue_completed"] += isinstance(outcome, Done)
-            with self._world.checking():
+        with self._world.checking():
+            if id(claim) not in self._outcomes:
+                self._outcomes[id(claim)] = claim, outcome
+                self._node.counts["queue_completed"] += isinstance(outcome, Done)
                 promises.finishing(shift, claim, outcome)
+            assert self._outcomes[id(claim)][1] is outcome, "one claim gets two outcomes"
         shift.unstored.add(claim.slot.number)
         with self._seams("finish"):
             waits_again = isinstance(outcome, Retry | GiveBack)
@@ -414,7 +436,15 @@ class WatchedStore:
 
     def _storing(self, task: NewTask) -> Waiting:
         value: Any = task.value
-        self._world.labels[task.task_id] = value["args"][0]
+        label, dead_id = value["args"][0], value["retry_of"]
+        with self._world.checking():
+            if dead_id is None:
+                assert task.task_id not in self._world.labels, "an id is not fresh"
+            else:
+                assert task.task_id != dead_id, "an id is not fresh"
+                successor = self._promises.successors.setdefault(dead_id, task.task_id)
+                assert successor == task.task_id, "a dead task has two successors"
+        self._world.labels[task.task_id] = label
         return self._promises.storing(task.task_id)
 
     def _note_claim(self, shift: Shift, claim: Claim | None) -> Claim | None:

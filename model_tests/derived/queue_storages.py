@@ -61,6 +61,7 @@ class Storage:
     has_leases = False
     is_shared = True  # Any worker can claim any task, and each call is atomic.
     is_for_one_process = False
+    seams_in_a_call = 4  # Few calls have more.
 
     def __init__(self, world: Surroundings, fsync_frequency: float) -> None:
         self._world = world
@@ -120,6 +121,7 @@ class DiskStorage(Storage):
 
     can_fail = True
     has_keys = is_shared = False
+    seams_in_a_call = 24
 
     def __init__(self, world: Surroundings, fsync_frequency: float) -> None:
         self._world = world
@@ -140,7 +142,10 @@ class DiskStorage(Storage):
     def cut_power(self) -> int | None:
         """Leave the durable or the latest names, and of each file the durable or latest bytes."""
         disk, choose = self._machine.disk, self._world.scheduler.random.choice
-        durable, directory = read_free(disk, len(disk.log), PORTABLE), self._machine.directory(STORE)
+        durable, directory = (
+            read_free(disk, len(disk.log), PORTABLE),
+            self._machine.directory(STORE),
+        )
         files = {}
         for name, inode in choose([durable.dirs[directory.number], directory]).entries.items():
             state = durable.files[inode]

@@ -20,7 +20,7 @@ from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
 
-from derived.queue_promises import RETRY_S, ROUNDING_S, Promises, Shift, WatchedStore
+from derived.queue_promises import CLEAN_UP_S, RETRY_S, ROUNDING_S, Promises, Shift, WatchedStore
 from derived.queue_storages import LEASE_S, STORAGES, Injected, SqliteStorage
 from derived.scheduler import EPOCH, Loop, Process, Scheduler, Shutdown, never
 from dev.history import events
@@ -36,7 +36,7 @@ from lychgate.queue.errors import (
 )
 from lychgate.queue.options import TaskCall
 from lychgate.queue.policy import Limits
-from lychgate.queue.task import Current, Registry
+from lychgate.queue.task import Current, Registry, current
 
 MAX_RETRIES = 1
 DURATIONS = {"short": 0.25, "long": 3.0, "hang": 20.0}
@@ -155,7 +155,7 @@ class World:
         has_trouble = self.scheduler.now < self.trouble_ends_at
         for shift in self.shifts:
             if shift.stopped_at is None and shift.is_stopping():
-                shift.stopped_at = self.scheduler.now
+                shift.stopped_at, shift.had_run_at_stop = self.scheduler.now, bool(shift.runs)
                 grace = 0.0 if shift.node.may_cancel else max(0.0, self.limits.grace - ROUNDING_S)
                 self.history.append(events.Stopping(shift.name, grace))
             if shift.stopped_at is None:
@@ -311,7 +311,10 @@ class Node:
         self.shifts: dict[str, Shift] = {}  # The keys are the ids of the workers.
         self.is_stopping = self.has_stopped = self.is_closing = self.is_closed = False
         self.may_cancel = False
+        self._cancelled_at: dict[object, float] = {}
+        self._raised: list[Current | None] = []
         self.coroutines = 0  # This many tasks run on the loop.
+        self.coroutines_ignoring = 0  # This many of them were cancelled, but go on.
         self.calls_under_way = 0
         self.counts: Counter[str] = Counter()  # The queue's own counters must agree with these.
         self.loop = Loop(world.scheduler) if is_async else None
@@ -367,10 +370,12 @@ class Node:
             calls = [task for task in self._calls if not task.done()]
             if index is None:
                 others = asyncio.all_tasks() - set(calls)
-                for task in calls + sorted(others, key=lambda it: int(it.get_name()[5:])):
-                    task.cancel()
+                calls += sorted(others, key=lambda it: int(it.get_name().removeprefix("Task-")))
             elif calls:
-                calls[index % len(calls)].cancel()
+                calls = [calls[index % len(calls)]]
+            for task in calls:
+                self._cancelled_at.setdefault(task, self.process.elapsed())
+                task.cancel()
 
         assert self.loop is not None
         self.may_cancel = True
@@ -401,7 +406,9 @@ class Node:
                 enqueuer = self.queue.options(key=key, delay=delay)
                 ids = [await _result(enqueuer.enqueue(calls[0].task, *calls[0].args))]
             elif len(calls) == 1:
-                ids = [await _result(self.queue.enqueue(calls[0].task, *calls[0].args, delay=delay))]
+                ids = [
+                    await _result(self.queue.enqueue(calls[0].task, *calls[0].args, delay=delay))
+                ]
             else:
                 ids = await _result(self.queue.enqueue_many(calls, delay=delay))
         except (QueueFull, ConfigError) as error:
@@ -497,7 +504,13 @@ class Node:
         except asyncio.CancelledError:
             mine[0].was_asked_to_stop = self.has_stopped = True
         assert not had_stopped, "a queue that had stopped has run again"
+        is_clean = self.shift is not mine[0] or self.coroutines == self.coroutines_ignoring
+        assert is_clean or self.may_cancel, "a coroutine outlives its worker"
         world.promises.returned(mine[0], error)
+        task = asyncio.current_task() if self.loop else None
+        if task in self._cancelled_at and world.promises.is_undisturbed():
+            is_prompt = world.scheduler.now <= self._cancelled_at[task] + CLEAN_UP_S + ROUNDING_S
+            assert is_prompt, "a run that is cancelled does not end the grace"
         if mine[0].is_silent:
             world.await_sweep()
         world.record(events.Stopped(mine[0].name))
@@ -559,10 +572,15 @@ class Node:
             self.coroutines += 1
             try:
                 await self._behave(label, script, asyncio.sleep, True)
+            except BaseException:
+                self._raised.append(current())
+                raise
             finally:
                 self.coroutines -= 1
 
-        declare = registry.task(name=name, max_retries=MAX_RETRIES, retry_in={BaseException: RETRY_S})
+        declare = registry.task(
+            name=name, max_retries=MAX_RETRIES, retry_in={BaseException: RETRY_S}
+        )
         task: Callable[..., object] = coroutine if self.is_coroutine(name) else function
         return declare(task)
 
@@ -580,7 +598,11 @@ class Node:
             try:
                 await sleep(DURATIONS["long"])
             except asyncio.CancelledError:
-                await sleep(DURATIONS["hang"])
+                self.coroutines_ignoring += 1
+                try:
+                    await sleep(DURATIONS["hang"])
+                finally:
+                    self.coroutines_ignoring -= 1
                 raise
         elif step == "fail":
             raise ValueError("the task fails")
@@ -599,11 +621,15 @@ class Node:
     def _around_run(self, running: Current) -> Iterator[None]:
         world, shift, number = self.world, self.shift, next(self.world.numbers)
         assert shift is not None
-        world.record(events.Began(world.labels[running.task_id], shift.name, running.attempt, number))
-        run, has_failed = world.promises.began(shift, number), True
+        label = world.labels[running.task_id]
+        world.record(events.Began(label, shift.name, running.attempt, number))
         with world.checking():
+            run, has_failed = world.promises.began(shift, number), True
             try:
                 yield
+                assert all(it is not running for it in self._raised), (
+                    "a task that has raised counts as done"
+                )
                 has_failed = False
             finally:
                 world.promises.end(run, has_failed)

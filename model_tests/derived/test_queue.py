@@ -6,7 +6,7 @@
     queue_world.py     has the processes, their tasks and the faults, and writes the history
     queue_promises.py  checks what needs a clock or a count, which the specification does not have
 
-A rule only begins a call or sets a trap. Its last argument says how long the threads then run, so
+A rule only begins a call, and may set traps. Its last argument says how long the threads then run, so
 calls overlap in every way. At the end the faults cease, and a worker must finish all tasks.
 """
 
@@ -14,7 +14,8 @@ from __future__ import annotations
 
 import logging
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 import pytest
 from hypothesis import HealthCheck, Phase, note, settings
@@ -53,19 +54,23 @@ SCRIPTS = st.sampled_from([("succeed",), ("fail",), ("long",), ("kill",)]) | st.
 )
 WORKS = st.builds(Work, SCRIPTS, st.sampled_from(["coroutine"] * 3 + ["function"] * 2 + ["new"]))
 DELAYS = st.sampled_from([None, None, None, 0.3, 6.0])
-SEAMS = st.sampled_from(
-    [
-        f"{when} {call}"
-        for call in ("finish", "claim", "put", "heartbeat", "update", "leave", "retry_dead")
-        for when in ("after", "before")
-    ]
-)
-FAULTS = ["error", "stall", "freeze", "kill", "stop", "outage", "power cut"]
-SECONDS = st.sampled_from([1.0, 2 * LEASE_S, 15.0])
+FAULTS = ["freeze", "kill", "stop", "outage", "power cut"]
+SECONDS = st.sampled_from([2 * LEASE_S, 1.0, 15.0])
 WHO = st.integers(0, NODES_MAX - 1)
 
 THEN = st.sampled_from([0.0, 0.3, 1.0, 4.0]) | st.integers(0, 40)
 """A float lets that many seconds pass. An integer lets the threads take only that many steps."""
+
+
+def traps(*calls: str) -> st.SearchStrategy[list[Trap]]:
+    """Return faults that strike before, after or inside of one of these calls of the store."""
+    seams = [f"{at} {call}" for call in calls for at in ("after", "before", "inside", "inside")]
+    faults = st.sampled_from(["error", "error", "stall", *FAULTS])
+    trap = st.builds(Trap, st.sampled_from(seams), st.integers(0, 23), faults, SECONDS)
+    return st.lists(trap, max_size=2)
+
+
+WORK_TRAPS = traps("finish", "finish", "claim", "claim", "put", "heartbeat", "update")
 
 
 class QueueMachine(RuleBasedStateMachine):
@@ -78,7 +83,10 @@ class QueueMachine(RuleBasedStateMachine):
         seed=st.integers(0, 2**16),
         switching=st.sampled_from([0.1, 0.5, 1.0]),
         is_async=st.booleans(),
-        workers=st.sampled_from([1, 2, 0]),
+        workers=st.sampled_from([2, 1, 0]),
+        works=st.lists(WORKS, max_size=4),
+        traps=WORK_TRAPS,
+        then=THEN,
     )
     def begin(
         self,
@@ -88,12 +96,16 @@ class QueueMachine(RuleBasedStateMachine):
         switching: float,
         is_async: bool,
         workers: int,
+        works: list[Work],
+        traps: list[Trap],
+        then: float,
     ) -> None:
         self.world = World(self.storage, limits, fsync_frequency, seed, switching)
         self.is_async = is_async
         for _ in range(workers):
             node = self._new_node(is_async)
             node.spawn(node.run, False)
+        self.enqueue(0, works, None, traps, then)
 
     # THE APPLICATION
 
@@ -104,11 +116,19 @@ class QueueMachine(RuleBasedStateMachine):
             node.spawn(node.run, False)
         self._go_on(then)
 
-    @rule(who=WHO, works=st.lists(WORKS, min_size=1, max_size=4), delay=DELAYS, then=THEN)
-    def enqueue(self, who: int, works: list[Work], delay: float | None, then: float) -> None:
+    @rule(
+        who=WHO,
+        works=st.lists(WORKS, min_size=1, max_size=4),
+        delay=DELAYS,
+        traps=WORK_TRAPS,
+        then=THEN,
+    )
+    def enqueue(
+        self, who: int, works: list[Work], delay: float | None, traps: list[Trap], then: float
+    ) -> None:
         node = self._node(who)
         node.spawn(node.enqueue, works, delay)
-        self._go_on(then)
+        self._go_on(then, traps)
 
     @rule(who=WHO, work=WORKS, delay=DELAYS, times=st.integers(1, 2), then=THEN)
     def enqueue_with_key(
@@ -128,17 +148,17 @@ class QueueMachine(RuleBasedStateMachine):
         node.spawn(node.enqueue_in_transaction, work, key, commits)
         self._go_on(then)
 
-    @rule(who=WHO, until_idle=st.booleans(), then=THEN)
-    def run(self, who: int, until_idle: bool, then: float) -> None:
+    @rule(who=WHO, until_idle=st.booleans(), traps=traps("claim", "finish", "leave"), then=THEN)
+    def run(self, who: int, until_idle: bool, traps: list[Trap], then: float) -> None:
         node = self._node(who)
         node.spawn(node.run, until_idle)
-        self._go_on(then)
+        self._go_on(then, traps)
 
-    @rule(who=WHO, closes=st.booleans(), then=THEN)
-    def stop(self, who: int, closes: bool, then: float) -> None:
+    @rule(who=WHO, closes=st.booleans(), traps=traps("finish", "leave"), then=THEN)
+    def stop(self, who: int, closes: bool, traps: list[Trap], then: float) -> None:
         node = self._node(who)
         node.spawn(node.close if closes else node.stop)
-        self._go_on(then)
+        self._go_on(then, traps)
 
     @precondition(lambda self: any(node.loop for node in self.world.nodes))
     @rule(who=WHO, call=st.none() | st.integers(0, 3), then=THEN)
@@ -147,14 +167,18 @@ class QueueMachine(RuleBasedStateMachine):
         nodes[who % len(nodes)].cancel(call)
         self._go_on(then)
 
-    @rule(callers=st.lists(st.tuples(WHO, st.booleans()), min_size=1, max_size=2), then=THEN)
-    def retry_dead(self, callers: list[tuple[int, bool]], then: float) -> None:
+    @rule(
+        callers=st.lists(st.tuples(WHO, st.booleans()), min_size=1, max_size=2),
+        traps=traps("retry_dead"),
+        then=THEN,
+    )
+    def retry_dead(self, callers: list[tuple[int, bool]], traps: list[Trap], then: float) -> None:
         """Let operators retry the oldest dead task, or all, at the same time."""
         oldest = self.world.oldest_dead_id()
         for who, retries_all in callers:
             node = self._node(who)
             node.spawn(node.retry, None if retries_all else oldest)
-        self._go_on(then)
+        self._go_on(then, traps)
 
     @rule(who=WHO)
     def inspect(self, who: int) -> None:
@@ -183,19 +207,7 @@ class QueueMachine(RuleBasedStateMachine):
         self.world.set_clock(seconds)
         self._go_on(then)
 
-    @rule(seam=SEAMS, skip=st.integers(0, 2), fault=st.sampled_from(FAULTS), seconds=SECONDS)
-    def trap_a_call(self, seam: str, skip: int, fault: str, seconds: float) -> None:
-        if self._allows(fault):
-            self.world.traps.append(Trap(seam, skip, fault, seconds))
-
-    @precondition(lambda self: self.world.storage.can_fail)
-    @rule(seam=SEAMS, skip=st.integers(0, 24), fault=st.sampled_from(FAULTS), seconds=SECONDS)
-    def trap_the_backend(self, seam: str, skip: int, fault: str, seconds: float) -> None:
-        """Let a fault strike inside of a call, before one of the backend's own steps."""
-        skip %= 25 if self.storage == "disk" else 5  # Other calls have fewer steps.
-        self.world.traps.append(Trap(f"inside {seam.split()[1]}", skip, fault, seconds))
-
-    @rule(who=WHO, fault=st.sampled_from(FAULTS[2:]), seconds=SECONDS, then=THEN)
+    @rule(who=WHO, fault=st.sampled_from(FAULTS), seconds=SECONDS, then=THEN)
     def strike(self, who: int, fault: str, seconds: float, then: float) -> None:
         if self._allows(fault):
             self.world.strike(fault, self._node(who), seconds)
@@ -251,7 +263,11 @@ class QueueMachine(RuleBasedStateMachine):
         judge(world.history, rules)
         assert not stored, f"{stored} are stuck in the store"
 
-    def _go_on(self, then: float) -> None:
+    def _go_on(self, then: float, traps: Sequence[Trap] = ()) -> None:
+        for trap in traps:
+            steps = self.world.storage.seams_in_a_call if "inside" in trap.seam else 2
+            if self._allows(trap.fault):
+                self.world.traps.append(replace(trap, skip=trap.skip % steps))
         if isinstance(then, int):
             self.world.take_steps(then)
         else:
@@ -281,7 +297,8 @@ def search(storage: str, examples: int, *, shrinks: bool = True, repeatable: boo
         type("QueueMachine", (QueueMachine,), {"storage": storage}),
         settings=settings(
             max_examples=examples,
-            stateful_step_count=20,
+            stateful_step_count=12,
+            deadline=None,
             phases=list(Phase)[:-1] if shrinks else [Phase.generate],
             derandomize=repeatable,
             report_multiple_bugs=False,

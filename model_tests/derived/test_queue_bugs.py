@@ -1,0 +1,333 @@
+"""The machine of test_queue.py finds deliberate bugs in the queue, each with the right failure."""
+
+from __future__ import annotations
+
+import inspect
+import textwrap
+from typing import Any, NamedTuple
+
+import pytest
+
+from derived.test_queue import no_log, search  # noqa: F401
+from lychgate import aio
+from lychgate.aio.queue import Coroutines
+from lychgate.queue import outcomes, requeue, runner, worker
+from lychgate.queue.adapter import BackendStore, Held
+from lychgate.queue.backpressure import BackPressure
+from lychgate.queue.process import Process
+from lychgate.queue.ticker import Ticker
+from lychgate.queue.timetable import Timetable
+from lychgate.queue.worker import Worker
+from lychgate.sql.statements import Statements
+from lychgate.sql.store import SqlStore
+
+pytestmark = pytest.mark.slow
+
+
+class Bug(NamedTuple):
+    """A change of the source of one function, the store that shows it, and the message."""
+
+    owner: object
+    function: str
+    old: str
+    new: str
+    storage: str
+    message: str
+
+    def plant(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        function = inspect.unwrap(getattr(self.owner, self.function))
+        source = textwrap.dedent(inspect.getsource(function))
+        assert source.count(self.old) == 1
+        changed: dict[str, Any] = {}
+        exec(source.replace(self.old, self.new), function.__globals__, changed)
+        monkeypatch.setattr(self.owner, self.function, changed[self.function])
+
+
+LOST = "is lost|missing from the dead tasks"
+STUCK = "stuck|waits beside an idle thread|does not run|left a task that was due|waits for the next"
+RUNS_AGAIN = "runs again|without a claim|cannot be at attempt|runs before it is due"
+MISCOUNTED = (
+    "cannot be at attempt|cannot have died after|dead without a cause|crash was not counted"
+)
+
+BUGS = {
+    # These are bugs of the worker.
+    "a thread claims in advance": Bug(
+        Worker,
+        "_claim",
+        "    return None if",
+        "    if claim: self._store.claim(slot._replace(number=~slot.number))\n    return None if",
+        "memory",
+        "does not run|still claimed",
+    ),
+    "no look at the lease": Bug(
+        Worker, "_run", "now - renewed_at <= self._store.lease / 2 and ", "", "sqlite", RUNS_AGAIN
+    ),
+    "a run begins after a stop": Bug(
+        Worker, "_run", " and not self._is_stopping()", "", "memory", "begins after a stop"
+    ),
+    "a failed finish is not repeated": Bug(
+        Worker,
+        "_finish",
+        "self._repeat(finish, self._limits.store_timeout)\n    except Refused",
+        "finish(), 0\n    except OSError:\n        return None\n    except Refused",
+        "plain",
+        RUNS_AGAIN + "|without storing an outcome",
+    ),
+    "a stop ends the repetition of a finish": Bug(
+        Worker,
+        "_repeat",
+        "self._phase >= until",
+        "self._is_stopping()",
+        "plain",
+        "without storing an outcome",
+    ),
+    "a stop waits for the store": Bug(Worker, "run", "LEAVE_S", "None", "memory", "a stop is late"),
+    "no grace": Bug(Worker, "run", "self._limits.grace", "0", "memory", "grace is too short"),
+    "the last run does not end the grace": Bug(
+        Worker, "_run", "if self._is_stopping():", "if False:", "memory", "does not end"
+    ),
+    "a stop counts as an attempt": Bug(
+        Worker,
+        "_give_back",
+        "deadline <= self._clock.elapsed()",
+        "True",
+        "memory",
+        "before its run has ended",
+    ),
+    "a late thread stores its outcome": Bug(
+        Worker, "_run", "return None  #", "pass  #", "memory", "two outcomes"
+    ),
+    "a claim wakes no other thread": Bug(
+        Worker, "_work", "self.wake()", "pass", "memory", "waits for the next poll|beside an idle"
+    ),
+    "every idle thread polls": Bug(
+        Worker, "_wait_for_poll", "self._polling, ", "", "memory", "polls too often"
+    ),
+    "until_idle ends at the first idle thread": Bug(
+        Worker, "_become_idle", " and not self._busy", "", "memory", "until_idle|without a reason"
+    ),
+    "no time limit": Bug(
+        Worker, "run", "self._check_time_limits()", "pass", "memory", "exceeds its time limit"
+    ),
+    "a suspect does not wait": Bug(
+        Worker,
+        "_run_alone",
+        "self._busy == {slot} or",
+        "True or",
+        "plain",
+        "not alone|must run alone",
+    ),
+    "others claim next to a suspect": Bug(
+        Worker,
+        "_wait_for_poll",
+        "self._suspect is None or",
+        "True or",
+        "plain",
+        "not alone|must run alone",
+    ),
+    "a neighbour of a killer dies": Bug(
+        worker,
+        "is_suspect",
+        "job.crashes >= max(1, crashes_max - 1)",
+        "False",
+        "plain",
+        "not alone",
+    ),
+    "a crash is no attempt": Bug(
+        outcomes, "after_crash", "job.attempts + 1", "job.attempts", "plain", MISCOUNTED
+    ),
+    "an unknown task dies at once": Bug(
+        outcomes.UnloadableTasks,
+        "outcome",
+        "error.elsewhere",
+        "False",
+        "memory",
+        "before a new release",
+    ),
+    "a retry sees changed arguments": Bug(
+        runner.Runner,
+        "_call",
+        "from_json(to_json(job))",
+        "job",
+        "memory",
+        "what an earlier one did",
+    ),
+    # These are bugs of the producer.
+    "an enqueue wakes no thread": Bug(
+        Process, "try_put", "if due_tasks:", "if False:", "memory", "waits for the next poll"
+    ),
+    "a task waits for room": Bug(
+        Process, "try_put", "current() is None and ", "", "memory", "a task has waited|QueueFull"
+    ),
+    "a producer does not count its own tasks": Bug(
+        BackPressure, "admit", "+= due_tasks", "+= 0", "memory", "passes the high-water mark"
+    ),
+    "a full queue is never counted again": Bug(
+        BackPressure,
+        "admit",
+        "if must_count else",
+        "if must_count and not self._is_full else",
+        "memory",
+        "has room",
+    ),
+    "a successor keeps the dead id": Bug(
+        requeue, "successor", "NewTask(f", "NewTask(dead.task_id or f", "plain", LOST + "|fresh"
+    ),
+    "a successor gets a random id": Bug(
+        requeue, "successor", "ascii((", "ascii((now, id(dead), ", "plain", "two successors"
+    ),
+    # These are bugs of the adapter.
+    "a claim leaves no mark": Bug(
+        BackendStore,
+        "claim",
+        "self._write_running(held, held.claim.value)",
+        "pass",
+        "plain",
+        MISCOUNTED + "|never ends",
+    ),
+    "a run begins although its mark has failed": Bug(
+        BackendStore,
+        "claim",
+        "suppress(Refused)",
+        "suppress(Exception)",
+        "plain",
+        MISCOUNTED + "|without its mark",
+    ),
+    "a lost claim is not returned again": Bug(
+        BackendStore, "claim", "self._held.get(slot) or ", "", "plain", STUCK
+    ),
+    "a failed put is forgotten": Bug(
+        BackendStore, "_add", "finally:", "except ():\n        pass\n    else:", "plain", STUCK
+    ),
+    "a failed read drops the task": Bug(
+        BackendStore, "_hold", "except BaseException:", "except ():", "disk", STUCK
+    ),
+    "removal before the dead letter": Bug(
+        BackendStore,
+        "finish",
+        "give_up(held",
+        "self._tasks.remove_task(task_id); give_up(held",
+        "plain",
+        LOST,
+    ),
+    "a second dead record": Bug(
+        Held, "add_dead_task", "not self.is_dead_lettered", "True", "plain", "two dead records"
+    ),
+    "a dead task is removed first": Bug(
+        BackendStore,
+        "retry_dead",
+        "        with self._choosing:",
+        "        self._backend.remove_dead_tasks([it for it, _ in successors])\n        with self._choosing:",
+        "plain",
+        LOST,
+    ),
+    "a successor is not synced": Bug(
+        BackendStore,
+        "retry_dead",
+        'getattr(self._backend, "sync", lambda: None)()',
+        "pass",
+        "disk",
+        LOST,
+    ),
+    "a worker forgets its own tasks": Bug(
+        BackendStore,
+        "_change_role",
+        "[] if worker_id is None else",
+        "[] if True else",
+        "disk",
+        STUCK,
+    ),
+    "a worker that leaves keeps its tasks": Bug(
+        BackendStore, "leave", "self._change_role(None)", "pass", "disk", STUCK
+    ),
+    "a role changes during a call": Bug(
+        BackendStore, "_change_role", "not self._calls", "True", "plain", STUCK
+    ),
+    "a change during a tick is missed": Bug(
+        Ticker, "_wait", " and not self._has_changed)", ")", "disk", "fsync is late|beside an idle"
+    ),
+    "a failed tick is not repeated": Bug(
+        Ticker,
+        "_tick_while_needed",
+        "seconds = SOON_S",
+        "seconds = None",
+        "disk",
+        "fsync is late|beside an idle",
+    ),
+    "a delay is ignored": Bug(
+        Timetable, "add", "publish_at <= self._clock.now()", "True", "plain", "before it is due"
+    ),
+    "a clock that is set back delays a task": Bug(
+        Timetable,
+        "count_due",
+        "min(deadline, publish_at - lead)",
+        "publish_at - lead",
+        "plain",
+        "beside an idle thread",
+    ),
+    # These are bugs of SQL.
+    "the key is the id": Bug(
+        Process, "new_tasks", "self._ids.next()", "key or self._ids.next()", "sqlite", "fresh"
+    ),
+    "a key is kept while its task runs": Bug(
+        Statements,
+        "claim",
+        "_CLAIMED",
+        "_CLAIMED.replace(', task_key = NULL', '')",
+        "sqlite",
+        "does not hold that key",
+    ),
+    "a claim in the database is not returned again": Bug(
+        SqlStore,
+        "claim",
+        "self._sql.renew(db, *slot) or ",
+        "",
+        "sqlite",
+        STUCK + "|polls too often|nothing to wait for",
+    ),
+    "a late finish is not fenced": Bug(
+        Statements, "_replace", "{_FENCE}", "id = :id", "sqlite", RUNS_AGAIN + "|" + MISCOUNTED
+    ),
+    "a heartbeat renews nothing": Bug(
+        Statements,
+        "beat",
+        '"owner": owner',
+        '"owner": "other"',
+        "sqlite",
+        RUNS_AGAIN + "|" + MISCOUNTED,
+    ),
+    "two operators both add a successor": Bug(
+        SqlStore, "retry_dead", " if dead in dropped", "", "sqlite", RUNS_AGAIN
+    ),
+    # These are bugs of asyncio.
+    "a cancelled run waits for the grace": Bug(
+        aio.Queue, "run", "worker.end_grace()", "pass", "memory", "cancelled"
+    ),
+    "a coroutine outlives its worker": Bug(
+        Coroutines, "cancel", "task.cancel()", "pass", "memory", "outlives"
+    ),
+    "a cancelled task has succeeded": Bug(
+        aio.queue,
+        "_error_of",
+        "    except BaseException",
+        "    except asyncio.CancelledError:\n        pass\n    except BaseException",
+        "memory",
+        "has raised",
+    ),
+    "a coroutine has no time limit": Bug(
+        runner,
+        "_within",
+        "None if seconds == math.inf else seconds",
+        "None",
+        "memory",
+        "not cancelled at its time limit",
+    ),
+}
+
+
+@pytest.mark.parametrize("bug", BUGS.values(), ids=BUGS)
+def test_the_machine_finds_a_bug(bug: Bug, monkeypatch: pytest.MonkeyPatch) -> None:
+    bug.plant(monkeypatch)
+    with pytest.raises(AssertionError, match=bug.message):
+        search(bug.storage, examples=3000, shrinks=False, repeatable=True)
