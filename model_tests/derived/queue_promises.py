@@ -301,8 +301,6 @@ class Promises:
         """Check an outcome for which no run has ended."""
         now, limits = self._scheduler.now, self._world.limits
         if isinstance(outcome, DeadLetter) and isinstance(outcome.error, Unloadable):
-            # The specification knows only one release, so it can only say that nothing is lost.
-            self._world.record(events.MayRepeat({self._world.labels[claim.task_id]}))
             waited = now - self._first_claimed_at[claim.task_id]
             assert not shift.node.knows(_field(claim, "task")), "a known task is unloadable"
             assert waited >= limits.unloadable_timeout, "a task dies before a new release can come"

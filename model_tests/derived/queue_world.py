@@ -88,6 +88,7 @@ class World:
         self.nodes: list[Node] = []  # These are the processes that live.
         self.shifts: list[Shift] = []  # These are the calls of `run` that have not ended.
         self.retries: list[RetryCall] = []
+        self.seams_passed: list[str] = []
         self.traps: list[Trap] = []
         self.labels: dict[str, str] = {}  # Each id has the label of its task.
         self.tasks: dict[str, int] = {}  # Each label has the number of its runs.
@@ -217,6 +218,7 @@ class World:
             name = f"inside {_store_call.get()}"
         else:
             _store_call.set(name.split()[1])
+        self.seams_passed.append(name)
         for trap in [trap for trap in self.traps if trap.seam == name]:
             trap.skip -= 1
         if trap := next((it for it in self.traps if it.seam == name and it.skip < 0), None):
@@ -454,7 +456,7 @@ class Node:
         world, label = self.world, f"task-{next(self.world.numbers)}"
         name = work.name if self.knows(work.name) else "function"
         due = None if delay is None else world.time() + delay - 0.01
-        world.record(events.Enqueuing(label, due, key, MAX_RETRIES))
+        world.record(events.Enqueuing(label, due, key, MAX_RETRIES, unloadable=name == "new"))
         world.tasks[label] = 0
         for retry in world.retries:
             if retry.is_for_all:  # The new task may be dead before that call reads the list.

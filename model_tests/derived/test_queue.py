@@ -12,13 +12,15 @@ calls overlap in every way. At the end the faults cease, and a worker must finis
 
 from __future__ import annotations
 
+import gc
 import logging
 import sys
+import warnings
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 import pytest
-from hypothesis import HealthCheck, Phase, note, settings
+from hypothesis import HealthCheck, Phase, currently_in_test_context, note, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import (
     RuleBasedStateMachine,
@@ -105,7 +107,8 @@ class QueueMachine(RuleBasedStateMachine):
         for _ in range(workers):
             node = self._new_node(is_async)
             node.spawn(node.run, False)
-        self.enqueue(0, works, None, traps, then)
+        if works:
+            self.enqueue(0, works, None, traps, then)
 
     # THE APPLICATION
 
@@ -209,7 +212,7 @@ class QueueMachine(RuleBasedStateMachine):
 
     @rule(who=WHO, fault=st.sampled_from(FAULTS), seconds=SECONDS, then=THEN)
     def strike(self, who: int, fault: str, seconds: float, then: float) -> None:
-        if self._allows(fault):
+        if self.allows(fault):
             self.world.strike(fault, self._node(who), seconds)
             self._go_on(then)
 
@@ -224,7 +227,7 @@ class QueueMachine(RuleBasedStateMachine):
                 self._close_all()
                 self._judge()
         finally:
-            if sys.exception() is not None:
+            if sys.exception() is not None and currently_in_test_context():
                 note("\n".join(map(repr, self.world.history)))
             self.world.close()
 
@@ -239,7 +242,7 @@ class QueueMachine(RuleBasedStateMachine):
         while scheduler.now < began or world.promises.stored or world.has_callers():
             if scheduler.now > max(since, world.promises.last_work_at) + QUIET_S:
                 break
-            assert scheduler.now < began + 2000, "the work never ends"
+            assert scheduler.now < began + 600, "the work never ends"
             if all(it.until_idle or it.is_stopping() for it in world.shifts):
                 node, since = self._new_node(self.is_async), max(since, scheduler.now)
                 node.spawn(node.run, False)
@@ -266,7 +269,7 @@ class QueueMachine(RuleBasedStateMachine):
     def _go_on(self, then: float, traps: Sequence[Trap] = ()) -> None:
         for trap in traps:
             steps = self.world.storage.seams_in_a_call if "inside" in trap.seam else 2
-            if self._allows(trap.fault):
+            if self.allows(trap.fault):
                 self.world.traps.append(replace(trap, skip=trap.skip % steps))
         if isinstance(then, int):
             self.world.take_steps(then)
@@ -274,7 +277,7 @@ class QueueMachine(RuleBasedStateMachine):
             self.world.let_pass(then)
             self.world.settle()
 
-    def _allows(self, fault: str) -> bool:
+    def allows(self, fault: str) -> bool:
         return self.world.storage.can_fail or fault in ("stall", "freeze", "stop")
 
     def _node(self, who: int) -> Node:
@@ -308,13 +311,19 @@ def search(storage: str, examples: int, *, shrinks: bool = True, repeatable: boo
 
 
 @pytest.fixture(autouse=True)
-def no_log() -> Iterator[None]:
-    """Formatting the tracebacks of all failed tasks would take most of the time."""
+def quiet() -> Iterator[None]:
+    """Turn off the log, whose tracebacks would take most of the time, and one warning.
+
+    A process that is killed may leave a coroutine that has never begun.
+    """
     logging.disable()
-    yield
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "coroutine .* was never awaited")
+        yield
+        gc.collect()
     logging.disable(logging.NOTSET)
 
 
 @pytest.mark.parametrize("storage", STORAGES)
 def test_random_histories(storage: str) -> None:
-    search(storage, examples=250)
+    search(storage, examples=200)

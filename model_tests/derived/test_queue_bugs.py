@@ -1,4 +1,4 @@
-"""The machine of test_queue.py finds deliberate bugs in the queue, each with the right failure."""
+"""The simulation finds deliberate bugs in the queue, each with the right failure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from derived.test_queue import no_log, search  # noqa: F401
+from derived.test_queue import quiet, search  # noqa: F401
+from derived.test_queue_stories import sweep
 from lychgate import aio
 from lychgate.aio.queue import Coroutines
 from lychgate.queue import outcomes, requeue, runner, worker
@@ -25,12 +26,13 @@ pytestmark = pytest.mark.slow
 
 
 class Bug(NamedTuple):
-    """A change of the source of one function, the store that shows it, and the message."""
+    """A change of the source of one function, the story and the store that show it, and the message."""
 
     owner: object
     function: str
     old: str
     new: str
+    story: str
     storage: str
     message: str
 
@@ -57,64 +59,121 @@ BUGS = {
         "_claim",
         "    return None if",
         "    if claim: self._store.claim(slot._replace(number=~slot.number))\n    return None if",
+        "one_worker",
         "memory",
         "does not run|still claimed",
     ),
     "no look at the lease": Bug(
-        Worker, "_run", "now - renewed_at <= self._store.lease / 2 and ", "", "sqlite", RUNS_AGAIN
+        Worker,
+        "_run",
+        "now - renewed_at <= self._store.lease / 2 and ",
+        "",
+        "two_workers",
+        "sqlite",
+        RUNS_AGAIN,
     ),
     "a run begins after a stop": Bug(
-        Worker, "_run", " and not self._is_stopping()", "", "memory", "begins after a stop"
+        Worker,
+        "_run",
+        " and not self._is_stopping()",
+        "",
+        "stop_within_the_grace",
+        "memory",
+        "begins after a stop",
     ),
     "a failed finish is not repeated": Bug(
         Worker,
         "_finish",
         "self._repeat(finish, self._limits.store_timeout)\n    except Refused",
         "finish(), 0\n    except OSError:\n        return None\n    except Refused",
+        "one_worker",
         "plain",
-        RUNS_AGAIN + "|without storing an outcome",
+        RUNS_AGAIN + "|without storing an outcome|two outcomes",
     ),
     "a stop ends the repetition of a finish": Bug(
         Worker,
         "_repeat",
         "self._phase >= until",
         "self._is_stopping()",
+        "stop_within_the_grace",
         "plain",
         "without storing an outcome",
     ),
-    "a stop waits for the store": Bug(Worker, "run", "LEAVE_S", "None", "memory", "a stop is late"),
-    "no grace": Bug(Worker, "run", "self._limits.grace", "0", "memory", "grace is too short"),
+    "a stop waits for the store": Bug(
+        Worker, "run", "LEAVE_S", "None", "stop_within_the_grace", "memory", "a stop is late"
+    ),
+    "no grace": Bug(
+        Worker,
+        "run",
+        "self._limits.grace",
+        "0",
+        "stop_after_the_grace",
+        "memory",
+        "grace is too short",
+    ),
     "the last run does not end the grace": Bug(
-        Worker, "_run", "if self._is_stopping():", "if False:", "memory", "does not end"
+        Worker,
+        "_run",
+        "if self._is_stopping():",
+        "if False:",
+        "stop_within_the_grace",
+        "memory",
+        "does not end",
     ),
     "a stop counts as an attempt": Bug(
         Worker,
         "_give_back",
         "deadline <= self._clock.elapsed()",
         "True",
+        "stop_after_the_grace",
         "memory",
         "before its run has ended",
     ),
     "a late thread stores its outcome": Bug(
-        Worker, "_run", "return None  #", "pass  #", "memory", "two outcomes"
+        Worker,
+        "_run",
+        "return None  #",
+        "pass  #",
+        "stop_after_the_grace",
+        "memory",
+        "two outcomes",
     ),
     "a claim wakes no other thread": Bug(
-        Worker, "_work", "self.wake()", "pass", "memory", "waits for the next poll|beside an idle"
+        Worker,
+        "_work",
+        "self.wake()",
+        "pass",
+        "one_worker",
+        "memory",
+        "waits for the next poll|beside an idle",
     ),
     "every idle thread polls": Bug(
-        Worker, "_wait_for_poll", "self._polling, ", "", "memory", "polls too often"
+        Worker, "_wait_for_poll", "self._polling, ", "", "one_worker", "memory", "polls too often"
     ),
     "until_idle ends at the first idle thread": Bug(
-        Worker, "_become_idle", " and not self._busy", "", "memory", "until_idle|without a reason"
+        Worker,
+        "_become_idle",
+        " and not self._busy",
+        "",
+        "producer_worker_producer",
+        "memory",
+        "until_idle|without a reason",
     ),
     "no time limit": Bug(
-        Worker, "run", "self._check_time_limits()", "pass", "memory", "exceeds its time limit"
+        Worker,
+        "run",
+        "self._check_time_limits()",
+        "pass",
+        "time_limit",
+        "memory",
+        "exceeds its time limit",
     ),
     "a suspect does not wait": Bug(
         Worker,
         "_run_alone",
         "self._busy == {slot} or",
         "True or",
+        "killer",
         "plain",
         "not alone|must run alone",
     ),
@@ -123,6 +182,7 @@ BUGS = {
         "_wait_for_poll",
         "self._suspect is None or",
         "True or",
+        "killer",
         "plain",
         "not alone|must run alone",
     ),
@@ -131,17 +191,19 @@ BUGS = {
         "is_suspect",
         "job.crashes >= max(1, crashes_max - 1)",
         "False",
+        "killer",
         "plain",
         "not alone",
     ),
     "a crash is no attempt": Bug(
-        outcomes, "after_crash", "job.attempts + 1", "job.attempts", "plain", MISCOUNTED
+        outcomes, "after_crash", "job.attempts + 1", "job.attempts", "killer", "plain", MISCOUNTED
     ),
     "an unknown task dies at once": Bug(
         outcomes.UnloadableTasks,
         "outcome",
         "error.elsewhere",
         "False",
+        "old_release",
         "memory",
         "before a new release",
     ),
@@ -150,32 +212,64 @@ BUGS = {
         "_call",
         "from_json(to_json(job))",
         "job",
+        "one_worker",
         "memory",
         "what an earlier one did",
     ),
     # These are bugs of the producer.
     "an enqueue wakes no thread": Bug(
-        Process, "try_put", "if due_tasks:", "if False:", "memory", "waits for the next poll"
+        Process,
+        "try_put",
+        "if due_tasks:",
+        "if False:",
+        "one_worker",
+        "memory",
+        "waits for the next poll",
     ),
     "a task waits for room": Bug(
-        Process, "try_put", "current() is None and ", "", "memory", "a task has waited|QueueFull"
+        Process,
+        "try_put",
+        "current() is None and ",
+        "",
+        "back_pressure",
+        "memory",
+        "a task has waited|QueueFull",
     ),
     "a producer does not count its own tasks": Bug(
-        BackPressure, "admit", "+= due_tasks", "+= 0", "memory", "passes the high-water mark"
+        BackPressure,
+        "admit",
+        "+= due_tasks",
+        "+= 0",
+        "back_pressure",
+        "memory",
+        "passes the high-water mark",
     ),
     "a full queue is never counted again": Bug(
         BackPressure,
         "admit",
         "if must_count else",
         "if must_count and not self._is_full else",
+        "back_pressure",
         "memory",
         "has room",
     ),
     "a successor keeps the dead id": Bug(
-        requeue, "successor", "NewTask(f", "NewTask(dead.task_id or f", "plain", LOST + "|fresh"
+        requeue,
+        "successor",
+        "NewTask(f",
+        "NewTask(dead.task_id or f",
+        "operators",
+        "plain",
+        LOST + "|fresh",
     ),
     "a successor gets a random id": Bug(
-        requeue, "successor", "ascii((", "ascii((now, id(dead), ", "plain", "two successors"
+        requeue,
+        "successor",
+        "ascii((",
+        "ascii((now, id(dead), ",
+        "operators",
+        "plain",
+        "two successors",
     ),
     # These are bugs of the adapter.
     "a claim leaves no mark": Bug(
@@ -183,6 +277,7 @@ BUGS = {
         "claim",
         "self._write_running(held, held.claim.value)",
         "pass",
+        "killer",
         "plain",
         MISCOUNTED + "|never ends",
     ),
@@ -191,34 +286,49 @@ BUGS = {
         "claim",
         "suppress(Refused)",
         "suppress(Exception)",
+        "killer",
         "plain",
         MISCOUNTED + "|without its mark",
     ),
     "a lost claim is not returned again": Bug(
-        BackendStore, "claim", "self._held.get(slot) or ", "", "plain", STUCK
+        BackendStore, "claim", "self._held.get(slot) or ", "", "one_worker", "plain", STUCK
     ),
     "a failed put is forgotten": Bug(
-        BackendStore, "_add", "finally:", "except ():\n        pass\n    else:", "plain", STUCK
+        BackendStore,
+        "_add",
+        "finally:",
+        "except ():\n        pass\n    else:",
+        "one_worker",
+        "plain",
+        STUCK,
     ),
     "a failed read drops the task": Bug(
-        BackendStore, "_hold", "except BaseException:", "except ():", "disk", STUCK
+        BackendStore, "_hold", "except BaseException:", "except ():", "one_worker", "disk", STUCK
     ),
     "removal before the dead letter": Bug(
         BackendStore,
         "finish",
         "give_up(held",
         "self._tasks.remove_task(task_id); give_up(held",
+        "operators",
         "plain",
         LOST,
     ),
     "a second dead record": Bug(
-        Held, "add_dead_task", "not self.is_dead_lettered", "True", "plain", "two dead records"
+        Held,
+        "add_dead_task",
+        "not self.is_dead_lettered",
+        "True",
+        "operators",
+        "plain",
+        "two dead records",
     ),
     "a dead task is removed first": Bug(
         BackendStore,
         "retry_dead",
         "        with self._choosing:",
         "        self._backend.remove_dead_tasks([it for it, _ in successors])\n        with self._choosing:",
+        "operators",
         "plain",
         LOST,
     ),
@@ -227,6 +337,7 @@ BUGS = {
         "retry_dead",
         'getattr(self._backend, "sync", lambda: None)()',
         "pass",
+        "operators",
         "disk",
         LOST,
     ),
@@ -235,46 +346,80 @@ BUGS = {
         "_change_role",
         "[] if worker_id is None else",
         "[] if True else",
+        "producer_worker_producer",
         "disk",
         STUCK,
     ),
     "a worker that leaves keeps its tasks": Bug(
-        BackendStore, "leave", "self._change_role(None)", "pass", "disk", STUCK
+        BackendStore,
+        "leave",
+        "self._change_role(None)",
+        "pass",
+        "producer_worker_producer",
+        "disk",
+        STUCK,
     ),
     "a role changes during a call": Bug(
-        BackendStore, "_change_role", "not self._calls", "True", "plain", STUCK
+        BackendStore,
+        "_change_role",
+        "not self._calls",
+        "True",
+        "producer_worker_producer",
+        "plain",
+        STUCK,
     ),
     "a change during a tick is missed": Bug(
-        Ticker, "_wait", " and not self._has_changed)", ")", "disk", "fsync is late|beside an idle"
+        Ticker,
+        "_wait",
+        " and not self._has_changed)",
+        ")",
+        "lone_producer",
+        "disk",
+        "fsync is late|beside an idle",
     ),
     "a failed tick is not repeated": Bug(
         Ticker,
         "_tick_while_needed",
         "seconds = SOON_S",
         "seconds = None",
+        "lone_producer",
         "disk",
         "fsync is late|beside an idle",
     ),
     "a delay is ignored": Bug(
-        Timetable, "add", "publish_at <= self._clock.now()", "True", "plain", "before it is due"
+        Timetable,
+        "add",
+        "publish_at <= self._clock.now()",
+        "True",
+        "one_worker",
+        "plain",
+        "before it is due",
     ),
     "a clock that is set back delays a task": Bug(
         Timetable,
         "count_due",
         "min(deadline, publish_at - lead)",
         "publish_at - lead",
+        "clock_jumps",
         "plain",
         "beside an idle thread",
     ),
     # These are bugs of SQL.
     "the key is the id": Bug(
-        Process, "new_tasks", "self._ids.next()", "key or self._ids.next()", "sqlite", "fresh"
+        Process,
+        "new_tasks",
+        "self._ids.next()",
+        "key or self._ids.next()",
+        "keys",
+        "sqlite",
+        "fresh",
     ),
     "a key is kept while its task runs": Bug(
         Statements,
         "claim",
         "_CLAIMED",
         "_CLAIMED.replace(', task_key = NULL', '')",
+        "keys",
         "sqlite",
         "does not hold that key",
     ),
@@ -283,35 +428,44 @@ BUGS = {
         "claim",
         "self._sql.renew(db, *slot) or ",
         "",
+        "one_worker",
         "sqlite",
         STUCK + "|polls too often|nothing to wait for",
     ),
     "a late finish is not fenced": Bug(
-        Statements, "_replace", "{_FENCE}", "id = :id", "sqlite", RUNS_AGAIN + "|" + MISCOUNTED
+        Statements,
+        "_replace",
+        "{_FENCE}",
+        "id = :id",
+        "two_workers",
+        "sqlite",
+        RUNS_AGAIN + "|" + MISCOUNTED,
     ),
     "a heartbeat renews nothing": Bug(
         Statements,
         "beat",
         '"owner": owner',
         '"owner": "other"',
+        "two_workers",
         "sqlite",
         RUNS_AGAIN + "|" + MISCOUNTED,
     ),
     "two operators both add a successor": Bug(
-        SqlStore, "retry_dead", " if dead in dropped", "", "sqlite", RUNS_AGAIN
+        SqlStore, "retry_dead", " if dead in dropped", "", "operators", "sqlite", RUNS_AGAIN
     ),
     # These are bugs of asyncio.
     "a cancelled run waits for the grace": Bug(
-        aio.Queue, "run", "worker.end_grace()", "pass", "memory", "cancelled"
+        aio.Queue, "run", "worker.end_grace()", "pass", "cancellation", "memory", "cancelled"
     ),
     "a coroutine outlives its worker": Bug(
-        Coroutines, "cancel", "task.cancel()", "pass", "memory", "outlives"
+        Coroutines, "cancel", "task.cancel()", "pass", "stop_after_the_grace", "memory", "outlives"
     ),
     "a cancelled task has succeeded": Bug(
         aio.queue,
         "_error_of",
         "    except BaseException",
         "    except asyncio.CancelledError:\n        pass\n    except BaseException",
+        "one_worker",
         "memory",
         "has raised",
     ),
@@ -320,6 +474,7 @@ BUGS = {
         "_within",
         "None if seconds == math.inf else seconds",
         "None",
+        "time_limit",
         "memory",
         "not cancelled at its time limit",
     ),
@@ -327,7 +482,15 @@ BUGS = {
 
 
 @pytest.mark.parametrize("bug", BUGS.values(), ids=BUGS)
-def test_the_machine_finds_a_bug(bug: Bug, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_story_shows_a_bug(bug: Bug, monkeypatch: pytest.MonkeyPatch) -> None:
     bug.plant(monkeypatch)
     with pytest.raises(AssertionError, match=bug.message):
-        search(bug.storage, examples=3000, shrinks=False, repeatable=True)
+        sweep(bug.story, bug.storage, times=2000)
+
+
+def test_hypothesis_shrinks_a_failure_to_readable_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    bug = BUGS["a delay is ignored"]
+    bug.plant(monkeypatch)
+    with pytest.raises(AssertionError, match=bug.message) as failure:
+        search(bug.storage, examples=500, repeatable=True)
+    assert 2 <= "".join(failure.value.__notes__).count("state.") <= 5

@@ -1,0 +1,174 @@
+"""Short stories in the rules of test_queue.py, each of which is told many times with one fault.
+
+A random history seldom has a fault at the one step where it matters. So each story is first told
+without a fault, to list the seams that it passes. Every later telling has another schedule, and a
+fault at one of these seams. The same judge and the same promises apply.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from random import Random
+
+import pytest
+
+from derived.queue_storages import LEASE_S, STORAGES
+from derived.queue_world import Trap, Work
+from derived.test_queue import FAULTS, QueueMachine, quiet  # noqa: F401
+from lychgate.queue.policy import Limits
+
+Story = Callable[[QueueMachine], None]
+STORIES: dict[str, tuple[Story, Limits, int]] = {}
+
+
+def story(workers: int, limits: Limits) -> Callable[[Story], Story]:
+    def declare(function: Story) -> Story:
+        STORIES[function.__name__] = function, limits, workers
+        return function
+
+    return declare
+
+
+def enqueue(machine: QueueMachine, steps: str, then: float, delay: float | None = None) -> None:
+    """Enqueue one task for each word. Its first run does that step, and later ones do the same."""
+    machine.enqueue(0, [Work((step,)) for step in steps.split()], delay, [], then)
+
+
+@story(2, Limits(concurrency=1))
+def two_workers(machine: QueueMachine) -> None:
+    enqueue(machine, "short fail", 4.0)
+    machine.enqueue(0, [Work(("hang", "long"))], None, [], 1.0)
+
+
+@story(1, Limits(concurrency=3))
+def one_worker(machine: QueueMachine) -> None:
+    machine.wait(0.1)
+    enqueue(machine, "short short fail cancel", 0.3)
+    enqueue(machine, "succeed", 3.0, delay=2.0)
+    machine.inspect(0)
+
+
+@story(1, Limits(concurrency=3, grace=1.0))
+def stop_after_the_grace(machine: QueueMachine) -> None:
+    enqueue(machine, "long short", 0.1)
+    machine.stop(0, False, [], 10.0)
+
+
+@story(1, Limits(concurrency=2, grace=5.0))
+def stop_within_the_grace(machine: QueueMachine) -> None:
+    enqueue(machine, "short long succeed", 0.1)
+    machine.stop(0, True, [], 10.0)
+
+
+@story(1, Limits(concurrency=3, grace=5.0))
+def cancellation(machine: QueueMachine) -> None:
+    enqueue(machine, "long", 0.3)
+    if machine.is_async and any(node.loop for node in machine.world.nodes):
+        machine.cancel(0, 0, 4.0)
+
+
+@story(1, Limits(concurrency=2, time_limit=2.0, grace=0.5))
+def time_limit(machine: QueueMachine) -> None:
+    enqueue(machine, "long succeed", 6.0)
+
+
+@story(1, Limits(concurrency=3, crashes_max=2))
+def killer(machine: QueueMachine) -> None:
+    enqueue(machine, "kill long", 1.0)
+    for _ in range(2):
+        machine.start_process(machine.is_async, False, True, 0.1)
+        for _ in range(4):
+            enqueue(machine, "short", 0.9)
+
+
+@story(1, Limits(concurrency=2))
+def operators(machine: QueueMachine) -> None:
+    machine.enqueue(0, [Work(("fail", "fail", "short"))], None, [], 4.0)
+    machine.retry_dead([(0, False), (0, True)], [], 0.0)
+    machine.strike(0, "power cut", 0.0, 0.0)
+
+
+@story(0, Limits(concurrency=2))
+def producer_worker_producer(machine: QueueMachine) -> None:
+    enqueue(machine, "short enqueue", 0.1)
+    enqueue(machine, "succeed", 0, delay=2.0)
+    machine.run(0, True, [], 0)
+    enqueue(machine, "succeed", 1.0)
+    machine.run(0, True, [], 0.6)
+    if not machine.world.storage.is_for_one_process:
+        machine.start_process(False, False, True, 4.0)
+
+
+@story(0, Limits(concurrency=1))
+def lone_producer(machine: QueueMachine) -> None:
+    for then in (0.5, 0.5, 6.0):
+        enqueue(machine, "succeed", then)
+
+
+@story(0, Limits(concurrency=1, high_water=2, enqueue_timeout=2.0))
+def back_pressure(machine: QueueMachine) -> None:
+    enqueue(machine, "enqueue", 0.0)
+    machine.fill(0)
+    machine.wait(3.0)
+    machine.run(0, False, [], 4.0)
+    enqueue(machine, "succeed", 3.0)
+
+
+@story(1, Limits(concurrency=2))
+def keys(machine: QueueMachine) -> None:
+    machine.enqueue_with_key(0, Work(("long",)), None, 2, 1.0)
+    machine.enqueue_with_key(0, Work(), 0.3, 2, 0)
+
+
+@story(0, Limits(concurrency=1, unloadable_timeout=4.0))
+def old_release(machine: QueueMachine) -> None:
+    machine.enqueue(0, [Work(name="new")], None, [], 1.0)
+    machine.start_process(False, True, True, 10.0)
+    machine.retry_dead([(1, False), (1, True)], [], 1.0)
+
+
+@story(1, Limits(concurrency=1))
+def clock_jumps(machine: QueueMachine) -> None:
+    machine.wait(0.1)
+    enqueue(machine, "succeed", 1.0, delay=6.0)
+    machine.set_clock(-10.0, 9.0)
+    enqueue(machine, "succeed", 1.0, delay=6.0)
+    machine.set_clock(10.0, 4.0)
+
+
+def tell(name: str, storage: str, random: Random, traps: list[Trap]) -> list[str]:
+    """Tell a story once, and return the seams that it has passed."""
+    function, limits, workers = STORIES[name]
+    machine = type("QueueMachine", (QueueMachine,), {"storage": storage})()
+    try:
+        frequency, switching = random.choice([0.0, 0.5, 2.0]), random.choice([0.1, 0.5, 1.0])
+        seed, is_async = random.randrange(2**16), random.random() < 0.5
+        machine.begin(limits, frequency, seed, switching, is_async, workers, [], [], 0)
+        machine.world.traps += [trap for trap in traps if machine.allows(trap.fault)]
+        function(machine)
+        return list(machine.world.seams_passed)
+    finally:
+        machine.teardown()
+
+
+def sweep(name: str, storage: str, times: int, seed: int = 0) -> None:
+    """Tell a story many times. Each kind of seam is equally likely to have the fault."""
+    random = Random(seed)
+    seams = tell(name, storage, random, [])
+    for telling in range(times):
+        seam = random.choice(sorted(set(seams)))
+        fault = random.choice(["error", "error", "error", "stall", "stall", *FAULTS])
+        seconds = random.choice([1.0, 3 * LEASE_S, 3 * LEASE_S])
+        trap = Trap(seam, random.randrange(seams.count(seam)), fault, seconds)
+        described = f"This is telling {telling} of {name} on {storage}, with {trap}."
+        try:
+            tell(name, storage, random, [trap])
+        except AssertionError as failure:
+            failure.add_note(described)
+            raise
+
+
+@pytest.mark.parametrize("storage", STORAGES)
+@pytest.mark.parametrize("name", STORIES)
+def test_a_story_with_a_fault(name: str, storage: str) -> None:
+    sweep(name, storage, times=10 if storage == "memory" else 40)
