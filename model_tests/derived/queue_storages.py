@@ -99,6 +99,10 @@ class PlainStorage(Storage):
     can_fail = is_for_one_process = True
     has_keys = is_shared = False
 
+    def __init__(self, world: Surroundings, fsync_frequency: float) -> None:
+        super().__init__(world, fsync_frequency)
+        self._added: list[object] = []
+
     def open(self, process: Process) -> Any:
         methods = {name: partial(self._call, name) for name in REQUIRED}
         return type("Plain", (), {"codec": self._memory.codec, **methods})()
@@ -107,6 +111,11 @@ class PlainStorage(Storage):
         self._world.seam("backend")
         result = getattr(self._memory, name)(*arguments)
         self._world.seam("backend")
+        if name == "add_dead_task":  # A call that has failed may be repeated, but this one has not.
+            record = arguments[0], arguments[2]  # Each death has an error of its own.
+            if record in self._added:
+                self._world.scheduler.failures.append(AssertionError("a task has two dead records"))
+            self._added.append(record)
         return result
 
 
@@ -147,7 +156,9 @@ class DiskStorage(Storage):
             self._machine.directory(STORE),
         )
         files = {}
-        for name, inode in choose([durable.dirs[directory.number], directory]).entries.items():
+        for name, inode in choose(
+            [durable.dirs[directory.number].entries, directory.entries]
+        ).items():
             state = durable.files[inode]
             synced = assemble(state, {}, disk.unit)[: state.size]
             files[f"store/{name}"] = choose([synced, synced, bytes(disk.nodes[inode].data)])
@@ -211,7 +222,7 @@ class _Port:
 
 
 class SqliteStorage(Storage):
-    """The real `Sql` on a real file. A power cut is only a kill, because SQLite syncs each commit."""
+    """The real `Sql` on a real file. A power cut is only a kill, as SQLite syncs each commit."""
 
     can_fail = has_leases = True
 

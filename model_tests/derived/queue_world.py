@@ -16,6 +16,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
@@ -36,7 +37,7 @@ from lychgate.queue.errors import (
 )
 from lychgate.queue.options import TaskCall
 from lychgate.queue.policy import Limits
-from lychgate.queue.task import Current, Registry, current
+from lychgate.queue.task import Current, Registry, Task, current
 
 MAX_RETRIES = 1
 DURATIONS = {"short": 0.25, "long": 3.0, "hang": 20.0}
@@ -221,7 +222,7 @@ class World:
         self.seams_passed.append(name)
         for trap in [trap for trap in self.traps if trap.seam == name]:
             trap.skip -= 1
-        if trap := next((it for it in self.traps if it.seam == name and it.skip < 0), None):
+        for trap in [trap for trap in self.traps if trap.seam == name and trap.skip < 0][:1]:
             self.traps.remove(trap)
             [node] = [node for node in self.nodes if node.process is scheduler.current.process]
             self._spring(trap, node)
@@ -333,7 +334,7 @@ class Node:
             clock=self.process,
             threads=self.process,
         )
-        self.inside = self.queue._processes.mine()
+        self.inside: Any = self.queue._processes.mine()
         self.inside.store = self.inside.pressure._store = WatchedStore(self.inside.store, self)
         self.inside.new_worker = partial(self._new_worker, self.inside.new_worker)
         if self.loop is not None:
@@ -342,7 +343,7 @@ class Node:
     def knows(self, name: str) -> bool:
         return name in self._tasks
 
-    def spawn(self, call: Callable[..., Coroutine[Any, Any, None]], *arguments: object) -> None:
+    def spawn(self, call: Callable[..., Coroutine[Any, Any, object]], *arguments: object) -> None:
         """Let the application begin a call of the queue."""
 
         async def main() -> None:
@@ -392,7 +393,7 @@ class Node:
         finally:  # The simulation has ended, and each call that the tasks now make raises Shutdown.
             for task in asyncio.all_tasks(loop):
                 with suppress(BaseException):
-                    task.get_coro().throw(Shutdown())  # type: ignore[union-attr]
+                    task.get_coro().throw(Shutdown())
             loop.close()
 
     # The following methods are the calls of the application.
@@ -403,16 +404,19 @@ class Node:
         """Enqueue one task or a batch. Return False if the queue was full."""
         world, began = self.world, self.process.elapsed()
         calls = [self._announce(work, delay, key) for work in works]
+        options: dict[str, object] = {}
+        if delay is not None:  # The three ways to give a delay take turns.
+            until = datetime.fromtimestamp(self.process.now() + delay, UTC)
+            forms = [("delay", delay), ("delay", timedelta(seconds=delay)), ("delay_until", until)]
+            options = dict([world.scheduler.random.choice(forms)])
         try:
             if key is not None:
-                enqueuer = self.queue.options(key=key, delay=delay)
+                enqueuer = self.queue.options(key=key, **options)
                 ids = [await _result(enqueuer.enqueue(calls[0].task, *calls[0].args))]
             elif len(calls) == 1:
-                ids = [
-                    await _result(self.queue.enqueue(calls[0].task, *calls[0].args, delay=delay))
-                ]
+                ids = [await _result(self.queue.enqueue(calls[0].task, *calls[0].args, **options))]
             else:
-                ids = await _result(self.queue.enqueue_many(calls, delay=delay))
+                ids = await _result(self.queue.enqueue_many(calls, **options))
         except (QueueFull, ConfigError) as error:
             if isinstance(error, QueueFull):
                 world.promises.refused(began)
@@ -558,7 +562,12 @@ class Node:
         self._note_stop()
         self.is_closing = True
         with suppress(*STORE_ERRORS):
-            await _result(self.queue.close())
+            if self.loop is None:
+                with self.queue:
+                    pass
+            else:
+                async with self.queue:
+                    pass
         self.is_closed = True
 
     # The following methods are the tasks.
@@ -580,6 +589,10 @@ class Node:
             finally:
                 self.coroutines -= 1
 
+        if name == "new":
+            run: dict[str, object] = {"run": lambda _, label, script: function(label, script)}
+            policy = {"max_retries": MAX_RETRIES, "retry_in": {BaseException: lambda _: RETRY_S}}
+            return type("New", (Task,), run | policy, name=name, registry=registry)
         declare = registry.task(
             name=name, max_retries=MAX_RETRIES, retry_in={BaseException: RETRY_S}
         )
@@ -592,6 +605,7 @@ class Node:
     async def _behave(self, label: str, script: list[str], sleep: Any, can_enqueue: bool) -> None:
         step = script[min(self.world.tasks[label], len(script) - 1)]
         self.world.tasks[label] += 1
+        assert self.world.tasks[label] < 50, "the work never ends"
         script[:] = ["changed"]
         assert step != "changed", "a run sees what an earlier one did to its arguments"
         if step in DURATIONS:

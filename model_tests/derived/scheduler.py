@@ -92,7 +92,7 @@ class Scheduler:
             raise Shutdown
 
     def take_steps(self, steps: int) -> None:
-        """Let the driver wait for some steps of the others, and return in the midst of their work."""
+        """Let the driver wait for some steps, and return in the midst of the others' work."""
         self._last_step = self.steps + steps
         self.wait(lambda: self.steps >= self._last_step or self.is_settled())
         self._last_step = math.inf
@@ -121,6 +121,9 @@ class Scheduler:
         self.threads.append(thread)
         self._started.append((thread, real))
         real.start()
+
+    def forget(self, process: Process) -> None:
+        self.threads = [thread for thread in self.threads if thread.process is not process]
 
     def shut_down(self) -> None:
         """Unwind the remaining threads, one after another."""
@@ -236,6 +239,8 @@ class Process:
     def freeze(self, seconds: float) -> None:
         """Let no thread run for these seconds. A killed process is frozen for ever."""
         self.frozen_until = max(self.frozen_until, self._scheduler.now + seconds)
+        if seconds == math.inf:
+            self._scheduler.forget(self)
 
     def now(self) -> float:
         return self._scheduler.wall()

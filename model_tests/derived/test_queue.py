@@ -1,4 +1,4 @@
-"""Hypothesis chooses calls, schedules and faults for the real queue, and Queue.tla judges the history.
+"""Hypothesis chooses calls, schedules and faults for the real queue. The specification judges.
 
     scheduler.py       runs one thread at a time, under a virtual clock
     queue_storages.py  has the stores: Disk on the simulated file system, SQLite, Memory, and a
@@ -6,8 +6,8 @@
     queue_world.py     has the processes, their tasks and the faults, and writes the history
     queue_promises.py  checks what needs a clock or a count, which the specification does not have
 
-A rule only begins a call, and may set traps. Its last argument says how long the threads then run, so
-calls overlap in every way. At the end the faults cease, and a worker must finish all tasks.
+A rule only begins a call, and may set traps. Its last argument says how long the threads then run,
+so calls overlap in every way. At the end the faults cease, and a worker must finish all tasks.
 """
 
 from __future__ import annotations
@@ -254,7 +254,7 @@ class QueueMachine(RuleBasedStateMachine):
         for node in world.nodes:
             node.spawn(node.close)
         world.let_pass(2 * DURATIONS["hang"])
-        left = [it.name for it in world.scheduler.threads[1:] if it.process.frozen_until < 1e9]
+        left = [it.name for it in world.scheduler.threads[1:]]
         assert set(left) <= {"loop"}, f"these threads are left after close: {left}"
         assert all(node.calls_under_way == 0 for node in world.nodes), "a call never returns"
 
@@ -285,7 +285,7 @@ class QueueMachine(RuleBasedStateMachine):
         return nodes[who % len(nodes)] if nodes else self._new_node(self.is_async)
 
     def _new_node(self, is_async: bool, is_old_release: bool = False) -> Node:
-        """Start a process. If there are too many, one ends, and it is one that is done if any is."""
+        """Start a process. If there are too many, kill one, and prefer one that runs no tasks."""
         world = self.world
         if world.storage.can_fail:
             most = 1 if world.storage.is_for_one_process else NODES_MAX
@@ -296,7 +296,7 @@ class QueueMachine(RuleBasedStateMachine):
 
 def search(storage: str, examples: int, *, shrinks: bool = True, repeatable: bool = False) -> None:
     """Run the machine on one kind of store, and raise the failure that it finds."""
-    run_state_machine_as_test(  # type: ignore[no-untyped-call]
+    run_state_machine_as_test(
         type("QueueMachine", (QueueMachine,), {"storage": storage}),
         settings=settings(
             max_examples=examples,

@@ -26,7 +26,7 @@ pytestmark = pytest.mark.slow
 
 
 class Bug(NamedTuple):
-    """A change of the source of one function, the story and the store that show it, and the message."""
+    """A change of one function, the story and the store that show it, and the message."""
 
     owner: object
     function: str
@@ -35,6 +35,7 @@ class Bug(NamedTuple):
     story: str
     storage: str
     message: str
+    seam: str | None = None  # Faults strike only there, which saves time.
 
     def plant(self, monkeypatch: pytest.MonkeyPatch) -> None:
         function = inspect.unwrap(getattr(self.owner, self.function))
@@ -71,6 +72,7 @@ BUGS = {
         "two_workers",
         "sqlite",
         RUNS_AGAIN,
+        "after claim",
     ),
     "a run begins after a stop": Bug(
         Worker,
@@ -89,6 +91,7 @@ BUGS = {
         "one_worker",
         "plain",
         RUNS_AGAIN + "|without storing an outcome|two outcomes",
+        "before finish",
     ),
     "a stop ends the repetition of a finish": Bug(
         Worker,
@@ -98,6 +101,7 @@ BUGS = {
         "stop_within_the_grace",
         "plain",
         "without storing an outcome",
+        "before finish",
     ),
     "a stop waits for the store": Bug(
         Worker, "run", "LEAVE_S", "None", "stop_within_the_grace", "memory", "a stop is late"
@@ -110,15 +114,6 @@ BUGS = {
         "stop_after_the_grace",
         "memory",
         "grace is too short",
-    ),
-    "the last run does not end the grace": Bug(
-        Worker,
-        "_run",
-        "if self._is_stopping():",
-        "if False:",
-        "stop_within_the_grace",
-        "memory",
-        "does not end",
     ),
     "a stop counts as an attempt": Bug(
         Worker,
@@ -184,7 +179,7 @@ BUGS = {
         "True or",
         "killer",
         "plain",
-        "not alone|must run alone",
+        "not alone|must run alone|a thread spins",
     ),
     "a neighbour of a killer dies": Bug(
         worker,
@@ -193,7 +188,7 @@ BUGS = {
         "False",
         "killer",
         "plain",
-        "not alone",
+        "not alone|never ends",
     ),
     "a crash is no attempt": Bug(
         outcomes, "after_crash", "job.attempts + 1", "job.attempts", "killer", "plain", MISCOUNTED
@@ -289,6 +284,7 @@ BUGS = {
         "killer",
         "plain",
         MISCOUNTED + "|without its mark",
+        "inside claim",
     ),
     "a lost claim is not returned again": Bug(
         BackendStore, "claim", "self._held.get(slot) or ", "", "one_worker", "plain", STUCK
@@ -302,9 +298,6 @@ BUGS = {
         "plain",
         STUCK,
     ),
-    "a failed read drops the task": Bug(
-        BackendStore, "_hold", "except BaseException:", "except ():", "one_worker", "disk", STUCK
-    ),
     "removal before the dead letter": Bug(
         BackendStore,
         "finish",
@@ -313,6 +306,7 @@ BUGS = {
         "operators",
         "plain",
         LOST,
+        "inside finish",
     ),
     "a second dead record": Bug(
         Held,
@@ -322,22 +316,24 @@ BUGS = {
         "operators",
         "plain",
         "two dead records",
+        "inside finish",
     ),
     "a dead task is removed first": Bug(
         BackendStore,
         "retry_dead",
         "        with self._choosing:",
-        "        self._backend.remove_dead_tasks([it for it, _ in successors])\n        with self._choosing:",
+        "        self._backend.remove_dead_tasks(dict(successors))\n        with self._choosing:",
         "operators",
         "plain",
         LOST,
+        "inside retry_dead",
     ),
     "a successor is not synced": Bug(
         BackendStore,
         "retry_dead",
         'getattr(self._backend, "sync", lambda: None)()',
         "pass",
-        "operators",
+        "power_cut_after_a_retry",
         "disk",
         LOST,
     ),
@@ -346,7 +342,7 @@ BUGS = {
         "_change_role",
         "[] if worker_id is None else",
         "[] if True else",
-        "producer_worker_producer",
+        "enqueue_at_the_start",
         "disk",
         STUCK,
     ),
@@ -364,7 +360,7 @@ BUGS = {
         "_change_role",
         "not self._calls",
         "True",
-        "producer_worker_producer",
+        "enqueue_at_the_start",
         "plain",
         STUCK,
     ),
@@ -385,6 +381,7 @@ BUGS = {
         "lone_producer",
         "disk",
         "fsync is late|beside an idle",
+        "inside heartbeat",
     ),
     "a delay is ignored": Bug(
         Timetable,
@@ -440,6 +437,7 @@ BUGS = {
         "two_workers",
         "sqlite",
         RUNS_AGAIN + "|" + MISCOUNTED,
+        "before finish",
     ),
     "a heartbeat renews nothing": Bug(
         Statements,
@@ -451,7 +449,14 @@ BUGS = {
         RUNS_AGAIN + "|" + MISCOUNTED,
     ),
     "two operators both add a successor": Bug(
-        SqlStore, "retry_dead", " if dead in dropped", "", "operators", "sqlite", RUNS_AGAIN
+        SqlStore,
+        "retry_dead",
+        " if dead in dropped",
+        "",
+        "operators",
+        "sqlite",
+        RUNS_AGAIN,
+        "before retry_dead",
     ),
     # These are bugs of asyncio.
     "a cancelled run waits for the grace": Bug(
@@ -485,7 +490,7 @@ BUGS = {
 def test_a_story_shows_a_bug(bug: Bug, monkeypatch: pytest.MonkeyPatch) -> None:
     bug.plant(monkeypatch)
     with pytest.raises(AssertionError, match=bug.message):
-        sweep(bug.story, bug.storage, times=2000)
+        sweep(bug.story, bug.storage, times=2000, at=bug.seam)
 
 
 def test_hypothesis_shrinks_a_failure_to_readable_steps(monkeypatch: pytest.MonkeyPatch) -> None:

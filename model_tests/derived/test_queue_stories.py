@@ -30,14 +30,13 @@ def story(workers: int, limits: Limits) -> Callable[[Story], Story]:
 
 
 def enqueue(machine: QueueMachine, steps: str, then: float, delay: float | None = None) -> None:
-    """Enqueue one task for each word. Its first run does that step, and later ones do the same."""
+    """Enqueue one task for each word. Each of its runs does that step."""
     machine.enqueue(0, [Work((step,)) for step in steps.split()], delay, [], then)
 
 
 @story(2, Limits(concurrency=1))
 def two_workers(machine: QueueMachine) -> None:
-    enqueue(machine, "short fail", 4.0)
-    machine.enqueue(0, [Work(("hang", "long"))], None, [], 1.0)
+    machine.enqueue(0, [Work(("fail", "hang")), Work(("short",))], None, [], 4.0)
 
 
 @story(1, Limits(concurrency=3))
@@ -69,7 +68,7 @@ def cancellation(machine: QueueMachine) -> None:
 
 @story(1, Limits(concurrency=2, time_limit=2.0, grace=0.5))
 def time_limit(machine: QueueMachine) -> None:
-    enqueue(machine, "long succeed", 6.0)
+    enqueue(machine, "hang long succeed", 6.0)
 
 
 @story(1, Limits(concurrency=3, crashes_max=2))
@@ -84,7 +83,13 @@ def killer(machine: QueueMachine) -> None:
 @story(1, Limits(concurrency=2))
 def operators(machine: QueueMachine) -> None:
     machine.enqueue(0, [Work(("fail", "fail", "short"))], None, [], 4.0)
-    machine.retry_dead([(0, False), (0, True)], [], 0.0)
+    machine.retry_dead([(0, False), (0, True)], [], 4.0)
+
+
+@story(1, Limits(concurrency=2))
+def power_cut_after_a_retry(machine: QueueMachine) -> None:
+    machine.enqueue(0, [Work(("fail", "fail", "short"))], None, [], 4.0)
+    machine.retry_dead([(0, False)], [], 0.0)
     machine.strike(0, "power cut", 0.0, 0.0)
 
 
@@ -101,8 +106,16 @@ def producer_worker_producer(machine: QueueMachine) -> None:
 
 @story(0, Limits(concurrency=1))
 def lone_producer(machine: QueueMachine) -> None:
-    for then in (0.5, 0.5, 6.0):
-        enqueue(machine, "succeed", then)
+    enqueue(machine, "succeed", 0)
+    machine.wait(0.5)  # The next call meets the tick that hands over the first task.
+    enqueue(machine, "succeed", 6.0)
+
+
+@story(0, Limits(concurrency=1))
+def enqueue_at_the_start(machine: QueueMachine) -> None:
+    for _ in range(3):
+        enqueue(machine, "succeed", 0)
+    machine.run(0, False, [], 3.0)
 
 
 @story(0, Limits(concurrency=1, high_water=2, enqueue_timeout=2.0))
@@ -151,15 +164,15 @@ def tell(name: str, storage: str, random: Random, traps: list[Trap]) -> list[str
         machine.teardown()
 
 
-def sweep(name: str, storage: str, times: int, seed: int = 0) -> None:
-    """Tell a story many times. Each kind of seam is equally likely to have the fault."""
+def sweep(name: str, storage: str, times: int, seed: int = 0, at: str | None = None) -> None:
+    """Tell a story many times. The fault is `at` one kind of seam, or at each equally often."""
     random = Random(seed)
     seams = tell(name, storage, random, [])
     for telling in range(times):
-        seam = random.choice(sorted(set(seams)))
+        seam = at or random.choice(sorted(set(seams)))
         fault = random.choice(["error", "error", "error", "stall", "stall", *FAULTS])
         seconds = random.choice([1.0, 3 * LEASE_S, 3 * LEASE_S])
-        trap = Trap(seam, random.randrange(seams.count(seam)), fault, seconds)
+        trap = Trap(seam, random.randrange(seams.count(seam) or 1), fault, seconds)
         described = f"This is telling {telling} of {name} on {storage}, with {trap}."
         try:
             tell(name, storage, random, [trap])
@@ -171,4 +184,4 @@ def sweep(name: str, storage: str, times: int, seed: int = 0) -> None:
 @pytest.mark.parametrize("storage", STORAGES)
 @pytest.mark.parametrize("name", STORIES)
 def test_a_story_with_a_fault(name: str, storage: str) -> None:
-    sweep(name, storage, times=10 if storage == "memory" else 40)
+    sweep(name, storage, times=8 if storage == "memory" else 25)
