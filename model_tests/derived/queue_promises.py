@@ -107,6 +107,7 @@ class Promises:
         self.has_doubts = False  # `stored` may be too large.
         self._first_claimed_at: dict[str, float] = {}
         self._runs: dict[int, RunUnderWay] = {}  # The keys are the ids of the claims.
+        self._tokens: Counter[str] = Counter()
         self._stalled: Counter[Node] = Counter()
         self._handed_over_at = 0.0  # A worker has last left its tasks to others at this time.
 
@@ -237,6 +238,7 @@ class Promises:
     def began(self, shift: Shift, number: int) -> RunUnderWay:
         assert shift.stopped_at is None, "a run begins after a stop"
         claim = shift.claims[int(self._scheduler.current.name.removeprefix("worker-"))]
+        assert not self.is_superseded(claim), "a run begins under a lost claim"
         limit_at = self._scheduler.now + (self._world.limits.time_limit or math.inf)
         is_coroutine = shift.node.is_coroutine(_field(claim, "task"))
         run = RunUnderWay(number, shift, claim, limit_at, limit_at + CANCEL_S * is_coroutine)
@@ -293,9 +295,14 @@ class Promises:
 
     def claimed(self, shift: Shift, claim: Claim) -> None:
         shift.claims[claim.slot.number] = claim
+        self._tokens[claim.task_id] = max(self._tokens[claim.task_id], claim.token)
         self.waiting.pop(claim.task_id, None)
         self.last_work_at = self._scheduler.now
         self._first_claimed_at.setdefault(claim.task_id, self._scheduler.now)
+
+    def is_superseded(self, claim: Claim) -> bool:
+        """Return True if the store has given the task to somebody else since this claim."""
+        return self._world.storage.has_leases and claim.token < self._tokens[claim.task_id]
 
     def finishing(self, shift: Shift, claim: Claim, outcome: Outcome) -> None:
         """Check an outcome for which no run has ended."""
@@ -418,7 +425,10 @@ class WatchedStore:
         with self._seams("finish"):
             waits_again = isinstance(outcome, Retry | GiveBack)
             entry = promises.waiting.setdefault(claim.task_id, Waiting()) if waits_again else None
+            was_lost = promises.is_superseded(claim)
             was_held, following = call()
+            with self._world.checking():
+                assert not (was_lost and was_held), "an outcome is stored under a lost claim"
             shift.unstored.discard(claim.slot.number)
             shift.claims.pop(claim.slot.number, None)
             if was_held and entry is not None:

@@ -37,6 +37,7 @@ class Thread:
         self.process, self.name = process, name
         self.is_ready: Callable[[], bool] = never
         self.deadline = 0.0
+        self.goes_last = False  # Some races need one thread to stand still for many steps.
         self.baton = threading.Lock()  # The thread runs when it has acquired this lock.
         self.baton.acquire()
 
@@ -111,7 +112,10 @@ class Scheduler:
         self.steps += 1
         must_wait = self.current.process.frozen_until > self.now or self.steps >= self._last_step
         if must_wait or self.random.random() < self._switching:
+            me = self.current
+            me.goes_last = self.random.random() < 0.2
             self.wait(never, 0)
+            me.goes_last = False
 
     def start(self, process: Process, function: Callable[[], object], name: str) -> None:
         if self.has_ended:
@@ -161,7 +165,7 @@ class Scheduler:
             self.current = self._driver
         else:
             ready = [it for it, at in zip(self.threads, times, strict=True) if at == soonest]
-            self.current = self.random.choice(ready)
+            self.current = self.random.choice([it for it in ready if not it.goes_last] or ready)
 
 
 class Condition:

@@ -71,7 +71,7 @@ BUGS = {
         "",
         "two_workers",
         "sqlite",
-        RUNS_AGAIN,
+        "begins under a lost claim",
         "after claim",
     ),
     "a run begins after a stop": Bug(
@@ -362,7 +362,7 @@ BUGS = {
         "True",
         "enqueue_at_the_start",
         "plain",
-        STUCK,
+        STUCK + "|" + RUNS_AGAIN,
     ),
     "a change during a tick is missed": Bug(
         Ticker,
@@ -436,7 +436,7 @@ BUGS = {
         "id = :id",
         "two_workers",
         "sqlite",
-        RUNS_AGAIN + "|" + MISCOUNTED,
+        "stored under a lost claim",
         "before finish",
     ),
     "a heartbeat renews nothing": Bug(
