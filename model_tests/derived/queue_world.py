@@ -90,6 +90,7 @@ class World:
         self.shifts: list[Shift] = []  # These are the calls of `run` that have not ended.
         self.retries: list[RetryCall] = []
         self.seams_passed: list[str] = []
+        self.loops: list[Loop] = []
         self.traps: list[Trap] = []
         self.labels: dict[str, str] = {}  # Each id has the label of its task.
         self.tasks: dict[str, int] = {}  # Each label has the number of its runs.
@@ -122,6 +123,8 @@ class World:
 
     def close(self) -> None:
         self.scheduler.shut_down()
+        for loop in self.loops:
+            loop.close()
         self.storage.close()
 
     @contextmanager
@@ -237,7 +240,9 @@ class World:
                 raise Injected(f"an injected error at {trap.seam}")
             case "stall":
                 holds_up_others = "inside" in trap.seam or "heartbeat" in trap.seam
-                self.disturb(trap.seconds, is_calm=not holds_up_others)
+                self.disturb(
+                    trap.seconds, is_calm=not holds_up_others, keeps_leases=not holds_up_others
+                )
                 with self.promises.stalled(node):
                     self.scheduler.sleep(trap.seconds)
             case fault:
@@ -326,7 +331,8 @@ class Node:
         self._tasks = {name: self._declare(registry, name) for name in ("function", "coroutine")}
         if not is_old_release:
             self._tasks["new"] = self._declare(registry, "new")
-        self.queue: Any = (aio.Queue if is_async else Queue)(
+        kind: Any = aio.Queue if is_async else Queue
+        self.queue = kind(
             world.storage.open(self.process),
             world.limits,
             registry=registry,
@@ -338,6 +344,7 @@ class Node:
         self.inside.store = self.inside.pressure._store = WatchedStore(self.inside.store, self)
         self.inside.new_worker = partial(self._new_worker, self.inside.new_worker)
         if self.loop is not None:
+            world.loops.append(self.loop)
             self.process.start(partial(self._run_loop, self.loop), "loop")
 
     def knows(self, name: str) -> bool:
@@ -394,7 +401,6 @@ class Node:
             for task in asyncio.all_tasks(loop):
                 with suppress(BaseException):
                     task.get_coro().throw(Shutdown())
-            loop.close()
 
     # The following methods are the calls of the application.
 

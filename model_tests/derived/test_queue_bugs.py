@@ -494,8 +494,9 @@ def test_a_story_shows_a_bug(bug: Bug, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_hypothesis_shrinks_a_failure_to_readable_steps(monkeypatch: pytest.MonkeyPatch) -> None:
-    bug = BUGS["a delay is ignored"]
+    bug = BUGS["every idle thread polls"]
     bug.plant(monkeypatch)
     with pytest.raises(AssertionError, match=bug.message) as failure:
         search(bug.storage, examples=500, repeatable=True)
-    assert 2 <= "".join(failure.value.__notes__).count("state.") <= 5
+    steps = [note for note in failure.value.__notes__ if note.startswith("state.")]
+    assert steps[0].startswith("state.begin(") and len(steps) <= 4, steps
