@@ -281,6 +281,8 @@ KeyIsUnique == Cardinality({i \in Ids : i[1] \in Keyed /\ rows[i].holdsKey}) <= 
 
 \* No run begins once the store may have given its task to another worker.
 RunsAreClaimed == [][\A s \in Slots : BeginsRun(s) => Holds(s)]_vars
+\* No run begins after somebody has asked its worker to stop.
+StopIsObeyed == [][\A s \in Slots : BeginsRun(s) => mode[s[1]] = "running"]_vars
 
 \* On a database, each task lives as OneTask.tla says: it never runs early, its attempts are
 \* exact, and a run whose claim has ended changes nothing.
@@ -299,6 +301,7 @@ EachTaskLivesAsPromised == [][\A t \in Tasks : One(t)!Next \/ UNCHANGED LifeOf(N
 
 THEOREM Spec => /\ [](NothingIsLost /\ NothingIsHoarded /\ StopsAreFree /\ NeighboursSurvive)
                 /\ [](SuppressedIsServed /\ KeyIsUnique) /\ RepeatsHaveACause /\ RunsAreClaimed
+                /\ StopIsObeyed
 THEOREM Atomic /\ Spec => EachTaskLivesAsPromised
 
 \* PROGRESS.  Threads keep running, time passes, and a worker that has ended is replaced.

@@ -8,6 +8,8 @@ ClaimBatch(s, i) == [j \in Ids |-> IF j \in Claimable(s) THEN WithClaim(rows[j],
 \* A thread begins its run without a look at the time, or trusts a heartbeat after its freeze.
 BeginAnyway(s)    == ~IsStopping(s)
 TrustHeartbeat(s) == ~IsStopping(s) /\ s[1] \notin lapsed
+\* A thread that has a claim begins its run although the worker stops.
+IgnoreStop(s)     == thread[s].inLease
 
 \* A finish needs only the id of its task, or only the slot and no token.
 StoreUnfenced(s) == IsStored(thread[s].id)
