@@ -71,6 +71,12 @@ def time_limit(machine: QueueMachine) -> None:
     enqueue(machine, "hang long succeed", 6.0)
 
 
+@story(1, Limits(concurrency=2, store_timeout=2.0, grace=1.0))
+def long_outage(machine: QueueMachine) -> None:
+    enqueue(machine, "short long", 0.1)
+    machine.strike(0, "outage", 10.0, 12.0)
+
+
 @story(1, Limits(concurrency=3, crashes_max=2))
 def killer(machine: QueueMachine) -> None:
     enqueue(machine, "kill long", 1.0)
