@@ -68,6 +68,7 @@ class Shift:
     idle_polls: int = 0
     reasons_to_poll: int = 0
     claims: dict[int, Claim] = field(default_factory=dict)  # The keys are the slots' numbers.
+    ending: dict[int, Claim] = field(default_factory=dict)  # The worker awaits these answers.
     runs: list[RunUnderWay] = field(default_factory=list)
     unstored: set[int] = field(default_factory=set)  # These slots have tried to store an outcome.
 
@@ -187,7 +188,8 @@ class Promises:
         return len(shift.runs) + self._stalled[shift.node]
 
     def _has_suspect(self, shift: Shift) -> bool:
-        crashes = [_field(claim, "crashes") for claim in shift.claims.values()]
+        claims = [*shift.claims.values(), *shift.ending.values()]
+        crashes = [_field(claim, "crashes") for claim in claims]
         return bool(max(crashes, default=0) >= max(1, self._world.limits.crashes_max - 1))
 
     # The application calls the following methods.
@@ -422,6 +424,7 @@ class WatchedStore:
                 promises.finishing(shift, claim, outcome)
             assert self._outcomes[id(claim)][1] is outcome, "one claim gets two outcomes"
         shift.unstored.add(claim.slot.number)
+        shift.ending[claim.slot.number] = claim
         with self._seams("finish"):
             waits_again = isinstance(outcome, Retry | GiveBack)
             entry = promises.waiting.setdefault(claim.task_id, Waiting()) if waits_again else None
@@ -437,6 +440,7 @@ class WatchedStore:
             elif was_held and not self._world.may_have_copies():
                 promises.stored.discard(claim.task_id)
             self._note_claim(shift, following)
+        shift.ending.pop(claim.slot.number, None)
         self._node.counts["queue_dead_lettered"] += was_held and isinstance(outcome, DeadLetter)
         if following is not None:
             self._note_wake(shift)
