@@ -351,7 +351,9 @@ class Node:
         return name in self._tasks
 
     def spawn(self, call: Callable[..., Coroutine[Any, Any, object]], *arguments: object) -> None:
-        """Let the application begin a call of the queue."""
+        """Let the application begin a call of the queue, unless a trap has just killed it."""
+        if self not in self.world.nodes:
+            return
 
         async def main() -> None:
             self.calls_under_way += 1
