@@ -254,7 +254,7 @@ BUGS = {
     "no token": ("SqlAnswers", "_FENCE", " AND token = :token", ""),
     "the key is kept": ("SqlKeys", "_CLAIMED", ", task_key = NULL", ""),
     "heartbeats are ignored": ("SqlOutage", "_OVERDUE", "w.id = owner_id", "w.id = ''"),
-    "a suspicion stays": ("SqlFreeze", "_OVERDUE", ">= suspected_at", ">= {now}"),
+    "a suspicion stays": ("SqlFreeze", "_OVERDUE", ">= overdue_since", ">= {now}"),
     "the claim's time is ignored": ("SqlFreeze", "_OVERDUE", "(claimed_at <", "(0 <"),
 }
 

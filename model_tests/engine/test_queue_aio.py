@@ -128,3 +128,36 @@ def test_producers_wait_for_room_and_one_may_be_cancelled() -> None:
 
     asyncio.run(main())
     assert sorted(ran) == [0, 2, 3]
+
+
+def test_a_stop_may_overtake_the_start_of_run() -> None:
+    """U15: a server that ends at once has not yet let its task call `run`."""
+
+    async def main() -> None:
+        queue = aio.Queue(Memory())
+        run = asyncio.create_task(queue.run())
+        queue.stop()
+        await run
+
+    asyncio.run(main())
+
+
+def test_a_task_that_was_cancelled_earlier_can_still_run_the_queue() -> None:
+    tasks, memory = Registry(), Memory()
+
+    @tasks.task
+    async def work() -> None:
+        pass
+
+    async def drain_at_the_end() -> None:
+        queue = aio.Queue(memory, Limits(concurrency=1), registry=tasks)
+        for _ in range(3):
+            await queue.enqueue(work)
+        try:
+            asyncio.tasks.current_task().cancel()  # type: ignore[union-attr]
+            await asyncio.sleep(PATIENCE_S)
+        except asyncio.CancelledError:
+            await queue.run(until_idle=True)
+
+    asyncio.run(drain_at_the_end())
+    assert memory.pending_tasks() == []

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import subprocess
+import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -364,3 +366,25 @@ def test_a_worker_on_disk_adopts_the_oldest_log_and_leaves_the_others(app: App) 
             producer.enqueue(work, number)
     app.queue(ONE).run(until_idle=True)
     assert ran == [0, 1, 2, "the second worker is idle"]
+
+
+@pytest.mark.parametrize("caller", ["a task", "a signal handler"])
+def test_close_does_not_wait_for_the_run_that_it_is_part_of(tmp_path: Path, caller: str) -> None:
+    program = f"""
+import os, signal, lychgate
+queue = lychgate.Queue(disk := lychgate.Disk("store"), lychgate.Limits(grace=3600))
+signal.signal(signal.SIGTERM, lambda *_: queue.close())
+
+@lychgate.task
+def end():
+    queue.close() if {caller == "a task"} else os.kill(os.getpid(), signal.SIGTERM)
+
+queue.enqueue(end)
+queue.run()
+try:
+    disk.pending_tasks()
+except lychgate.ClosedError:
+    print("closed", queue.depth().waiting)
+"""
+    command = [sys.executable, "-c", program]
+    assert subprocess.check_output(command, cwd=tmp_path, timeout=PATIENCE_S) == b"closed 0\n"

@@ -58,7 +58,7 @@ def connect_as_application(url: str) -> Any:
 def pass_time(db: Connection, seconds: float) -> None:
     """Make all heartbeats, claims and suspicions older."""
     db.change("UPDATE lychgate_workers SET heartbeat_at = heartbeat_at - :s", {"s": seconds})
-    older = "claimed_at = claimed_at - :s, suspected_at = suspected_at - :s"
+    older = "claimed_at = claimed_at - :s, overdue_since = overdue_since - :s"
     db.change(f"UPDATE lychgate_tasks SET {older}", {"s": seconds})
 
 

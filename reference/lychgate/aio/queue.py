@@ -30,6 +30,8 @@ from lychgate.queue.worker import Worker
 P = ParamSpec("P")
 R = TypeVar("R")
 
+KEYED_CALLS_MAX = 8
+
 CLEAN_UP_S = 1.0
 """A coroutine that is cancelled at the end of the grace has this many seconds to clean up."""
 
@@ -53,6 +55,8 @@ class Queue:
         self._processes = Processes(self._setup)
         self._threads = threads
         self._first_in_line = asyncio.Lock()  # Of the producers that wait, only this one polls.
+        # An enqueue with a key may wait for a transaction, and must leave threads to other calls.
+        self._keyed_calls = asyncio.Semaphore(KEYED_CALLS_MAX)
 
     @overload
     async def enqueue(self, task: type[Task], /, *args: object, **kwargs: object) -> str: ...
@@ -120,7 +124,8 @@ class Queue:
 
     async def _enqueue(self, options: Options, call: TaskCall) -> str:
         if options.transaction is None:
-            receipts = await self._put([call], options)
+            async with nullcontext() if options.key is None else self._keyed_calls:
+                receipts = await self._put([call], options)
         else:
             process = self._processes.mine()
             [task] = process.new_tasks([call], options)
@@ -213,6 +218,7 @@ class Coroutines:
         self._threads = threads
         self._loop = asyncio.get_running_loop()
         self._run = asyncio.current_task()
+        self._earlier_cancellations = self._cancellations()
         self._tasks: set[asyncio.Task[BaseException | None]] = set()
 
     def run_on_loop(self, coroutine: Coroutine[Any, Any, None]) -> None:
@@ -228,7 +234,7 @@ class Coroutines:
         def end(task: asyncio.Task[BaseException | None]) -> None:
             self._tasks.discard(task)
             coroutine.close()  # It has not begun if the task was cancelled at once.
-            if self._run is not None and self._run.cancelling():
+            if self._cancellations() > self._earlier_cancellations:
                 # A loop that ends cancels all its tasks together, which is a stop and no failure.
                 self.worker.end_grace()
             with ended:
@@ -240,6 +246,9 @@ class Coroutines:
             ended.wait_for(lambda: bool(errors))
         if errors[0] is not None:
             raise errors[0]
+
+    def _cancellations(self) -> int:
+        return 0 if self._run is None else self._run.cancelling()
 
     async def cancel(self) -> None:
         """Cancel the tasks that have outlasted the grace. The worker has given them back."""

@@ -53,7 +53,7 @@ class OsLoopThreads(OsThreads):
                 ended.set_exception(error)
 
         self.start(main, "run")
-        _pause({ended}, _LONG_CALL_PAUSE_EVERY_S)
+        _yield_to_threads({ended}, _LONG_CALL_PAUSE_EVERY_S)
         return asyncio.wrap_future(ended)
 
 
@@ -64,12 +64,12 @@ def in_thread(call: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> asynci
     loop = asyncio.get_running_loop()
     calls = _calls.setdefault(id(loop), set())
     if not calls:
-        loop.call_later(_PAUSE_EVERY_S, _pause, calls, _PAUSE_EVERY_S)
+        loop.call_later(_PAUSE_EVERY_S, _yield_to_threads, calls, _PAUSE_EVERY_S)
     calls.add(begun)
     return asyncio.wrap_future(begun)
 
 
-def _pause(calls: set[Future[Any]], interval: float) -> None:
+def _yield_to_threads(calls: set[Future[Any]], interval: float) -> None:
     """Let the threads have the interpreter lock, until their calls have ended.
 
     A busy loop releases that lock for each poll, and has it back before another thread wakes up.
@@ -79,7 +79,7 @@ def _pause(calls: set[Future[Any]], interval: float) -> None:
         if not (call := calls.pop()).done():
             calls.add(call)
             time.sleep(_PAUSE_S)
-            asyncio.get_running_loop().call_later(interval, _pause, calls, interval)
+            asyncio.get_running_loop().call_later(interval, _yield_to_threads, calls, interval)
             return
 
 

@@ -5,7 +5,9 @@ Read these files first, in this order:
     store.py     is the one interface between the queue and every store
     worker.py    claims a task for each free thread, runs it, and stores the outcome
     outcomes.py  counts attempts and crashes, and decides what follows from a run
+    runner.py    calls the application's function
     adapter.py   gives the interface to any backend with the seven methods
+    process.py   holds what one process has of a queue: its store and its worker
     queue.py     is the class that applications use
 
 Specification: spec/queue/Queue.tla.

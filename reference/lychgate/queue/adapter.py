@@ -162,9 +162,8 @@ class BackendStore:
             with self._choosing:  # An earlier call may have added a successor, which may run now.
                 stored = self._tasks.read_tasks([task.task_id for _, task in successors])
                 known = {task_id for task_id, _, _ in stored}
-                self._add(
-                    [task for _, task in successors if task.task_id not in known]
-                )  # RetryDead
+                missing = [task for _, task in successors if task.task_id not in known]
+                self._add(missing)  # RetryDead
             getattr(self._backend, "sync", lambda: None)()  # FsyncSuccessor
             self._backend.remove_dead_tasks([dead_id for dead_id, _ in successors])  # RemoveDead
 
@@ -225,6 +224,7 @@ class BackendStore:
         if has_due_task and self._clock.elapsed() < self._next_look_for_older:
             return False
         try:
+            # With this `until`, the backend decodes no value. A claim reads its own.
             adopted = self._tasks.adopt_tasks(until=-math.inf, added_before=oldest)
         except Exception:
             if not has_due_task:
@@ -269,7 +269,11 @@ class BackendStore:
 
     @contextmanager
     def _call(self, worker_id: str | None = None) -> Iterator[None]:
-        """Keep the role from changing during a call. The first claim of a worker changes it."""
+        """Keep the process from changing between producer and worker during a call.
+
+        Only a claim passes a worker's id, and the first claim of a worker makes the process one.
+        The first call of all also tells the backend the present role.
+        """
         call = object()
         try:
             with self._changing_role:

@@ -59,7 +59,10 @@ class Process:
         self.pressure = BackPressure(self.store, limits, clock, threads)
         self._state = threads.condition()  # It guards the following fields.
         self._worker: Worker | None = None
-        self._has_stopped = False
+        self._run_thread: int | None = None
+        self._is_stopping = False
+        self._has_stopped = False  # A worker has ended because of the stop.
+        self._closes_after_run = False
         self._is_closed = False
 
     def new_tasks(self, calls: Iterable[TaskCall], options: Options) -> list[NewTask]:
@@ -142,29 +145,34 @@ class Process:
         setup = self._setup
         worker = partial(Worker, self.store, self._runner, run_coroutine, setup.limits, until_idle)
         with self._state:
-            if self._has_stopped:
+            if self._has_stopped or self._is_closed:
                 raise QueueClosed("the queue has stopped; create a new one over a new backend")
             if self._worker is not None:
                 raise QueueBusy("the queue is already running")
             self._worker = worker(setup.clock, setup.threads, self._stats)
+            if self._is_stopping:  # The stop has overtaken the thread or task that calls `run`.
+                self._worker.stop()
             return self._worker
 
     def run(self, worker: Worker) -> None:
         log.info("This process runs tasks from now on.")
         try:
+            self._run_thread = self._setup.threads.current()
             worker.run()
         except BaseException:
             self.stop()
             raise
         finally:
             with self._state:
-                self._worker = None
+                self._worker, self._run_thread, self._has_stopped = None, None, self._is_stopping
                 self._state.notify_all()
             log.info("This process runs no more tasks.")
+            if self._closes_after_run:
+                self.close()
 
     def stop(self) -> None:
         with self._state:
-            self._has_stopped = True
+            self._is_stopping = True
             worker = self._worker
         if worker is not None:
             worker.stop()
@@ -172,6 +180,13 @@ class Process:
     def close(self) -> None:
         self.stop()
         with self._state:
+            # `run` waits for its tasks, and for a signal handler that has interrupted it.
+            is_inside_run = (
+                current() is not None or self._run_thread == self._setup.threads.current()
+            )
+            if self._worker is not None and is_inside_run:
+                self._closes_after_run = True
+                return
             self._state.wait_for(lambda: self._worker is None)
             was_closed, self._is_closed = self._is_closed, True
         if not was_closed:

@@ -189,7 +189,10 @@ class Queue:
         self._processes.mine().stop()
 
     def close(self) -> None:
-        """Stop, wait until `run` has returned, and close the backend. It may be called again."""
+        """Stop, wait until `run` has returned, and close the backend. It may be called again.
+
+        In a task or a signal handler this returns at once, and `run` closes the backend at its end.
+        """
         self._processes.mine().close()
 
     def __enter__(self) -> Self:

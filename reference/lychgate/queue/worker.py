@@ -87,6 +87,7 @@ class Worker:
         self._polling = threads.lock()  # The idle thread that holds this lock polls next.
         self._state = threads.condition()  # It guards the following fields.
         self._phase = Phase.STARTING
+        # A slot is busy while it holds a claim or asks for one. At the start, all of them ask.
         self._busy = {Slot(self._id, number) for number in range(limits.concurrency)}
         self._runs: dict[Slot, tuple[Run, float]] = {}  # Each run has its deadline.
         self._suspect: Slot | None = None  # This slot wants to run alone, so no other may claim.
@@ -205,7 +206,7 @@ class Worker:
                 is_held, renewed_at = self._repeat(update, self._limits.store_timeout)  # Update
             except Refused as error:
                 return self._finish(claim, after_refusal(claim.value, error))
-            if not is_held:
+            if not is_held:  # The store rejects this outcome too, but gives us our next claim.
                 return self._finish(claim, GiveBack(claim.value))  # Decline
             return self._run(run, renewed_at)
         finally:
@@ -218,17 +219,18 @@ class Worker:
         """Store an outcome. Unless the slot must pause, claim its next task in the same call."""
         wants_next = not self._is_stopping() and self._suspect in (None, claim.slot)
 
-        def finish() -> tuple[bool, Claim | None]:
+        def finish(outcome: Outcome) -> tuple[bool, Claim | None]:
             if wants_next:
                 return self._store.finish_and_claim(claim, outcome)  # Finish, Claim
             return self._store.finish(claim, outcome), None  # Finish
 
+        patience = self._limits.store_timeout
         try:
-            (was_held, following), began = self._repeat(finish, self._limits.store_timeout)
+            (was_held, following), began = self._repeat(partial(finish, outcome), patience)
         except Refused as error:
             value = claim.value if isinstance(outcome, Done) else outcome.value
             outcome = after_refusal(value, getattr(outcome, "error", error))
-            (was_held, following), began = self._repeat(finish, self._limits.store_timeout)
+            (was_held, following), began = self._repeat(partial(finish, outcome), patience)
         if not was_held:
             text = "The claim on task %s had ended: it was interrupted, or an answer was lost."
             log.warning(text, claim.task_id)
@@ -267,7 +269,7 @@ class Worker:
             try:
                 pause = self._store.heartbeat(self._id)  # Heartbeat, Sweep
             except Exception as error:
-                self._report(error, is_first=True)
+                self._report(error, with_traceback=True)
                 pause = self._error_pause()
             self._advance(Phase.RUNNING)
         self._wait(has_no_claim)
@@ -312,14 +314,15 @@ class Worker:
         Raise GaveUp if the worker has reached the phase `until`. After `patience` seconds, also
         stop the worker. Refused is raised at once, because no repetition would help.
         """
-        first = began = self._clock.elapsed()
+        first, attempt = self._clock.elapsed(), 0
         while True:
+            began, attempt = self._clock.elapsed(), attempt + 1
             try:
                 return call(), began
             except Refused:
                 raise
             except Exception as error:
-                self._report(error, is_first=began == first)
+                self._report(error, with_traceback=attempt == 1)
                 if self._clock.elapsed() - first >= patience:
                     self._fail(
                         StoreUnavailable(
@@ -331,12 +334,11 @@ class Worker:
                     raise GaveUp from error
             if self._wait(lambda: self._phase >= until, self._error_pause()):
                 raise GaveUp
-            began = self._clock.elapsed()
 
-    def _report(self, error: Exception, is_first: bool) -> None:
+    def _report(self, error: Exception, with_traceback: bool) -> None:
         self._stats.count("queue_store_errors")
         text = "A call of the store failed, and will be repeated: %s"
-        log.error(text, error, exc_info=error if is_first else None)
+        log.error(text, error, exc_info=error if with_traceback else None)
 
     def _error_pause(self) -> float:
         return min(ERROR_PAUSE_S, self._store.lease / 10)

@@ -40,7 +40,7 @@ CREATE TABLE lychgate_tasks (
   slot integer,
   token bigint NOT NULL DEFAULT 0,
   claimed_at double precision,
-  suspected_at double precision,
+  overdue_since double precision,
   interruptions integer NOT NULL DEFAULT 0,
   codec {text} NOT NULL,
   serialized_task {bytes} NOT NULL
@@ -80,7 +80,7 @@ CREATE TABLE IF NOT EXISTS lychgate_tasks (
   slot integer,
   token bigint NOT NULL DEFAULT 0,
   claimed_at double,
-  suspected_at double,
+  overdue_since double,
   interruptions integer NOT NULL DEFAULT 0,
   codec longtext CHARACTER SET ascii NOT NULL,
   serialized_task longblob NOT NULL,

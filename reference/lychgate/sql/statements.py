@@ -39,7 +39,7 @@ class Fence(NamedTuple):
 
 _FENCE = "id = :id AND owner_id = :owner AND token = :token"
 _TASK = "id, token, interruptions, codec, serialized_task, publish_at"
-_UNCLAIMED = "owner_id = NULL, slot = NULL, claimed_at = NULL, suspected_at = NULL"
+_UNCLAIMED = "owner_id = NULL, slot = NULL, claimed_at = NULL, overdue_since = NULL"
 _CLAIMED = "owner_id = :owner, slot = :slot, claimed_at = {now}, token = token + 1, task_key = NULL"
 _DUE_TASKS = "lychgate_tasks{by_due} WHERE owner_id IS NULL AND due_at <= {now}"
 _SLOT = "lychgate_tasks{by_slot} WHERE owner_id = :owner AND slot = :slot"
@@ -61,7 +61,7 @@ _IS_SILENT = """(claimed_at < {0} - :stale AND NOT EXISTS (
 
 # A suspicion counts only if the claim has shown no sign of life since. So nobody needs to clear it.
 _OVERDUE = f"""
-SELECT id, CASE WHEN {_IS_SILENT.format("suspected_at")} THEN {{now}} - suspected_at END
+SELECT id, CASE WHEN {_IS_SILENT.format("overdue_since")} THEN {{now}} - overdue_since END
 FROM lychgate_tasks{{by_slot}} WHERE owner_id IS NOT NULL AND {_IS_SILENT.format("{now}")}"""
 
 _GONE_WORKERS = """lychgate_workers WHERE heartbeat_at < {now} - :stale
@@ -209,13 +209,13 @@ class Statements:
         return bool(db.rows(self._say(f"{_OVERDUE} LIMIT 1"), {"stale": stale}))
 
     def sweep(self, db: Connection, stale: float, patience: float) -> int:
-        """Suspect the overdue claims, and interrupt those suspected for `patience` seconds.
+        """Mark the overdue claims, and interrupt those marked for `patience` seconds.
 
         After an outage every claim is overdue, and the delay lets living workers report back.
         Return the number of interrupted claims.
         """
         overdue = db.rows(self._say(_OVERDUE + "{skip}"), {"stale": stale})
-        self._set(db, "suspected_at = {now}", [task for task, age in overdue if age is None])
+        self._set(db, "overdue_since = {now}", [task for task, age in overdue if age is None])
         dead = [task for task, age in overdue if age is not None and age >= patience]
         self._set(db, f"{_UNCLAIMED}, interruptions = interruptions + 1", dead)
         return len(dead)
