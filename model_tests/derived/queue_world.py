@@ -318,7 +318,7 @@ class Node:
         self.process = Process(world.scheduler, next(world.numbers))
         self.shifts: dict[str, Shift] = {}  # The keys are the ids of the workers.
         self.is_stopping = self.has_stopped = self.is_closing = self.is_closed = False
-        self.may_cancel = False
+        self.may_cancel = self.stop_has_returned = False
         self._cancelled_at: dict[object, float] = {}
         self._raised: list[Current | None] = []
         self.coroutines = 0  # This many tasks run on the loop.
@@ -504,7 +504,7 @@ class Node:
             self.shift.reasons_to_poll += 1
 
     async def run(self, until_idle: bool) -> None:
-        world, had_stopped = self.world, self.has_stopped
+        world, had_stopped, is_overtaken = self.world, self.has_stopped, self.stop_has_returned
         mine: list[Shift] = []
         _own_shift.set(mine)
         error: BaseException | None = None
@@ -518,6 +518,7 @@ class Node:
         except asyncio.CancelledError:
             mine[0].was_asked_to_stop = self.has_stopped = True
         assert not had_stopped, "a queue that had stopped has run again"
+        self.has_stopped |= is_overtaken  # One run may follow a stop, and must end at once.
         is_clean = self.shift is not mine[0] or self.coroutines == self.coroutines_ignoring
         assert is_clean or self.may_cancel, "a coroutine outlives its worker"
         world.promises.returned(mine[0], error)
@@ -549,7 +550,7 @@ class Node:
     async def stop(self) -> None:
         self._note_stop()
         self.queue.stop()
-        self.has_stopped = True
+        self.stop_has_returned = True
 
     def _note_stop(self) -> None:
         self.is_stopping = True

@@ -181,10 +181,8 @@ class Process:
         self.stop()
         with self._state:
             # `run` waits for its tasks, and for a signal handler that has interrupted it.
-            is_inside_run = (
-                current() is not None or self._run_thread == self._setup.threads.current()
-            )
-            if self._worker is not None and is_inside_run:
+            is_run_thread = self._run_thread == self._setup.threads.current()
+            if self._worker is not None and (is_run_thread or current() is not None):
                 self._closes_after_run = True
                 return
             self._state.wait_for(lambda: self._worker is None)
