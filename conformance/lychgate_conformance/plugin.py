@@ -48,6 +48,23 @@ def pytest_addoption(parser: Any) -> None:
         help="the backend is a task store or a delivery queue (default: tasks)",
     )
     group.addoption(
+        "--lychgate-model",
+        metavar="NAME",
+        default="portable",
+        help="try only what a power cut may do on ext4, xfs or btrfs (default: portable)",
+    )
+    group.addoption(
+        "--lychgate-server",
+        metavar="COMMAND",
+        help="start the store's server, and crash it too, as `lychgate conform --server` does",
+    )
+    group.addoption(
+        "--lychgate-server-setup", metavar="COMMAND", help="prepare an empty {dir} with this first"
+    )
+    group.addoption(
+        "--lychgate-server-user", metavar="NAME", help="as root: run the server as this user"
+    )
+    group.addoption(
         "--lychgate-allow-unmeasured",
         action="store_true",
         help="do not fail for what the backend claims and cannot be measured here",

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from lychgate_conformance.mutants import Mutant
 
-CONTROLS = ("lychgate_conformance.mutants.stores.control:Control", "mutants.stores.lines:LineDisk")
-"""Correct task stores that are not the engine."""
+CONTROL = "lychgate_conformance.mutants.stores.control:Control"
+"""A correct task store that is not the engine."""
 
 QUEUES = ("examples.sqlite_queue:SqliteQueue", "mutants.stores.log_queue:LogQueue")
 """Correct delivery queues that are not the engine's."""

@@ -23,7 +23,7 @@ from lychgate_conformance.runner.options import Options
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.runner.run import run
 from lychgate_conformance.verdict import Verdict
-from mutants import CONTROLS, LANGUAGES
+from mutants import CONTROL, LANGUAGES
 
 SEEDS = range(5)
 """A mutant counts as killed by a case when one of these runs kills it."""
@@ -129,25 +129,16 @@ def try_control(name: str, case_ids: tuple[str, ...]) -> Trial:
     )
 
 
-LINE_DISK = (
-    *(f"L0-DMG-{n:03d}" for n in range(1, 27)),
-    *("L1-LOCK-002", "L1-LOCK-003", "L1-KILL-005", "L1-KILL-010", "L1-RACE-002", "L1-RACE-008"),
-)
-"""The cases that the line disk is there for; its waiting tasks are the disk backend's own."""
-
-
 def controls(levels: Collection[int]) -> dict[str, tuple[str, ...]]:
     """Backends in which nothing is injected, and the cases of these levels that they are held to.
 
     The engine is held to levels 0 and 1 here, and to all of them by `lychgate conform disk`.
     """
     every = tuple(it.id for it in all_cases() if it.level in levels)
-    plain, lines = CONTROLS
     found = {
         "disk": tuple(it for it in every if it[1] in "01"),
         "nil": tuple(it for it in every if it[1] == "0"),
-        plain: tuple(it for it in every if it[1] in "01"),
-        lines: tuple(it for it in every if it in LINE_DISK),
+        CONTROL: tuple(it for it in every if it[1] in "01"),
         "lychgate_conformance.mutants.stores.durable:Durable": tuple(
             it for it in every if it[1] in "23"
         ),

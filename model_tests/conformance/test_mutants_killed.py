@@ -9,8 +9,8 @@ import pytest
 
 from lychgate_conformance import Options, Verdict, load_target, run
 from lychgate_conformance.mutants import Mutant, every_mutant
-from mutants import CONTROLS
-from mutants.trial import LINE_DISK, try_mutant
+from mutants import CONTROL
+from mutants.trial import try_mutant
 
 
 @pytest.mark.slow
@@ -28,19 +28,10 @@ def test_mutant_is_killed(mutant: Mutant) -> None:
 @pytest.mark.parametrize("level", [0, 1])
 def test_control_is_not_killed(level: int) -> None:
     """The suite asks for no more than the contract says."""
-    report = run(load_target(CONTROLS[0], in_process=True), Options(levels=(level,)))
+    report = run(load_target(CONTROL, in_process=True), Options(levels=(level,)))
     trouble = [f"{it.case.id}: {it.message}" for it in report.results if it.verdict not in _QUIET]
     assert trouble == []
     assert sum(it.verdict is Verdict.PASS for it in report.results) >= 40
-
-
-@pytest.mark.slow
-def test_line_disk_is_not_killed() -> None:
-    report = run(load_target(CONTROLS[1], in_process=True), Options(case_ids=LINE_DISK))
-    trouble = [
-        f"{it.case.id}: {it.message}" for it in report.results if it.verdict is not Verdict.PASS
-    ]
-    assert trouble == []
 
 
 _QUIET = (Verdict.PASS, Verdict.NOT_CLAIMED)

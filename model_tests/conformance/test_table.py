@@ -15,7 +15,13 @@ from lychgate_conformance.blackbox.faults import Fault, ordered
 from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.cases.support.sampling import evenly
 from lychgate_conformance.cases.support.scenario import words_in
-from lychgate_conformance.cases.table import NOT_INTERRUPTED, OPERATIONS, SCENARIOS, columns
+from lychgate_conformance.cases.table import (
+    NOT_INTERRUPTED,
+    OPERATIONS,
+    SCENARIOS,
+    columns,
+    why_not_paired,
+)
 
 INTERRUPTIONS = {
     *("kill", "power cut", "error", "short read", "short write"),
@@ -43,14 +49,18 @@ def test_every_operation_gets_every_interruption(profile: str) -> None:
     assert set(product((it.kind for it in OPERATIONS[profile]), INTERRUPTIONS)) <= covered
 
 
-def test_every_ordered_pair_of_operations_meets() -> None:
+@pytest.mark.parametrize("profile", OPERATIONS)
+def test_every_ordered_pair_of_operations_meets_or_has_a_reason(profile: str) -> None:
     pairs = {
-        (words_in("tasks", it.word)[0].kind, words_in("tasks", other.split()[0])[0].kind)
+        (words_in(profile, it.word)[0].kind, word.kind)
         for it in SCENARIOS.values()
-        if (it.profile, it.interruption) == ("tasks", "pause")
+        if (it.profile, it.interruption) == (profile, "pause")
         for other in it.others
+        for word in words_in(profile, other)
     }
-    assert set(product([it.kind for it in OPERATIONS["tasks"]], repeat=2)) <= pairs
+    for paused, second in product(OPERATIONS[profile], repeat=2):
+        meets = (paused.kind, second.kind) in pairs
+        assert meets != bool(why_not_paired(profile, paused, second)), (paused, second)
 
 
 @given(st.integers(1, 500), st.integers(1, 60), st.integers())

@@ -110,50 +110,75 @@ def _one_of_each_kind(examination: Examination, failures: Iterable[CrashFailure]
 
 
 def _blame(examination: Examination, timeline: Timeline, cut: Cut, found: Diagnosis) -> Timeline:
-    """Note the causes of one bad state. Return the timeline with the syncs that it lacked."""
-    while examination.is_bad(cut := within(timeline, cut, cut.at)):
-        blamed = Blame(timeline.losing(cut.at, ()), None)
-        if not examination.is_bad(blamed.cut):  # Otherwise the state need not lose anything.
-            blamed = blame(timeline, cut, examination.is_bad)
-        smallest = blamed.cut
+    """Note the causes of one bad state. Return the timeline with the syncs that it lacked.
+
+    One state may lack several syncs. So each sync that is blamed is added to the timeline, and the
+    same crash is judged again, until it is harmless or no sync helps.
+    """
+    while True:
+        cut = within(timeline, cut, cut.at)  # The crash no longer loses what the new syncs force.
+        if not examination.is_bad(cut):
+            return timeline
+        blamed = _shrunk(examination, timeline, cut)
         if blamed.sync is None:
-            cause, smallest = _without_sync(examination, timeline, smallest)
-        else:
-            smallest, change = _needed_loss(examination, timeline, smallest, blamed.sync)
-            cause = _missing_sync(examination, change, blamed.sync)
-        failure = examination.failure_of(smallest)
-        assert failure is not None, "a state is shrunk only while it stays bad"
-        if not _among(cause, found.examples):
-            found.examples[cause] = failure
-        if blamed.sync is None:
+            cause, example = _without_sync(examination, timeline, blamed.cut)
+            _note(examination, cause, example, found)
             found.has_other_causes = True
-            break
+            return timeline
+        example = _without_harmless_losses(examination, timeline, blamed.cut, blamed.sync)
+        change = _first_loss(examination, example, blamed.sync)
+        _note(examination, _missing_sync(examination, change, blamed.sync), example, found)
         found.syncs.append(blamed.sync)
         timeline = timeline.with_syncs([blamed.sync])
-    return timeline
 
 
-def _needed_loss(
-    examination: Examination, timeline: Timeline, cut: Cut, sync: Missing
-) -> tuple[Cut, Change]:
-    """Give a bad state back all that it need not lose of the changes that a sync would force.
+def _shrunk(examination: Examination, timeline: Timeline, cut: Cut) -> Blame:
+    """Return a bad state that loses as little as possible, and the sync that rules it out."""
+    nothing_lost = timeline.losing(cut.at, ())
+    if examination.is_bad(nothing_lost):  # A sync only prevents losses, so it cannot help here.
+        return Blame(nothing_lost, sync=None)
+    return blame(timeline, cut, examination.is_bad)
 
-    Return that state, and the first of those changes that it still lacks.
-    """
+
+def _note(examination: Examination, cause: str, example: Cut, found: Diagnosis) -> None:
+    """Keep a bad state as the example of its cause, unless that cause has one already."""
+    failure = examination.failure_of(example)
+    assert failure is not None, "a state is shrunk only while it stays bad"
+    if not _among(cause, found.examples):
+        found.examples[cause] = failure
+
+
+def _lost_without(examination: Examination, cut: Cut, sync: Missing) -> list[int]:
+    """Return the numbers of the changes that a crash has lost, and that the sync would force."""
     changes = examination.replay.changes
+    earlier = (number for number in sorted(cut.lost) if changes[number].index < sync.at)
+    return [number for number in earlier if sync_for(changes[number], sync.at) == sync]
 
-    def is_forced(op: Change) -> bool:
-        return op.index < sync.at and sync_for(op, sync.at) == sync
 
-    for number in sorted(it for it in cut.lost if is_forced(changes[it])):
-        if sync.scope is Scope.DIR:
-            smaller = timeline.keeping(cut.at, cut.lost, [number])._replace(tear=cut.tear)
-            if any(is_forced(changes[it]) for it in smaller.lost) and examination.is_bad(smaller):
-                cut = smaller
-    lacking = [changes[it] for it in sorted(cut.lost) if is_forced(changes[it])]
-    if not lacking:  # The state lacks the end of a torn write.
-        lacking = [it for it in changes if cut.tear is not None and it.call == cut.tear.call]
-    return cut, lacking[0]
+def _without_harmless_losses(
+    examination: Examination, timeline: Timeline, cut: Cut, sync: Missing
+) -> Cut:
+    """Give a directory back each lost change without which the state is still bad.
+
+    One fsync of a directory forces the names of many files. The cause must name the file whose
+    loss does the harm, and not another one that was lost with it.
+    """
+    if sync.scope is not Scope.DIR:
+        return cut
+    for number in _lost_without(examination, cut, sync):
+        smaller = timeline.keeping(cut.at, cut.lost, [number])._replace(tear=cut.tear)
+        if _lost_without(examination, smaller, sync) and examination.is_bad(smaller):
+            cut = smaller
+    return cut
+
+
+def _first_loss(examination: Examination, cut: Cut, sync: Missing) -> Change:
+    """Return the first change that the sync would have saved from a crash."""
+    changes = examination.replay.changes
+    if lost := _lost_without(examination, cut, sync):
+        return changes[lost[0]]
+    assert cut.tear is not None, "a sync is blamed only for a lost change or a torn write"
+    return next(it for it in changes if it.call == cut.tear.call)
 
 
 def _missing_sync(examination: Examination, change: Change, sync: Missing) -> str:

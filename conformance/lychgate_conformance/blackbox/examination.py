@@ -25,6 +25,7 @@ from lychgate_conformance.crash.timeline import Timeline
 
 _BATCH = 48
 """The number of crash states that are built before the store reads them."""
+_STATES_PER_MOMENT = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,30 +142,62 @@ class Examination:
         self._checker, self._time_left = checker, time_left
 
     def failures(self, timeline: Timeline, most: int, tally: CrashCounts) -> Iterator[CrashFailure]:
-        """Yield the bad ones among at most `most` crash states, the simple states first."""
-        moments = self._thinned(most // 3)
-        tally.moments += len(moments)
-        tally.moments_left_out += len(self.moments) - len(moments)
-        listing = Listing(timeline, most, moments, self.bounds.seed)
-        rebuilt = self.recording.rebuilt
-        states = ((cut, without_memory(it, rebuilt)) for cut, it in listing if self._is_real(cut))
-        kinds: set[object] = set()
-        written: Counter[int] = Counter()
+        """Yield the bad ones among at most `most` crash states, the simple states first.
+
+        The store reads every state. Writing to it as well is slow, so it does that only in the
+        first state of each kind, and in `further_max` states between two acknowledgements.
+        """
+        kinds_seen: set[object] = set()
+        states_written: Counter[int] = Counter()
+        for cut, state, reading in self._read(self._sample(timeline, most, tally)):
+            acked = self.history.acked(cut.at)
+            kind = acked, reading, state.paths, _tails(state)
+            writes = kind not in kinds_seen and states_written[acked] < self.bounds.further_max
+            kinds_seen.add(kind)
+            if writes:
+                states_written[acked] += 1
+            failure = self._judge(cut, state, writes)
+            if failure is None:
+                self.good.setdefault(kind, (state, acked))
+            else:
+                yield failure
+
+    def _sample(
+        self, timeline: Timeline, most: int, tally: CrashCounts
+    ) -> Iterator[tuple[Cut, CrashState]]:
+        """Yield `most` different crash states, or all if there are fewer, and count them.
+
+        The first round takes one moment for every three states, so that states with losses get
+        their share. If those moments have too few states, further rounds take the other moments.
+        """
+        waiting = self.moments
+        tally.moments_left_out += len(waiting)
+        given: set[tuple[int, CrashState]] = set()
+        while waiting and len(given) < most:
+            room = most - len(given)
+            moments = self._most_telling(waiting, max(1, room // _STATES_PER_MOMENT))
+            waiting = sorted(set(waiting) - set(moments))
+            tally.moments += len(moments)
+            tally.moments_left_out -= len(moments)
+            listing = Listing(timeline, room, moments, self.bounds.seed, is_possible=self._is_real)
+            for cut, files in listing:
+                state = without_memory(files, self.recording.rebuilt)
+                identity = self.replay.reported(cut.at), state
+                if identity not in given:
+                    given.add(identity)
+                    tally.states += 1
+                    yield cut, state
+            tally.sampled |= listing.coverage.sampled
+
+    def _read(
+        self, states: Iterator[tuple[Cut, CrashState]]
+    ) -> Iterator[tuple[Cut, CrashState, Reading]]:
+        """Let the store read each state. Without a server it gets many at once, which is faster."""
         while batch := list(islice(states, 1 if self._checker.server else _BATCH)):
             self._time_left()  # It raises Inconclusive when the case has no time left.
-            tally.states += len(batch)
-            readings = list(self._checker.outcomes(state for _, state in batch))
-            for (cut, _), (state, reading) in zip(batch, readings, strict=True):
-                acked = self.history.acked(cut.at)
-                kind = acked, reading, state.paths, _tails(state)
-                writes = kind not in kinds and written[acked] < self.bounds.further_max
-                kinds.add(kind)
-                written[acked] += writes
-                if (failure := self._judge(cut, state, writes)) is not None:
-                    yield failure
-                else:
-                    self.good.setdefault(kind, (state, acked))
-        tally.sampled |= listing.coverage.sampled
+            outcomes = list(self._checker.outcomes(state for _, state in batch))
+            for (cut, state), (_, reading) in zip(batch, outcomes, strict=True):
+                yield cut, state, reading
 
     def _is_real(self, cut: Cut) -> bool:
         """Rule out a kill in the middle of a page that is overwritten.
@@ -196,20 +229,19 @@ class Examination:
         about = self.script, self.recording, self.history
         return CrashFailure(*about, state, cut, acked, reading, self.boot, self.start)
 
-    def _thinned(self, most: int) -> Sequence[int]:
-        """Return about `most` moments, so that states with losses get their share of a budget.
+    def _most_telling(self, moments: Sequence[int], most: int) -> list[int]:
+        """Return `most` of these moments, evenly spread.
 
-        The moments after acknowledgements always stay. Those before syncs and acknowledgements come
-        next, because a crash has most to lose there.
+        The moments after acknowledgements always stay, even if there are more of them. Those before
+        syncs and acknowledgements come next, because a crash has most to lose there.
         """
-        if len(self.moments) <= most:
-            return self.moments
         log = self.recording.disk.log
-        ripe = [at for at in self.moments if at == len(log) or isinstance(log[at], Sync | Ack)]
-        chosen = set(self.replay.reports).intersection(self.moments)
-        for candidates in (ripe, self.moments):
-            count = min(len(candidates), most - len(chosen))
-            chosen.update(candidates[it * len(candidates) // count] for it in range(count))
+        ripe = [at for at in moments if at == len(log) or isinstance(log[at], Sync | Ack)]
+        chosen = set(self.replay.reports).intersection(moments)
+        for group in (ripe, moments):
+            others = [at for at in group if at not in chosen]
+            count = min(len(others), most - len(chosen))
+            chosen.update(others[step * len(others) // count] for step in range(count))
         return sorted(chosen)
 
 

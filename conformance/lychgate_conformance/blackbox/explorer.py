@@ -30,6 +30,7 @@ from lychgate_conformance.blackbox.recording import Recording, read_trace, recor
 from lychgate_conformance.blackbox.script import Answered, Script, checked, place_acks
 from lychgate_conformance.blackbox.strace import Event
 from lychgate_conformance.blackbox.strace_adapter import Traced
+from lychgate_conformance.crash.micro_ops import DataOp
 from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.protocol.host import HostPool, KillableHost
@@ -37,6 +38,7 @@ from lychgate_conformance.protocol.served import ServerPlace
 from lychgate_conformance.verdict import AdapterFault
 
 _CALL_LIMIT_S = 60.0
+_NAMES_MAX = 3
 _RECOVERY_PLACE = 900
 """The words of a recovery are numbered from here, so that their payloads are new."""
 
@@ -90,7 +92,29 @@ class Explorer:
         if self.server is not None:
             start = _prepared(self.server.command.prepared)
         recording, answered, events_of = self._record(script, start)
-        return Recorded(recording, script.history(answered, self.target.claims), events_of)
+        recorded = Recorded(recording, script.history(answered, self.target.claims), events_of)
+        if self.server is not None and (problem := self._data_elsewhere(script, recorded, start)):
+            names = ", ".join(recording.elsewhere[:_NAMES_MAX])
+            changed = f" Outside that directory, the run has changed {names}." if names else ""
+            raise AdapterFault(
+                f"the server does not keep its data in {{dir}}, so the suite cannot crash it: "
+                f"{problem}.{changed} Give it {{dir}} for all its data in the command of --server."
+            )
+        return recorded
+
+    def _data_elsewhere(self, script: Script, recorded: Recorded, start: CrashState) -> str:
+        """Return the evidence that a recorded server has its data outside its directory, or "".
+
+        Crash states replace only that directory. Data elsewhere would be in every one of them, or
+        in none, and the store would be blamed for that.
+        """
+        reading = self.checker(script, 0).outcome(start)
+        if reading.error or not recorded.history.allows(reading.view, 0, host_crash=False):
+            what = reading.error or "it still has the tasks of the run"
+            return f"when it starts again on the files from before the run, {what}"
+        if not any(isinstance(op, DataOp) for op in recorded.recording.disk.log):
+            return "it has written to no file there, not even when it was stopped"
+        return ""
 
     def world(self, start: CrashState | None = None) -> Path:
         """A new directory: empty, or with these files."""

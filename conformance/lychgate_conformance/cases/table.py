@@ -6,14 +6,14 @@ Every other cell becomes a case of its own, so a new operation or interruption c
 The id of such a case is made of the level, the operation and the column: L4-TICK-103.
 
 A pause has a second operation, which another process does meanwhile. So the case for a pause tries
-every operation of the profile as the second one.
+every operation of the profile as the second one, unless `why_not_paired` has a reason.
 """
 
 from __future__ import annotations
 
 import tomllib
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -103,9 +103,8 @@ QUEUE_PAUSE = Interruption(
     "exclusive, survives_restart, uses_path",
     paused_queue,
     107,
-    "another process opens the queue while {} is paused",
+    "another process opens the queue, and uses it if it can, while {} is paused",
 )
-"""A queue has one process at a time, so opening is all that another one can do meanwhile."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,15 +141,22 @@ OPERATIONS = {
         Operation("tick", "D1, W5", "tick", "task:d sync", "task:c done:a", other="2/tick"),
     ),
     "delivery": (
-        Operation("open", "L4, L10", "open", "items put:c"),
-        Operation("close", "L4, L10", "close", "open items", "put:c"),
-        Operation("enqueue", "L2, L4", "put:c", "put:d"),
-        Operation("claim", "L2, L5", "claim", "put:d"),
-        Operation("ack", "L2, L5", "ack:a", "put:d", "claim"),
-        Operation("retry", "L2, L5", "retry:a", "put:d", "claim"),
-        Operation("quarantine", "L2, L8", "quarantine:a", "put:d", "claim"),
-        Operation("items", "L1", "items", "put:d"),
-        Operation("recover", "L11", "recover", "items put:d", "put:c"),
+        Operation("open", "L4, L10", "open", "items put:c", other="open"),
+        Operation("close", "L4, L10", "close", "open items", "put:c", other="open close"),
+        Operation("enqueue", "L2, L4", "put:c", "put:d", other="open put:y close"),
+        Operation("claim", "L2, L5", "claim", "put:d", other="open claim close"),
+        Operation("ack", "L2, L5", "ack:a", "put:d", "claim", other="open claim ack:a close"),
+        Operation("retry", "L2, L5", "retry:a", "put:d", "claim", other="open claim retry:a close"),
+        Operation(
+            "quarantine",
+            "L2, L8",
+            "quarantine:a",
+            "put:d",
+            "claim",
+            other="open claim quarantine:a close",
+        ),
+        Operation("items", "L1", "items", "put:d", other="open items close"),
+        Operation("recover", "L11", "recover", "items put:d", "put:c", other="open recover close"),
     ),
 }
 
@@ -171,6 +177,16 @@ def columns(profile: str) -> dict[str, Interruption]:
 
 def interruption(name: str, profile: str) -> Interruption:
     return QUEUE_PAUSE if (name, profile) == ("pause", "delivery") else INTERRUPTIONS[name]
+
+
+def why_not_paired(profile: str, paused: Operation, second: Operation) -> str:
+    """Return why no process can call `second` while another is paused in a call, or ""."""
+    if profile == "delivery" and paused.kind not in ("open", "close") and second.kind != "open":
+        return (
+            f"{second.method} needs an open queue, and the process that is paused in "
+            f"{paused.method} has the queue to itself; the pair with open checks that"
+        )
+    return ""
 
 
 def _written() -> dict[str, Scenario]:
@@ -195,27 +211,46 @@ def _generated(written: dict[str, Scenario]) -> Iterator[tuple[str, Scenario]]:
 
 def _cell(profile: str, operation: Operation, name: str) -> Scenario:
     """Return the scenario that interrupts one operation in one way."""
-    column, contents = interruption(name, profile), _CONTENTS[profile]
     subject = f"a queue's {operation.method}" if profile == "delivery" else operation.method
-    cell = partial(
-        Scenario,
-        title=column.title.format(subject),
+    scenario = Scenario(
+        title=interruption(name, profile).title.format(subject),
         requires=operation.requires,
         interruption=name,
+        script="",
         profile=profile,
         interrupts=[operation.kind],
         batched=operation.kind in ("sync", "tick", "close"),
     )
-    before, opening = "", f"open {contents} {operation.first}"
-    if operation.kind == "open":  # It finds what another process has left.
-        ending = "close" if name == "pause" else "exit"
-        before, opening = " ".join(f"4/{it}" for it in ("open", *contents.split(), ending)), ""
-    if name != "pause":
-        return cell(before=before, script=f"{opening} {operation.word} {operation.then}")
-    if profile == "delivery":
-        return cell(script=f"{before} {opening}", word=operation.word)
-    others = [it.other for it in OPERATIONS[profile]]
-    return cell(script=f"2/open 2/task:x {before} {opening}", word=operation.word, others=others)
+    if name == "pause":
+        return _with_pause(scenario, operation)
+    return _with_script(scenario, operation)
+
+
+def _with_script(scenario: Scenario, operation: Operation) -> Scenario:
+    """Let one process fill the store, call the operation, and go on."""
+    if operation.kind == "open":
+        before = _filled_by_another(scenario.profile, ending="exit")
+        return replace(scenario, before=before, script=f"open {operation.then}")
+    filling = f"open {_CONTENTS[scenario.profile]} {operation.first}"
+    return replace(scenario, script=f"{filling} {operation.word} {operation.then}")
+
+
+def _with_pause(scenario: Scenario, operation: Operation) -> Scenario:
+    """Fill the store, and name the word that is paused and what others do meanwhile."""
+    if operation.kind == "open":
+        script = _filled_by_another(scenario.profile, ending="close")
+    else:
+        script = f"open {_CONTENTS[scenario.profile]} {operation.first}"
+    if scenario.profile == "tasks":  # Worker 2 needs an open store, and a task that it can remove.
+        script = f"2/open 2/task:x {script}"
+    seconds = OPERATIONS[scenario.profile]
+    others = [it.other for it in seconds if not why_not_paired(scenario.profile, operation, it)]
+    return replace(scenario, script=script, word=operation.word, others=others)
+
+
+def _filled_by_another(profile: str, ending: str) -> str:
+    """Return a script in which worker 4 fills the store, so that `open` has something to find."""
+    return " ".join(f"4/{word}" for word in ("open", *_CONTENTS[profile].split(), ending))
 
 
 def _register(case_id: str, scenario: Scenario) -> None:

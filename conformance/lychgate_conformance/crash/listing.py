@@ -12,7 +12,7 @@ import hashlib
 import random
 from bisect import bisect_left, bisect_right
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, groupby, pairwise
 from typing import TypeVar
@@ -68,6 +68,7 @@ class Listing:
     It gives at most `most` states. With `every_moment`, the first two stages are complete in any
     case, and `most` limits only the others. Equal files count as two states if the program had
     reported more in one of them. `moments` are the log lengths to look at; by default all are.
+    A cut that `is_possible` rejects is passed over, and does not count as a state.
     """
 
     def __init__(
@@ -77,10 +78,11 @@ class Listing:
         moments: Sequence[int] | None = None,
         seed: int = 0,
         every_moment: bool = False,
+        is_possible: Callable[[Cut], bool] = lambda _cut: True,
     ) -> None:
         self._replay = timeline.replay
         self._cuts = Cuts(timeline, timeline.replay.moments if moments is None else moments, seed)
-        self._most = most
+        self._most, self._is_possible = most, is_possible
         self._free = EVERY_MOMENT if every_moment else ()
         self.coverage = Coverage()
         self.identities = Identities(self._replay)
@@ -98,7 +100,7 @@ class Listing:
             self.stage = stage
             tree = self._replay.tree(cut)
             identity = self._replay.reported(cut.at), self.identities.of(tree)
-            is_new = identity not in seen
+            is_new = identity not in seen and self._is_possible(cut)
             if stage not in self._free:
                 given += is_new
                 repeats += not is_new and stage not in EVERY_MOMENT

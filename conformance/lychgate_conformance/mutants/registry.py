@@ -12,7 +12,8 @@ A `.txt` file names the source and its class, and then one mutant in each paragr
 The second line has the cases that must fail on the mutant.
 
 `patch.py` has the rules of a patch. Here, a `+` without `-` may come first. It is a method in place
-of the store's, which `super()` has.
+of the store's, which `super()` has. If the source is a module of the engine, the mutant is the
+real disk backend with that one module patched.
 """
 
 from __future__ import annotations
@@ -29,12 +30,14 @@ from pathlib import Path
 from textwrap import indent
 from types import ModuleType
 
+from lychgate_conformance.mutants.engine import patched_disk
 from lychgate_conformance.mutants.patch import Edit, patched, read_patches
 from lychgate_conformance.protocol.resolve import Factory
 from lychgate_conformance.protocol.session import Command
 
 HOME = Path(__file__).parents[2]
 """The paths of sources begin here. In a checkout, this is the folder `conformance`."""
+_ENGINE = "../reference/"
 PROGRAMS = {"c": "cc", "mjs": "node", "rb": "ruby"}
 """What runs or compiles an adapter in another language, by the end of its file's name."""
 
@@ -101,6 +104,8 @@ class Mutant:
 @functools.cache
 def _loaded(mutant: Mutant) -> Factory:
     """The class of the patched source, in a module of its own."""
+    if mutant.path.startswith(_ENGINE):
+        return patched_disk(mutant.name, (HOME / mutant.path).resolve(), mutant.source())
     module = ModuleType(f"{__package__}.{mutant.name}")
     sys.modules[module.__name__] = module  # where dataclasses look
     exec(compile(mutant.source(), f"<{mutant.name}: {mutant.path}>", "exec"), module.__dict__)

@@ -66,6 +66,21 @@ class ServerCommand:
             raise UsageError("only root can use --server-user")
 
 
+def server_command(
+    server: str | None, setup: str | None, user: str | None, start_limit_s: float = START_LIMIT_S
+) -> ServerCommand | None:
+    """Return what the three options for a server say, or None without them. Raises UsageError."""
+    if server is None:
+        if setup or user:
+            raise UsageError("--server-setup and --server-user need --server")
+        return None
+    try:
+        words, setup_words = shlex.split(server), shlex.split(setup or "")
+    except ValueError as error:
+        raise UsageError(f"the command of the server cannot be read: {error}") from error
+    return ServerCommand(tuple(words), tuple(setup_words), user or "", start_limit_s)
+
+
 class ServerPlace:
     """An address and a directory of our own, where one server runs at a time."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from lychgate_conformance.crash.models import VERDICT_MODELS
 from lychgate_conformance.harness.case import LEVELS, QUICK, Case, all_cases
 from lychgate_conformance.harness.context import CALL_LIMIT_S
 from lychgate_conformance.runner.result import Known
@@ -59,6 +60,9 @@ def select(options: Options) -> list[Case]:
     for level in options.levels:
         if level not in LEVELS:
             raise UsageError(f"no level {level}; there are: {', '.join(map(str, LEVELS))}")
+    if options.model not in VERDICT_MODELS:
+        names = ", ".join(VERDICT_MODELS)
+        raise UsageError(f"no file-system model named {options.model!r}; there are: {names}")
     if options.case_ids:
         return [cases[case_id] for case_id in sorted(set(options.case_ids))]
     return [

@@ -5,15 +5,19 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from lychgate_conformance.claims import parse as parse_claim
+from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.harness import case as harness_case
-from lychgate_conformance.harness.target import Target, load_command, load_target
+from lychgate_conformance.harness.target import Target, load_command, load_target, on_server
 from lychgate_conformance.protocol.resolve import Factory
+from lychgate_conformance.protocol.served import ServerCommand, server_command
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.runner import report
 from lychgate_conformance.runner.answer import opening_lines
@@ -48,6 +52,8 @@ class Items:
     def __init__(self) -> None:
         self._runners: dict[object, CaseRunner] = {}
         self._claims: dict[str, object] = {}
+        self._server: ServerCommand | None = None
+        self._running = ExitStack()
 
     @pytest.hookimpl(tryfirst=True)  # before anybody selects by keyword
     def pytest_collection_modifyitems(
@@ -56,14 +62,24 @@ class Items:
         parent = CaseCollector.from_parent(session, name=_NODE, nodeid=_NODE)
         expected = config.getoption("--lychgate-expect")
         claims = config.getoption("--lychgate-claim")
+        model = config.getoption("--lychgate-model")
+        replay_options = [word for it in claims for word in ("--claim", it)]
+        if model != PORTABLE.name:
+            replay_options += ["--model", model]
         try:
+            self._server = server_command(
+                config.getoption("--lychgate-server"),
+                config.getoption("--lychgate-server-setup"),
+                config.getoption("--lychgate-server-user"),
+            )
             options = Options(
                 levels=tuple(config.getoption("--lychgate-level")),
                 profile=config.getoption("--lychgate-profile"),
                 seed=config.getoption("--lychgate-seed"),
                 expected=read_expected(Path(expected)) if expected else {},
                 unmeasured_ok=config.getoption("--lychgate-allow-unmeasured"),
-                replay_options=tuple(word for it in claims for word in ("--claim", it)),
+                model=model,
+                replay_options=tuple(replay_options),
             )
             cases = select(options)
             for claim in claims:
@@ -94,11 +110,16 @@ class Items:
         if not isinstance(backend, str) and not callable(backend):
             pytest.fail(f"lychgate_backend is {backend!r}: neither a name nor a factory", False)
         if backend not in self._runners:
+            load = partial(target_of, backend, self._claims)
             try:
-                target = target_of(backend, self._claims)
+                if self._server is None:
+                    target = load()
+                else:
+                    target = self._running.enter_context(on_server(self._server, load))
             except (AdapterFault, UsageError) as error:
                 pytest.exit(f"lychgate: {error}", returncode=3)
             self._runners[backend] = CaseRunner(target, options)
+            self._running.callback(self._runners[backend].end)
         return self._runners[backend]
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
@@ -117,8 +138,10 @@ class Items:
 
     @pytest.hookimpl(trylast=True)
     def pytest_sessionfinish(self) -> None:
-        for runner in self._runners.values():
-            runner.end()
+        try:
+            self._running.close()
+        except AdapterFault as error:  # The server has not stopped as it should.
+            pytest.exit(f"lychgate: {error}", returncode=3)
 
 
 class CaseCollector(pytest.Collector):

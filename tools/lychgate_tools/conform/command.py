@@ -10,7 +10,6 @@ import argparse
 import json
 import os
 import re
-import shlex
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -22,7 +21,7 @@ from lychgate_conformance.claims import PROFILES
 from lychgate_conformance.crash.models import PORTABLE, VERDICT_MODELS
 from lychgate_conformance.harness.target import on_server
 from lychgate_conformance.protocol.adapter_faults import PAGE
-from lychgate_conformance.protocol.served import ServerCommand
+from lychgate_conformance.protocol.served import server_command
 from lychgate_conformance.runner.html import as_html
 from lychgate_conformance.runner.junit import as_junit
 from lychgate_conformance.runner.known_failures import read_expected
@@ -157,7 +156,7 @@ def run(args: argparse.Namespace) -> int:
 def _conform(args: argparse.Namespace) -> int:
     claims, options = claims_of(args.claim), _options(args)
     select(options)  # what does not exist is said before anything is started
-    server = _server(args)
+    server = server_command(args.server, args.server_setup, args.server_user, args.start_limit)
     if server is None:
         if not args.case:
             _smoke(args, options)
@@ -166,18 +165,6 @@ def _conform(args: argparse.Namespace) -> int:
         if not args.case:
             _smoke(args, options)
         return _report(args, target, options)
-
-
-def _server(args: argparse.Namespace) -> ServerCommand | None:
-    if args.server is None:
-        if args.server_setup or args.server_user:
-            raise UsageError("--server-setup and --server-user need --server")
-        return None
-    try:
-        words, setup = (tuple(shlex.split(it or "")) for it in (args.server, args.server_setup))
-    except ValueError as error:
-        raise UsageError(f"the command of the server cannot be read: {error}") from error
-    return ServerCommand(words, setup, args.server_user or "", args.start_limit)
 
 
 def _report(args: argparse.Namespace, target: Target, options: Options) -> int:

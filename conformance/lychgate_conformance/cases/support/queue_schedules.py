@@ -1,7 +1,8 @@
 """Level 5 for a delivery queue: a second process opens it while the first one is paused in a call.
 
-At most one of the two may have the queue. That one enqueues an item, and a later process must
-find what both were told.
+At most one of the two may have the queue. If the second one gets it, it does its other words before
+the first one goes on. Whoever has the queue in the end enqueues an item, and a later process must
+find what all of them were told.
 """
 
 from __future__ import annotations
@@ -18,41 +19,51 @@ from lychgate_conformance.cases.support.sampling import evenly, sample
 from lychgate_conformance.cases.support.scenario import Scenario, control, words_in
 from lychgate_conformance.cases.support.schedules import PLACES_MAX
 from lychgate_conformance.harness.context import Context
+from lychgate_conformance.harness.store import StoreCall
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import THROUGH, Failed, NotMeasured, effect_of
 
-_PATIENCE_S = 0.1
+_PATIENCE_S = 1.0
+"""A worker that neither sleeps nor answers for so long is taken to wait for the paused one."""
 
 
 def paused_queue(context: Context, scenario: Scenario) -> None:
-    """Pause worker 1 before each call of the scenario's word, and let worker 2 open the queue."""
+    """Pause worker 1 before each call of the scenario's word, and let worker 2 use the queue."""
     script = scenario.script_for(context.target, f"{scenario.script} {scenario.word}")
+    seconds = [words_in("delivery", text) for text in scenario.others]
+    seconds = [words for words in seconds if offered(words, context.methods) == words]
     explorer = explorer_for(context, BOUNDS)
     workers = TracedWorkers(context.target, context.pool, context.clock.left)
     try:
         control(context, explorer, script)
-        last = _QueueRun(workers, script).play(ANSWER)
+        last = _QueueRun(workers, script, seconds[0]).play(ANSWER)
         if last is None:
             raise NotMeasured(f"the result of {scenario.word} was not seen to be written")
         places = evenly(range(1, last.number + 1), PLACES_MAX, context.rng)
-        stops = [
-            _QueueRun(workers, script).play(it)
-            for it in sample(context, places, PLACES_MAX, "places to pause at")
-        ]
-        context.notes.append(f"{sum(it is not None for it in stops)} schedules")
+        schedules = 0
+        for place in sample(context, places, PLACES_MAX, "places to pause at"):
+            for words in seconds:
+                run = _QueueRun(workers, script, words)
+                schedules += run.play(place) is not None
+                if not run.has_second_got_in:
+                    break  # All words of worker 2 begin with `open`, so they would end alike.
+        context.notes.append(f"{schedules} schedules")
     finally:
         workers.end()
         explorer.end()
 
 
 class _QueueRun:
-    """One run of a script, whose last word is paused."""
+    """One run of a script, whose last word is paused. `second` begins with `open`."""
 
-    def __init__(self, workers: TracedWorkers, script: Script) -> None:
+    def __init__(self, workers: TracedWorkers, script: Script, second: Sequence[Word]) -> None:
         self._workers, self._script = workers, script
+        self._second = [replace(it, worker=2) for it in second]
         self._world = workers.world()
         self._answered: list[Answered] = []
         self._stop: Stop | None = None
+        self.has_second_got_in = False
+        """Whether worker 2 has opened the queue while worker 1 was paused."""
 
     def play(self, place: int) -> Stop | None:
         """Return where worker 1 was paused, or None if it did not get there. Raises Failed."""
@@ -67,43 +78,58 @@ class _QueueRun:
                 raise Failed(f"its results cannot be explained: {violation}")
         except Failed as error:
             where = self._stop.calls[-1] if self._stop else "nothing"
+            second = " ".join(map(str, self._second))
             text = f"{error}\nAfter `{self._script}`, worker 1 was paused before {where}."
-            cause = f"a pause in {self._answered[len(before)].method}"
+            text += f" Meanwhile worker 2 tried `{second}`."
+            call, _ = self._request(word)
+            cause = f"a pause in {word.kind if call is None else call.method}"
             raise Failed(text, effect_of(str(error)) + THROUGH + cause) from error
         finally:
             shutil.rmtree(self._world, ignore_errors=True)
         return self._stop
 
     def _overlap(self, word: Word, place: int) -> list[int]:
-        """Let worker 2 open the queue within a word of worker 1. Return who has it afterwards."""
+        """Let worker 2 use the queue within a word of worker 1. Return who has it afterwards."""
         workers, tracer = self._workers, self._workers.tracer
         first, second = workers.host(1), workers.host(2)
+        opening, *later_words = self._second
         call, request = self._request(word)
         tracer.arm((place,))
         first.send(request)
         self._stop = tracer.wait(first, workers.left())
         second.send(self._script.opening(1, self._world))
-        if self._stop is not None:
-            waits(second, _PATIENCE_S)
-            tracer.go()
-        tracer.arm(())
-        replies = {1: first.take(workers.left()), 2: second.take(workers.left())}
-        self._answered.append(Answered(word, call, replies[1]))
-        owners = []
-        for worker, asked in ((1, word), (2, Word(2, "open"))):
-            locked = replies[worker].get("error", {}).get("code") == "locked"
-            if not (locked and asked.kind == "open"):
-                checked(asked, call if worker == 1 else None, replies[worker])
-                owners += [worker] if asked.kind != "close" else []
-        if len(owners) > 1:
+        is_waiting = self._stop is not None and waits(second, _PATIENCE_S)
+        is_second_open = False
+        try:
+            if not is_waiting:
+                is_second_open = self._is_open(opening, None, second.take(workers.left()))
+            if is_second_open:
+                self.has_second_got_in = True
+                self._do(later_words)
+                is_second_open = self._second[-1].kind != "close"
+        finally:
+            if self._stop is not None:
+                tracer.go()
+            tracer.arm(())
+        is_first_open = self._is_open(word, call, first.take(workers.left()))
+        if is_waiting:
+            is_second_open = self._is_open(opening, None, second.take(workers.left()))
+        if is_first_open and is_second_open:
             raise Failed("two processes have the queue open at the same time")
-        return owners
+        return [1] if is_first_open else [2] if is_second_open else []
+
+    def _is_open(self, word: Word, call: StoreCall | None, reply: Json) -> bool:
+        """Note the reply to a word. Return whether its worker has the queue open now."""
+        if word.kind == "open" and reply.get("error", {}).get("code") == "locked":
+            return False
+        self._answered.append(checked(word, call, reply))
+        return word.kind != "close"
 
     def _words(self, text: str, worker: int) -> list[Word]:
         words = offered(words_in("delivery", text), self._workers.target.methods)
         return [replace(it, worker=worker) for it in words]
 
-    def _request(self, word: Word) -> Json:
+    def _request(self, word: Word) -> tuple[StoreCall | None, Json]:
         return self._script.request(word, len(self._answered), self._world, self._answered)
 
     def _do(self, words: Sequence[Word]) -> None:

@@ -1,0 +1,51 @@
+"""The disk backend with hooks, through which a mutant changes its files around the opening."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from contextlib import suppress
+
+from lychgate_conformance.adapters.disk_worker import Disk
+from lychgate_conformance.cases.support.disk_files import is_wal
+
+
+class OpenedDisk(Disk):
+    """The disk backend, with something to change before and after its files are opened."""
+
+    def __init__(
+        self, path: str = "storage", prefix: str = "deferred-", fsync_frequency: float = 0.5
+    ) -> None:
+        self.directory, self.prefix = os.path.abspath(path), prefix
+        self.data = os.path.join(self.directory, f"{prefix}dead_tasks-0")
+        self.before_open()
+        super().__init__(path, prefix, fsync_frequency)
+        self.after_open()
+
+    def before_open(self) -> None:
+        """By default rewrites the tasks files that nobody owns."""
+        for path, content in self.free().items():
+            if (changed := self.rewrite(content)) != content:
+                with open(path, "wb") as file:
+                    file.write(changed)
+
+    def rewrite(self, content: bytes) -> bytes:
+        return content
+
+    def after_open(self) -> None:
+        """What nobody owned is taken over."""
+
+    def files(self) -> list[str]:
+        """The tasks files of all owners."""
+        names = os.listdir(self.directory) if os.path.isdir(self.directory) else []
+        return [os.path.join(self.directory, it) for it in sorted(names) if is_wal(it, self.prefix)]
+
+    def free(self) -> dict[str, bytes]:
+        """The regular ones that nobody owns, and what is in them."""
+        found = {}
+        for path in self.files():
+            if os.path.isfile(path) and not os.path.islink(path):
+                with open(path, "rb") as file, suppress(BlockingIOError):
+                    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    found[path] = file.read()
+        return found
