@@ -11,6 +11,7 @@ from __future__ import annotations
 import enum
 import re
 from collections.abc import Iterable
+from typing import NamedTuple
 
 
 class Verdict(enum.Enum):
@@ -87,6 +88,8 @@ def effect_of(message: str) -> str:
 
 UNREPAIRED = "an unfinished write that it does not repair"
 SHORT_WRITE = "a short write"
+FAILED = "a failed "
+"""Begins the cause that names the system call of an injected error."""
 
 
 def cause_at(what: str, method: str, file: str) -> str:
@@ -94,18 +97,46 @@ def cause_at(what: str, method: str, file: str) -> str:
     return f"{what} in {method} ({file})"
 
 
+class _Cause(NamedTuple):
+    """The parts of a text that `cause_at` has made. Any other text is all `what`."""
+
+    what: str
+    method: str = ""
+    file: str = ""
+
+
+def _parts(cause: str) -> _Cause:
+    text = cause.replace(SHORT_WRITE, UNREPAIRED)  # It leaves an unfinished write, as a kill does.
+    found = re.fullmatch(r"(.*?) in (\w+).* \((.*)\)", text)
+    return _Cause(text) if found is None else _Cause(*found.groups())
+
+
 def same_cause(one: str, other: str) -> bool:
     """Tell whether two causes are one bug.
 
     Methods share the code that writes a file, and one method may write files of many names. So the
-    same mistake is one bug if either its method or its file is the same. A short write leaves an
-    unfinished write, as a kill does.
+    same mistake is one bug if either its method or its file is the same.
     """
-    texts = (it.replace(SHORT_WRITE, UNREPAIRED) for it in (one, other))
-    first, second = (re.fullmatch(r"(.*?) in (\w+).* \((.*)\)", it) for it in texts)
-    if first is None or second is None:
-        return one == other
-    return first[1] == second[1] and (first[2] == second[2] or first[3] == second[3])
+    first, second = _parts(one), _parts(other)
+    if first.what.startswith(FAILED) and second.what.startswith(FAILED):
+        return _same_handling(first, second)
+    return first.what == second.what and (
+        first.method == second.method or first.file == second.file
+    )
+
+
+def _same_handling(first: _Cause, second: _Cause) -> bool:
+    """Tell whether two failed calls show one mistake in the handling of errors.
+
+    A store handles the errors of one system call in one place. And a method that cannot stop
+    halfway through its work on a file does harm whichever call stops it. A failed sync is a case of
+    its own, because it also loses what was written before.
+    """
+    if first.what == second.what:
+        return True
+    if "sync" in first.what or "sync" in second.what:
+        return False
+    return bool(first.file) and (first.method, first.file) == (second.method, second.file)
 
 
 def file_systems_in(message: str) -> tuple[str, ...]:

@@ -91,7 +91,8 @@ def test_failed_calls_go_on_behind_the_first_fault() -> None:
     """F2. Only a list that is too short is called a loss."""
     faults = {it.cause: it.example for it in faults_of(results("Careless", "L4-TASK-001"))}
     lost = {cause: text.endswith(": a task is lost") for cause, text in faults.items()}
-    assert lost == {"a failed rename": True, "a failed unlink": False}
+    by_call = {cause.partition(" in ")[0]: is_lost for cause, is_lost in lost.items()}
+    assert len(lost) == 2 and by_call == {"a failed rename": True, "a failed unlink": False}
 
 
 def test_a_failed_call_is_not_blamed_for_a_missing_fsync() -> None:

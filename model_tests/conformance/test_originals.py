@@ -1,7 +1,7 @@
 """The suite reports each bug of the two designs that we follow once, and nothing else.
 
-These tests run a few cases of every level. All cases together list four more faults in the WAL of
-`OriginalDisk`: after a failed unlink, after a failed write, and two when logs are taken over.
+The lists of bugs are complete: a run of all cases, which takes minutes, reports the same ones. The
+cases here are those that show each bug, and those in which one bug once looked like two.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ pytestmark = [
 DISK_CASES = (
     *("L0-FILE-002", "L0-FILE-005", "L0-FILE-018", "L1-KILL-003", "L1-OWN-002", "L2-CUT-003"),
     *("L3-WAL-001", "L3-WAL-002", "L3-RECOVER-005", "L4-SHORT-002", "L5-TICK-107", "L5-TASK-107"),
+    *("L1-OWN-005", "L4-CRASH-001", "L4-TASK-002", "L5-WAL-003", "L5-WAL-005"),
 )
 DISK_BUGS = (
     r"a missing flush before the acknowledgement",
@@ -32,6 +33,9 @@ DISK_BUGS = (
     r"fsync of the directory store after an unlink in \w+ \(deferred-\*",
     r"fsync of the directory store after a rename in remove_dead_tasks that was killed",
     r"a pause in tick",
+    r"a pause in open",
+    r"a failed \w+ in tick \(deferred-\*",
+    r"^calls: pending tasks: 1 missing, such as 'job'",
 )
 QUEUE_CASES = (
     *("L0-QPUT-003", "L0-QROOM-001", "L0-QROOM-003", "L0-QSEQ-001", "L1-QLOCK-004"),
@@ -58,5 +62,5 @@ def test_each_bug_is_reported_once(
     results = run(load_target(f"mutants.stores.{spec}"), options).results
     assert {it.verdict for it in results} <= {Verdict.PASS, Verdict.FAIL, Verdict.NOT_CLAIMED}
     faults = faults_of(results)
-    named = [[bug for bug in bugs if re.search(bug, it.cause)] for it in faults]
+    named = [[bug for bug in bugs if re.search(bug, it.cause or str(it))] for it in faults]
     assert sorted(named) == sorted([bug] for bug in bugs), "\n".join(map(str, faults))

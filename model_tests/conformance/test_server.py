@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from conformance.languages import processes_below
+from conformance.test_pytest_plugin import run_pytest
 from examples.third_party import servers
 from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_tools.cli import main
@@ -79,11 +80,46 @@ def test_a_command_without_placeholders_is_rejected(capsys: pytest.CaptureFixtur
     assert "needs {dir}" in capsys.readouterr().err
 
 
-@pytest.mark.slow
-@pytest.mark.skipif(
+needs_beanstalkd = pytest.mark.skipif(
     not (strace_path() and shutil.which("beanstalkd")),
     reason="needs strace and beanstalkd: install those packages",
 )
+
+
+@needs_beanstalkd
+@pytest.mark.parametrize(
+    ("option", "said"),
+    [("-b . -s 65536", "it still has the tasks of the run"), ("", "written to no file there")],
+    ids=["in another directory", "in memory"],
+)
+def test_a_server_whose_data_is_elsewhere_gets_a_message_and_no_diagnosis(
+    option: str, said: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    command = f"sh -c 'exec beanstalkd -l unix:$1 -f0 {option}' {{dir}} {{socket}}"
+    words = ["--server", command, "--case", "L2-CUT-004", "--case", "L3-HANDOFF-001", "--jobs=1"]
+    assert main(["conform", f"{servers.__name__}:BeanstalkdAlways", *words]) == 3
+    shown = capsys.readouterr().out
+    assert "does not keep its data in {dir}" in shown and said in shown and "FAIL" not in shown
+
+
+@pytest.mark.slow
+@needs_beanstalkd
+def test_pytest_starts_a_server_and_takes_a_file_system_model(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """beanstalkd does not fsync its directory, which does no harm on ext4."""
+    monkeypatch.setenv("MARK", str(tmp_path))
+    words = [f"--lychgate-backend={servers.__name__}:BeanstalkdAlways", "-k", "L3-HANDOFF-001"]
+    words.append(f"--lychgate-server={servers.BeanstalkdAlways.peer.server}")
+    assert "1 passed" in run_pytest(tmp_path, *words, "--lychgate-model=ext4").stdout
+    portable = run_pytest(tmp_path, *words).stdout
+    assert "a missing fsync of the data directory" in portable and "--server " in portable
+    assert "no file-system model" in run_pytest(tmp_path, *words, "--lychgate-model=fat").stderr
+    assert processes_below(tmp_path) == []
+
+
+@pytest.mark.slow
+@needs_beanstalkd
 @pytest.mark.parametrize(("option", "answer"), [("-f0", "safe"), ("-F", "loses tasks")])
 def test_a_power_cut_tells_a_server_that_syncs_from_one_that_does_not(
     option: str, answer: str, capsys: pytest.CaptureFixture[str]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from itertools import pairwise, product
+from pathlib import Path
 
 import pytest
 from hypothesis import given
@@ -11,7 +12,10 @@ from hypothesis import strategies as st
 
 from lychgate_conformance import Options, all_cases, load_target, run
 from lychgate_conformance.adapters.python_adapter import METHODS
+from lychgate_conformance.blackbox.examination import Bounds, CrashCounts
+from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.faults import Fault, ordered
+from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.cases.support.sampling import evenly
 from lychgate_conformance.cases.support.scenario import words_in
@@ -52,14 +56,14 @@ def test_every_operation_gets_every_interruption(profile: str) -> None:
 @pytest.mark.parametrize("profile", OPERATIONS)
 def test_every_ordered_pair_of_operations_meets_or_has_a_reason(profile: str) -> None:
     pairs = {
-        (words_in(profile, it.word)[0].kind, word.kind)
+        (words_in(profile, it.word)[0].kind, other)
         for it in SCENARIOS.values()
         if (it.profile, it.interruption) == (profile, "pause")
         for other in it.others
-        for word in words_in(profile, other)
     }
     for paused, second in product(OPERATIONS[profile], repeat=2):
-        meets = (paused.kind, second.kind) in pairs
+        assert second.kind in [it.kind for it in words_in(profile, second.other)]
+        meets = (paused.kind, second.other) in pairs
         assert meets != bool(why_not_paired(profile, paused, second)), (paused, second)
 
 
@@ -79,6 +83,24 @@ def test_the_first_faults_reach_every_word(sizes: list[int], seed: int) -> None:
         for site in range(size)
     ]
     assert {it.word for it in ordered(faults, seed)[: len(sizes)]} == set(range(len(sizes)))
+
+
+@pytest.mark.skipif(strace_path() is None, reason="needs strace: install that package")
+@pytest.mark.parametrize("boot", [0, 1], ids=["kill", "power cut"])
+def test_a_sample_of_crash_states_uses_its_whole_allowance(boot: int, tmp_path: Path) -> None:
+    """SQLite overwrites pages, and has many moments with equal files. Neither may use it up."""
+    target = load_target("lychgate_conformance.adapters.sqlite_store:Rollback")
+    explorer = Explorer(target, tmp_path, Bounds())
+    try:
+        script = Script.of("open task:a dead:a done:a")
+        examination = explorer.examine(script, explorer.run(script), boot)
+        for most in (20, 75):
+            tally = CrashCounts()
+            assert list(examination.failures(examination.timeline, most, tally)) == []
+            assert tally.states == most
+            assert tally.moments + tally.moments_left_out == len(examination.moments)
+    finally:
+        explorer.end()
 
 
 @pytest.mark.slow

@@ -3,12 +3,14 @@
     open   close   exit (without closing)
     task:ID   done:ID   dead:ID   drop:ID+ID   sync   tick   list   find:ID   pending
     task:ID*9000   dead:ID*9000 (a payload of so many bytes)
+    (task:ID done:ID)x100 (these words 100 times)
 
 Each is done by one worker: `2/` stands in front for the second.
 """
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
@@ -78,6 +80,7 @@ def parse_words(text: str) -> tuple[Word, ...]:
 
 def words_of(text: str, kinds: Sequence[str]) -> tuple[Word, ...]:
     """The words of a script's text; ValueError for what is of none of these kinds."""
+    text = re.sub(r"\((.*?)\)x(\d+)", lambda group: f"{group[1]} " * int(group[2]), text)
     found = []
     for part in text.split():
         who, slash, rest = part.rpartition("/")

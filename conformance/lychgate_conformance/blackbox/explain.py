@@ -23,6 +23,7 @@ from lychgate_conformance.crash.state import CrashState, Symlink
 from lychgate_conformance.verdict import HIT_UNDER, effect_of
 
 _LINES_MAX = 12
+_HISTORY_MAX = 120
 _TEXT_MAX = 150
 
 
@@ -38,7 +39,10 @@ def explain(failure: CrashFailure) -> str:
     if failure.boot > 1:
         what += " within the recovery of an earlier one"
     lines = [f"{what}: {problem(failure)}", "history (acknowledged unless said otherwise):"]
-    lines += [f"  {text}" for text in history(failure)]
+    steps = list(history(failure))
+    if len(steps) > _HISTORY_MAX:
+        steps = [f"… {len(steps) - _HISTORY_MAX} earlier lines", *steps[-_HISTORY_MAX:]]
+    lines += _indent(steps)
     if failure.start is not None:
         lines += ["found by the recovery:", *_indent(crash_state_lines(failure.start))]
     if failure.history.claims.uses_path:

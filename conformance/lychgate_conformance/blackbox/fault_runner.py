@@ -46,11 +46,12 @@ from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.protocol.host import HostPool, KillableHost
 from lychgate_conformance.verdict import THROUGH, Failed, Inconclusive, NotMeasured
 
-OTHER = parse_words("2/open 2/dead:other 2/list 2/close")
-"""What another process then does, while the first one idles."""
+OTHER = parse_words("2/open 2/dead:other 2/task:other 2/list 2/close")
+"""What another process does after each word, while the first one idles."""
 
 _CALLS = tuple(dict.fromkeys((*RECORDED, *FAILING)))
 _ATTEMPTS = 3
+_NO_FAULT = Fault("no call fails", (), 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,8 +98,8 @@ class FaultRunner:
     ) -> None:
         """`pool` starts the processes in which nothing fails.
 
-        `records`: each run is recorded, for crashes of the host. `other`: another process goes
-        on right after the word with the fault."""
+        `records`: each run is recorded, for crashes of the host. `other`: another process uses
+        the store after each word, and so both before the fault and right after it."""
         self.explorer = explorer
         self.setup = setup or Setup()
         self._pool = pool
@@ -134,13 +135,14 @@ class FaultRunner:
         with self._watched(session, injector, None) as events:
             for word in script.words:
                 session.do(word)
+                self._let_other_work(session, _NO_FAULT)
         if session.end is not None:
             raise session.end
         answered = [checked(it.word, it.call, it.reply) for it in session.answered]
         verbs = [it.kind for it in script.words]
         found = sites(events, self._about(events, session, injector), session.host.output, verbs)
         recording = Recording(Recorder())
-        if not self._remote:
+        if not self._remote and not self._goes_on:  # The trace lacks the other process.
             recording = self._record(events, session, answered).recording
         self._close(session)
         shutil.rmtree(session.world, ignore_errors=True)
@@ -162,7 +164,7 @@ class FaultRunner:
 
     def control(self, script: Script) -> Faulted:
         """The same run without a fault."""
-        found = self._run(script, Fault("no call fails", (), 0))
+        found = self._run(script, _NO_FAULT)
         assert found is not None, "there is no fault to be missed"
         return found
 
@@ -272,8 +274,7 @@ class FaultRunner:
             session.do(word)
             if place == fault.word and not fault.stays and not session.dead:
                 limit()
-            if place == fault.word and self._goes_on and not session.dead:
-                self._watch(session, fault)
+            self._let_other_work(session, fault)
             if fault.recovers and not fault.stays:
                 session.recover()
             if word.kind == "open" and not session.opened and not fault.stays:
@@ -281,17 +282,22 @@ class FaultRunner:
         if not session.dead:
             limit()
 
-    def _watch(self, session: FaultSession, fault: Fault) -> None:
+    def _let_other_work(self, session: FaultSession, fault: Fault) -> None:
         """Another process works on the same store, and that it ends is what is asked for."""
+        if not self._goes_on or session.dead:
+            return
         if self._other is None:
             self._other = self._pool.take()
-        for word in offered(OTHER, self.explorer.target.methods):
+        # Without `close`, the history could not say when the process gives up its task.
+        words = [it for it in OTHER if it.kind != "task" or self._can_close]
+        for word in offered(words, self.explorer.target.methods):
             try:
                 session.ask(self._other, word)
             except Inconclusive as error:
                 self.explorer.left()  # Inconclusive all the same, when the case is out of time
                 text = f"{fault}: then another process waits for ever: {error}"
-                raise Failed(text, f"hangs{THROUGH}{fault.cause}") from error
+                cause = "" if fault is _NO_FAULT else THROUGH + fault.cause
+                raise Failed(text, f"hangs{cause}") from error
         if not self._can_close or session.answered[-1].reply is None:
             self._other.end()
             self._other = None

@@ -56,7 +56,7 @@ class FaultFailure:
 
     @property
     def signature(self) -> str:
-        """A store handles errors in one place, so the call does not tell such faults apart."""
+        """Name the effect and the cause. `same_cause` says which of them are one bug."""
         if self.effect in ("dies", "keeps a lock", "misreports errors"):
             return f"{self.effect} if a call fails"
         fault, method = self.faulted.fault, self.faulted.answered[self.faulted.struck].method

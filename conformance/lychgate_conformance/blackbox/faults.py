@@ -30,7 +30,7 @@ from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.blackbox.scope import CONNECTION, About
 from lychgate_conformance.blackbox.strace import Event, Syscall, data_of, descriptor_of
 from lychgate_conformance.crash.micro_ops import SizeSet
-from lychgate_conformance.verdict import SHORT_WRITE
+from lychgate_conformance.verdict import FAILED, SHORT_WRITE
 
 DESCRIPTORS = 3
 """The limit under which every open fails; waiting for three descriptors still works."""
@@ -89,7 +89,7 @@ class Fault:
     error: str = ""
     """The error by which its limit shows. Without one, it shows by a write that wrote a part."""
     file: str = ""
-    """For a short write: the name of its file, without numbers."""
+    """For a short write or an injected error: the name of its file, without numbers."""
     recovers: bool = False
     """Whether the caller answers an error with `recover`, and not by opening the queue again."""
 
@@ -101,7 +101,7 @@ class Fault:
         """What a store has to handle, whatever the file and the error."""
         if self.limit is None:
             strike = self.strikes[0]
-            return "a short read" if strike.reads else f"a failed {strike.name}"
+            return "a short read" if strike.reads else FAILED + strike.name
         return {"EFBIG": "a failed write", "EMFILE": "a failed openat", "": SHORT_WRITE}[self.error]
 
 
@@ -177,6 +177,7 @@ def failing(found: Iterable[Site], stays: bool = False) -> Iterator[Fault]:
                     rank,
                     strikes=(Strike(name, site.when, errno.name, stays=stays),),
                     stays=stays,
+                    file=site.role,
                 )
 
 

@@ -21,14 +21,14 @@ case = CaseGroup("stores, survives_restart")
 @case("L1-OPEN-001", "a later process finds the waiting tasks, payload and time included", "W2, W7")
 def tasks_are_found(context: Context, worker: ProcessWorker) -> None:
     store = worker.open()
-    added = {store.add_task({"n": n}, publish_at=YEAR_9999 + n): n for n in range(20)}
+    added = {store.add_task({"n": n}, publish_at=YEAR_9999 + n / 4): n for n in range(20)}
     store.close()
     worker.exit()
     waiting = context.worker().open().pending_tasks()
     expect_ids("pending tasks", [it.task_id for it in waiting], added)
     for it in waiting:
         expect_equal("a task", it.task, {"n": added[it.task_id]})
-        expect_equal("publish_at", it.publish_at, YEAR_9999 + added[it.task_id])
+        expect_equal("publish_at", it.publish_at, YEAR_9999 + added[it.task_id] / 4)
 
 
 @case("L1-OPEN-002", "a later process finds the dead tasks as they were", "D17, D16")

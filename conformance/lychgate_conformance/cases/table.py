@@ -7,6 +7,7 @@ The id of such a case is made of the level, the operation and the column: L4-TIC
 
 A pause has a second operation, which another process does meanwhile. So the case for a pause tries
 every operation of the profile as the second one, unless `why_not_paired` has a reason.
+The number 108 is for a change that is repeated after a kill (`_repetitions`).
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from functools import partial
 from pathlib import Path
 
 from lychgate_conformance.blackbox import faults as plans
+from lychgate_conformance.blackbox.dialect import CHANGES
 from lychgate_conformance.cases.support.crash import crashes, real_kills, successions
 from lychgate_conformance.cases.support.faults import faults
 from lychgate_conformance.cases.support.queue_schedules import paused_queue
@@ -253,6 +255,24 @@ def _filled_by_another(profile: str, ending: str) -> str:
     return " ".join(f"4/{word}" for word in ("open", *_CONTENTS[profile].split(), ending))
 
 
+def _repetitions() -> Iterator[tuple[str, Scenario]]:
+    """Yield a case for each change in which its caller is killed, and another process repeats it.
+
+    The second call may find its work done, although that work is not durable yet.
+    """
+    for operation in OPERATIONS["tasks"]:
+        if operation.kind in CHANGES:
+            scenario = Scenario(
+                title=f"a power cut after another process has repeated a killed {operation.method}",
+                requires=operation.requires,
+                interruption="kill, successor, power cut",
+                script=f"open {_CONTENTS['tasks']} {operation.word}",
+                others=[f"2/open 2/{operation.word}"],
+                needs="not fsync_policy=never",
+            )
+            yield f"L3-{operation.kind.upper()}-108", scenario
+
+
 def _register(case_id: str, scenario: Scenario) -> None:
     how = interruption(scenario.interruption, scenario.profile)
     assert case_id[1] == str(how.level), f"{case_id} has an interruption of level {how.level}"
@@ -265,7 +285,7 @@ def _register(case_id: str, scenario: Scenario) -> None:
 
 
 WRITTEN = _written()
-SCENARIOS = WRITTEN | dict(_generated(WRITTEN))
+SCENARIOS = WRITTEN | dict(_generated(WRITTEN)) | dict(_repetitions())
 """Every case of levels 2 to 5, by id."""
 
 for _case_id, _scenario in SCENARIOS.items():

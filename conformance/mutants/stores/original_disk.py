@@ -15,7 +15,7 @@ import secrets
 import time
 import zlib
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from io import BufferedRandom
 from typing import Any, ClassVar
 
@@ -49,7 +49,7 @@ class OriginalWal:
         self._start, self._frequency = start, fsync_frequency
         self.tasks: dict[str, bytes] = {}
         logs = [log for name in sorted(glob.glob(f"{start}0-*")) if (log := self._locked(name))]
-        for log in logs:
+        for log in logs:  # Bug: a removal in one log also removes the same id of an earlier log.
             self._replay(log)
         self._log = logs[0] if logs else self._create()
         if logs[1:]:
@@ -57,6 +57,7 @@ class OriginalWal:
 
     def _locked(self, name: str) -> BufferedRandom | None:
         log = open(name, "a+b")
+        # Bug: the owner may delete the log now, and we then take over tasks that it still has.
         try:
             fcntl.flock(log, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -106,12 +107,14 @@ class OriginalWal:
 
     def _replace(self, old_logs: list[BufferedRandom]) -> None:
         """Copy the waiting tasks to a new log, and delete the old ones."""
+        # Bug: if a call fails here, an old log stays, and its tasks come back after their removal.
         self._log = self._create()
         self._log.writelines(self.tasks.values())
         self.sync()
         for log in old_logs:
             log.close()  # Bug: a process that starts now takes over a log that is then deleted.
-            os.unlink(log.name)
+            with suppress(FileNotFoundError):
+                os.unlink(log.name)  # Bug: a power cut may bring the log and its tasks back.
 
     def close(self) -> None:
         with self._log:

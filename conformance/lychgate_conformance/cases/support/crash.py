@@ -53,7 +53,13 @@ def crashes(context: Context, scenario: Scenario, boot: int) -> None:
     script = scenario.script_for(context.target, f"{scenario.before} {scenario.script}")
     kinds = [it.kind for it in script.words]
     since = min(place for place, kind in enumerate(kinds) if kind in scenario.interrupted)
-    _explore(context, script, lambda it: it.examinations(script, boot, since, scenario.recoveries))
+    bounds = replace(BOUNDS, states_max=scenario.states_max)
+    _explore(
+        context,
+        script,
+        bounds,
+        lambda it: it.examinations(script, boot, since, scenario.recoveries),
+    )
 
 
 def successions(context: Context, scenario: Scenario) -> None:
@@ -67,10 +73,10 @@ def successions(context: Context, scenario: Scenario) -> None:
         places = evenly(kills, SUCCESSIONS_MAX, context.rng)
         return sample(context, places, SUCCESSIONS_MAX, "calls to kill at")
 
-    _explore(context, whole, lambda it: crashes_after_kills(it, first, second, choose))
+    _explore(context, whole, BOUNDS, lambda it: crashes_after_kills(it, first, second, choose))
 
 
-def _explore(context: Context, script: Script, examinations: Examinations) -> None:
+def _explore(context: Context, script: Script, bounds: Bounds, examinations: Examinations) -> None:
     """Explore a script that works without a crash. Raises Failed with the causes of bad states.
 
     While a share of --budget is left, a run that has left states out is repeated with twice as
@@ -83,7 +89,7 @@ def _explore(context: Context, script: Script, examinations: Examinations) -> No
         stack.callback(plain.end)
         control(context, plain, script)
         place = None if server is None else ServerPlace(server)
-        explorer = explorer_for(context, BOUNDS if server is None else SERVER_BOUNDS, place)
+        explorer = explorer_for(context, bounds if server is None else SERVER_BOUNDS, place)
         stack.callback(explorer.end)
         _diagnose_each(context, plain, explorer, examinations(explorer), script)
         while explorer.tally.left_out and context.clock.has_share():

@@ -44,7 +44,7 @@ def faults(
     """Run the script once for each fault of the plan. Raises Failed with all that do harm.
 
     With `power_cut`, the crash states of each run are checked too. With `other`, a second process
-    uses the store right after the fault.
+    uses the store after each word.
     """
     need_strace()
     script = scenario.script_for(context.target, scenario.script)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from lychgate_conformance.blackbox.delivery_script import KINDS, QueueScript
 from lychgate_conformance.blackbox.dialect import Word, fitted, lacking, parse_words, words_of
+from lychgate_conformance.blackbox.examination import Bounds
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.recording import snapshot
 from lychgate_conformance.blackbox.script import Script
@@ -49,6 +50,8 @@ class Scenario:
     """Whether a queue gets limits that a few items fill."""
     recoveries: int = 0
     """The number of crash states in whose recovery the power fails again."""
+    states_max: int = Bounds().states_max
+    """The number of crash states without --budget. A long script has large files, and gets fewer."""
 
     @property
     def frequency(self) -> float:

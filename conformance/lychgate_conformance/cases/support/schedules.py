@@ -150,7 +150,7 @@ def _without_overlap(runner: ScheduleRunner, plan: Schedule) -> tuple[str, str] 
         signature = charged_to("process kill", played.problem)
     else:
         played = runner.play(replace(plan, stops=(ANSWER,), during=((),), after=others))
-        signature = f"{effect_of(played.problem)}{THROUGH}two processes that take turns"
+        signature = charged_to("calls", played.problem)
     return (signature, explanation(played)) if played.problem else None
 
 
