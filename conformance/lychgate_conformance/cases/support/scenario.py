@@ -51,7 +51,7 @@ class Scenario:
     recoveries: int = 0
     """The number of crash states in whose recovery the power fails again."""
     states_max: int = Bounds().states_max
-    """The number of crash states without --budget. A long script has large files, and gets fewer."""
+    """The number of crash states without --budget. A long script has large files, so fewer."""
 
     @property
     def frequency(self) -> float:
