@@ -1,7 +1,7 @@
 """Level 5 for a delivery queue: a second process opens it while the first one is paused in a call.
 
 At most one of the two may have the queue. If the second one gets it, it does its other words before
-the first one goes on. Whoever has the queue in the end enqueues an item, and a later process must
+the first one goes on. The last one to have the queue enqueues an item, and a later process must
 find what all of them were told.
 """
 
