@@ -59,7 +59,8 @@ def test_a_busy_producer_hands_over_without_ticks(
         assert len(files) <= FILES_MAX + 1
         assert web.backlog(10_000) == 2 * FILES_MAX + 10
     with worker(tmp_path) as runs:
-        assert {task for _, task, _ in runs.pending_tasks()} == {*range(2 * FILES_MAX + 10)}
+        adopted = [task for tasks in iter(runs.adopt_tasks, []) for _, task, _ in tasks]
+        assert len(adopted) == len(set(adopted)) and set(adopted) == {*range(2 * FILES_MAX + 10)}
 
 
 def test_a_process_that_opens_a_store_takes_nothing(tmp_path: Path) -> None:
@@ -67,7 +68,7 @@ def test_a_process_that_opens_a_store_takes_nothing(tmp_path: Path) -> None:
     with Disk(tmp_path) as gone:
         gone.add_task("waits")
     with Disk(tmp_path) as web, worker(tmp_path) as runs:
-        assert [task for _, task, _ in runs.pending_tasks()] == ["waits"]
+        assert [task for _, task, _ in runs.adopt_tasks()] == ["waits"]
         assert web.list_dead_tasks() == []
 
 

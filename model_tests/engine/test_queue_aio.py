@@ -153,8 +153,9 @@ def test_a_task_that_was_cancelled_earlier_can_still_run_the_queue() -> None:
         queue = aio.Queue(memory, Limits(concurrency=1), registry=tasks)
         for _ in range(3):
             await queue.enqueue(work)
+        assert (me := asyncio.current_task()) is not None
+        me.cancel()
         try:
-            asyncio.tasks.current_task().cancel()  # type: ignore[union-attr]
             await asyncio.sleep(PATIENCE_S)
         except asyncio.CancelledError:
             await queue.run(until_idle=True)

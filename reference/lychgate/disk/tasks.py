@@ -182,7 +182,7 @@ class Tasks:
                     if isinstance(task, WalAdd):
                         tasks[task.task_id] = task
                         if not self._is_running(decode_payload(codec, task.payload), fd):
-                            due_at = max(task.publish_at or 0.0, added_at(task.task_id))
+                            due_at = task.publish_at or added_at(task.task_id)
                             since[task.task_id] = due_at or written_at
         now = self._fs.now()
         due = [task_id for task_id, task in tasks.items() if (task.publish_at or 0.0) <= now]

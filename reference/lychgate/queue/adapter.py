@@ -149,6 +149,9 @@ class BackendStore:
         return self.finish(claim, outcome), self.claim(claim.slot)
 
     def heartbeat(self, worker_id: str) -> float:
+        """Call `tick`, so that even a worker that is idle at once drops expired dead tasks."""
+        if hasattr(self._backend, "tick"):
+            self._backend.tick(self._clock.now())
         return _HEARTBEAT_S
 
     def leave(self, worker_id: str) -> None:
