@@ -49,8 +49,10 @@ class BackPressure:
     def pauses(self, began: float) -> Iterator[float]:
         """Yield the seconds between the tries of a producer. Raise QueueFull at its time-out."""
         pause, timeout = _PAUSE_S_MIN, self._limits.enqueue_timeout
-        while (left := began + timeout - self._clock.elapsed()) > 0:
+        paused = 0.0  # The pauses count by themselves, because a `ManualClock` stands still.
+        while (left := timeout - max(paused, self._clock.elapsed() - began)) > 0:
             yield min(pause, left)
+            paused += pause
             pause = min(2 * pause, _PAUSE_S_MAX)
         raise QueueFull(
             f"more than {self._limits.low} tasks were due for {timeout:g} s, so nothing was "

@@ -37,26 +37,28 @@ class Escaping(logging.Filter):
 
 def _traceback(error: BaseException) -> str:
     text = "".join(traceback.format_exception(error)).rstrip("\n")
-    for said in sorted(_messages(error, set()), key=len, reverse=True):
+    for said in sorted(_messages(error), key=len, reverse=True):
         text = text.replace(said, escaped(said))
     return "\n".join(escaped(line) for line in text.split("\n"))
 
 
-def _messages(error: BaseException | None, seen: set[int]) -> Iterator[str]:
+def _messages(first: BaseException) -> Iterator[str]:
     """What an error, its notes and those behind it say, where it is more than plain text."""
-    if error is None or id(error) in seen:
-        return
-    seen.add(id(error))
-    try:
-        said = [str(error), *getattr(error, "__notes__", [])]
-    except Exception:  # a broken `__str__`: the traceback does without it as well
-        said = []
-    yield from (it for it in said if isinstance(it, str) and not it.isprintable())
-    yield from _messages(error.__cause__, seen)
-    yield from _messages(error.__context__, seen)
-    if isinstance(error, BaseExceptionGroup):
-        for inner in error.exceptions:
-            yield from _messages(inner, seen)
+    errors: list[BaseException | None] = [first]  # A chain may be too long for a recursion.
+    seen: set[int] = set()
+    while errors:
+        error = errors.pop()
+        if error is None or id(error) in seen:
+            continue
+        seen.add(id(error))
+        try:
+            said = [str(error), *getattr(error, "__notes__", [])]
+        except Exception:  # a broken `__str__`: the traceback does without it as well
+            said = []
+        yield from (it for it in said if isinstance(it, str) and not it.isprintable())
+        errors += [error.__cause__, error.__context__]
+        if isinstance(error, BaseExceptionGroup):
+            errors += error.exceptions
 
 
 log = logging.getLogger("lychgate.queue")

@@ -8,6 +8,7 @@ queue.run()  # This returns after SIGTERM, SIGINT or stop().
 from __future__ import annotations
 
 import asyncio
+import inspect
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext
 from datetime import datetime, timedelta
@@ -16,6 +17,7 @@ from typing import Any, ParamSpec, Self, overload
 
 from lychgate.backend import Backend, Depth, check_backend
 from lychgate.clock import Clock, SystemClock
+from lychgate.errors import ConfigError
 from lychgate.queue.options import Enqueuer, Options, TaskCall, split_options
 from lychgate.queue.policy import Limits
 from lychgate.queue.process import Processes, Setup
@@ -53,6 +55,11 @@ class Queue:
         threads: Threads = OsThreads(),
     ) -> None:
         check_backend(backend)
+        if inspect.iscoroutinefunction(backend.add_task):
+            raise ConfigError(
+                f"the methods of {type(backend).__name__} are coroutines, which this queue would "
+                "never await; use lychgate.aio.Queue"
+            )
         self._setup = Setup(backend, limits, registry, around_run, clock, threads)
         self._processes = Processes(self._setup)
 

@@ -1,0 +1,117 @@
+"""Tasks and programs that do unusual things must not hang or corrupt the worker (U5, U9)."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from engine.queue_apps import PATIENCE_S, App
+from lychgate import ConfigError, Disk, Limits, Queue, QueueClosed, QueueFull, aio
+
+_PRELUDE = """
+import os, signal, sys
+from lychgate import Disk, Queue, QueueClosed, task
+queue = Queue(Disk(sys.argv[1]))
+"""
+
+_FORKS = """
+@task(max_retries=0)
+def fork():
+    if child := os.fork():
+        print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+    else:
+        signal.alarm(30)
+        {leave}
+
+queue.enqueue(fork)
+queue.run(until_idle=True)
+print(queue.depth().waiting, len(queue.retry_all_dead()))
+"""
+
+_CLOSES_IN_A_HANDLER = """
+@task
+def terminate():
+    os.kill(os.getpid(), signal.SIGTERM)
+
+signal.signal(signal.SIGTERM, lambda *_: queue.close())
+queue.enqueue(terminate)
+queue.run()
+try:
+    queue.enqueue(terminate)
+except QueueClosed:
+    print("closed")
+"""
+
+
+def _output(program: str, path: Path) -> list[str]:
+    command = [sys.executable, "-c", _PRELUDE + program, str(path)]
+    return subprocess.check_output(command, text=True, timeout=PATIENCE_S).split()
+
+
+@pytest.fixture(params=["memory", "aio-disk"])
+def shell(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[App]:
+    """Yield a program for each of the two queues."""
+    with ExitStack() as stack:
+        yield App(request.param, tmp_path, stack)
+
+
+@pytest.mark.parametrize(("leave", "status"), [("sys.exit(3)", "3"), ("1/0", "1"), ("return", "0")])
+def test_a_child_that_leaves_its_task_ends(tmp_path: Path, leave: str, status: str) -> None:
+    """It would otherwise store an outcome for its parent's claim, and claim more tasks."""
+    assert _output(_FORKS.format(leave=leave), tmp_path) == [status, "0", "0"]
+
+
+def test_a_signal_handler_may_close_the_queue(tmp_path: Path) -> None:
+    assert _output(_CLOSES_IN_A_HANDLER, tmp_path) == ["closed"]
+
+
+def test_a_task_may_close_the_queue(shell: App) -> None:
+    queue = shell.queue()
+
+    @shell.tasks.task
+    async def close() -> None:
+        if shell.kind == "memory":
+            queue.close()
+        else:
+            await queue._target.close()
+
+    queue.enqueue(close)
+    queue.run()
+    assert shell.queue().depth().waiting == 0
+    with pytest.raises(QueueClosed):
+        queue.enqueue(close)
+
+
+def test_a_long_chain_of_errors_is_an_ordinary_failure(shell: App) -> None:
+    @shell.tasks.task(name="chain", max_retries=0)
+    def chain() -> None:
+        errors = [ValueError(number) for number in range(sys.getrecursionlimit())]
+        for error, cause in zip(errors, errors[1:], strict=False):
+            error.__cause__ = cause
+        raise errors[0]
+
+    queue = shell.queue()
+    queue.enqueue(chain)
+    queue.run(until_idle=True)
+    assert shell.dead() == [("chain", "ValueError")]
+
+
+def test_a_full_queue_times_out_under_a_clock_that_stands_still(shell: App) -> None:
+    nothing = shell.tasks.task(lambda: None)
+    queue = shell.queue(Limits(high_water=1, enqueue_timeout=0.05), clock=shell.clock)
+    queue.enqueue(nothing)
+    with pytest.raises(QueueFull):
+        queue.enqueue(nothing)
+
+
+def test_the_blocking_queue_rejects_a_backend_with_coroutines(tmp_path: Path) -> None:
+    """`enqueue` would otherwise return an id, and store nothing."""
+    with Disk(tmp_path) as disk, pytest.raises(ConfigError, match=r"aio\.Queue"):
+        backend: Any = aio.Disk(disk)
+        Queue(backend)
