@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -12,7 +13,8 @@ from typing import Any
 import pytest
 
 from engine.queue_apps import PATIENCE_S, App
-from lychgate import ConfigError, Disk, Limits, Queue, QueueClosed, QueueFull, aio
+from lychgate import ConfigError, Disk, Limits, Memory, Queue, QueueClosed, QueueFull, Registry, aio
+from lychgate.aio.queue import KEYED_CALLS_MAX
 
 _PRELUDE = """
 import os, signal, sys
@@ -48,6 +50,20 @@ except QueueClosed:
     print("closed")
 """
 
+_TERMINATED_TWICE = """
+import time
+
+@task
+def terminate():
+    for _ in range(2):
+        os.kill(os.getpid(), signal.SIGTERM)
+        time.sleep(0.6)  # Two signals that are pending together count as one.
+
+queue.enqueue(terminate)
+queue.run()
+print(queue.depth().waiting)
+"""
+
 
 def _output(program: str, path: Path) -> list[str]:
     command = [sys.executable, "-c", _PRELUDE + program, str(path)]
@@ -69,6 +85,26 @@ def test_a_child_that_leaves_its_task_ends(tmp_path: Path, leave: str, status: s
 
 def test_a_signal_handler_may_close_the_queue(tmp_path: Path) -> None:
     assert _output(_CLOSES_IN_A_HANDLER, tmp_path) == ["closed"]
+
+
+def test_a_second_sigterm_leaves_the_grace_alone(tmp_path: Path) -> None:
+    """`timeout` sends one signal to its child, and another to the child's process group."""
+    assert _output(_TERMINATED_TWICE, tmp_path) == ["0"]
+
+
+@pytest.mark.parametrize("key", [None, "key"])
+def test_producers_may_wait_in_one_loop_after_another(key: str | None) -> None:
+    """Django and Flask make a new loop for each asynchronous view."""
+    tasks = Registry()
+    nothing = tasks.task(lambda: None)
+    queue = aio.Queue(Memory(), Limits(high_water=1, enqueue_timeout=0.2), registry=tasks)
+
+    async def errors() -> set[type]:
+        calls = [queue.options(key=key).enqueue(nothing) for _ in range(KEYED_CALLS_MAX + 2)]
+        return set(map(type, await asyncio.gather(*calls, return_exceptions=True)))
+
+    asyncio.run(queue.enqueue(nothing))
+    assert [asyncio.run(errors()) for _ in range(2)] == [{QueueFull}] * 2
 
 
 def test_a_task_may_close_the_queue(shell: App) -> None:

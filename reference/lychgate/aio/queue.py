@@ -13,6 +13,7 @@ from contextlib import nullcontext
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, ParamSpec, Self, TypeVar, overload
+from weakref import WeakValueDictionary
 
 from lychgate.aio.bridge import Bridge, blocking_backend
 from lychgate.aio.threads import LoopThreads, OsLoopThreads
@@ -54,9 +55,10 @@ class Queue:
         self._setup = Setup(blocking, limits, registry, around_run, clock, threads)
         self._processes = Processes(self._setup)
         self._threads = threads
-        self._first_in_line = asyncio.Lock()  # Of the producers that wait, only this one polls.
+        # Each event loop needs locks of its own. Of the producers that wait, only the first polls.
+        self._lines: WeakValueDictionary[object, asyncio.Lock] = WeakValueDictionary()
         # An enqueue with a key may wait for a transaction, and must leave threads to other calls.
-        self._keyed_calls = asyncio.Semaphore(KEYED_CALLS_MAX)
+        self._keyed_calls: WeakValueDictionary[object, asyncio.Semaphore] = WeakValueDictionary()
 
     @overload
     async def enqueue(self, task: type[Task], /, *args: object, **kwargs: object) -> str: ...
@@ -124,7 +126,9 @@ class Queue:
 
     async def _enqueue(self, options: Options, call: TaskCall) -> str:
         if options.transaction is None:
-            async with nullcontext() if options.key is None else self._keyed_calls:
+            loop = asyncio.get_running_loop()
+            keyed_calls = self._keyed_calls.setdefault(loop, asyncio.Semaphore(KEYED_CALLS_MAX))
+            async with nullcontext() if options.key is None else keyed_calls:
                 receipts = await self._put([call], options)
         else:
             process = self._processes.mine()
@@ -140,7 +144,7 @@ class Queue:
         pauses = process.pressure.pauses(began=self._setup.clock.elapsed())
         if (receipts := await self._in_thread(try_put)) is not None:
             return receipts
-        async with self._first_in_line:
+        async with self._lines.setdefault(asyncio.get_running_loop(), asyncio.Lock()):
             while (receipts := await self._in_thread(try_put)) is None:
                 await asyncio.sleep(next(pauses))
         return receipts

@@ -18,9 +18,10 @@ _masks_before_fork: dict[int, Collection[int]] = {}  # Each thread that forks ha
 
 @contextmanager
 def stopping_on_signals(stop: Callable[[], None], forwarded: Collection[int]) -> Iterator[None]:
-    """Call `stop` at the first signal of each kind. A second one goes to the program's handler.
+    """Call `stop` at each SIGTERM and the first SIGINT. A second SIGINT is left to the program.
 
-    The program's handler also gets the first one if it is among the `forwarded` signals (U15).
+    SIGTERM may come twice, because `timeout` sends it to the process and to its group. The
+    program's handler also gets the signals that we handle, if they are `forwarded` (U15).
     Outside of the main thread this does nothing, because Python handles signals only there.
     """
     if threading.current_thread() is not threading.main_thread() or _replaced:
@@ -28,8 +29,9 @@ def stopping_on_signals(stop: Callable[[], None], forwarded: Collection[int]) ->
         return
 
     def handle(number: int, frame: FrameType | None) -> None:
-        own = _replaced.pop(number)
-        signal.signal(number, own)
+        own = _replaced[number]
+        if number == signal.SIGINT:
+            signal.signal(number, own)
         stop()
         if number in forwarded and callable(own) and own is not signal.default_int_handler:
             own(number, frame)
