@@ -1,7 +1,8 @@
 """Makes producers wait from the high-water mark on, until the low one is reached (U5).
 
 Counting the tasks in the store takes time, so a producer counts once a second, and adds its own
-tasks in between. Several producers can therefore pass the mark by what they add in one second.
+tasks in between. Several producers can therefore pass the mark by what they add in one second,
+and the threads of one producer by the calls that are under way.
 """
 
 from __future__ import annotations

@@ -133,8 +133,10 @@ class Limits:
     store_timeout: float = 600.0
 
     def __post_init__(self) -> None:
-        if self.concurrency < 1 or self.high_water < 1 or self.crashes_max < 1:
-            raise ConfigError("concurrency, high_water and crashes_max are at least 1")
+        for name in ("concurrency", "high_water", "crashes_max"):
+            count = getattr(self, name)
+            if isinstance(count, bool) or not isinstance(count, int) or count < 1:
+                raise ConfigError(f"{name} is a whole number from 1 on, not {count!r}")
         if not 0 <= self.low < self.high_water:
             raise ConfigError("low_water is at least 0 and lower than high_water")
         if not (0 <= self.enqueue_timeout < math.inf and 0 <= self.grace < math.inf):
