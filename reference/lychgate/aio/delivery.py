@@ -1,110 +1,105 @@
-"""`aio.DeliveryQueue`: `lychgate.DeliveryQueue` as coroutines; see there for what each does."""
+"""`aio.DeliveryQueue` makes each call of `lychgate.DeliveryQueue` in a thread of the engine's own.
+
+A call that is cancelled after its thread has begun it goes on to its end, so its change may be
+made. The next call waits for that, because the queue takes only one call at a time.
+"""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Callable
 from pathlib import PurePath
-from typing import Self, TypeVar
+from typing import Any, Self, TypeVar
 
-from lychgate.aio.driver import drive
-from lychgate.delivery.errors import Result
-from lychgate.delivery.limits import Capacity
-from lychgate.delivery.operations import DELAY_MS, LEASE_MS, DeliveryPrograms
-from lychgate.delivery.programs.driver import Observer
-from lychgate.delivery.programs.op import Program
-from lychgate.delivery.queue import Delivery
+from lychgate.aio.threads import in_thread
+from lychgate.delivery import queue
+from lychgate.delivery.errors import DeliveryBusy, Result
+from lychgate.delivery.queue import DELAY_MS, LEASE_MS, Delivery
 from lychgate.delivery.recovery import Truncation
 from lychgate.delivery.results import Claimed, Enqueued, ItemView, Payload
-from lychgate.disk.os_fs import OsFs
 
 R = TypeVar("R")
 
-_DEFAULTS = Capacity()
-
 
 class DeliveryQueue:
-    """The queue for the tasks of one loop, which take turns with its calls."""
+    """`lychgate.DeliveryQueue` as coroutines. That class says what each method does and raises."""
 
-    def __init__(self, programs: DeliveryPrograms, fs: OsFs, observe: Observer | None) -> None:
-        self._programs = programs
-        self._fs = fs
-        self._observe = observe
+    def __init__(self, blocking: queue.DeliveryQueue) -> None:
+        self._blocking = blocking
+        self._has_caller = False
+        self._last_call: asyncio.Future[Any] | None = None
 
     @classmethod
-    async def open(
-        cls,
-        path: str | PurePath,
-        *,
-        items_max: int = _DEFAULTS.items_max,
-        payload_bytes_max: int = _DEFAULTS.payload_bytes_max,
-        segment_bytes: int = _DEFAULTS.segment_bytes,
-        segments_max: int = _DEFAULTS.segments_max,
-        clock: Callable[[], float] | None = None,
-        observe: Observer | None = None,
-    ) -> Self:
-        """Open or make the queue in a directory."""
-        fs = OsFs(clock)
-        limits = Capacity(items_max, payload_bytes_max, segment_bytes, segments_max)
-        programs = DeliveryPrograms(path, limits, fs)
+    async def open(cls, path: str | PurePath, **options: Any) -> Self:
+        """Open or create the queue in a directory. `options` are those of the blocking class."""
+        opening = in_thread(queue.DeliveryQueue, path, **options)
         try:
-            await drive(programs.open(), fs, observe)
-        except BaseException:
-            fs.close_all()  # with the descriptors goes the lock
+            return cls(await asyncio.shield(opening))
+        except asyncio.CancelledError:  # Nobody gets the queue, so it must not keep its lock.
+            await asyncio.wait([opening])
+            if opening.exception() is None:
+                await in_thread(opening.result().close)
             raise
-        return cls(programs, fs, observe)
-
-    async def _drive(self, program: Program[R]) -> R:
-        return await drive(program, self._fs, self._observe)
 
     async def enqueue(self, payload: bytes) -> Enqueued:
-        return await self._drive(self._programs.enqueue(payload))
+        return await self._call(self._blocking.enqueue, payload)
 
     async def claim(self, lease_ms: int = LEASE_MS) -> Claimed:
-        return await self._drive(self._programs.claim(lease_ms))
+        return await self._call(self._blocking.claim, lease_ms)
 
     async def read(self, sequence: int) -> Payload:
-        return await self._drive(self._programs.read(sequence))
+        return await self._call(self._blocking.read, sequence)
 
     async def ack(self, sequence: int, receipt: int | None = None) -> Result:
-        return await self._drive(self._programs.ack(sequence, receipt))
+        return await self._call(self._blocking.ack, sequence, receipt)
 
     async def retry(
         self, sequence: int, delay_ms: int = DELAY_MS, receipt: int | None = None
     ) -> Result:
-        return await self._drive(self._programs.retry(sequence, delay_ms, receipt))
+        return await self._call(self._blocking.retry, sequence, delay_ms, receipt)
 
     async def quarantine(
         self, sequence: int, reason: str | bytes, receipt: int | None = None
     ) -> Result:
-        return await self._drive(self._programs.quarantine(sequence, reason, receipt))
+        return await self._call(self._blocking.quarantine, sequence, reason, receipt)
 
     async def deliveries(self, lease_ms: int = LEASE_MS) -> AsyncIterator[Delivery]:
-        """Claim and read one item after the other until none can be claimed."""
+        """Claim and read one item after another, until none is available."""
         while (claim := (await self.claim(lease_ms)).claim) is not None:
             payload = (await self.read(claim.sequence)).payload
             assert payload is not None, "a claimed item has its payload"
             yield Delivery(claim, payload)
 
     async def items(self) -> list[ItemView]:
-        return self._programs.items()
+        return self._blocking.items()
 
     async def stats(self) -> dict[str, int]:
-        return self._programs.stats()
+        return self._blocking.stats()
 
     @property
     def truncation(self) -> Truncation | None:
-        return self._programs.truncation
+        return self._blocking.truncation
 
     async def recover(self) -> None:
-        """After a StorageError: read everything anew, write it to a new generation, go on (L11)."""
-        await self._drive(self._programs.recover())
+        await self._call(self._blocking.recover)
 
     async def close(self) -> None:
-        """Give files and lock back; safe to repeat."""
-        await self._drive(self._programs.close())
+        await self._call(self._blocking.close)
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *raised: object) -> None:
         await self.close()
+
+    async def _call(self, method: Callable[..., R], *args: object) -> R:
+        if self._has_caller:
+            raise DeliveryBusy("another call of this queue is under way; make them take turns")
+        self._has_caller = True
+        try:
+            if self._last_call is not None and not self._last_call.done():
+                await asyncio.wait([self._last_call])  # Its caller was cancelled.
+            self._last_call = call = in_thread(method, *args)
+            return await asyncio.shield(call)
+        finally:
+            self._has_caller = False

@@ -43,27 +43,36 @@ class LockFile:
         return self
 
     def __exit__(self, *raised: object) -> None:
-        self._close()
+        self.close()
 
     def held(self) -> Releasing:
         """Take the lock, and return a context manager that frees it. Raise `LockTimeout`."""
         deadline = self._fs.elapsed() + WAIT_SECONDS
         for attempt in range(ATTEMPTS_MAX):
             is_last = self._fs.elapsed() >= deadline
-            self._fd = self._fs.open(self._path, OpenMode.LOCK)
-            # If somebody has deleted the lock file meanwhile, a lock on it excludes nobody.
-            if self._fs.try_lock(self._fd) and self._fs.is_named(self._fd, self._path):  # Lock
+            if self.try_take():
                 return Releasing(self._fs.unlock, self._fd)  # Unlock
-            self._close()
             if is_last:
                 break
             # The pauses shrink, so the caller that has waited longest has the best chance.
             self._fs.sleep(FIRST_PAUSE_SECONDS * max(0.95**attempt, 0.05))
         raise LockTimeout(f"{self._path} stayed locked for {WAIT_SECONDS:g} s")  # TimeOut
 
+    def try_take(self) -> bool:
+        """Take the lock, which `close` frees. Return False at once if somebody else has it."""
+        self._fd = self._fs.open(self._path, OpenMode.LOCK)
+        # If somebody has deleted the lock file meanwhile, a lock on it excludes nobody.
+        if self._fs.try_lock(self._fd) and self._fs.is_named(self._fd, self._path):  # Lock
+            return True
+        self.close()
+        return False
+
+    def flag(self) -> bytes:
+        return self._fs.read(self._fd, 0, FLAG_BYTES)
+
     def is_clean(self) -> bool:
         """Return True if the last change ended well, and the host has not restarted since."""
-        return self._fs.read(self._fd, 0, FLAG_BYTES) == clean_flag(self._fs.boot())
+        return self.flag() == clean_flag(self._fs.boot())
 
     def set_dirty(self) -> None:
         if self._fs.overwrite(self._fd, 0, DIRTY_FLAG) < FLAG_BYTES:
@@ -73,7 +82,7 @@ class LockFile:
         with suppress(OSError):  # The change is durable, and a dirty flag only costs one copy.
             self._fs.overwrite(self._fd, 0, clean_flag(self._fs.boot()))
 
-    def _close(self) -> None:
+    def close(self) -> None:
         fd, self._fd = self._fd, -1
         if fd >= 0:
             with suppress(OSError):

@@ -1,1 +1,10 @@
-"""The delivery queue leases items to consumers, who acknowledge, retry or quarantine them."""
+"""The leased delivery queue: an outbox for one process and one consumer.
+
+    queue.py       has the calls: each appends one record to a log, and fsyncs it
+    segments.py    has the files of that log
+    compaction.py  copies the live items into a new generation of files
+    recovery.py    reads and judges a directory, and repairs what a crash has left
+    state.py, format.py and limits.py hold the items in memory, their bytes, and their arithmetic
+
+Specification: spec/delivery/Delivery.tla. The comments in CamelCase name its actions.
+"""

@@ -1,21 +1,78 @@
-"""`DeliveryQueue`: the leased delivery queue for one thread at a time."""
+"""`DeliveryQueue`: enqueue, claim with a lease, send, and then ack, retry or quarantine.
+
+Each change is one record and one fsync, so what a call returns is durable (L2, L5). Memory holds
+the state of each item and the place of its payload. If a change ends early, nobody knows what the
+disk holds, and the queue is *poisoned* until `recover` has read the disk again (L11).
+"""
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import PurePath
 from typing import NamedTuple, Self, TypeVar
 
-from lychgate.delivery.errors import Result
-from lychgate.delivery.limits import Capacity
-from lychgate.delivery.operations import DELAY_MS, LEASE_MS, DeliveryPrograms
-from lychgate.delivery.programs.driver import Observer, run
-from lychgate.delivery.programs.op import Program
-from lychgate.delivery.recovery import Truncation
-from lychgate.delivery.results import Claim, Claimed, Enqueued, ItemView, Payload
-from lychgate.disk.os_fs import OsFs
+from lychgate.core.fs import write_all
+from lychgate.core.lock import LockFile, clean_flag
+from lychgate.delivery.compaction import publish, record_end, retire
+from lychgate.delivery.errors import (
+    DeliveryBusy,
+    DeliveryLimits,
+    DeliveryLocked,
+    DeliveryPoisoned,
+    Result,
+)
+from lychgate.delivery.format import (
+    CLAIM_BYTES,
+    U32_MAX,
+    ItemBody,
+    Kind,
+    Record,
+    State,
+    claim_body,
+    encode,
+    item_body,
+    retry_body,
+)
+from lychgate.delivery.limits import (
+    EMPTY,
+    Capacity,
+    Fill,
+    admits,
+    ends_at,
+    fits,
+    item_size,
+    pack,
+    put,
+    worst_size,
+)
+from lychgate.delivery.recovery import Truncation, read_queue, repair
+from lychgate.delivery.results import (
+    Claim,
+    Claimed,
+    Enqueued,
+    ItemView,
+    Payload,
+    cut_reason,
+    number,
+    span,
+    verdict,
+    view,
+)
+from lychgate.delivery.segments import LOCK, Log
+from lychgate.delivery.state import ItemIndex, control_size
+from lychgate.disk.backend import check_path
+from lychgate.disk.directory import make_directory
+from lychgate.disk.failures import Reporting
+from lychgate.disk.os_fs import OsFs, ResolvingFs
+from lychgate.errors import ClosedError
+from lychgate.stats import Stats
 
 R = TypeVar("R")
+
+LEASE_MS = 60_000
+DELAY_MS = 10_000
 
 _DEFAULTS = Capacity()
 
@@ -28,19 +85,21 @@ class Delivery(NamedTuple):
 
 
 class DeliveryQueue:
-    """A durable queue in a directory of its own: one process, one consumer.
+    """A durable queue in a directory of its own, for one process and one consumer.
 
-    path               the directory; made if missing
-    items_max          items that are not acked, quarantined ones included
-    payload_bytes_max  bytes of one payload
-    segment_bytes      bytes of one log file
-    segments_max       log files of one generation; the disk holds at most twice as many (L12)
-    clock              tells seconds since the epoch, for leases and delays; the system's if None
+    path               is the directory, which is created if it is missing.
+    items_max          limits the items that are not acked, including the quarantined ones.
+    payload_bytes_max  limits the size of one payload.
+    segment_bytes      limits the size of one log file.
+    segments_max       limits the log files. During a compaction there are twice as many (L12).
+    clock              returns the seconds since the epoch, for leases and delays.
+    fs                 is the port to the file system. Tests pass in a simulated one.
 
-    Every change is durable when its call returns. Items are delivered at least once: a consumer
-    that died leaves a claim, and its item can be claimed again when the lease has run out. Calls of
-    one object must take turns; a second one at a time raises DeliveryBusy. Only `items` and `stats`
-    may be called at any time, from any thread.
+    Every change is durable when its call returns. Items are delivered at least once: the item of a
+    consumer that has died can be claimed again when its lease has expired. A call during another
+    one raises DeliveryBusy. Only `items` and `stats` may be called at any time, from any thread.
+
+    The design is that of the DurableDeliveryQueue of IoTSharp.
     """
 
     def __init__(
@@ -52,85 +111,309 @@ class DeliveryQueue:
         segment_bytes: int = _DEFAULTS.segment_bytes,
         segments_max: int = _DEFAULTS.segments_max,
         clock: Callable[[], float] | None = None,
-        observe: Observer | None = None,
+        fs: ResolvingFs | None = None,
     ) -> None:
-        """Raises ConfigError, DeliveryLocked, DeliveryCorrupt, DeliveryLimits, StorageError."""
-        self._fs = OsFs(clock)
-        self._observe = observe
-        limits = Capacity(items_max, payload_bytes_max, segment_bytes, segments_max)
-        self._programs = DeliveryPrograms(path, limits, self._fs)
+        """Raises ConfigError, DeliveryLocked, DeliveryCorrupt, DeliveryLimits and StorageError."""
+        self._limits = Capacity(items_max, payload_bytes_max, segment_bytes, segments_max)
+        self._limits.check()
+        self._fs = fs or OsFs()
+        self._clock = clock or self._fs.now
+        self._directory = self._fs.resolve(check_path(path))
+        self._pid = self._fs.pid()
+        self._lock = LockFile(self._fs, f"{self._directory}/{LOCK}")
+        self._callers: list[object] = []  # The first of them has the turn.
+        self._stats = Stats()
+        self._log = Log(self._fs, self._directory)
+        self._index = ItemIndex()
+        self._worst: Fill = (
+            EMPTY  # The items could need this much room, or less if some have ended.
+        )
+        self._has_ended_items = False  # An item has ended since `_worst` was counted.
+        self._is_poisoned = self._is_closed = False
+        self.truncation: Truncation | None = None
+        """The torn record that opening, or the last recovery, has found and dropped (L4)."""
         try:
-            self._run(self._programs.open())
+            self._in_turn("opening the queue", self._open)
         except BaseException:
-            self._fs.close_all()  # with the descriptors goes the lock
+            self._release()
             raise
 
-    def _run(self, program: Program[R]) -> R:
-        return run(program, self._fs, self._observe)
-
     def enqueue(self, payload: bytes) -> Enqueued:
-        """Accept a payload: OK with its number, or FULL, or TOO_LARGE.
+        """Store a payload. The result is OK with its number, FULL or TOO_LARGE.
 
-        Raises StorageError, after which the queue is poisoned and the item may be there.
+        Raises StorageError, after which the queue is poisoned and the item may be stored.
         """
-        return self._run(self._programs.enqueue(payload))
+        return self._call("enqueue", lambda: self._enqueue(payload))
 
     def claim(self, lease_ms: int = LEASE_MS) -> Claimed:
-        """Claim the oldest item that can be claimed for `lease_ms` milliseconds, or EMPTY."""
-        return self._run(self._programs.claim(lease_ms))
+        """Claim the oldest available item for `lease_ms` milliseconds. The result may be EMPTY."""
+        return self._call("claim", lambda: self._claim(lease_ms))
 
     def read(self, sequence: int) -> Payload:
-        """The payload of an item: OK, NOT_FOUND, or ALREADY_DONE once it is acked.
+        """Return the payload of an item. The result is OK, NOT_FOUND, or ALREADY_DONE after an ack.
 
-        Raises DeliveryCorrupt when the bytes on the disk are no longer those that were written.
+        Raises DeliveryCorrupt if the bytes on the disk are no longer those that were written.
         """
-        return self._run(self._programs.read(sequence))
+        return self._call("read", lambda: self._read(sequence))
 
     def ack(self, sequence: int, receipt: int | None = None) -> Result:
-        """The receiver has it: the item is done. With the claim's receipt a late consumer gets
-        CLAIM_LOST; without it, the first caller finishes the item."""
-        return self._run(self._programs.ack(sequence, receipt))
+        """Finish an item that the receiver has got.
+
+        With the receipt of its claim, a late consumer gets CLAIM_LOST. Without a receipt, the first
+        caller finishes the item.
+        """
+        return self._call("ack", lambda: self._finish(sequence, receipt, Kind.ACK, b""))
 
     def retry(self, sequence: int, delay_ms: int = DELAY_MS, receipt: int | None = None) -> Result:
-        """Give the item back, to be claimed again after `delay_ms` milliseconds."""
-        return self._run(self._programs.retry(sequence, delay_ms, receipt))
+        """Give an item back, so that it can be claimed again after `delay_ms` milliseconds."""
+        delay = span("delay_ms", delay_ms, 0)
+        body = retry_body(ends_at(self._now_ms(), delay), delay)
+        return self._call("retry", lambda: self._finish(sequence, receipt, Kind.RETRY, body))
 
     def quarantine(self, sequence: int, reason: str | bytes, receipt: int | None = None) -> Result:
-        """Set the item aside for good, its payload and this reason kept. A reason over
-        min(4096, payload_bytes_max) bytes is cut. A second time: ALREADY_DONE, and the first
-        reason stays."""
-        return self._run(self._programs.quarantine(sequence, reason, receipt))
+        """Set an item aside for good, and keep its payload and this reason.
+
+        A reason of more than min(4096, payload_bytes_max) bytes is cut. A second call returns
+        ALREADY_DONE, and the first reason stays.
+        """
+        kind, body = Kind.QUARANTINE, cut_reason(reason, self._limits.reason_bytes_max)
+        return self._call("quarantine", lambda: self._finish(sequence, receipt, kind, body))
 
     def deliveries(self, lease_ms: int = LEASE_MS) -> Iterator[Delivery]:
-        """Claim and read one item after the other until none can be claimed."""
+        """Claim and read one item after another, until none is available."""
         while (claim := self.claim(lease_ms).claim) is not None:
             payload = self.read(claim.sequence).payload
             assert payload is not None, "a claimed item has its payload"
             yield Delivery(claim, payload)
 
     def items(self) -> list[ItemView]:
-        """Every item that is not acked, in the order of their numbers."""
-        return self._programs.items()
+        """Return every item that is not acked, in the order of their numbers.
+
+        During a change, each item appears as it was before that change or after it (L16).
+        """
+        self._check_open()
+        self._check_not_poisoned()
+        now = self._now_ms()
+        return [view(item, now) for item in self._index.snapshot()]
 
     def stats(self) -> dict[str, int]:
-        """Counters and sizes (bytes); also of a poisoned queue (L11)."""
-        return self._programs.stats()
-
-    @property
-    def truncation(self) -> Truncation | None:
-        """The torn record that opening, or the last recovery, found and dropped (L4)."""
-        return self._programs.truncation
+        """Return counters, and sizes in bytes. This also works for a poisoned queue (L11)."""
+        log = self._log
+        return {
+            **self._stats.snapshot(),
+            **self._index.counts(self._now_ms()),
+            "sequence_high": self._index.high,
+            "generation": log.generation,
+            "segments": len(log.segments),
+            "log_bytes": log.size,
+            "disk_bytes_max": self._limits.disk_bytes_max,
+            "poisoned": int(self._is_poisoned and not self._is_closed),
+        }
 
     def recover(self) -> None:
-        """After a StorageError: read everything anew, write it to a new generation, go on (L11)."""
-        self._run(self._programs.recover())
+        """Read the disk again after a StorageError, and copy the items to new files (L11).
+
+        Claims stay as they are. Raises DeliveryCorrupt and StorageError.
+        """
+        self._in_turn("recover", self._recover)
 
     def close(self) -> None:
-        """Give files and lock back; safe to repeat."""
-        self._run(self._programs.close())
+        """Record where the log ends, and free the files and the lock. It may be called again."""
+        if self._pid == self._fs.pid():  # A fork has closed the descriptors of its child.
+            self._in_turn("close", self._close)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *raised: object) -> None:
         self.close()
+
+    # The thread that calls one of the following methods has the turn.
+
+    def _open(self) -> None:
+        make_directory(self._fs, self._directory)
+        if not self._lock.try_take():  # We hold the lock until we close (L3).
+            raise DeliveryLocked(
+                f"another instance has locked {self._directory}/{LOCK}; close it (lsof shows it)"
+            )
+        flag = self._lock.flag()
+        self._lock.set_dirty()
+        # A clean flag of an earlier boot is not trusted, but it proves that a queue was here.
+        self._load(trusted=flag == clean_flag(self._fs.boot()), used=flag.startswith(b"clean "))
+
+    def _recover(self) -> None:
+        self._check_open()
+        self._load(trusted=False, used=True)
+
+    def _load(self, trusted: bool, used: bool) -> None:
+        with self._changing():
+            self._log.close()
+            found = read_queue(self._fs, self._directory, used)
+            self._log, self._index = found.log, found.index
+            self._count_worst_case()
+            count = len(self._index.items)
+            if count > self._limits.items_max or (count and not admits(self._limits, self._worst)):
+                raise DeliveryLimits(
+                    f"the {count} items in {self._directory} do not fit these limits with room "
+                    "to finish each; open the queue with larger limits"
+                )
+            repair(found, self._limits, trusted, self._stats)
+            self.truncation = found.torn
+            self._is_poisoned = False
+
+    def _close(self) -> None:
+        """If a step fails, nothing is lost: the next instance does what it does after a kill."""
+        try:
+            was_closed, self._is_closed = self._is_closed, True
+            if not was_closed and not self._is_poisoned and self._record_end():
+                self._lock.set_clean()
+        finally:
+            self._release()
+
+    def _record_end(self) -> bool:
+        try:
+            record_end(self._log, self._index)
+        except OSError:
+            self._stats.count("ends_unrecorded")
+            return False
+        return True
+
+    def _release(self) -> None:
+        with self._lock:
+            self._log.close()
+
+    def _enqueue(self, payload: bytes) -> Enqueued:
+        if len(payload) > self._limits.payload_bytes_max:
+            return Enqueued(Result.TOO_LARGE)
+        worst = self._admit(worst_size(self._limits, len(payload), 0, quarantined=False))
+        if worst is None or not self._make_room(item_size(len(payload), 0)):
+            return Enqueued(Result.FULL)
+        sequence = self._index.high + 1
+        self._worst = worst
+        self._append(Kind.ITEM, sequence, item_body(ItemBody(State.PENDING, 0, 0, 0, b"", payload)))
+        return Enqueued(Result.OK, sequence)
+
+    def _claim(self, lease_ms: int) -> Claimed:
+        now = self._now_ms()
+        until = ends_at(now, span("lease_ms", lease_ms, 1))
+        item = self._index.choose(now)
+        if item is None:
+            return Claimed(Result.EMPTY)
+        attempt = item.attempts + 1
+        if attempt > U32_MAX or not self._make_room(CLAIM_BYTES):
+            return Claimed(Result.FULL)
+        self._append(Kind.CLAIM, item.sequence, claim_body(attempt, until, lease_ms))
+        return Claimed(Result.OK, Claim(item.sequence, attempt, until))
+
+    def _read(self, sequence: int) -> Payload:
+        item = self._index.items.get(number(sequence))
+        if item is None:
+            was_acked = 0 < sequence <= self._index.high
+            return Payload(Result.ALREADY_DONE if was_acked else Result.NOT_FOUND)
+        return Payload(Result.OK, self._log.payload(item))
+
+    def _finish(self, sequence: int, receipt: int | None, kind: Kind, body: bytes) -> Result:
+        """Store what a consumer says about an item that it has claimed."""
+        item = self._index.items.get(number(sequence))
+        result = verdict(item, sequence, self._index.high, receipt)
+        if result is not Result.OK:
+            return result
+        if not self._make_room(control_size(len(body))):
+            return Result.FULL
+        self._has_ended_items = True
+        self._append(kind, sequence, body)
+        return Result.OK
+
+    def _append(self, kind: Kind, sequence: int, body: bytes) -> None:
+        """Make one record durable, and only then apply it to the items in memory."""
+        log, event, size = self._log, self._index.events + 1, control_size(len(body))
+        with self._changing():
+            if not log.takes(size, self._limits):
+                log.add_segment()
+            place, segment = log.end(), log.segments[-1]
+            write_all(
+                self._fs, segment.fd, encode(kind, sequence, event, body, place)
+            )  # AppendEvent
+            self._fs.fsync(segment.fd)  # FsyncSegment
+            problem = self._index.apply(Record(kind, sequence, event, body, place, size))
+            assert problem is None, "we write only records that we can read"
+            segment.grow(size)
+
+    def _admit(self, size: int) -> Fill | None:
+        """Return the worst case with one more item, or None if that has no room (L6, L9)."""
+        if len(self._index.items) >= self._limits.items_max:
+            return None
+        worst = put(self._limits, self._worst, size)
+        if not admits(self._limits, worst) and self._has_ended_items:
+            self._count_worst_case()  # This reads every item, so it is done only when it matters.
+            worst = put(self._limits, self._worst, size)
+        return worst if admits(self._limits, worst) else None
+
+    def _count_worst_case(self) -> None:
+        sizes = (item.worst(self._limits) for item in self._index.items.values())
+        self._worst, self._has_ended_items = pack(self._limits, sizes), False
+
+    def _make_room(self, size: int) -> bool:
+        """Return True if a record of this size fits. Compact the log if that helps (L7)."""
+        limits, log = self._limits, self._log
+        if log.takes(size, limits) or fits(limits, put(limits, log.fill, size)):
+            return True
+        sizes = list(self._index.sizes())
+        if sum(sizes) >= log.size or not fits(limits, put(limits, pack(limits, sizes), size)):
+            return False
+        with self._changing():
+            publish(log, self._index, limits)
+        retire(log, self._stats)
+        self._stats.count("compactions")
+        return True
+
+    @contextmanager
+    def _changing(self) -> Iterator[None]:
+        """Poison the queue unless the block reaches its end (L11)."""
+        try:
+            yield
+        except BaseException as error:
+            self._is_poisoned = True
+            if isinstance(error, OSError) and error.errno == errno.ESTALE:
+                self._record_end()  # Somebody has taken a file away, which must not go unnoticed.
+            raise
+
+    # The following methods give each call its turn.
+
+    def _call(self, action: str, function: Callable[[], R]) -> R:
+        def checked() -> R:
+            self._check_open()
+            self._check_not_poisoned()
+            return function()
+
+        return self._in_turn(action, checked)
+
+    def _in_turn(self, action: str, function: Callable[[], R]) -> R:
+        """Call a function unless another call is under way. Wherever an interrupt such as Ctrl-C
+        arrives, the `finally` block removes this caller and no other (L13)."""
+        caller = object()
+        try:
+            self._callers.append(caller)
+            if self._callers[0] is not caller:
+                raise DeliveryBusy("another call of this queue is under way; make them take turns")
+            with Reporting(action, self._directory, is_definite=lambda: not self._is_poisoned):
+                return function()
+        finally:
+            if caller in self._callers:
+                self._callers.remove(caller)
+
+    def _check_open(self) -> None:
+        if self._pid != self._fs.pid():
+            raise ClosedError("this queue belongs to the parent process; open one of your own")
+        if self._is_closed:
+            raise ClosedError("this queue was closed; open a new one")
+
+    def _check_not_poisoned(self) -> None:
+        if self._is_poisoned:
+            raise DeliveryPoisoned(
+                "an earlier write or fsync has failed, so nobody knows what the disk holds; "
+                "call recover, or open the queue again"
+            )
+
+    def _now_ms(self) -> int:
+        return max(0, int(self._clock() * 1000))

@@ -1,24 +1,20 @@
-"""Opening a directory, and recovering a poisoned instance: reading, judging, repairing.
+"""Reads a directory, judges what it holds, and repairs what a crash or an error has left (L4, L10).
 
-    ListQueue, then the format marker, the manifest, and every segment of the selected generation
+Everything is read and judged before anything is changed. A crash can explain only a torn record at
+the very end of the log. Any other invalid or missing part is reported as corruption, with its file
+and offset, and is never taken for an empty queue (L16).
 
-Rules of this file (L4, L10)
-  * No marker and no segment: there is no queue yet, or its making was interrupted. But where an
-    instance has ended cleanly there was a queue. Then a missing marker is corruption, and so are a
-    segment without a marker and a marker without a manifest: never an empty queue (L16).
-  * Only the last record of the last segment, behind the snapshot, may be torn, and only if no valid
-    record follows. Anything else that is invalid is corruption, told with file and offset.
-  * All of it is read and judged before anything is changed.
-  * After a clean end, and if nothing is torn, the files stay as they are. Otherwise everything is
-    copied into new inodes, without the torn record: behind a failed fsync the cache shows what the
-    disk lacks (W9), and behind a crash old bytes may lie beyond the end (D29).
+After a clean end the files stay as they are. After any other end, all items are copied into new
+files: after a failed fsync the cache may show what the disk lacks (W9), and after a power cut old
+bytes may lie beyond the end of a file (D29).
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from lychgate.delivery.compaction import publish, retire, select
+from lychgate.core.fs import Fs, OpenMode
+from lychgate.delivery.compaction import publish, retire
 from lychgate.delivery.errors import DeliveryCorrupt
 from lychgate.delivery.format import (
     FORMAT_MARKER,
@@ -30,30 +26,22 @@ from lychgate.delivery.format import (
     records,
 )
 from lychgate.delivery.limits import Capacity
-from lychgate.delivery.programs.io import is_missing
-from lychgate.delivery.programs.op import StepError, with_undo
 from lychgate.delivery.segments import (
     FORMAT,
     MANIFEST,
     Log,
     Segment,
     parse_segment_name,
-    read_meta,
     read_segment,
-    replace_meta,
+    read_small_file,
 )
 from lychgate.delivery.state import ItemIndex
-from lychgate.delivery.steps import (
-    FsyncQueueDir,
-    ListQueue,
-    OpenSegment,
-)
 from lychgate.stats import Stats
 
 
 @dataclass(frozen=True, slots=True)
 class Truncation:
-    """A torn last record that a recovery dropped: the file, where it began, its bytes."""
+    """A torn last record that a recovery has dropped. Its offset and its size are in bytes."""
 
     path: str
     offset: int
@@ -70,13 +58,15 @@ class Found:
     torn: Truncation | None = None
 
 
-async def read_queue(directory: str, used: bool) -> Found:
-    """Read and judge everything; `used`: there must be a queue. Raises DeliveryCorrupt; changes
-    nothing."""
-    names = await ListQueue(directory)
+def read_queue(fs: Fs, directory: str, used: bool) -> Found:
+    """Read and judge a directory, and change nothing. Raises DeliveryCorrupt.
+
+    `used` says that a queue is known to have been here.
+    """
+    names = fs.list_dir(directory)
     places = sorted(place for name in names if (place := parse_segment_name(name)) is not None)
-    log = Log(directory)
-    marker = await read_meta(log.path(FORMAT), len(FORMAT_MARKER))
+    log = Log(fs, directory)
+    marker = read_small_file(log.fs, log.path(FORMAT), len(FORMAT_MARKER))
     if marker is None:
         if places:
             raise DeliveryCorrupt(log.path(FORMAT), 0, "it is missing, and there are segments")
@@ -85,19 +75,23 @@ async def read_queue(directory: str, used: bool) -> Found:
         return Found(log, ItemIndex())
     if marker != FORMAT_MARKER:
         raise DeliveryCorrupt(log.path(FORMAT), 0, "it is not the marker that this engine writes")
-    manifest = await _read_manifest(log)
+    manifest = _read_manifest(log)
     log.generation = manifest.generation
     log.boundary = (manifest.segment, manifest.offset)
     log.inactive = [place for place in places if place[0] != manifest.generation]
     numbers = [number for generation, number in places if generation == manifest.generation]
     found = Found(log, ItemIndex(manifest.high), manifest)
-    await with_undo(_read_segments(found, numbers), log.close)
+    try:
+        _read_segments(found, numbers)
+    except BaseException:
+        log.close()
+        raise
     return found
 
 
-async def _read_manifest(log: Log) -> Manifest:
+def _read_manifest(log: Log) -> Manifest:
     path = log.path(MANIFEST)
-    data = await read_meta(path, MANIFEST_BYTES)
+    data = read_small_file(log.fs, path, MANIFEST_BYTES)
     if data is None:
         raise DeliveryCorrupt(path, 0, "it is missing, and queue.format says that there was one")
     manifest = parse_manifest(data)
@@ -106,23 +100,21 @@ async def _read_manifest(log: Log) -> Manifest:
     return manifest
 
 
-async def _read_segments(found: Found, numbers: list[int]) -> None:
+def _read_segments(found: Found, numbers: list[int]) -> None:
     log = found.log
     for number in range(1, max((*numbers, log.boundary[0])) + 1):
         path = log.segment_path(number)
         try:
-            fd = await OpenSegment(path)
-        except StepError as error:
-            if is_missing(error):
-                raise DeliveryCorrupt(path, 0, "the segment is missing") from error
-            raise
+            fd = log.fs.open(path, OpenMode.APPEND)
+        except FileNotFoundError as error:
+            raise DeliveryCorrupt(path, 0, "the segment is missing") from error
         log.segments.append(Segment(number, fd))
         last = number == max(numbers, default=0)
-        found.torn = replay(found, log.segments[-1], await read_segment(fd), last)
+        found.torn = replay(found, log.segments[-1], read_segment(log.fs, fd), last)
 
 
 def replay(found: Found, segment: Segment, data: bytes, last: bool) -> Truncation | None:
-    """Apply a segment's records; the torn one at its end if there is one.
+    """Apply the records of a segment. Return the torn record at its end, if there is one.
 
     Raises DeliveryCorrupt.
     """
@@ -151,35 +143,34 @@ def _judge_bad(log: Log, segment: Segment, data: bytes, bad: Bad, last: bool, pa
         raise DeliveryCorrupt(path, bad.offset, bad.what)
     if not last:
         raise DeliveryCorrupt(path, bad.offset, f"{bad.what}, and there are later segments")
-    if (segment.number, bad.offset + 1) < log.boundary:  # for the 1 see `record_end`
+    if (segment.number, bad.offset + 1) < log.boundary:  # `record_end` explains the 1.
         raise DeliveryCorrupt(path, bad.offset, f"{bad.what}, before the end of the log")
     behind = later(data, bad.offset, log.generation, segment.number)
     if behind is not None:
         raise DeliveryCorrupt(path, bad.offset, f"{bad.what}, and a record follows at {behind}")
 
 
-async def repair(found: Found, limits: Capacity, trusted: bool, stats: Stats) -> None:
+def repair(found: Found, limits: Capacity, trusted: bool, stats: Stats) -> None:
     """Make what was found the state of the disk, and drop what is torn."""
     log, index = found.log, found.index
     if found.torn is not None:
         stats.count("records_truncated")
         stats.count("bytes_truncated", found.torn.size)
     if found.manifest is None:
-        await select(log, Manifest(0, 0, 0, 0))
+        log.select(Manifest(0, 0, 0, 0))
     elif trusted and found.torn is None and _within(log, limits):
-        await retire(log, stats)
+        retire(log, stats)
         return
     else:
-        if log.inactive:  # what selects the generation may be in the cache only
-            await select(log, found.manifest)
-        await publish(log, index, limits)
+        if log.inactive:  # The rename that has selected this generation may be only in the cache.
+            log.select(found.manifest)
+        publish(log, index, limits)
         stats.count("generations_recovered")
-    await replace_meta(log.path(FORMAT), FORMAT_MARKER)
-    await FsyncQueueDir(log.directory)
-    await retire(log, stats)
+    log.replace(FORMAT, FORMAT_MARKER)
+    retire(log, stats)
 
 
 def _within(log: Log, limits: Capacity) -> bool:
-    """Whether the generation stays within limits that may be other ones than last time (L12)."""
+    """Return True if the log is within the limits, which may differ from the last ones (L12)."""
     sizes = [segment.size for segment in log.segments]
     return len(sizes) <= limits.segments_max and max(sizes, default=0) <= limits.segment_bytes

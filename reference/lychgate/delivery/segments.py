@@ -1,48 +1,46 @@
-"""The queue's files: their names, the small ones, and segments as the instance holds them open."""
+"""The files of a delivery queue.
+
+The log is a row of *segments*, which together form one *generation*. The *manifest* says which
+generation counts. It and the format marker are small files, which are only ever replaced.
+"""
 
 from __future__ import annotations
 
-import errno
 import re
+from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import partial
 
+from lychgate.core.fs import Fs, OpenMode, closing, read_exactly, write_all
 from lychgate.delivery.errors import DeliveryCorrupt
-from lychgate.delivery.format import Bad, Place, Record, decode, parse_item
-from lychgate.delivery.limits import EMPTY, Capacity, Fill
-from lychgate.delivery.programs.io import append_all, is_missing, read_all
-from lychgate.delivery.programs.op import StepError, with_release, with_undo
-from lychgate.delivery.state import LiveItem
-from lychgate.delivery.steps import (
-    CloseMeta,
-    CloseSegment,
-    CreateMeta,
-    FsyncMeta,
-    OpenMeta,
-    ReadMeta,
-    ReadSegment,
-    RenameMeta,
-    UnlinkMeta,
-    WriteMeta,
+from lychgate.delivery.format import (
+    Bad,
+    Manifest,
+    Place,
+    Record,
+    decode,
+    encode_manifest,
+    parse_item,
 )
+from lychgate.delivery.limits import EMPTY, Capacity, Fill
+from lychgate.delivery.state import LiveItem
 
 LOCK = "queue.lock"
 FORMAT = "queue.format"
 MANIFEST = "queue.manifest"
 STAGED = ".tmp"
+BATCH_BYTES = 1024 * 1024
 
 _SEGMENT = re.compile(r"(?:generation-(\d{20})-)?segment-(\d{20})\.log")
-BATCH_BYTES = 1024 * 1024
 
 
 def segment_name(generation: int, segment: int) -> str:
-    """The name of a segment; generation 0 is the one before the first publication of another."""
+    """Return the file name of a segment. A new queue begins with generation 0."""
     name = f"segment-{segment:020d}.log"
     return f"generation-{generation:020d}-{name}" if generation else name
 
 
 def parse_segment_name(name: str) -> tuple[int, int] | None:
-    """Generation and number, None for any other name."""
+    """Return the generation and the number of a segment, or None for any other name."""
     match = _SEGMENT.fullmatch(name)
     if match is None:
         return None
@@ -52,140 +50,122 @@ def parse_segment_name(name: str) -> tuple[int, int] | None:
 
 @dataclass(slots=True)
 class Segment:
-    """A segment of the selected generation, held open."""
+    """An open segment. Sizes and offsets are in bytes."""
 
     number: int
     fd: int
     size: int = 0
-    last: int = 0  # where its last record begins
+    last: int = 0  # Its last record begins at this offset.
 
     def grow(self, size: int) -> None:
-        """A record of this size is there."""
+        """Note one more record of this size."""
         self.last, self.size = self.size, self.size + size
 
 
 @dataclass(slots=True)
 class Log:
-    """The selected generation, and what else of segments lies in the directory."""
+    """The generation that counts. Its methods raise `OSError` if a system call fails."""
 
+    fs: Fs
     directory: str
     generation: int = 0
-    boundary: tuple[int, int] = (0, 0)
+    boundary: tuple[int, int] = (0, 0)  # The manifest promises a log up to this segment and offset.
     segments: list[Segment] = field(default_factory=list)
-    inactive: list[tuple[int, int]] = field(default_factory=list)
+    inactive: list[tuple[int, int]] = field(default_factory=list)  # Other generations left these.
 
     def path(self, name: str) -> str:
         return f"{self.directory}/{name}"
 
     def segment_path(self, number: int, generation: int | None = None) -> str:
-        return self.path(
-            segment_name(self.generation if generation is None else generation, number)
-        )
+        generation = self.generation if generation is None else generation
+        return self.path(segment_name(generation, number))
 
     @property
     def fill(self) -> Fill:
         return Fill(len(self.segments), self.segments[-1].size) if self.segments else EMPTY
 
-    def takes(self, size: int, limits: Capacity) -> bool:
-        """Whether the last segment has room for a record of this size."""
-        return bool(self.segments) and self.segments[-1].size + size <= limits.segment_bytes
-
     @property
     def size(self) -> int:
-        """Log bytes of the selected generation."""
         return sum(segment.size for segment in self.segments)
 
     @property
     def next_generation(self) -> int:
-        """Above all that were ever seen here."""
-        return 1 + max((self.generation, *(place[0] for place in self.inactive)))
+        """This number is above that of every generation in the directory."""
+        return 1 + max((self.generation, *(generation for generation, _ in self.inactive)))
+
+    def takes(self, size: int, limits: Capacity) -> bool:
+        """Return True if the last segment has room for a record of this size."""
+        return bool(self.segments) and self.segments[-1].size + size <= limits.segment_bytes
 
     def end(self) -> Place:
         last = self.segments[-1]
         return Place(self.generation, last.number, last.size)
 
-    async def close(self) -> None:
-        """Give all descriptors back."""
-        while self.segments:
-            await close_segment(self.segments.pop().fd)
+    def add_segment(self) -> None:
+        """Create an empty last segment, and make its name durable."""
+        number = len(self.segments) + 1
+        fd = self.fs.open(self.segment_path(number), OpenMode.CREATE_NEW)  # CreateSegment
+        self.segments.append(Segment(number, fd))
+        self.fs.fsync_dir(self.directory)  # FsyncQueueDir
 
-    async def record(self, item: LiveItem) -> bytes:
-        """The bytes of an item's record."""
-        assert item.place.generation == self.generation, "places move with the generation"
-        segment = self.segments[item.place.segment - 1]
-        return await read_all(ReadSegment, segment.fd, item.place.offset, item.record_bytes)
-
-    def payload(self, item: LiveItem, data: bytes) -> bytes:
-        """The payload in an item's record. Raises DeliveryCorrupt if it is another record."""
-        found = decode(data, 0, item.place)
+    def payload(self, item: LiveItem) -> bytes:
+        """Read the payload of an item. Raise DeliveryCorrupt if its record has changed."""
+        place = item.place
+        assert place.generation == self.generation, "a compaction gives every item a new place"
+        fd = self.segments[place.segment - 1].fd
+        found = decode(read_exactly(self.fs, fd, place.offset, item.record_bytes), 0, place)
         body = parse_item(found.body) if isinstance(found, Record) else None
         if isinstance(found, Bad) or body is None or found.sequence != item.sequence:
             what = found.what if isinstance(found, Bad) else "it is another record"
-            raise DeliveryCorrupt(self.segment_path(item.place.segment), item.place.offset, what)
+            raise DeliveryCorrupt(self.segment_path(place.segment), place.offset, what)
         return body.payload
 
+    def select(self, manifest: Manifest) -> None:
+        self.replace(MANIFEST, encode_manifest(manifest))
 
-async def close_segment(fd: int) -> None:
-    """A close(2) that fails has closed the descriptor all the same."""
+    def replace(self, name: str, data: bytes) -> None:
+        """Replace a small file atomically and durably."""
+        temporary = self.path(name + STAGED)
+        try:
+            fd = self.fs.open(temporary, OpenMode.CREATE_NEW)  # CreateMeta
+        except FileExistsError:  # An earlier attempt has left it, perhaps after a failed fsync.
+            self.fs.unlink(temporary)  # UnlinkMeta
+            fd = self.fs.open(temporary, OpenMode.CREATE_NEW)
+        with closing(self.fs, fd):
+            write_all(self.fs, fd, data)  # WriteMeta
+            self.fs.fsync(fd)  # FsyncMeta
+        self.fs.rename(temporary, self.path(name))  # RenameMeta
+        self.fs.fsync_dir(self.directory)  # FsyncQueueDir
+
+    def close(self) -> None:
+        close_segments(self.fs, self.segments)
+
+
+def close_segments(fs: Fs, segments: list[Segment]) -> None:
+    """Close and forget the segments. A `close` that fails has still freed its descriptor."""
+    while segments:
+        with suppress(OSError):
+            fs.close(segments.pop().fd)
+
+
+def read_small_file(fs: Fs, path: str, size_max: int) -> bytes | None:
+    """Return a file's bytes, but at most one more than `size_max`. Return None if it is missing."""
     try:
-        await CloseSegment(fd)
-    except StepError:
-        pass
-
-
-async def _close_meta(fd: int) -> None:
-    try:
-        await CloseMeta(fd)
-    except StepError:
-        pass
-
-
-async def read_meta(path: str, size_max: int) -> bytes | None:
-    """What a small file holds, or None without one; one byte more than `size_max` at most."""
-    try:
-        fd = await OpenMeta(path)
-    except StepError as error:
-        if is_missing(error):
-            return None
-        raise
-
-    async def body() -> bytes:
-        data = b""
-        while len(data) <= size_max:
-            more = await ReadMeta(fd, len(data), size_max + 1 - len(data))
-            if not more:
-                break
+        fd = fs.open(path, OpenMode.READ)
+    except FileNotFoundError:
+        return None
+    data = b""
+    with closing(fs, fd):
+        while len(data) <= size_max and (more := fs.read(fd, len(data), size_max + 1 - len(data))):
             data += more
-        return data
-
-    return await with_release(body(), partial(_close_meta, fd))
+    return data
 
 
-async def replace_meta(path: str, data: bytes) -> None:
-    """Put a small file in place: a new inode, synced, then renamed. The caller syncs the name."""
-    staged = path + STAGED
-    try:
-        fd = await CreateMeta(staged)
-    except StepError as error:
-        if error.cause.errno != errno.EEXIST:
-            raise
-        await UnlinkMeta(staged)
-        fd = await CreateMeta(staged)
-
-    async def body() -> None:
-        await append_all(WriteMeta, fd, data)
-        await FsyncMeta(fd)
-
-    await with_undo(body(), partial(_close_meta, fd))
-    await _close_meta(fd)
-    await RenameMeta(staged, path)
-
-
-async def read_segment(fd: int) -> bytes:
-    """A whole segment; memory is bounded by its size (L14)."""
+def read_segment(fs: Fs, fd: int) -> bytes:
+    """Read a whole segment, whose size therefore bounds our memory (L14)."""
     parts: list[bytes] = []
     offset = 0
-    while data := await ReadSegment(fd, offset, BATCH_BYTES):
+    while data := fs.read(fd, offset, BATCH_BYTES):
         parts.append(data)
         offset += len(data)
     return b"".join(parts)

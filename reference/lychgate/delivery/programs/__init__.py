@@ -1,1 +1,0 @@
-"""Programs are coroutines that yield one step for each system call, and drivers run them."""
