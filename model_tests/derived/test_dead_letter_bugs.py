@@ -40,7 +40,7 @@ class Bug(NamedTuple):
 
 BUGS = {
     "no flock": Bug(
-        LockFile, "held", "self._fs.try_lock(self._fd) and ", "", "lock", "holder of flock"
+        LockFile, "try_take", "self._fs.try_lock(self._fd) and ", "", "lock", "holder of flock"
     ),
     "flag without the boot": Bug(
         LockFile,

@@ -1,4 +1,4 @@
-"""Step identity: the engine's ops, the spec's actions and the labels of the docs are one set.
+"""Step identity: the engine's steps, the spec's actions and the labels of the docs are one set.
 
 This module reads docs/steps.md, and compares it with the engine's steps and with the actions that
 SANY finds in the spec. A module is made of the engine's steps if docs/steps.md names it; others,
@@ -63,17 +63,13 @@ def read_labels(path: Path) -> Labels:
 
 
 def differences(
-    engine: Mapping[str, tuple[str, ...]],
+    engine: Mapping[str, str],
     spec: Mapping[str, Iterable[str]],
     labels: Labels,
     unmodelled: Mapping[str, str],
 ) -> list[str]:
     """What is not the same in engine, spec and docs, one line each."""
-    problems = [
-        f"{name}: makes {len(calls)} calls on the port, not one ({', '.join(calls) or 'none'})"
-        for name, calls in engine.items()
-        if len(calls) != 1
-    ]
+    problems: list[str] = []
     homes: dict[str, set[str]] = {}
     for module, actions in spec.items():
         for action in set(actions) & set(engine):
@@ -86,9 +82,9 @@ def differences(
         else:
             module, call = labels.steps[name]
             real = homes.get(name, {"-"})
-            if module not in real or (call,) != engine[name]:
+            if module not in real or call != engine[name]:
                 told = f"{module}, {call}"
-                truth = f"{' or '.join(sorted(real))}, {' '.join(engine[name])}"
+                truth = f"{' or '.join(sorted(real))}, {engine[name]}"
                 problems.append(f"{name}: docs/steps.md says {told}, it is {truth}")
     for name in sorted(engine):
         if name not in homes and name not in unmodelled:

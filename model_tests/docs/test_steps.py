@@ -1,4 +1,4 @@
-"""Step identity: ops of the engine, actions of the spec and labels of the docs are one set."""
+"""Step identity: steps of the engine, actions of the spec and labels of the docs are one set."""
 
 from __future__ import annotations
 
@@ -8,12 +8,14 @@ from pathlib import Path
 import pytest
 
 from docs.step_labels import Labels, differences, read_labels, spec_actions
+from engine.faults import FaultyFs
+from lychgate import DeliveryQueue
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.page.calls import engine_steps
 from lychgate_tools.simulator.plan import RunPlan
 from lychgate_tools.simulator.run import SimulatedRun
-from lychgate_tools.simulator.steps import Step
+from lychgate_tools.simulator.steps import NAMINGS, Step
 from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import parse_workload
 from lychgate_tools.tlc import toolchain
@@ -53,7 +55,7 @@ def test_the_simulator_calls_a_step_as_the_comment_on_its_line_does() -> None:
     assert {"Lock", "Write", "Rename", "FsyncDir", "FsyncName", "FsyncMerge"} <= compared
 
 
-ENGINE: dict[str, tuple[str, ...]] = {"LockTry": ("try_lock",), "MakeDir": ("make_dir",)}
+ENGINE: dict[str, str] = {"LockTry": "try_lock", "MakeDir": "make_dir"}
 SPEC = {"Lock": {"LockTry", "Kill"}, "Queue": {"Enqueue"}}
 LABELS = Labels(
     {"LockTry": ("Lock", "try_lock"), "MakeDir": ("-", "make_dir")}, frozenset({"Kill"})
@@ -69,10 +71,9 @@ def test_agreement_is_silence() -> None:
 @pytest.mark.parametrize(
     ("engine", "spec", "labels", "reasons", "says"),
     [
-        ({**ENGINE, "Unlock": ("unlock",)}, SPEC, LABELS, REASONS, "docs/steps.md lacks"),
-        ({"LockTry": ("try_lock",)}, SPEC, LABELS, {}, "a step that the engine lacks"),
+        ({**ENGINE, "Unlock": "unlock"}, SPEC, LABELS, REASONS, "docs/steps.md lacks"),
+        ({"LockTry": "try_lock"}, SPEC, LABELS, {}, "a step that the engine lacks"),
         (ENGINE, SPEC, LABELS, {}, "no action of the spec, and no reason"),
-        ({**ENGINE, "LockTry": ("status", "try_lock")}, SPEC, LABELS, REASONS, "makes 2 calls"),
         (ENGINE, {"Lock": {"LockTry", "Kill", "Barge"}}, LABELS, REASONS, "Lock.Barge: neither"),
         (ENGINE, {"Lock": {"LockTry"}}, LABELS, REASONS, "explains an action that no spec has"),
         (ENGINE, {"Wal": {"LockTry", "Kill"}}, LABELS, REASONS, "docs/steps.md says"),
@@ -81,7 +82,7 @@ def test_agreement_is_silence() -> None:
     ],
 )
 def test_every_difference_is_named(
-    engine: dict[str, tuple[str, ...]],
+    engine: dict[str, str],
     spec: dict[str, set[str]],
     labels: Labels,
     reasons: dict[str, str],
@@ -90,7 +91,18 @@ def test_every_difference_is_named(
     assert any(says in problem for problem in differences(engine, spec, labels, reasons))
 
 
-def test_every_step_has_its_one_call() -> None:
-    found = engine_steps()
-    assert len(found) >= 40
-    assert all(len(calls) == 1 for calls in found.values())
+def test_a_name_stands_for_one_call() -> None:
+    assert len({(it.action, it.call) for it in NAMINGS}) == len(engine_steps()) >= 40
+
+
+def test_every_call_of_the_delivery_queue_has_its_name(tmp_path: Path) -> None:
+    """The run meets each step that the page lists for the delivery queue."""
+    fs = FaultyFs()
+    (tmp_path / "queue.manifest.tmp").touch()
+    for _ in range(2):
+        with DeliveryQueue(tmp_path, fs=fs) as queue:
+            queue.enqueue(b"a")
+            queue.recover()
+    page = (ROOT / "docs" / "steps.md").read_text(encoding="utf-8")
+    section = page[page.index("## The delivery queue") : page.index("## Combined operations")]
+    assert set(fs.steps) == set(re.findall(r"`([A-Z]\w+)`", section))

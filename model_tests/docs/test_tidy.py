@@ -50,7 +50,7 @@ def _sources(*directories: str) -> list[Path]:
 
 
 def _inside(path: Path) -> str:
-    """A path as seen from its package: `delivery/programs/lock.py`."""
+    """A path as seen from its package: `core/lock.py`."""
     return "/".join(path.relative_to(ROOT).parts[2:])
 
 
@@ -130,45 +130,6 @@ def test_imports_go_one_way() -> None:
                     if top not in own and top not in sys.stdlib_module_names:
                         if _inside(path) not in OPTIONAL.get(top, set()):
                             yield _at(path, line, f"{top} is not in the standard library")
-
-    _clean(problems())
-
-
-def test_no_await_in_finally() -> None:
-    """Closing a suspended program runs its finally blocks: clean-up that no crash would run."""
-
-    def problems() -> Iterator[str]:
-        for path in _packages():
-            for node in ast.walk(_tree(path)):
-                if isinstance(node, ast.Try):
-                    for inner in [one for part in node.finalbody for one in ast.walk(part)]:
-                        if isinstance(inner, (ast.Await, ast.AsyncFor, ast.AsyncWith)):
-                            yield _at(path, inner.lineno, "await in finally")
-
-    _clean(problems())
-
-
-def test_each_op_makes_one_call_on_the_port() -> None:
-    """`perform` is one statement: one call of one method of `fs`, its result given back."""
-    engine = ROOT / "reference" / "lychgate"
-    nodes = [
-        (path, node)
-        for path in (engine / "delivery/programs/steps.py", engine / "delivery/steps.py")
-        for node in ast.walk(_tree(path))
-    ]
-
-    def problems() -> Iterator[str]:
-        for path, node in nodes:
-            if not isinstance(node, ast.FunctionDef) or node.name != "perform":
-                continue
-            calls = [one for one in ast.walk(node) if isinstance(one, ast.Call)]
-            receivers = [
-                one.func.value.id
-                for one in calls
-                if isinstance(one.func, ast.Attribute) and isinstance(one.func.value, ast.Name)
-            ]
-            if len(node.body) != 1 or len(calls) != 1 or receivers != ["fs"]:
-                yield _at(path, node.lineno, "perform is not exactly one call on fs")
 
     _clean(problems())
 

@@ -7,16 +7,12 @@ from __future__ import annotations
 
 import errno
 import random
-from typing import Any, TypeVar
+from collections.abc import Callable
 
-from engine.delivery_damage import COMPACTED, WIDE, made
-from engine.delivery_simulator import LIMITS, PATH
+from engine.delivery_damage import COMPACTED, LIMITS, PATH, WIDE, made, open_queue
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryLocked, DeliveryPoisoned, Result
 from lychgate.delivery.limits import Capacity
-from lychgate.delivery.operations import DeliveryPrograms
-from lychgate.delivery.programs.driver import run
-from lychgate.delivery.programs.op import Program
-from lychgate.delivery.results import Claim, Enqueued
+from lychgate.delivery.results import Claim, Enqueued, ItemView
 from lychgate.delivery.segments import segment_name
 from lychgate.errors import ClosedError, StorageError
 from lychgate_conformance.crash.enumerate import Enumerator
@@ -25,36 +21,26 @@ from lychgate_conformance.crash.state import cached_state, crash_state_of
 from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
-from lychgate_tools.simulator.stepped import SteppedCall
-
-R = TypeVar("R")
 
 
 class Desk:
     """One queue on one machine, and its callers."""
 
-    def __init__(
-        self, limits: Capacity = LIMITS, machine: Machine | None = None, opens: bool = True
-    ) -> None:
+    def __init__(self, limits: Capacity = LIMITS, machine: Machine | None = None) -> None:
         self.machine = machine or Machine(crash_state_of({}))
         self.fs = SimFs(self.machine)
-        self.queue = DeliveryPrograms(PATH, limits, self.fs)
-        if opens:
-            self(self.queue.open())
-
-    def __call__(self, program: Program[R]) -> R:
-        return run(program, self.fs)
+        self.queue = open_queue(self.fs, limits)
 
     def enqueue(self, payload: bytes = b"a") -> Enqueued:
-        return self(self.queue.enqueue(payload))
+        return self.queue.enqueue(payload)
 
     def claim(self, lease_ms: int = 1000) -> Claim:
-        claim = self(self.queue.claim(lease_ms)).claim
+        claim = self.queue.claim(lease_ms).claim
         assert claim is not None
         return claim
 
     def empty(self, lease_ms: int = 1000) -> bool:
-        return self(self.queue.claim(lease_ms)).result is Result.EMPTY
+        return self.queue.claim(lease_ms).result is Result.EMPTY
 
     def states(self) -> list[str]:
         return [item.state for item in self.queue.items()]
@@ -64,7 +50,7 @@ class Desk:
 
     def reopened(self, clean: bool = True, limits: Capacity = LIMITS) -> Desk:
         if clean:
-            self(self.queue.close())
+            self.queue.close()
         self.fs.kill()
         return Desk(limits, self.machine)
 
@@ -75,26 +61,26 @@ def one_life() -> None:
     queue = desk.queue
     assert desk.empty()
     assert [desk.enqueue(p).sequence for p in (b"a", b"b")] == [1, 2]
-    assert desk(queue.ack(1, None)) is Result.NOT_CLAIMED
-    assert desk(queue.ack(3, None)) is desk(queue.ack(0, None)) is Result.NOT_FOUND
+    assert queue.ack(1, None) is Result.NOT_CLAIMED
+    assert queue.ack(3, None) is queue.ack(0, None) is Result.NOT_FOUND
     first = desk.claim()
     assert (first.sequence, first.receipt) == (1, 1)
-    assert desk(queue.read(1)).payload == b"a"
-    assert desk(queue.retry(1, 5000, first.receipt)) is Result.OK
-    assert desk(queue.retry(1, 5000, first.receipt)) is Result.NOT_CLAIMED
+    assert queue.read(1).payload == b"a"
+    assert queue.retry(1, 5000, first.receipt) is Result.OK
+    assert queue.retry(1, 5000, first.receipt) is Result.NOT_CLAIMED
     assert desk.states() == ["delayed", "available"]
     second = desk.claim()
     assert second.sequence == 2
-    assert desk(queue.ack(2, second.receipt)) is Result.OK
-    assert desk(queue.ack(2, second.receipt)) is Result.ALREADY_DONE
-    assert desk(queue.read(2)).result is Result.ALREADY_DONE
-    assert desk(queue.read(9)).result is Result.NOT_FOUND
+    assert queue.ack(2, second.receipt) is Result.OK
+    assert queue.ack(2, second.receipt) is Result.ALREADY_DONE
+    assert queue.read(2).result is Result.ALREADY_DONE
+    assert queue.read(9).result is Result.NOT_FOUND
     assert desk.empty()
     desk.wait(5)
     again = desk.claim()
     assert (again.sequence, again.receipt) == (1, 2)
-    assert desk(queue.quarantine(1, "no", None)) is Result.OK
-    assert desk(queue.read(1)).payload == b"a", "a quarantined payload is kept"
+    assert queue.quarantine(1, "no", None) is Result.OK
+    assert queue.read(1).payload == b"a", "a quarantined payload is kept"
     assert desk.enqueue(b"123456789").result is Result.TOO_LARGE
     assert desk.enqueue().sequence == 3, "a refusal uses no number"
 
@@ -114,14 +100,14 @@ def late_consumer_is_told() -> None:
             "retry": lambda r, q=desk.queue: q.retry(1, 0, r),
             "quarantine": lambda r, q=desk.queue: q.quarantine(1, "x", r),
         }
-        assert desk(calls[ending](late.receipt)) is Result.CLAIM_LOST
+        assert calls[ending](late.receipt) is Result.CLAIM_LOST
         assert desk.states() == ["leased"], "nothing was changed"
-        assert desk(calls[ending](None)) is Result.OK
+        assert calls[ending](None) is Result.OK
     desk = Desk()
     desk.enqueue()
     late = desk.claim()
     desk.wait(100)
-    assert desk(desk.queue.ack(1, late.receipt)) is Result.OK, "nobody else has it"
+    assert desk.queue.ack(1, late.receipt) is Result.OK, "nobody else has it"
 
 
 def first_reason_stays() -> None:
@@ -129,11 +115,11 @@ def first_reason_stays() -> None:
     desk = Desk()
     desk.enqueue()
     desk.claim()
-    assert desk(desk.queue.quarantine(1, "first", None)) is Result.OK
+    assert desk.queue.quarantine(1, "first", None) is Result.OK
     size = desk.queue.stats()["log_bytes"]
-    assert desk(desk.queue.quarantine(1, "second", None)) is Result.ALREADY_DONE
-    assert desk(desk.queue.ack(1, None)) is Result.ALREADY_DONE
-    assert desk(desk.queue.retry(1, 0, None)) is Result.ALREADY_DONE
+    assert desk.queue.quarantine(1, "second", None) is Result.ALREADY_DONE
+    assert desk.queue.ack(1, None) is Result.ALREADY_DONE
+    assert desk.queue.retry(1, 0, None) is Result.ALREADY_DONE
     assert desk.empty() and desk.queue.stats()["log_bytes"] == size
     for clean in (True, False):
         desk = desk.reopened(clean)
@@ -149,7 +135,7 @@ def claims_outlive_a_restart() -> None:
         desk.enqueue()
         claim = desk.claim(3000)
         desk.claim(2000)
-        desk(desk.queue.retry(2, 4000, None))
+        desk.queue.retry(2, 4000, None)
         desk = desk.reopened(clean)
         assert desk.empty() and desk.states() == ["leased", "delayed"]
         desk.wait(3)
@@ -192,7 +178,7 @@ def memory_is_that_of_the_items() -> None:
     desk = Desk(WIDE)
     for _ in range(1200):
         desk.enqueue()
-        desk(desk.queue.ack(desk.claim(10_000).sequence, None))
+        desk.queue.ack(desk.claim(10_000).sequence, None)
     index = desk.queue._index
     assert len(index._timed) + len(index._ready) <= 1100
 
@@ -224,10 +210,11 @@ def poisoned_end_is_copied() -> None:
         desk.enqueue()
         raise AssertionError("the sync failed")
     except StorageError as error:
-        assert not error.definite and error.action == "FsyncSegment"
-    for program in (desk.queue.enqueue(b"a"), desk.queue.claim(1), desk.queue.ack(1, None)):
+        assert not error.definite and error.action == "enqueue"
+    calls: list[Callable[[], object]] = [desk.enqueue, desk.claim, lambda: desk.queue.ack(1)]
+    for call in calls:
         try:
-            desk(program)
+            call()
             raise AssertionError("poisoned")
         except DeliveryPoisoned as error:
             assert error.result is Result.POISONED
@@ -240,31 +227,34 @@ def can_be_looked_at_any_time() -> None:
     """L16: between any two steps of a change a healthy queue shows what was or what will be."""
     desk = Desk()
     queue, seen = desk.queue, set[str]()
+    shown: list[list[ItemView]] = []
 
-    def watched(program: Program[Any]) -> None:
-        before, call = queue.items(), SteppedCall(program)
-        shown = []
-        while not call.is_over:
-            seen.add(call.step.action)
-            assert queue.stats()["poisoned"] == 0, call.step.action
-            shown.append(queue.items())
-            call.take_step(desk.fs)
-        after = queue.items()
-        assert all(items in (before, after) for items in shown)
+    def look(call: str, size: int) -> None:
+        seen.add(call)
+        assert queue.stats()["poisoned"] == 0, call
+        shown.append(queue.items())
 
-    watched(queue.enqueue(b"a"))
-    watched(queue.enqueue(b"b"))
+    def watched(call: Callable[[], object]) -> None:
+        before = queue.items()
+        shown.clear()
+        call()
+        assert shown and all(items in (before, queue.items()) for items in shown)
+
+    desk.fs.listen(look)
+    watched(lambda: queue.enqueue(b"a"))
+    watched(lambda: queue.enqueue(b"b"))
     for _ in range(4):
-        watched(queue.claim(1000))
-        watched(queue.retry(1, 0, None))
+        watched(lambda: queue.claim(1000))
+        watched(lambda: queue.retry(1, 0, None))
     assert queue.stats()["compactions"], "a compaction was looked at as well"
-    watched(queue.claim(1000))
-    watched(queue.quarantine(1, "no", None))
-    watched(queue.claim(1000))
-    watched(queue.ack(2, None))
-    watched(queue.recover())
-    assert {"CopyItems", "ListQueue", "RenameMeta", "FsyncSegment"} <= seen
-    desk(queue.close())
+    watched(lambda: queue.claim(1000))
+    watched(lambda: queue.quarantine(1, "no", None))
+    watched(lambda: queue.claim(1000))
+    watched(lambda: queue.ack(2, None))
+    watched(queue.recover)
+    assert {"append", "list_dir", "rename", "fsync"} <= seen
+    desk.fs.listen(lambda call, size: None)
+    queue.close()
     assert queue.stats()["poisoned"] == 0
     try:
         queue.items()
@@ -279,7 +269,7 @@ def close_without_room() -> None:
         desk = Desk()
         desk.enqueue()
         desk.fs.inject(SimulatedFault(desk.fs.calls + at, errno.ENOSPC))
-        desk(desk.queue.close())
+        desk.queue.close()
         desk.fs.kill()
         assert Desk(machine=desk.machine).states() == ["available"]
 
@@ -310,18 +300,18 @@ def every_item_ends() -> None:
             pass
         assert desk.states(), "something fits"
         for _ in range(60):
-            answer = desk(desk.queue.claim(1))
+            answer = desk.queue.claim(1)
             assert answer.claim is not None, answer
-            assert desk(desk.queue.retry(answer.claim.sequence, 0, None)) is Result.OK
+            assert desk.queue.retry(answer.claim.sequence, 0, None) is Result.OK
         assert desk.queue.stats()["compactions"] >= 1, "retry history alone is reclaimed"
         desk.wait(1)
         claims = [desk.claim(10**9) for _ in desk.states()]
         assert [claim.sequence for claim in claims] == sorted(c.sequence for c in claims)
         for claim in reversed(claims):
             if segment % 8 and dice.random() < 0.3:
-                assert desk(desk.queue.ack(claim.sequence, claim.receipt)) is Result.OK
+                assert desk.queue.ack(claim.sequence, claim.receipt) is Result.OK
             else:
-                ended = desk(desk.queue.quarantine(claim.sequence, "r" * 5000, None))
+                ended = desk.queue.quarantine(claim.sequence, "r" * 5000, None)
                 assert ended is Result.OK
         assert desk.queue.stats()["log_bytes"] * 2 <= limits.disk_bytes_max
 
@@ -331,15 +321,17 @@ def orphans_are_gone_first() -> None:
     files = made(["a"])
     orphans = {f"q/{segment_name(5, n)}": b"left behind" for n in (1, 2)}
     machine = Machine(crash_state_of({**files, **orphans}), boot="boot-2")
-    desk = Desk(machine=machine, opens=False)
-    call, seen = SteppedCall(desk.queue.open()), False
-    while not call.is_over:
-        if call.step.action == "CreateSegment":
-            seen = True
+    fs, looks = SimFs(machine), list[str]()
+
+    def look(call: str, size: int) -> None:
+        if f"{PATH}/{segment_name(6, 1)}" in map(fs.path_of, fs.descriptors()):
+            looks.append(call)
             for image in Enumerator(PORTABLE).at(machine.disk).states():
                 assert not orphans.keys() & image.files().keys()
-        call.take_step(desk.fs)
-    assert seen and call.result is None
+
+    fs.listen(look)
+    open_queue(fs)
+    assert looks
 
 
 def second_is_locked_out() -> None:
@@ -356,15 +348,19 @@ def second_is_locked_out() -> None:
 
 def replaced_lock_is_noticed() -> None:
     """L3, D24: a lock file that was replaced between open and lock is not believed."""
-    desk = Desk(opens=False)
-    call = SteppedCall(desk.queue.open())
-    actions: list[str] = []
-    while not call.is_over:
-        actions.append(call.step.action)
-        if call.step.action == "LockTry" and actions.count("LockTry") == 1:
-            desk.machine.unlink(f"{PATH}/queue.lock")
-        call.take_step(desk.fs)
-    assert actions.count("OpenLock") == 2 and call.result is None, "the new file is locked"
+    machine = Machine(crash_state_of({}))
+    fs = SimFs(machine)
+
+    def delete_lock_file(call: str, size: int) -> None:
+        if call == "try_lock":
+            machine.unlink(f"{PATH}/queue.lock")
+
+    fs.listen(delete_lock_file)
+    try:
+        open_queue(fs)
+        raise AssertionError("the lock on a deleted file excludes nobody")
+    except DeliveryLocked:
+        assert Desk(machine=machine).empty()
 
 
 def damage_is_not_copied() -> None:
@@ -377,13 +373,13 @@ def damage_is_not_copied() -> None:
     data = bytes(node.data)
     desk.machine.disk.write(node.number, data.index(b"abc"), b"X")
     try:
-        desk(desk.queue.read(1))
+        desk.queue.read(1)
         raise AssertionError("damaged")
     except DeliveryCorrupt as error:
         assert error.offset == 0
     try:
         for _ in range(20):  # until a compaction would copy it
-            desk(desk.queue.retry(desk.claim(1).sequence, 0, None))
+            desk.queue.retry(desk.claim(1).sequence, 0, None)
         raise AssertionError("damaged")
     except DeliveryCorrupt as error:
         assert error.offset == 0

@@ -7,8 +7,10 @@ the mutants of the engine's checks are killed by them.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import asdict, dataclass
+from typing import NamedTuple
 
-from engine.delivery_simulator import LIMITS, PATH, FoundItems, look
+from lychgate import DeliveryQueue
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryError
 from lychgate.delivery.format import (
     Kind,
@@ -21,66 +23,88 @@ from lychgate.delivery.format import (
     records,
 )
 from lychgate.delivery.limits import Capacity
-from lychgate.delivery.operations import DeliveryPrograms
-from lychgate.delivery.programs.driver import run
+from lychgate.delivery.recovery import Truncation
+from lychgate.delivery.results import ItemView
 from lychgate.delivery.segments import segment_name
+from lychgate.disk.os_fs import ResolvingFs
 from lychgate_conformance.crash.state import cached_state, crash_state_of
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
 
+PATH = "/q"
+LIMITS = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=280, segments_max=2)
 Files = dict[str, bytes]
 SEGMENT = f"q/{segment_name(0, 1)}"
 WIDE = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=2000, segments_max=2)
 
 
+@dataclass(frozen=True)
+class FoundItems:
+    """What a queue shows: each item with its payload, and the highest number that it has given."""
+
+    items: list[tuple[ItemView, bytes | None]]
+    high: int
+
+
+class Opening(NamedTuple):
+    """What a queue says about its own opening. Both fields are empty if that has failed."""
+
+    truncation: Truncation | None
+    stats: dict[str, int]
+
+
+def open_queue(fs: ResolvingFs, limits: Capacity = LIMITS) -> DeliveryQueue:
+    return DeliveryQueue(PATH, fs=fs, **asdict(limits))
+
+
 def made(script: list[str], limits: Capacity = LIMITS, closed: bool = True) -> Files:
     """The files after some calls."""
     machine = Machine(crash_state_of({}))
-    fs = SimFs(machine)
-    queue = DeliveryPrograms(PATH, limits, fs)
-    run(queue.open(), fs)
+    queue = open_queue(SimFs(machine), limits)
     claim = None
     for word in script:
         if word == "claim":
-            claim = run(queue.claim(1000), fs).claim
+            claim = queue.claim(1000).claim
         elif word in ("ack", "retry", "quarantine"):
             assert claim is not None
             if word == "ack":
-                run(queue.ack(claim.sequence, None), fs)
+                queue.ack(claim.sequence)
             elif word == "retry":
-                run(queue.retry(claim.sequence, 0, None), fs)
+                queue.retry(claim.sequence, 0)
             else:
-                run(queue.quarantine(claim.sequence, "why", None), fs)
+                queue.quarantine(claim.sequence, "why")
         else:
-            run(queue.enqueue(word.encode()), fs)
+            queue.enqueue(word.encode())
     if closed:
-        run(queue.close(), fs)
+        queue.close()
     return cached_state(machine.disk).files()
 
 
 def opened(
     files: Files, limits: Capacity = LIMITS, boot: str = "boot-1"
-) -> tuple[FoundItems | DeliveryError, DeliveryPrograms, Files]:
-    """What an open of such a directory gives, the queue, and the files afterwards."""
+) -> tuple[FoundItems | DeliveryError, Opening, Files]:
+    """Open such a directory. Return the items or the error, the report, and the files then."""
     machine = Machine(crash_state_of(files), boot=boot)
     fs = SimFs(machine)
-    queue = DeliveryPrograms(PATH, limits, fs)
     try:
-        run(queue.open(), fs)
-        found: FoundItems | DeliveryError = look(queue, fs)
+        queue = open_queue(fs, limits)
     except DeliveryError as error:
-        found = error
         assert fs.open_descriptors() == 0, "a refused open lets everything go"
-    return found, queue, cached_state(machine.disk).files()
+        return error, Opening(None, {}), cached_state(machine.disk).files()
+    items = [(item, queue.read(item.sequence).payload) for item in queue.items()]
+    found = FoundItems(items, queue.stats()["sequence_high"])
+    return found, Opening(queue.truncation, queue.stats()), cached_state(machine.disk).files()
 
 
 def told(files: Files, name: str, offset: int | None = None, limits: Capacity = LIMITS) -> None:
-    """It is corruption, with file and offset, in either boot, and no data file is changed (L4)."""
+    """Every open, in either boot, reports the file and offset, and changes no data file (L4)."""
     for boot in ("boot-1", "boot-2"):
         found, _, after = opened(files, limits, boot)
         assert isinstance(found, DeliveryCorrupt), (name, offset, found)
         assert found.path == f"/{name}", (found.path, name)
         assert offset is None or found.offset == offset, (found.offset, offset)
+        again, _, after = opened(after, limits, boot)
+        assert str(again) == str(found), "an open that fails must keep the evidence"
         del after["q/queue.lock"]
         assert after == {k: v for k, v in files.items() if k != "q/queue.lock"}, "nothing changed"
 
@@ -98,8 +122,8 @@ def prefixes() -> Iterator[tuple[int, FoundItems]]:
         ends.append(ends[-1] + record.size)
     assert ends[-1] == len(data) and len(ends) == 6
     for end in ends:
-        found, queue, _ = opened({**files, SEGMENT: data[:end]}, WIDE)
-        assert isinstance(found, FoundItems) and queue.truncation is None
+        found, opening, _ = opened({**files, SEGMENT: data[:end]}, WIDE)
+        assert isinstance(found, FoundItems) and opening.truncation is None
         yield end, found
 
 
@@ -109,10 +133,10 @@ def truncated_anywhere() -> None:
     data = files[SEGMENT]
     for size in range(len(data)):
         for boot in ("boot-1", "boot-2"):
-            found, queue, _ = opened({**files, SEGMENT: data[:size]}, WIDE, boot)
+            found, opening, _ = opened({**files, SEGMENT: data[:size]}, WIDE, boot)
             end = max(e for e in known if e <= size)
             assert found == known[end], (size, found)
-            torn = queue.truncation
+            torn = opening.truncation
             if size == end:
                 assert torn is None
                 continue
@@ -121,8 +145,8 @@ def truncated_anywhere() -> None:
                 end,
                 size - end,
             )
-            assert queue.stats()["records_truncated"] == 1
-            assert queue.stats()["bytes_truncated"] == size - end
+            assert opening.stats["records_truncated"] == 1
+            assert opening.stats["bytes_truncated"] == size - end
 
 
 def after_a_clean_end() -> None:
@@ -134,10 +158,10 @@ def after_a_clean_end() -> None:
     for size in range(last + 1):
         told({**files, SEGMENT: data[:size]}, SEGMENT, None, WIDE)
     for size in range(last + 1, len(data)):
-        found, queue, after = opened({**files, SEGMENT: data[:size]}, WIDE)
-        assert found == known[last] and queue.truncation is not None
-        again, queue, _ = opened(after, WIDE)
-        assert again == found and queue.truncation is None, "the torn record is gone for good"
+        found, opening, after = opened({**files, SEGMENT: data[:size]}, WIDE)
+        assert found == known[last] and opening.truncation is not None
+        again, opening, _ = opened(after, WIDE)
+        assert again == found and opening.truncation is None, "the torn record is gone for good"
     told({k: v for k, v in files.items() if k != SEGMENT}, SEGMENT, 0, WIDE)
     lock = {"q/queue.lock": files["q/queue.lock"]}
     told(lock, "q/queue.format", 0, WIDE)
@@ -161,10 +185,10 @@ def flipped_anywhere() -> None:
         at = bit // 8
         bad = data[:at] + bytes([data[at] ^ 1 << bit % 8]) + data[at + 1 :]
         start = max(e for e in ends if e <= at)
-        found, queue, _ = opened({**files, SEGMENT: bad}, WIDE)
+        found, opening, _ = opened({**files, SEGMENT: bad}, WIDE)
         if start == ends[-2] and not isinstance(found, DeliveryCorrupt):
-            assert found == known[start] and queue.truncation is not None, (bit, found)
-            assert queue.truncation.offset == start
+            assert found == known[start] and opening.truncation is not None, (bit, found)
+            assert opening.truncation.offset == start
         else:
             assert isinstance(found, DeliveryCorrupt) and found.offset == start, (bit, found)
 
@@ -176,9 +200,9 @@ def tails() -> None:
     elsewhere = encode(Kind.ACK, 1, 6, b"", Place(0, 1, len(data) + 1))
     for tail in (b"\0", bytes(40), bytes(90), b"LGDQ" + bytes(50), b"x" * 500, elsewhere):
         for boot in ("boot-1", "boot-2"):
-            found, queue, _ = opened({**files, SEGMENT: data + tail}, WIDE, boot)
+            found, opening, _ = opened({**files, SEGMENT: data + tail}, WIDE, boot)
             assert found == known[len(data)], (tail, found)
-            assert queue.truncation is not None and queue.truncation.size == len(tail)
+            assert opening.truncation is not None and opening.truncation.size == len(tail)
 
 
 def unknown_kinds() -> None:

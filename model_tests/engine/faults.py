@@ -11,6 +11,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -261,3 +262,20 @@ def no_leak() -> Iterator[None]:
     yield
     after = open_descriptors()  # fewer are fine: another test's garbage may have been collected
     assert {fd: path for fd, path in after.items() if before.get(fd) != path} == {}
+
+
+class HeldFs(OsFs):
+    """The real file system, on which the fsync of a segment waits for the test, and may fail."""
+
+    def __init__(self, error: OSError | None = None) -> None:
+        super().__init__()
+        self.is_held, self.may_go_on = threading.Event(), threading.Event()
+        self._error = error
+
+    def fsync(self, fd: int) -> None:
+        if "segment" in self._places[fd][0].rpartition("/")[2]:
+            self.is_held.set()
+            assert self.may_go_on.wait(30)
+            if self._error is not None:
+                raise self._error
+        super().fsync(fd)

@@ -6,8 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from engine.delivery_damage import CHECKS, made, opened
-from engine.delivery_simulator import LIMITS, FoundItems
+from engine.delivery_damage import CHECKS, LIMITS, FoundItems, made, opened
 from lychgate.delivery.errors import DeliveryLimits
 from lychgate.delivery.limits import Capacity
 
@@ -27,8 +26,8 @@ def test_other_limits() -> None:
     assert isinstance(opened(files, small)[0], DeliveryLimits)
     assert isinstance(opened(files, Capacity(1, 8, 280, 2))[0], DeliveryLimits)
     narrow = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=140, segments_max=9)
-    found, queue, after = opened(files, narrow)
+    found, opening, after = opened(files, narrow)
     assert found == whole
     assert max(len(v) for k, v in after.items() if "segment" in k) <= 140
-    assert queue.stats()["generations_recovered"] == 1, "written anew, though the end was clean"
+    assert opening.stats["generations_recovered"] == 1, "written anew, though the end was clean"
     assert opened(files, LIMITS)[0] == whole

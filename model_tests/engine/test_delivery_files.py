@@ -1,9 +1,10 @@
-"""`DeliveryQueue` on real files: lock, fork, threads, asyncio, the format page (L1-L15)."""
+"""`DeliveryQueue` on real files: lock, fork, threads, the format page (L1-L15)."""
 
 from __future__ import annotations
 
-import asyncio
+import errno
 import os
+import pickle
 import re
 import struct
 import subprocess
@@ -15,6 +16,7 @@ from typing import Any
 
 import pytest
 
+from engine.faults import HeldFs
 from lychgate import (
     ClosedError,
     ConfigError,
@@ -25,7 +27,6 @@ from lychgate import (
     Refused,
     Result,
     StorageError,
-    aio,
 )
 from lychgate.delivery.format import (
     CLAIM_BYTES,
@@ -34,7 +35,7 @@ from lychgate.delivery.format import (
     Manifest,
     encode_manifest,
 )
-from lychgate.delivery.programs.op import Op
+from lychgate.disk.os_fs import OsFs
 
 FORMATS = (Path(__file__).parents[2] / "docs" / "formats.md").read_text(encoding="utf-8")
 
@@ -92,18 +93,12 @@ def test_fork_leaves_the_queue_to_the_parent(tmp_path: Path) -> None:
 @pytest.mark.parametrize("in_a_call", [False, True])
 def test_a_forked_child_leaves_the_block(tmp_path: Path, in_a_call: bool) -> None:
     """L16: in the child there is nothing to close, not even when another thread was in a call."""
-    inside, go_on = threading.Event(), threading.Event()
-
-    def observe(op: Op[Any], result: object, error: BaseException | None) -> None:
-        if op.action == "AppendEvent":
-            inside.set()
-            assert go_on.wait(30)
-
-    with DeliveryQueue(tmp_path, observe=observe) as queue:
+    fs = HeldFs()
+    with DeliveryQueue(tmp_path, fs=fs) as queue:
         thread = threading.Thread(target=queue.enqueue, args=(b"a",))
         if in_a_call:
             thread.start()
-            assert inside.wait(30)
+            assert fs.is_held.wait(30)
         child = os.fork()
         if child == 0:
             try:
@@ -116,7 +111,7 @@ def test_a_forked_child_leaves_the_block(tmp_path: Path, in_a_call: bool) -> Non
             finally:
                 os._exit(1)
         assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 7
-        go_on.set()
+        fs.may_go_on.set()
         if in_a_call:
             thread.join()
         with pytest.raises(DeliveryLocked):
@@ -155,49 +150,17 @@ def test_any_thread_may_look(tmp_path: Path) -> None:
 
 def test_concurrent_use_is_told(tmp_path: Path) -> None:
     """L13: a call beside another one raises and changes nothing."""
-    inside, go_on = threading.Event(), threading.Event()
-
-    def observe(op: Op[Any], result: object, error: BaseException | None) -> None:
-        if op.action == "AppendEvent":
-            inside.set()
-            assert go_on.wait(30)
-
-    with DeliveryQueue(tmp_path, observe=observe) as queue:
+    fs = HeldFs()
+    with DeliveryQueue(tmp_path, fs=fs) as queue:
         thread = threading.Thread(target=queue.enqueue, args=(b"a",))
         thread.start()
-        assert inside.wait(30)
+        assert fs.is_held.wait(30)
         with pytest.raises(DeliveryBusy):
             queue.claim()
-        go_on.set()
+        fs.may_go_on.set()
         thread.join()
         assert [item.sequence for item in queue.items()] == [1]
         queue.enqueue(b"b")
-
-
-def test_asyncio(tmp_path: Path) -> None:
-    """L1, L13: the same as coroutines; a cancelled change poisons, a recovery ends that."""
-
-    async def main() -> None:
-        async with await aio.DeliveryQueue.open(tmp_path) as queue:
-            await queue.enqueue(b"a")
-            async for claim, payload in queue.deliveries():
-                assert payload == b"a"
-                assert await queue.quarantine(claim.sequence, "no", claim.receipt) is Result.OK
-            task = asyncio.create_task(queue.enqueue(b"b"))
-            await asyncio.sleep(0)
-            with pytest.raises(DeliveryBusy):
-                await queue.enqueue(b"c")
-            assert (await queue.stats())["poisoned"] == 0
-            assert [item.sequence for item in await queue.items()] == [1]
-            task.cancel()
-            with pytest.raises(asyncio.CancelledError):
-                await task
-            assert (await queue.stats())["poisoned"] == 1
-            await queue.recover()
-            assert [item.sequence for item in await queue.items()] in ([1], [1, 2])
-            assert queue.truncation is None
-
-    asyncio.run(main())
 
 
 @pytest.mark.parametrize(
@@ -217,10 +180,10 @@ def test_options_that_cannot_be_meant(tmp_path: Path, options: dict[str, Any]) -
     assert not (tmp_path / "q").exists()
 
 
-def test_tiny_limits_answer_full(tmp_path: Path) -> None:
+def test_tiny_limits_take_nothing(tmp_path: Path) -> None:
     """L9: a queue too small for any item is no error; it accepts nothing."""
     with DeliveryQueue(tmp_path, segment_bytes=50, segments_max=1) as queue:
-        assert queue.enqueue(b"").result is Result.FULL
+        assert queue.enqueue(b"").result is Result.TOO_LARGE
         assert queue.claim().result is Result.EMPTY
         assert queue.stats()["sequence_high"] == 0
 
@@ -265,11 +228,13 @@ def test_memory_does_not_hold_payloads(tmp_path: Path) -> None:
     """L6, L14: what an item takes in memory does not depend on its payload."""
     reads: list[int] = []
 
-    def observe(op: Op[Any], result: object, error: BaseException | None) -> None:
-        if op.action == "ReadSegment" and isinstance(result, bytes):
-            reads.append(len(result))
+    class CountingFs(OsFs):
+        def read(self, fd: int, offset: int, size: int) -> bytes:
+            reads.append(size)
+            return super().read(fd, offset, size)
 
-    with DeliveryQueue(tmp_path, payload_bytes_max=2**20, observe=observe) as queue:
+    with DeliveryQueue(tmp_path, payload_bytes_max=2**20, fs=CountingFs()) as queue:
+        reads.clear()
         for _ in range(3):
             queue.enqueue(bytes(2**20))
         assert not reads, "an enqueue reads nothing"
@@ -319,3 +284,16 @@ def test_somebody_appends_to_the_segment_in_use(tmp_path: Path) -> None:
         queue.enqueue(b"second")
     with DeliveryQueue(tmp_path) as queue:
         assert [item.sequence for item in queue.items()] == [1, 2]
+
+
+def test_an_error_travels_between_processes() -> None:
+    """F2: with everything that its reader needs."""
+    error = StorageError("enqueue", OSError(errno.EIO, "I/O error"), "/x", False)
+    copy = pickle.loads(pickle.dumps(error))
+    assert type(copy) is StorageError and str(copy) == str(error)
+    assert (copy.action, copy.errno, copy.filename, copy.definite) == (
+        "enqueue",
+        errno.EIO,
+        "/x",
+        False,
+    )

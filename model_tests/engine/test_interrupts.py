@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import threading
 from collections.abc import Callable
@@ -15,9 +16,10 @@ import pytest
 
 from engine.faults import Store, is_free, stop_after
 from engine.stepped import NoSync
-from lychgate import Disk, StorageError
+from lychgate import DeliveryQueue, Disk, StorageError
 from lychgate.core.dead_letters import DeadLetters
 from lychgate.core.lines import seal
+from lychgate.disk import os_fs
 
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 
@@ -192,3 +194,66 @@ def test_a_rejected_close_leaves_the_store_open(store: Store) -> None:
     stop_after(store.fs, "Write", handler)
     store.disk.add_task(1, None, "a")
     assert store.pending() == ["a"]
+
+
+def _claim_and_retry(queue: DeliveryQueue) -> None:
+    claim = queue.claim(1).claim
+    assert claim is not None
+    queue.retry(claim.sequence, 0)
+
+
+QUEUE_CALLS: dict[str, Callable[[DeliveryQueue], object]] = {
+    "enqueue with a compaction": lambda queue: queue.enqueue(b"new"),
+    "claim and retry": _claim_and_retry,
+    "recover": DeliveryQueue.recover,
+    "close": DeliveryQueue.close,
+}
+
+
+@pytest.mark.parametrize("name", QUEUE_CALLS)
+def test_an_interrupted_delivery_queue_is_poisoned_or_right(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    """L3, L11: every item can still be claimed, and `close` frees the lock and the descriptors."""
+    monkeypatch.setattr(os_fs, "_fsync", lambda fd: None)
+    seconds = count()
+    options: dict[str, Any] = {"payload_bytes_max": 8, "segment_bytes": 400, "segments_max": 1}
+    options["clock"] = lambda: next(seconds)
+    descriptors = len(os.listdir("/dev/fd"))
+    for place in count():
+        queue = DeliveryQueue(tmp_path / str(place), **options)
+        queue.enqueue(b"old")
+        for _ in range(2):
+            _claim_and_retry(queue)
+        queue.claim(1)  # The log now has room for no further record.
+        has_raised = interrupt(lambda: QUEUE_CALLS[name](queue), place, sys.settrace, {"line"})
+        if queue._callers:  # A line event can skip a `finally` block, which no real signal can.
+            assert not queue._is_changing
+            queue._callers.clear()
+        if name != "close":
+            if queue.stats()["poisoned"]:
+                queue.recover()
+            claimed = [queue.claim(10**9).claim for _ in queue.items()]
+            assert claimed and all(claimed), f"an interrupt at line {place} has hidden an item"
+            items = queue.items()
+            queue.recover()
+            assert queue.items() == items, f"memory and disk differ after line {place}"
+        queue.close()
+        assert len(os.listdir("/dev/fd")) <= descriptors, f"line {place} leaks a descriptor"
+        with DeliveryQueue(tmp_path / str(place), **options) as again:
+            assert again.read(1).payload == b"old"
+        if not has_raised:
+            break
+    assert place > 20
+
+
+def test_an_interrupted_open_of_a_delivery_queue_frees_the_lock(tmp_path: Path) -> None:
+    """L3: the port stays alive here, so the garbage collector cannot free the lock for us."""
+    for place in count():
+        fs, path = NoSync(), tmp_path / str(place)
+        has_raised = interrupt(lambda: DeliveryQueue(path, fs=fs), place, sys.settrace, {"line"})
+        if not has_raised:
+            break
+        DeliveryQueue(path, fs=fs).close()
+        fs.close_all()
+    assert place > 20

@@ -11,8 +11,7 @@ from typing import Any
 import hypothesis.strategies as st
 from hypothesis import given, settings
 
-from lychgate.core.fs import OpenMode
-from lychgate.delivery.programs.fs import Fs
+from lychgate.core.fs import Fs, OpenMode
 from lychgate.disk.os_fs import OsFs
 from lychgate_conformance.crash.state import (
     DIRECTORY,

@@ -51,7 +51,9 @@ RECURSIVE Total(_)
 Total(zs) == IF zs = << >> THEN 0 ELSE Head(zs) + Total(Tail(zs))
 
 Bytes(i) == ItemBytes + i.size + i.reason
-Worst(i) == IF i.st = "q" THEN Bytes(i) ELSE ItemBytes + i.size + ReasonMax + SpareBytes
+\* Spare bytes are counted only as far as a segment has room for them, so they exclude no payload.
+WithSpare(z) == IF z <= SegBytes /\ z + SpareBytes > SegBytes THEN SegBytes ELSE z + SpareBytes
+Worst(i) == IF i.st = "q" THEN Bytes(i) ELSE WithSpare(ItemBytes + i.size + ReasonMax)
 Sizes(is) == [k \in 1..Len(is) |-> Bytes(is[k])]
 Worsts(is) == [k \in 1..Len(is) |-> Worst(is[k])]
 QuarantineMax == AckBytes + ReasonMax

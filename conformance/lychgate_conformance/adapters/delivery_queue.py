@@ -20,6 +20,7 @@ from lychgate import (
     DeliveryQueue,
     LychgateError,
     Refused,
+    Result,
     StorageError,
 )
 
@@ -81,6 +82,8 @@ class Engine:
 
     def enqueue(self, payload: bytes) -> Answer:
         answer = self._do("enqueue", payload)
+        if answer.result is Result.QUARANTINE_FULL:  # The protocol has one word for both.
+            return {"result": "FULL"}
         if answer.sequence is None:
             return {"result": answer.result.value}
         return {"result": "OK", "seq": answer.sequence}

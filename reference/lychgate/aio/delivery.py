@@ -7,6 +7,7 @@ made. The next call waits for that, because the queue takes only one call at a t
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import AsyncIterator, Callable
 from pathlib import PurePath
 from typing import Any, Self, TypeVar
@@ -27,7 +28,8 @@ class DeliveryQueue:
     def __init__(self, blocking: queue.DeliveryQueue) -> None:
         self._blocking = blocking
         self._has_caller = False
-        self._last_call: asyncio.Future[Any] | None = None
+        self._latest_caller = object()
+        self._turn = threading.Lock()
 
     @classmethod
     async def open(cls, path: str | PurePath, **options: Any) -> Self:
@@ -95,11 +97,16 @@ class DeliveryQueue:
     async def _call(self, method: Callable[..., R], *args: object) -> R:
         if self._has_caller:
             raise DeliveryBusy("another call of this queue is under way; make them take turns")
-        self._has_caller = True
+        caller = self._latest_caller = object()
+
+        def call() -> R:
+            with self._turn:  # The thread of a cancelled call may still have it.
+                if self._latest_caller is not caller:  # A later call has overtaken a cancelled one.
+                    raise asyncio.CancelledError
+                return method(*args)
+
         try:
-            if self._last_call is not None and not self._last_call.done():
-                await asyncio.wait([self._last_call])  # Its caller was cancelled.
-            self._last_call = call = in_thread(method, *args)
-            return await asyncio.shield(call)
+            self._has_caller = True
+            return await in_thread(call)
         finally:
             self._has_caller = False

@@ -21,6 +21,7 @@ WAIT_SECONDS = 5.0
 ATTEMPTS_MAX = 10_000  # This ends the wait where a simulated clock stands still.
 FIRST_PAUSE_SECONDS = 0.01
 FLAG_BYTES = 64
+DIRTY_FLAG = b"unfinished".ljust(FLAG_BYTES - 1) + b"\n"
 
 
 class LockTimeout(TimeoutError):
@@ -74,8 +75,8 @@ class LockFile:
         """Return True if the last change ended well, and the host has not restarted since."""
         return self.flag() == clean_flag(self._fs.boot())
 
-    def set_dirty(self) -> None:
-        if self._fs.overwrite(self._fd, 0, DIRTY_FLAG) < FLAG_BYTES:
+    def set_dirty(self, flag: bytes = DIRTY_FLAG) -> None:
+        if self._fs.overwrite(self._fd, 0, flag) < FLAG_BYTES:
             raise OSError(errno.EIO, "the write of the dirty flag was short", self._path)
 
     def set_clean(self) -> None:
@@ -89,13 +90,6 @@ class LockFile:
                 self._fs.close(fd)
 
 
-def _padded(text: str) -> bytes:
-    return text.encode("ascii").ljust(FLAG_BYTES - 1) + b"\n"
-
-
 def clean_flag(boot: str) -> bytes:
     """Return the only content of the lock file that counts as clean during this boot."""
-    return _padded(f"clean {boot}")
-
-
-DIRTY_FLAG = _padded("unfinished")
+    return f"clean {boot}".encode("ascii").ljust(FLAG_BYTES - 1) + b"\n"

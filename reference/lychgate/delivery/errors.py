@@ -17,8 +17,10 @@ class Result(Enum):
 
     OK = "OK"
     EMPTY = "EMPTY"  # nothing can be claimed now
-    FULL = "FULL"  # a limit is reached; nothing was taken, no number was used (L6, L9)
-    TOO_LARGE = "TOO_LARGE"  # the payload is over its limit; nothing was taken
+    # With the next three, `enqueue` has taken nothing and has used no number (L6, L9).
+    FULL = "FULL"  # there will be room when enough items have been acked
+    TOO_LARGE = "TOO_LARGE"  # not even an empty queue with these limits takes the payload
+    QUARANTINE_FULL = "QUARANTINE_FULL"  # quarantined items alone leave no room for the payload
     NOT_FOUND = "NOT_FOUND"  # no item ever had this number
     NOT_CLAIMED = "NOT_CLAIMED"  # the item waits; claim it first
     ALREADY_DONE = "ALREADY_DONE"  # acked or quarantined before; nothing was changed (L8)

@@ -4,7 +4,8 @@ Room. A log is a `Fill`: how many segments, and the bytes in the last one. Recor
 so a segment's end may stay empty. The rule of admission (L9): were every item quarantined for the
 longest reason and the queue compacted, then one more control record must fit. It suffices, because
 next fit never takes more segments for smaller or fewer records. Each item is counted with the bytes
-of one claim besides: not for safety, but so that a full queue need not compact at every claim.
+of one claim besides, as far as a segment has room for them. They are not needed for safety, but
+without them a full queue would compact at every claim.
 
 Leases. One that ends at `until` and is `length` long holds while until - 2·length <= now < until.
 Without the lower bound a clock that was set back would hold an item for as long as it was wrong.
@@ -40,7 +41,7 @@ class Capacity:
 
     def check(self) -> None:
         """Raises ConfigError for values that cannot be meant. A queue too small for any item is
-        not an error: it answers FULL."""
+        not an error: it answers TOO_LARGE."""
         for name, top in (
             ("items_max", 2**31),
             ("payload_bytes_max", 2**30),
@@ -111,7 +112,8 @@ def worst_size(limits: Capacity, payload: int, reason: int, quarantined: bool) -
     """What admission counts for an item."""
     if quarantined:
         return item_size(payload, reason)
-    return item_size(payload, limits.reason_bytes_max) + CLAIM_BYTES
+    needed = item_size(payload, limits.reason_bytes_max)
+    return max(needed, min(needed + CLAIM_BYTES, limits.segment_bytes))
 
 
 def admits(limits: Capacity, worst: Fill) -> bool:

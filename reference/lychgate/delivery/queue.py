@@ -9,12 +9,11 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import PurePath
 from typing import NamedTuple, Self, TypeVar
 
 from lychgate.core.fs import write_all
-from lychgate.core.lock import LockFile, clean_flag
+from lychgate.core.lock import DIRTY_FLAG, LockFile, clean_flag
 from lychgate.delivery.compaction import publish, record_end, retire
 from lychgate.delivery.errors import (
     DeliveryBusy,
@@ -24,7 +23,6 @@ from lychgate.delivery.errors import (
     Result,
 )
 from lychgate.delivery.format import (
-    CLAIM_BYTES,
     U32_MAX,
     ItemBody,
     Kind,
@@ -42,7 +40,6 @@ from lychgate.delivery.limits import (
     admits,
     ends_at,
     fits,
-    item_size,
     pack,
     put,
     worst_size,
@@ -60,8 +57,8 @@ from lychgate.delivery.results import (
     verdict,
     view,
 )
-from lychgate.delivery.segments import LOCK, Log
-from lychgate.delivery.state import ItemIndex, control_size
+from lychgate.delivery.segments import LOCK, USED_FLAG, Log
+from lychgate.delivery.state import ItemIndex, LiveItem, control_size
 from lychgate.disk.backend import check_path
 from lychgate.disk.directory import make_directory
 from lychgate.disk.failures import Reporting
@@ -116,7 +113,8 @@ class DeliveryQueue:
         """Raises ConfigError, DeliveryLocked, DeliveryCorrupt, DeliveryLimits and StorageError."""
         self._limits = Capacity(items_max, payload_bytes_max, segment_bytes, segments_max)
         self._limits.check()
-        self._fs = fs or OsFs()
+        self._own_fs = OsFs()
+        self._fs = fs or self._own_fs
         self._clock = clock or self._fs.now
         self._directory = self._fs.resolve(check_path(path))
         self._pid = self._fs.pid()
@@ -125,10 +123,8 @@ class DeliveryQueue:
         self._stats = Stats()
         self._log = Log(self._fs, self._directory)
         self._index = ItemIndex()
-        self._worst: Fill = (
-            EMPTY  # The items could need this much room, or less if some have ended.
-        )
-        self._has_ended_items = False  # An item has ended since `_worst` was counted.
+        self._worst = EMPTY  # The items need at most this much room.
+        self._is_changing = False  # This stays set if a change ends early, for whatever reason.
         self._is_poisoned = self._is_closed = False
         self.truncation: Truncation | None = None
         """The torn record that opening, or the last recovery, has found and dropped (L4)."""
@@ -139,7 +135,9 @@ class DeliveryQueue:
             raise
 
     def enqueue(self, payload: bytes) -> Enqueued:
-        """Store a payload. The result is OK with its number, FULL or TOO_LARGE.
+        """Store a payload. The result is OK with its number, or says why the queue rejects it.
+
+        After FULL there may be room later. After TOO_LARGE or QUARANTINE_FULL, waiting is useless.
 
         Raises StorageError, after which the queue is poisoned and the item may be stored.
         """
@@ -237,29 +235,30 @@ class DeliveryQueue:
                 f"another instance has locked {self._directory}/{LOCK}; close it (lsof shows it)"
             )
         flag = self._lock.flag()
-        self._lock.set_dirty()
         # A clean flag of an earlier boot is not trusted, but it proves that a queue was here.
-        self._load(trusted=flag == clean_flag(self._fs.boot()), used=flag.startswith(b"clean "))
+        used = flag.startswith(b"clean ") or flag == USED_FLAG
+        self._lock.set_dirty(USED_FLAG if used else DIRTY_FLAG)
+        self._load(trusted=flag == clean_flag(self._fs.boot()), used=used)
 
     def _recover(self) -> None:
         self._check_open()
         self._load(trusted=False, used=True)
 
     def _load(self, trusted: bool, used: bool) -> None:
-        with self._changing():
-            self._log.close()
-            found = read_queue(self._fs, self._directory, used)
-            self._log, self._index = found.log, found.index
-            self._count_worst_case()
-            count = len(self._index.items)
-            if count > self._limits.items_max or (count and not admits(self._limits, self._worst)):
-                raise DeliveryLimits(
-                    f"the {count} items in {self._directory} do not fit these limits with room "
-                    "to finish each; open the queue with larger limits"
-                )
-            repair(found, self._limits, trusted, self._stats)
-            self.truncation = found.torn
-            self._is_poisoned = False
+        self._is_changing = True
+        self._log.close()
+        found = read_queue(self._fs, self._directory, used)
+        self._log, self._index = found.log, found.index
+        self._worst = self._worst_case(self._index.snapshot())
+        count = len(self._index.items)
+        if count > self._limits.items_max or (count and not admits(self._limits, self._worst)):
+            raise DeliveryLimits(
+                f"the {count} items in {self._directory} do not fit these limits with room "
+                "to finish each; open the queue with larger limits"
+            )
+        repair(found, self._limits, trusted, self._stats)
+        self.truncation = found.torn
+        self._is_changing = False
 
     def _close(self) -> None:
         """If a step fails, nothing is lost: the next instance does what it does after a kill."""
@@ -281,15 +280,21 @@ class DeliveryQueue:
     def _release(self) -> None:
         with self._lock:
             self._log.close()
+        self._own_fs.close_all()  # An interrupt can make us forget a descriptor.
 
     def _enqueue(self, payload: bytes) -> Enqueued:
-        if len(payload) > self._limits.payload_bytes_max:
+        size = worst_size(self._limits, len(payload), 0, quarantined=False)
+        if len(payload) > self._limits.payload_bytes_max or not self._admits(0, EMPTY, size):
             return Enqueued(Result.TOO_LARGE)
-        worst = self._admit(worst_size(self._limits, len(payload), 0, quarantined=False))
-        if worst is None or not self._make_room(item_size(len(payload), 0)):
-            return Enqueued(Result.FULL)
+        if not self._admits(len(self._index.items), self._worst, size):
+            items = self._index.snapshot()  # Items may have ended, so count them again.
+            self._worst = self._worst_case(items)
+            if not self._admits(len(items), self._worst, size):
+                staying = [item for item in items if item.state is State.QUARANTINED]
+                may_wait = self._admits(len(staying), self._worst_case(staying), size)
+                return Enqueued(Result.FULL if may_wait else Result.QUARANTINE_FULL)
         sequence = self._index.high + 1
-        self._worst = worst
+        self._worst = put(self._limits, self._worst, size)
         self._append(Kind.ITEM, sequence, item_body(ItemBody(State.PENDING, 0, 0, 0, b"", payload)))
         return Enqueued(Result.OK, sequence)
 
@@ -300,8 +305,11 @@ class DeliveryQueue:
         if item is None:
             return Claimed(Result.EMPTY)
         attempt = item.attempts + 1
-        if attempt > U32_MAX or not self._make_room(CLAIM_BYTES):
-            return Claimed(Result.FULL)
+        if attempt > U32_MAX:
+            raise DeliveryLimits(
+                f"item {item.sequence} in {self._directory} was claimed {U32_MAX:,} times, which "
+                "is all that a record can count; move the items to a new queue"
+            )
         self._append(Kind.CLAIM, item.sequence, claim_body(attempt, until, lease_ms))
         return Claimed(Result.OK, Claim(item.sequence, attempt, until))
 
@@ -318,65 +326,39 @@ class DeliveryQueue:
         result = verdict(item, sequence, self._index.high, receipt)
         if result is not Result.OK:
             return result
-        if not self._make_room(control_size(len(body))):
-            return Result.FULL
-        self._has_ended_items = True
         self._append(kind, sequence, body)
         return Result.OK
 
     def _append(self, kind: Kind, sequence: int, body: bytes) -> None:
         """Make one record durable, and only then apply it to the items in memory."""
-        log, event, size = self._log, self._index.events + 1, control_size(len(body))
-        with self._changing():
-            if not log.takes(size, self._limits):
-                log.add_segment()
-            place, segment = log.end(), log.segments[-1]
-            write_all(
-                self._fs, segment.fd, encode(kind, sequence, event, body, place)
-            )  # AppendEvent
-            self._fs.fsync(segment.fd)  # FsyncSegment
-            problem = self._index.apply(Record(kind, sequence, event, body, place, size))
-            assert problem is None, "we write only records that we can read"
-            segment.grow(size)
+        log, size = self._log, control_size(len(body))
+        self._is_changing = True
+        if not fits(self._limits, put(self._limits, log.fill, size)):
+            self._compact()
+        if not log.takes(size, self._limits):
+            assert len(log.segments) < self._limits.segments_max, "admission has reserved room (L9)"
+            log.add_segment()
+        event, place, segment = self._index.events + 1, log.end(), log.segments[-1]
+        write_all(self._fs, segment.fd, encode(kind, sequence, event, body, place))  # AppendEvent
+        self._fs.fsync(segment.fd)  # FsyncSegment
+        problem = self._index.apply(Record(kind, sequence, event, body, place, size))
+        assert problem is None, "we write only records that we can read"
+        segment.grow(size)
+        self._is_changing = False
 
-    def _admit(self, size: int) -> Fill | None:
-        """Return the worst case with one more item, or None if that has no room (L6, L9)."""
-        if len(self._index.items) >= self._limits.items_max:
-            return None
-        worst = put(self._limits, self._worst, size)
-        if not admits(self._limits, worst) and self._has_ended_items:
-            self._count_worst_case()  # This reads every item, so it is done only when it matters.
-            worst = put(self._limits, self._worst, size)
-        return worst if admits(self._limits, worst) else None
-
-    def _count_worst_case(self) -> None:
-        sizes = (item.worst(self._limits) for item in self._index.items.values())
-        self._worst, self._has_ended_items = pack(self._limits, sizes), False
-
-    def _make_room(self, size: int) -> bool:
-        """Return True if a record of this size fits. Compact the log if that helps (L7)."""
-        limits, log = self._limits, self._log
-        if log.takes(size, limits) or fits(limits, put(limits, log.fill, size)):
-            return True
-        sizes = list(self._index.sizes())
-        if sum(sizes) >= log.size or not fits(limits, put(limits, pack(limits, sizes), size)):
-            return False
-        with self._changing():
-            publish(log, self._index, limits)
-        retire(log, self._stats)
+    def _compact(self) -> None:
+        """Replace the log by one that has a single record for each item (L7)."""
+        publish(self._log, self._index, self._limits)
+        retire(self._log, self._stats)
         self._stats.count("compactions")
-        return True
 
-    @contextmanager
-    def _changing(self) -> Iterator[None]:
-        """Poison the queue unless the block reaches its end (L11)."""
-        try:
-            yield
-        except BaseException as error:
-            self._is_poisoned = True
-            if isinstance(error, OSError) and error.errno == errno.ESTALE:
-                self._record_end()  # Somebody has taken a file away, which must not go unnoticed.
-            raise
+    def _admits(self, count: int, worst: Fill, size: int) -> bool:
+        """Return True if `count` items that need `worst` leave room for one more (L6, L9)."""
+        limits = self._limits
+        return count < limits.items_max and admits(limits, put(limits, worst, size))
+
+    def _worst_case(self, items: list[LiveItem]) -> Fill:
+        return pack(self._limits, (item.worst(self._limits) for item in items))
 
     # The following methods give each call its turn.
 
@@ -397,7 +379,14 @@ class DeliveryQueue:
             if self._callers[0] is not caller:
                 raise DeliveryBusy("another call of this queue is under way; make them take turns")
             with Reporting(action, self._directory, is_definite=lambda: not self._is_poisoned):
-                return function()
+                try:
+                    return function()
+                except OSError as error:
+                    if self._is_changing and error.errno == errno.ESTALE:
+                        self._record_end()  # Somebody has taken a file, which must be noticed.
+                    raise
+                finally:
+                    self._is_poisoned = self._is_changing  # A change has ended early (L11).
         finally:
             if caller in self._callers:
                 self._callers.remove(caller)

@@ -26,7 +26,7 @@ class Claim:
 
 @dataclass(frozen=True, slots=True)
 class Enqueued:
-    """OK with the item's number; FULL or TOO_LARGE without one."""
+    """OK with the item's number; FULL, TOO_LARGE or QUARANTINE_FULL without one."""
 
     result: Result
     sequence: int | None = None

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from lychgate.core.fs import Fs, OpenMode, closing, read_exactly, write_all
+from lychgate.core.lock import FLAG_BYTES
 from lychgate.delivery.errors import DeliveryCorrupt
 from lychgate.delivery.format import (
     Bad,
@@ -29,6 +30,8 @@ FORMAT = "queue.format"
 MANIFEST = "queue.manifest"
 STAGED = ".tmp"
 BATCH_BYTES = 1024 * 1024
+USED_FLAG = b"unfinished after a clean end".ljust(FLAG_BYTES - 1) + b"\n"
+"""This dirty flag replaces a clean one, so that every later open can report missing files (L16)."""
 
 _SEGMENT = re.compile(r"(?:generation-(\d{20})-)?segment-(\d{20})\.log")
 

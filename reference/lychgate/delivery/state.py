@@ -8,9 +8,8 @@ other threads may be looking at the old one (L16).
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from heapq import heapify, heappop, heappush
+from heapq import heappop, heappush
 
 from lychgate.delivery.format import (
     OVERHEAD_BYTES,
@@ -159,8 +158,7 @@ class ItemIndex:
     def _sort_anew(self) -> None:
         """Without the entries that no longer count: memory depends on the items, not on what
         became of them (L14)."""
-        self._timed = [(item.until_ms, item.sequence) for item in self.items.values()]
-        heapify(self._timed)
+        self._timed = sorted((item.until_ms, item.sequence) for item in self.items.values())
         self._ready = []
         begins = (item.until_ms - item.length_ms for item in self.items.values())
         self._latest_ms = max(begins, default=0)
@@ -172,7 +170,8 @@ class ItemIndex:
             self._ready = [s for s, item in self.items.items() if item.available(now_ms)]
         self._latest_ms = now_ms
         while self._timed and self._timed[0][0] <= now_ms:
-            heappush(self._ready, heappop(self._timed)[1])
+            heappush(self._ready, self._timed[0][1])  # First, so that no interrupt loses the item.
+            heappop(self._timed)
         while self._ready:
             item = self.items.get(self._ready[0])
             if item is not None and item.available(now_ms):
@@ -181,10 +180,6 @@ class ItemIndex:
         return None
 
     # --- numbers ------------------------------------------------------------------------------
-
-    def sizes(self) -> Iterator[int]:
-        """Bytes of each item's record in a snapshot, in order."""
-        return (item.size for item in self.items.values())
 
     def snapshot(self) -> list[LiveItem]:
         """All items, for any thread: `list` makes the copy in one go."""

@@ -22,7 +22,6 @@ import sys
 import threading
 import time
 import weakref
-from collections.abc import Callable
 from contextlib import suppress
 from io import BytesIO
 from typing import Protocol
@@ -61,10 +60,9 @@ class ResolvingFs(Fs, Protocol):
 
 
 class OsFs:
-    """The real file system, as one process sees it. `clock` tells wall-clock time in seconds."""
+    """The real file system, as one process sees it."""
 
-    def __init__(self, clock: Callable[[], float] | None = None) -> None:
-        self._clock = clock or time.time
+    def __init__(self) -> None:
         self._fds: set[int] = set()
         self._places: dict[int, tuple[str, os.stat_result]] = {}  # as each file was opened
         self._sizes: dict[int, int] = {}  # as this process has left each file
@@ -89,9 +87,11 @@ class OsFs:
 
     def close(self, fd: int) -> None:
         with _no_fork:
-            self._fds.discard(fd)
-            self._places.pop(fd, None)
-            os.close(fd)
+            try:
+                self._fds.discard(fd)
+                self._places.pop(fd, None)
+            finally:  # After an interrupt, nobody else would know of the descriptor and its lock.
+                os.close(fd)
 
     def read(self, fd: int, offset: int, size: int) -> bytes:
         return os.pread(fd, size, offset)
@@ -217,7 +217,7 @@ class OsFs:
         return done
 
     def now(self) -> float:
-        return self._clock()
+        return time.time()
 
     def elapsed(self) -> float:
         return time.monotonic()

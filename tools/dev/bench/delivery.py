@@ -144,8 +144,7 @@ def _compaction(plan: Plan, base: Path) -> Figure:
     plan.note(f"compaction of {count:,} items")
     (source,) = _segments(write_queue(base / "full", count))
     with open_queue(base / "full") as queue:
-        programs = queue._programs
-        compacts = timed(lambda: queue._run(programs._in_turn(programs._compact)))
+        compacts = timed(queue._compact)
         copies = _copier(source.read_bytes(), base / "copy")
         found = compare(compacts, copies, _ROUNDS)
     amount = f"{count:,} items"

@@ -35,7 +35,7 @@ from lychgate.delivery.format import (
     parse_manifest,
     parse_retry,
 )
-from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, parse_segment_name
+from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, USED_FLAG, parse_segment_name
 from lychgate.disk.format import WalAdd, parse_wal, record_id
 from lychgate_tools.operate.lines import lines_of
 from lychgate_tools.ui import ExitCode, UserError, print_json, table
@@ -201,7 +201,7 @@ def _mark(data: bytes) -> Row:
     text = data.decode("latin-1").strip()
     if text.startswith("clean ") and len(data) == len(DIRTY_FLAG):
         return Row(0, len(data), "mark", f"the last change ended well, in boot {text[6:]}")
-    known = data in (b"", DIRTY_FLAG)
+    known = data in (b"", DIRTY_FLAG, USED_FLAG)
     what = "in use, or the last holder died, failed, or lost power" if known else shown(data)
     return Row(0, len(data), "mark", what, known)
 

@@ -2,15 +2,8 @@
 
 from __future__ import annotations
 
-import dataclasses
 import functools
-import inspect
-from typing import Any, cast
-from unittest import mock
 
-from lychgate.delivery import steps as delivery_steps
-from lychgate.delivery.programs import steps as core_steps
-from lychgate.delivery.programs.op import Op
 from lychgate_tools.simulator.steps import NAMINGS
 
 _PORT = {
@@ -57,20 +50,9 @@ _OTHERS = {
 }
 
 
-@functools.cache
-def engine_steps() -> dict[str, tuple[str, ...]]:
-    """Each step of the core and of the delivery queue, with the calls that it makes on the port."""
-    found: dict[str, tuple[str, ...]] = {it.action: (it.call,) for it in NAMINGS}
-    table = {name: (one, m) for m in (core_steps, delivery_steps) for name, one in vars(m).items()}
-    for name, (one, module) in sorted(table.items()):
-        if not inspect.isclass(one) or not issubclass(one, Op) or one.__module__ != module.__name__:
-            continue
-        if name.startswith("_") or inspect.isabstract(one):
-            continue
-        arguments = [None] * len(dataclasses.fields(cast(Any, one)))
-        one(*arguments).perform(port := mock.Mock())
-        found[name] = tuple(call[0] for call in port.method_calls)
-    return found
+def engine_steps() -> dict[str, str]:
+    """Return each step of the engine, with the call that it makes on the port."""
+    return {naming.action: naming.call for naming in NAMINGS}
 
 
 def described(call: str, action: str) -> tuple[str, str]:
@@ -82,7 +64,7 @@ def described(call: str, action: str) -> tuple[str, str]:
 
 @functools.cache
 def _kinds() -> dict[str, tuple[str, str]]:
-    found = {name: described(calls[0], name) for name, calls in engine_steps().items()}
+    found = {name: described(call, name) for name, call in engine_steps().items()}
     return found | _OTHERS
 
 

@@ -2,7 +2,6 @@
 
     fs, threads, process    are the engine's two ports and its processes, simulated
     stepping, steps   run the engine one system call at a time, and name each call
-    stepped        takes a program of the delivery queue one step at a time
     workload, starts   say what the processes do, and which files exist at the start
     target, calls  make the calls of the engine, or of a mutant
     run            is one run, fixed by a list of choices

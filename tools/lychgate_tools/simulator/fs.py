@@ -6,7 +6,7 @@ Rules of this file
   * Randomness and process ids are functions of the boot, the process and a count, so that a run is
     the same every time and two processes never draw the same bytes.
   * `sleep` moves no clock: what a run writes must not depend on who waited for whom. The clock is
-    moved by the driver of the run.
+    moved by whoever controls the run.
 """
 
 from __future__ import annotations
@@ -161,7 +161,7 @@ class SimFs:
     def open(self, path: str, mode: OpenMode) -> int:
         self._enter("open")
         if self.is_cancelled:
-            raise CancelledError  # before the call: no program could close what it was not given
+            raise CancelledError  # before the call: nobody could close what it was not given
         if len(self._fds) >= _FDS_MAX:
             raise failure(errno.EMFILE, path)
         description = self._machine.open(path, mode)

@@ -1,7 +1,7 @@
 """Gives each system call of the engine the name of its TLA+ action. docs/steps.md explains them.
 
 The name follows from the call and from the kind of file that it touches. Where one call on one file
-serves several actions, the function of the core that makes it decides.
+serves several actions, the function of the engine that makes it decides.
 """
 
 from __future__ import annotations
@@ -14,9 +14,11 @@ from typing import NamedTuple
 
 import lychgate
 from lychgate.core.wal import NAME_PATTERN
+from lychgate.delivery import segments
 from lychgate_tools.simulator.stepping import SystemCall
 
 LOCK, LIVE, COPY, LOG, DIRECTORY = "lock", "live", "copy", "log", "directory"
+QUEUE_LOCK, META, SEGMENT = "queue lock", "meta", "segment"  # The delivery queue has these.
 
 _ENGINE = f"{Path(lychgate.__file__).parent}/"
 _LOG_NAME = re.compile(f"{NAME_PATTERN}$")
@@ -61,6 +63,10 @@ NAMINGS = (
     Naming("FsyncParent", "fsync_dir", DIRECTORY, "make_directory"),
     Naming("FsyncDeletion", "fsync_dir", DIRECTORY, "_delete_old_files"),
     Naming("FsyncName", "fsync_dir", DIRECTORY, "_rewrite"),
+    Naming("FsyncQueueDir", "fsync_dir", DIRECTORY, "publish"),
+    Naming("FsyncQueueDir", "fsync_dir", DIRECTORY, "add_segment"),
+    Naming("FsyncQueueDir", "fsync_dir", DIRECTORY, "replace"),
+    Naming("ListQueue", "list_dir", DIRECTORY, "read_queue"),
     Naming("FsyncDir", "fsync_dir", DIRECTORY),
     Naming("ListLogs", "list_dir", DIRECTORY),
     Naming("Create", "open", LOG, "_create"),
@@ -79,6 +85,29 @@ NAMINGS = (
     Naming("Unlink", "unlink", LOG, "_delete_old_files"),
     Naming("Discard", "unlink", LOG),
     Naming("CloseLog", "close", LOG),
+    Naming("OpenLock", "open", QUEUE_LOCK),
+    Naming("Lock", "try_lock", QUEUE_LOCK),
+    Naming("CheckLock", "is_named", QUEUE_LOCK),
+    Naming("ReadMark", "read", QUEUE_LOCK),
+    Naming("SetMark", "overwrite", QUEUE_LOCK, "set_dirty"),
+    Naming("ClearMark", "overwrite", QUEUE_LOCK),
+    Naming("CloseLock", "close", QUEUE_LOCK),
+    Naming("CreateMeta", "open", META, "replace"),
+    Naming("OpenMeta", "open", META),
+    Naming("ReadMeta", "read", META),
+    Naming("UnlinkMeta", "unlink", META),
+    Naming("WriteMeta", "append", META),
+    Naming("FsyncMeta", "fsync", META),
+    Naming("CloseMeta", "close", META),
+    Naming("RenameMeta", "rename", META),
+    Naming("OpenSegment", "open", SEGMENT, "read_queue"),
+    Naming("CreateSegment", "open", SEGMENT),
+    Naming("ReadSegment", "read", SEGMENT),
+    Naming("CopyItems", "append", SEGMENT, "publish"),
+    Naming("AppendEvent", "append", SEGMENT),
+    Naming("FsyncSegment", "fsync", SEGMENT),
+    Naming("UnlinkSegment", "unlink", SEGMENT),
+    Naming("CloseSegment", "close", SEGMENT),
 )
 """The first row that fits gives the name."""
 
@@ -129,6 +158,13 @@ def _namings(call: str, kind: str) -> list[Naming]:
 
 
 def _kind_of(path: str) -> str:
-    if "dead_tasks" not in path.rpartition("/")[2]:
+    name = path.rpartition("/")[2]
+    if name == segments.LOCK:
+        return QUEUE_LOCK
+    if name.removesuffix(segments.STAGED) in (segments.FORMAT, segments.MANIFEST):
+        return META
+    if segments.parse_segment_name(name):
+        return SEGMENT
+    if "dead_tasks" not in name:
         return LOG if _LOG_NAME.search(path) else DIRECTORY
     return LOCK if path.endswith(".lock") else COPY if path.endswith(".tmp") else LIVE

@@ -1,0 +1,91 @@
+"""FULL means "later", and never "never", whatever the limits are (L6, L9, L12)."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from engine.delivery_behaviour import Desk
+from lychgate import DeliveryLimits, Result
+from lychgate.delivery.format import U32_MAX
+from lychgate.delivery.limits import Capacity
+
+capacities = st.builds(
+    Capacity, st.integers(1, 8), st.integers(1, 150), st.integers(50, 600), st.integers(1, 5)
+)
+sizes = st.integers(0, 20) | st.integers(0, 160)
+
+
+def finish_all(desk: Desk, quarantines: bool) -> None:
+    """Claim and finish every item. None of these calls may lack room."""
+    for claim, _ in desk.queue.deliveries():
+        if quarantines:
+            assert desk.queue.quarantine(claim.sequence, bytes(5000)) is Result.OK
+        else:
+            assert desk.queue.ack(claim.sequence) is Result.OK
+    assert set(desk.states()) <= {"quarantined"}
+
+
+@given(capacities, st.lists(st.tuples(sizes, st.booleans()), min_size=1, max_size=20))
+def test_waiting_helps_after_full_and_after_nothing_else(
+    limits: Capacity, steps: list[tuple[int, bool]]
+) -> None:
+    """After a rejection, the consumer acks all that it can, and the sender tries again."""
+    desk = Desk(limits)
+    for size, quarantines in steps:
+        first = desk.enqueue(bytes(size)).result
+        when_empty = Desk(limits).enqueue(bytes(size)).result
+        assert when_empty is (Result.TOO_LARGE if first is Result.TOO_LARGE else Result.OK)
+        if first is not Result.OK:
+            finish_all(desk, quarantines=False)
+            assert desk.enqueue(bytes(size)).result is (
+                Result.OK if first is Result.FULL else first
+            )
+        if quarantines:
+            finish_all(desk, quarantines=True)
+
+
+@given(capacities, capacities, st.lists(sizes, max_size=8), st.lists(sizes, max_size=8))
+def test_every_item_ends_after_the_limits_have_changed(
+    old: Capacity, new: Capacity, before: list[int], after: list[int]
+) -> None:
+    desk = Desk(old)
+    for size in before:
+        desk.enqueue(bytes(size))
+    try:
+        desk = desk.reopened(limits=new)
+    except DeliveryLimits:
+        desk = Desk(old, desk.machine)
+    for size in after:
+        desk.enqueue(bytes(size))
+    finish_all(desk, quarantines=True)
+
+
+def test_a_compaction_closes_the_gaps_that_smaller_segments_have_left() -> None:
+    """The log holds only items, so the compaction saves no byte, and yet it makes room."""
+    desk = Desk(Capacity(99, 8, 140, 9))
+    for _ in range(5):
+        desk.enqueue()
+    desk = desk.reopened(limits=Capacity(99, 8, 1000, 3))
+    while desk.enqueue().result is Result.OK:
+        pass
+    assert desk.queue.stats()["compactions"] == 1
+    finish_all(desk, quarantines=True)
+
+
+def test_a_segment_that_barely_holds_the_longest_reason_takes_an_item() -> None:
+    """The original takes 31 such payloads with 64 segments."""
+    desk = Desk(Capacity(1000, 4000, 4096, 64))
+    results = [desk.enqueue(bytes(10)).result for _ in range(64)]
+    assert results == [Result.OK] * 63 + [Result.FULL]
+    finish_all(desk, quarantines=True)
+    assert desk.enqueue(bytes(10)).result is Result.QUARANTINE_FULL
+
+
+def test_an_item_whose_attempts_cannot_be_counted_is_an_error() -> None:
+    desk = Desk()
+    desk.enqueue()
+    desk.queue._index.items[1].attempts = U32_MAX
+    with pytest.raises(DeliveryLimits, match="item 1 in /q was claimed 4,294,967,295 times"):
+        desk.claim()
