@@ -118,6 +118,10 @@ NeverStuck ==
 \* Reopened with the same limits, the queue is admitted again (L12).
 StaysAdmitted == Admits(items)
 
+\* A payload is too large only if no segment holds it with the longest reason (L9).
+TakesWhatFits ==
+  \A p \in Payloads : SegMax > 1 => (Admits(<<Item(p)>>) <=> ItemBytes + p + ReasonMax <= SegBytes)
+
 \* The active generation and the largest one that may be staged beside it (L12).
 DiskBound == InLimit(log) /\ InLimit(Pack(Empty, Sizes(items)))
 
