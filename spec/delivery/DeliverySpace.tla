@@ -151,6 +151,7 @@ CompactsLast ==
   [][log' = Place(log, bytes' - bytes) \/ ~Direct(bytes' - Total(Sizes(items)))]_vars
 
 THEOREM Reasons \subseteq 0..ReasonMax /\ Spec =>
-          [](TypeOK /\ Counted /\ NeverStuck /\ StaysAdmitted /\ DiskBound /\ Progress)
+          [](TypeOK /\ Counted /\ NeverStuck /\ StaysAdmitted /\ DiskBound /\ Progress
+             /\ TakesWhatFits)
 THEOREM Spec => QuarantineStays /\ CompactsLast
 =============================================================================

@@ -6,7 +6,7 @@ Rules of this file
   * Randomness and process ids are functions of the boot, the process and a count, so that a run is
     the same every time and two processes never draw the same bytes.
   * `sleep` moves no clock: what a run writes must not depend on who waited for whom. The clock is
-    moved by whoever controls the run.
+    moved by the run.
 """
 
 from __future__ import annotations

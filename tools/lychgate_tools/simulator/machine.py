@@ -64,7 +64,7 @@ class Machine(MountedDisk):
     ) -> None:
         super().__init__((crash_state or crash_state_of({})).mount(unit))
         self.boot = boot
-        self.clock = 1_700_000_000.0  # the wall clock; only whoever controls a run moves it
+        self.clock = 1_700_000_000.0  # the wall clock; only the run moves it
         self.wrong = 0.0  # how far somebody has set it ahead, below 0: back
         self.processes: list[MachineProcess] = []
         self.locks: dict[int, Description] = {}
