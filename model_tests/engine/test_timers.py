@@ -28,6 +28,9 @@ def test_a_timer_is_due_one_period_after_any_start(period: float, starts: list[f
 class FailingFsync(OsFs):
     fails = False
 
+    def now(self) -> float:
+        return 1000.0
+
     def fsync(self, fd: int) -> None:
         if self.fails:
             raise OSError(errno.EIO, "the device has failed")
@@ -36,7 +39,7 @@ class FailingFsync(OsFs):
 
 def test_a_producer_hands_over_a_task_whose_first_fsync_has_failed(tmp_path: Path) -> None:
     """U10: the task stays in the producer's log, so a later `tick` must give that log up."""
-    fs = FailingFsync(clock=lambda: 1000.0)
+    fs = FailingFsync()
     with Disk(tmp_path, fsync_frequency=0, fs=fs) as producer, Disk(tmp_path) as worker:
         producer.set_running(False)
         create_log = fs.fsync_dir
