@@ -242,7 +242,7 @@ def _counters() -> set[str]:
     found: set[str] = set()
     for path in engine.rglob("*.py"):
         text = path.read_text(encoding="utf-8")
-        for arguments in re.findall(r'\bcount\(\s*("\w+"(?: if \w+ else "\w+")?)', text):
+        for arguments in re.findall(r'\b(?:count|report)\(\s*("\w+"(?: if \w+ else "\w+")?)', text):
             found |= set(re.findall(r'"(\w+)"', arguments))
         for stats in re.findall(r"def (?:stats|snapshot|counts)\(.*?(?=\n    \S|\Z)", text, re.S):
             found |= set(re.findall(r'"([a-z]+(?:_[a-z]+)*)"(?=:|\])', stats))

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import logging
 from collections import Counter
+
+log = logging.getLogger("lychgate.store")
 
 
 class Stats:
@@ -10,9 +13,17 @@ class Stats:
 
     def __init__(self) -> None:
         self._counts: Counter[str] = Counter()
+        self._reported: set[str] = set()
 
     def count(self, name: str, amount: int = 1) -> None:
         self._counts[name] += amount
+
+    def report(self, name: str, message: str) -> None:
+        """Count and log what an operator must look into, unless this message was logged before."""
+        if message not in self._reported:
+            self._reported.add(message)
+            self.count(name)
+            log.warning("%s", message)
 
     def snapshot(self) -> dict[str, int]:
         """The counters that are not zero, by name."""

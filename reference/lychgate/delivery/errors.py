@@ -83,3 +83,14 @@ class DeliveryCorrupt(DeliveryError):
             f"{self.path} is damaged at byte {self.offset}: {self.what}; "
             f"look at it with `lychgate inspect {quote(self.path)}`, and restore it from a copy"
         )
+
+
+class DeliveryForeign(DeliveryCorrupt):
+    """Another program or version has written the directory, or its marker is damaged (F3)."""
+
+    def __str__(self) -> str:
+        return (
+            f"{self.path} does not fit a delivery queue of lychgate: {self.what}. Nothing was "
+            "changed. If another program or version wrote these files, give the queue a directory "
+            "of its own. If they are damaged, restore them from a copy"
+        )

@@ -22,6 +22,7 @@ from lychgate.delivery.errors import (
     DeliveryPoisoned,
     Result,
 )
+from lychgate.delivery.foreign import reject_foreign
 from lychgate.delivery.format import (
     U32_MAX,
     ItemBody,
@@ -230,6 +231,7 @@ class DeliveryQueue:
 
     def _open(self) -> None:
         make_directory(self._fs, self._directory)
+        reject_foreign(self._fs, self._directory)
         if not self._lock.try_take():  # We hold the lock until we close (L3).
             raise DeliveryLocked(
                 f"another instance has locked {self._directory}/{LOCK}; close it (lsof shows it)"

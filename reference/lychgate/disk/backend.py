@@ -18,6 +18,7 @@ from lychgate.core.lines import body_of
 from lychgate.disk.dead_tasks import DeadTasks
 from lychgate.disk.directory import make_directory
 from lychgate.disk.failures import Reporting
+from lychgate.disk.foreign import check_names, not_understood
 from lychgate.disk.format import (
     WalAdd,
     dead_line,
@@ -104,6 +105,10 @@ class Disk:
         self._is_closed = False
         with Reporting("creating the directory", self._directory):
             make_directory(self._fs, self._directory)
+        with Reporting("listing the directory", self._directory):
+            other_versions = check_names(self._fs, self._directory, prefix)
+        for other in other_versions:
+            self._stats.report("foreign_files", not_understood(other))
         with suppress(DeadTasksLockTimeout):  # Every change prepares the store if it must (D9).
             self._stores().dead.prepare()
 

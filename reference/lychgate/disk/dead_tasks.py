@@ -7,6 +7,7 @@ while it opens the file (D36).
 
 from __future__ import annotations
 
+import errno
 import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -17,12 +18,13 @@ from lychgate.core.dead_letters import DeadLetters, Snapshot
 from lychgate.core.fs import Fs, OpenMode, closing
 from lychgate.core.lines import body_of, complete_lines, is_valid
 from lychgate.disk.failures import Reporting
+from lychgate.disk.foreign import check_dead_file, deleted, had_dead_file
 from lychgate.disk.format import IdFilter, failed_at, id_field, parse_dead, record_id
 from lychgate.disk.group_commit import GroupCommit
 from lychgate.disk.search import lines_starting_with
 from lychgate.errors import DeadTasksLockTimeout
 from lychgate.records import Codec, DeadTask
-from lychgate.stats import Stats
+from lychgate.stats import Stats, log
 from lychgate.threads import Locks
 
 R = TypeVar("R")
@@ -39,13 +41,26 @@ class DeadTasks:
     ) -> None:
         self._fs = fs
         self._live_path = live_path
+        self._lock_path = lock_path
         self._stats = stats
-        self._watched = _WatchedFs(fs, stats)
+        self._watched = _WatchedFs(fs, live_path, stats)
         self._letters = DeadLetters(self._watched, live_path, lock_path)
         self._writers = GroupCommit[bytes](threads, self._write, lock.WAIT_SECONDS)
 
     def prepare(self) -> None:
-        """Create the file, or heal it after a crash (D9, D32)."""
+        """Create the file, or heal it after a crash (D9, D32). Reject a foreign one (F3)."""
+        with Reporting("opening", self._live_path):
+            # The flag is read first, because another worker may create the file meanwhile.
+            self._watched.expects_file = had_dead_file(self._fs, self._lock_path)
+            try:
+                check_dead_file(self._fs, self._live_path, self._lock_path)
+            except FileNotFoundError:
+                self._watched.report_missing_file()
+            except OSError as error:
+                if error.errno != errno.ESTALE:  # That is another worker, who repairs the tail.
+                    raise
+            else:
+                self._watched.expects_file = True
         self._writers.alone(lambda: self._call("opening", self._letters.prepare))
 
     def add(self, lines: list[bytes]) -> None:
@@ -100,6 +115,7 @@ class DeadTasks:
                     found.append(dead)
                 else:
                     self._stats.count("dead_lines_skipped")
+                    self._stats.report("foreign_files", _foreign_lines(self._live_path))
                 if len(found) == limit:
                     break
         return found
@@ -162,6 +178,13 @@ class DeadTasks:
             raise DeadTasksLockTimeout(f"{error}; {advice}") from None
 
 
+def _foreign_lines(path: str) -> str:
+    return (
+        f"{path!r} contains records of another program or version, which are kept but not listed. "
+        "`lychgate dead verify` shows them"
+    )
+
+
 class _WatchedFs:
     """A port that notes how far the core has come, and counts its repairs (D33).
 
@@ -169,17 +192,25 @@ class _WatchedFs:
     failed removal has had none.
     """
 
-    def __init__(self, fs: Fs, stats: Stats) -> None:
+    def __init__(self, fs: Fs, live_path: str, stats: Stats) -> None:
         self._fs = fs
+        self._live_path = live_path
         self._stats = stats
         self._modes: dict[int, OpenMode] = {}
         self.has_added_a_line = False
         self.has_renamed = False
+        self.expects_file = True  # This is false in a new store, and after a loss was reported.
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
             raise AttributeError(name)
         return getattr(self._fs, name)
+
+    def report_missing_file(self) -> None:
+        if self.expects_file:
+            self.expects_file = False
+            self._stats.count("dead_files_missing")
+            log.warning("%s", deleted(self._live_path))
 
     def open(self, path: str, mode: OpenMode) -> int:
         try:
@@ -188,9 +219,10 @@ class _WatchedFs:
             self._stats.count("dead_temporary_files_removed")
             raise
         except FileNotFoundError:
-            if mode is OpenMode.APPEND:
-                self._stats.count("dead_files_missing")
+            if path == self._live_path:
+                self.report_missing_file()
             raise
+        self.expects_file |= path == self._live_path
         self._modes[fd] = mode
         return fd
 
@@ -208,4 +240,5 @@ class _WatchedFs:
     def rename(self, old: str, new: str) -> None:
         self.has_renamed = True
         self._fs.rename(old, new)
+        self.expects_file = True
         self._stats.count("dead_files_rewritten")

@@ -16,10 +16,11 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from lychgate.backend import Depth, is_running
-from lychgate.core.fs import Fs, OpenMode, closing
+from lychgate.core.fs import Fs, OpenMode, Status, closing
 from lychgate.core.lines import body_of
 from lychgate.core.wal import Replay, Wal, replay
 from lychgate.disk.failures import Reporting
+from lychgate.disk.foreign import is_foreign_log, not_understood
 from lychgate.disk.format import WalAdd, decode_payload, parse_wal
 from lychgate.disk.group_commit import GroupCommit
 from lychgate.errors import ClosedError, StorageError
@@ -100,6 +101,7 @@ class Tasks:
         self._hand_over_timer = Timer(HAND_OVER_S)
         self._due_here = 0  # A producer has added this many due tasks to its present log.
         self._due_in_closed_logs: dict[str, int] = {}
+        self._foreign: dict[str, Status] = {}  # These logs are read again only if they change.
         self.is_closed = False
 
     def change(self, changes: list[Change]) -> None:
@@ -175,6 +177,8 @@ class Tasks:
         since: dict[str, float] = {}  # A task that a living worker runs has no entry here.
         for path in self._paths():
             with suppress(OSError), closing(self._fs, self._fs.open(path, OpenMode.READ)) as fd:
+                if self._is_foreign(path, fd):
+                    continue
                 records = (parse_wal(body_of(line)) for line in replay(self._fs, fd).tasks.values())
                 # An id that the caller chose has no time, so the last write must stand in for it.
                 written_at = self._fs.status(fd).modified_at
@@ -266,7 +270,7 @@ class Tasks:
     def _adopt(self, path: str) -> Replay | None:
         with Reporting("adopting a log", self._directory):
             try:
-                orphan = self._wal.adopt(path)
+                orphan = self._wal.adopt(path) if self._may_adopt(path) else None
             except OSError:
                 if self._read(path) is not None:
                     raise  # The error was not the orphan's, and would hit the next one as well.
@@ -312,6 +316,23 @@ class Tasks:
                 case [_, b"add", key, _]:
                     return added_at(key.decode("latin-1"))
         return 0.0
+
+    def _may_adopt(self, path: str) -> bool:
+        """Return False if a log is gone, or is foreign: adoption would delete it (F3)."""
+        try:
+            with closing(self._fs, self._fs.open(path, OpenMode.READ)) as fd:
+                return not self._is_foreign(path, fd)
+        except FileNotFoundError:
+            return False
+
+    def _is_foreign(self, path: str, fd: int) -> bool:
+        """Return True if we understand no line of a log, and tell the operator so."""
+        status = self._fs.status(fd)
+        if self._foreign.get(path) != status and not is_foreign_log(self._fs, fd):
+            return False
+        self._foreign[path] = status
+        self._stats.report("foreign_files", not_understood(path))
+        return True
 
     def _is_running(self, value: object, log: int) -> bool:
         """Return True if a queue has claimed the task, and its process still holds the log."""

@@ -1,7 +1,7 @@
 """`lychgate depth STORE`: how many tasks wait in a store, and for how long (U17).
 
 It works from any process, while others enqueue and run tasks. It starts no worker and writes
-nothing.
+nothing. If it does not understand a file, the numbers may be too low, so it warns and exits with 1.
 """
 
 from __future__ import annotations
@@ -12,6 +12,8 @@ import os
 from lychgate import ConfigError, LychgateError, Sql
 from lychgate.backend import Depth
 from lychgate.disk.backend import FSYNC_FREQUENCY_S, PREFIX
+from lychgate.disk.failures import Reporting
+from lychgate.disk.foreign import check_names, not_understood
 from lychgate.disk.names import check_prefix
 from lychgate.disk.os_fs import OsFs
 from lychgate.disk.tasks import Role, Tasks
@@ -36,12 +38,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    stats = Stats()
     try:
         if "://" in args.store:
             with Sql(args.store, pool_size=1) as backend:
                 found = backend.depth()
         elif os.path.isdir(args.store):
-            found = _depth_on_disk(args.store, args.prefix)
+            found = _depth_on_disk(args.store, args.prefix, stats)
         else:
             raise UserError(f"there is no directory {plain(args.store)}", ExitCode.USAGE)
     except ConfigError as error:
@@ -54,12 +57,15 @@ def run(args: argparse.Namespace) -> int:
     else:
         age = "" if found.oldest_s is None else f", the oldest for {found.oldest_s:,.1f} s"
         print(f"waiting: {found.waiting:,}\ndue: {found.due:,}{age}")
-    return ExitCode.SHORT if is_late else ExitCode.OK
+    return ExitCode.SHORT if is_late or "foreign_files" in stats.snapshot() else ExitCode.OK
 
 
-def _depth_on_disk(path: str, prefix: str) -> Depth:
+def _depth_on_disk(path: str, prefix: str, stats: Stats) -> Depth:
     """Read the logs without opening a `Disk`, which would create the dead-letter file."""
     fs = OsFs()
     directory, prefix = fs.resolve(path), check_prefix(prefix)
-    tasks = Tasks(fs, OsThreads(), directory, prefix, FSYNC_FREQUENCY_S, Stats(), Role.PRODUCER)
+    with Reporting("listing the directory", directory):
+        for other in check_names(fs, directory, prefix):
+            stats.report("foreign_files", not_understood(other))
+    tasks = Tasks(fs, OsThreads(), directory, prefix, FSYNC_FREQUENCY_S, stats, Role.PRODUCER)
     return tasks.depth()

@@ -36,12 +36,19 @@ from lychgate.delivery.format import (
     parse_retry,
 )
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, USED_FLAG, parse_segment_name
+from lychgate.disk.foreign import DELIVERY_FILE, OTHER_VERSION, RAGE_LOG, is_task_of_rage
 from lychgate.disk.format import WalAdd, parse_wal, record_id
 from lychgate_tools.operate.lines import lines_of
 from lychgate_tools.ui import ExitCode, UserError, print_json, table
 
 EXAMPLE = "lychgate inspect outbox/segment-00000000000000000001.log"
 _WAL = re.compile(r".*0-\d{8}-\d+-[0-9a-f]{16}")
+_FOREIGN = {
+    "log of Rage": re.compile(f".*{RAGE_LOG}"),
+    "file of another format version": re.compile(f".*{OTHER_VERSION}"),
+    "segment of another delivery queue": re.compile(DELIVERY_FILE),
+}
+_LEFT_ALONE = "lychgate cannot read this; open it with the program that wrote it"
 _SHOWN_BYTES = 40
 _CHUNK_BYTES = 1024 * 1024
 
@@ -83,6 +90,8 @@ def explain(path: Path, name: str) -> tuple[str, list[Row]]:
             kind = kind_of(name, file.read(_CHUNK_BYTES))
         if kind in ("WAL", "dead tasks"):
             return kind, list(_lines(path, kind))
+        if kind in _FOREIGN:
+            return kind, [Row(0, path.stat().st_size, "foreign", _LEFT_ALONE, False)]
         data = path.read_bytes()
     except OSError as error:
         raise UserError(f"cannot read {path}: {error.strerror}", ExitCode.FAULT) from error
@@ -112,6 +121,9 @@ def kind_of(name: str, start: bytes) -> str:
         return "lock file"
     if _WAL.fullmatch(plain):
         return "WAL"
+    for kind, pattern in _FOREIGN.items():
+        if pattern.fullmatch(plain):
+            return kind
     if start.startswith(MAGIC):
         return "segment"
     if start.startswith(MANIFEST_MAGIC) and len(start) <= MANIFEST_BYTES:
@@ -213,6 +225,8 @@ def _lines(path: Path, kind: str) -> Iterator[Row]:
                 yield Row(offset, length, "torn line", "no newline; the next add cuts it", False)
             elif body is not None and (what := _line(body, kind)) is not None:
                 yield Row(offset, length, *what)
+            elif body is not None:
+                yield Row(offset, length, "foreign line", f"{_LEFT_ALONE}: {shown(body)}", False)
             else:
                 detail = "the checksum or the form is wrong; skipped"
                 yield Row(offset, length, "bad line", detail, False)
@@ -223,7 +237,7 @@ def _line(body: bytes, kind: str) -> tuple[str, str] | None:
         key = record_id(body)
         return None if key is None else ("dead task", f"{shown(key)}: {shown(body)}")
     record = parse_wal(body)
-    if record is None:
+    if record is None or is_task_of_rage(record):
         return None
     if isinstance(record, WalAdd):
         due = "at once" if record.publish_at is None else f"at {record.publish_at}"

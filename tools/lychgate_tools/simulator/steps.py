@@ -67,6 +67,7 @@ NAMINGS = (
     Naming("FsyncQueueDir", "fsync_dir", DIRECTORY, "add_segment"),
     Naming("FsyncQueueDir", "fsync_dir", DIRECTORY, "replace"),
     Naming("ListQueue", "list_dir", DIRECTORY, "read_queue"),
+    Naming("ListQueue", "list_dir", DIRECTORY, "reject_foreign"),
     Naming("FsyncDir", "fsync_dir", DIRECTORY),
     Naming("ListLogs", "list_dir", DIRECTORY),
     Naming("Create", "open", LOG, "_create"),

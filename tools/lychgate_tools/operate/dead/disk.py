@@ -16,6 +16,7 @@ import errno
 import os
 import shlex
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from itertools import takewhile
 
 from lychgate import Codec, DeadTask, StorageError
@@ -25,6 +26,13 @@ from lychgate.core.lines import body_of, end_of_last_line, is_valid
 from lychgate.disk.backend import PREFIX
 from lychgate.disk.dead_tasks import DeadTasks
 from lychgate.disk.failures import Reporting
+from lychgate.disk.foreign import (
+    check_dead_file,
+    check_names,
+    deleted,
+    had_dead_file,
+    not_understood,
+)
 from lychgate.disk.format import dead_line, parse_dead, quote_id, wal_add_line
 from lychgate.disk.names import check_prefix, dead_data_name, dead_lock_name
 from lychgate.disk.os_fs import OsFs
@@ -60,18 +68,31 @@ class DiskDeadLetters:
         self.shown = f"{path}/{name}"
         self.pasted = shlex.join([path, *([] if prefix == PREFIX else ["--prefix", prefix])])
         self._live = self._fs.resolve(f"{self._directory}/{name}")
+        self._lock_path = self._fs.resolve(f"{self._directory}/{dead_lock_name(prefix)}")
+        threads, stats = OsThreads(), Stats()
+        if os.path.isdir(self._directory):
+            self._check_files(prefix, stats)
         if not os.path.isfile(self._live):
             raise UserError(
                 f"no dead tasks in {path}: there is no file {name}; another --prefix?",
                 ExitCode.USAGE,
             )
-        self._lock_path = self._fs.resolve(f"{self._directory}/{dead_lock_name(prefix)}")
-        threads, stats = OsThreads(), Stats()
         self._dead = DeadTasks(self._fs, threads, self._live, self._lock_path, stats)
         # As a worker that has started already, this adopts no log and keeps its own until the end.
         self._tasks = Tasks(self._fs, threads, self._directory, prefix, _SYNC_S, stats, Role.WORKER)
         self._snapshot: Snapshot | None = None
         self.damaged = 0
+
+    def _check_files(self, prefix: str, stats: Stats) -> None:
+        """Reject a foreign store, and report a deleted file, before the lock file is touched."""
+        with suppress(OSError):  # The command reports it if it needs what could not be read here.
+            for other in check_names(self._fs, self._directory, prefix):
+                stats.report("foreign_files", not_understood(other))
+        with suppress(OSError):
+            if os.path.lexists(self._live):
+                check_dead_file(self._fs, self._live, self._lock_path)
+            elif had_dead_file(self._fs, self._lock_path):
+                raise UserError(deleted(self._live), ExitCode.FAULT)
 
     # --- reading ------------------------------------------------------------------------------
 
@@ -83,6 +104,8 @@ class DiskDeadLetters:
             if error.errno not in _NO_LOCK or error.filename != self._lock_path:
                 raise
             self._snapshot = self._unlocked_snapshot()
+        if self._snapshot is None:
+            raise UserError(deleted(self._live), ExitCode.FAULT)
 
     def _unlocked_snapshot(self) -> Snapshot:
         """Open the file without the lock. A change at the same time may make this fail."""

@@ -66,16 +66,16 @@ def examine(path: str) -> list[Check]:
                 "use Linux, macOS or a BSD (WSL 2 with its own ext4 disk is Linux)",
             )
         ]
-    from lychgate_tools.operate.doctor import files, probe, system
+    from lychgate_tools.operate.doctor import files, foreign, probe, system
 
     place, checks = system.find_place(path)
     if place is None:
         return checks
     checks += system.look(place)
-    checks += probe.probe(place)
-    if place.exists:
-        checks += files.look(place.directory)
-    return checks
+    contents = files.look(place.directory) if place.exists else []
+    if not any(it.name == foreign.FOREIGN and it.state == FAILS for it in contents):
+        checks += probe.probe(place)  # The probes write, which we never do in a foreign store.
+    return checks + contents
 
 
 def judge(checks: list[Check]) -> tuple[ExitCode, str]:

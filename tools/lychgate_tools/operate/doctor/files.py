@@ -15,6 +15,7 @@ from collections import defaultdict
 from lychgate.core.lock import DIRTY_FLAG
 from lychgate.disk.names import VERSION
 from lychgate_tools.operate.doctor.check import FAILS, NOTE, OK, WARNING, Check
+from lychgate_tools.operate.doctor.foreign import foreign_files
 
 _NAME = re.compile(
     rf"(.*)(?:dead_tasks(?:(?P<lock>\.lock)|(?P<staging>-{VERSION}\.tmp)|(?P<data>-{VERSION}))"
@@ -38,7 +39,7 @@ def look(directory: str) -> list[Check]:
     owners = {0, os.geteuid(), os.stat(directory).st_uid}
     stores: dict[str, _Files] = {}
     foreign: list[str] = []
-    checks: list[Check] = []
+    checks = foreign_files(directory, names)
     for name in names:
         kind = _NAME.fullmatch(name)
         if kind is None:
