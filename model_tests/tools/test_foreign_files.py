@@ -148,6 +148,14 @@ def test_a_single_foreign_file_is_reported_and_stops_no_task(
         assert (path / name).read_bytes() == data
 
 
+def test_depth_reports_a_log_that_it_cannot_read(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    (tmp_path / LOG).mkdir()
+    assert main(["depth", str(tmp_path)]) == 1
+    assert LOG in caplog.text
+
+
 def test_the_doctor_names_a_log_that_is_not_understood(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -11,8 +11,8 @@ from __future__ import annotations
 import enum
 import errno
 import math
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 from lychgate.backend import Depth, is_running
@@ -176,7 +176,10 @@ class Tasks:
         tasks: dict[str, WalAdd] = {}
         since: dict[str, float] = {}  # A task that a living worker runs has no entry here.
         for path in self._paths():
-            with suppress(OSError), closing(self._fs, self._fs.open(path, OpenMode.READ)) as fd:
+            with (
+                self._unless_unreadable(path),
+                closing(self._fs, self._fs.open(path, OpenMode.READ)) as fd,
+            ):
                 if self._is_foreign(path, fd):
                     continue
                 records = (parse_wal(body_of(line)) for line in replay(self._fs, fd).tasks.values())
@@ -316,6 +319,17 @@ class Tasks:
                 case [_, b"add", key, _]:
                     return added_at(key.decode("latin-1"))
         return 0.0
+
+    @contextmanager
+    def _unless_unreadable(self, path: str) -> Iterator[None]:
+        """End the block if a log cannot be read, and report that unless it has been adopted."""
+        try:
+            yield
+        except FileNotFoundError:
+            pass
+        except OSError as error:
+            message = f"the tasks in {path!r} are not counted ({error.strerror}); check that file"
+            self._stats.report("wal_files_unreadable", message)
 
     def _may_adopt(self, path: str) -> bool:
         """Return False if a log is gone, or is foreign: adoption would delete it (F3)."""

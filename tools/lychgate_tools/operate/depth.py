@@ -1,7 +1,7 @@
 """`lychgate depth STORE`: how many tasks wait in a store, and for how long (U17).
 
 It works from any process, while others enqueue and run tasks. It starts no worker and writes
-nothing. If it does not understand a file, the numbers may be too low, so it warns and exits with 1.
+nothing. If it cannot read or understand a file, it warns and exits with 1.
 """
 
 from __future__ import annotations
@@ -57,7 +57,8 @@ def run(args: argparse.Namespace) -> int:
     else:
         age = "" if found.oldest_s is None else f", the oldest for {found.oldest_s:,.1f} s"
         print(f"waiting: {found.waiting:,}\ndue: {found.due:,}{age}")
-    return ExitCode.SHORT if is_late or "foreign_files" in stats.snapshot() else ExitCode.OK
+    is_incomplete = bool(stats.snapshot())  # Reading counts only the files that it has left out.
+    return ExitCode.SHORT if is_late or is_incomplete else ExitCode.OK
 
 
 def _depth_on_disk(path: str, prefix: str, stats: Stats) -> Depth:
