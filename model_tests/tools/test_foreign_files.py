@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -193,7 +193,7 @@ def test_a_deleted_dead_letter_file_is_reported_once(
         disk.add_dead_task("a", 1, ValueError(), "job", 1)
         assert caplog.records == []
         (tmp_path / DEAD).unlink()
-        calls = {
+        calls: dict[str, Callable[[], object]] = {
             "list": disk.list_dead_tasks,
             "find": lambda: disk.find_dead_task("a"),
             "remove": lambda: disk.remove_dead_tasks(["a"]),
