@@ -7,9 +7,11 @@
 (* finds room is DeliverySpace.tla.                                        *)
 (*                                                                         *)
 (* The manifest tells a missing log from an empty one (L16).  It says how  *)
-(* many cells of records there are at least: all of a snapshot, and after  *)
-(* a clean close the log up to the front of its last record.  So that      *)
-(* record may be torn, as after any end (L4), and never missing.           *)
+(* many cells of records there are at least: all of a snapshot, the front  *)
+(* of the first record of the last segment, and after a clean close the    *)
+(* front of the last record.  So that record may be torn, as after any end *)
+(* (L4), and never missing.  The first record of a segment is acknowledged *)
+(* only when the manifest counts it, because a kill leaves no time for it. *)
 (*                                                                         *)
 (* What TLC taught.  L10 syncs the directory after the rename.  That is    *)
 (* not enough: a crash may keep the rename and lose the names of the new   *)
@@ -203,7 +205,7 @@ Program(step) ==
     [] step = "man.RenameMeta"       -> [ok |-> "man.FsyncQueueDir"]
     [] step = "man.FsyncQueueDir"    -> [ok |-> "idle", old |-> "retire.UnlinkSegment",
                                          open |-> "fmt.CreateMeta", confirm |-> "clean",
-                                         end |-> "ClearMark"]
+                                         end |-> "ClearMark", grow |-> "idle"]
     \* the format marker, in the same way
     [] step = "fmt.CreateMeta"       -> [ok |-> "fmt.WriteMeta"]
     [] step = "fmt.WriteMeta"        -> [ok |-> "fmt.FsyncMeta"]
@@ -213,11 +215,12 @@ Program(step) ==
     \* old generations go last
     [] step = "retire.UnlinkSegment" -> [ok |-> "idle", old |-> "retire.UnlinkSegment",
                                          fail |-> "idle"]
-    \* change: a new segment if the last one is full, then the event
+    \* change: a new segment if the last one is full, then the event, and then a manifest if the
+    \* event is the first of its segment
     [] step = "grow.CreateSegment"   -> [ok |-> "grow.FsyncQueueDir"]
-    [] step = "grow.FsyncQueueDir"   -> [ok |-> "idle"]
+    [] step = "grow.FsyncQueueDir"   -> [ok |-> "AppendEvent"]
     [] step = "AppendEvent"          -> [ok |-> "FsyncSegment"]
-    [] step = "FsyncSegment"         -> [ok |-> "idle"]
+    [] step = "FsyncSegment"         -> [ok |-> "idle", first |-> "man.CreateMeta"]
     \* close, after a manifest that says where the log ends
     [] step = "ClearMark"            -> [ok |-> "down"]
 
@@ -359,7 +362,9 @@ CreateSegment(out) ==
      ELSE IF pc = "idle"
      THEN /\ fs' = FsCreate(FsCloseAll(fs, {"seg"}), "seg", SegName(me.gen, me.segs + 1))
           /\ From("grow.CreateSegment", "ok")
-          /\ me' = [me EXCEPT !.segs = @ + 1, !.last = 0]
+          /\ \E s \in Seqs, t \in States :
+               /\ CallerMayChange(s, t)
+               /\ me' = [me EXCEPT !.segs = @ + 1, !.last = 0, !.ev = <<s, t>>]
      ELSE /\ fs' = FsCreate(fs, "new", SegName(me.new, me.n))
           /\ Ends("ok") /\ UNCHANGED me
   /\ Outcome(out) /\ UNCHANGED <<mark, History>>
@@ -400,7 +405,7 @@ CreateMeta(out) ==
 
 MetaRecord ==
   IF Making = FormatFile THEN Marker ELSE IF me.why = "confirm" THEN me.man
-  ELSE IF me.why = "end" THEN ManRec(me.gen, 2 * LogLength - 1, me.high)
+  ELSE IF me.why \in {"end", "grow"} THEN ManRec(me.gen, 2 * LogLength - 1, me.high)
   ELSE ManRec(me.new, 2 * Len(Snapshot(me.st)), me.high)
 
 WriteMeta(out) ==
@@ -446,7 +451,9 @@ SyncsDir(out) ==
                      /\ me' = [NewNumber(me) EXCEPT !.why = "open"]
                 [] pc = "man.FsyncQueueDir" /\ me.why = "end" ->
                      fs' = f /\ Ends("end") /\ UNCHANGED <<me, History>>
-                [] pc = "man.FsyncQueueDir" /\ me.why \notin {"confirm", "end"} ->
+                [] pc = "man.FsyncQueueDir" /\ me.why = "grow" ->
+                     fs' = f /\ Ends("grow") /\ UNCHANGED me /\ ChangeStays(me.ev[1], me.ev[2])
+                [] pc = "man.FsyncQueueDir" /\ me.why \in {"open", "compact"} ->
                      /\ me' = Selected /\ fs' = OpenLast(f, Selected) /\ UNCHANGED History
                      /\ Ends(IF me.why = "open" THEN "open" ELSE OkOrOld(f, me.new))
                 [] pc = "fmt.FsyncQueueDir" ->
@@ -462,9 +469,12 @@ FsyncQueueDir(out) == SyncsDir(out) /\ UNCHANGED mark
 (***************************************************************************)
 RecordFor(s, t) == IF s > me.high THEN ItemRec(s, t) ELSE EventRec(s, t)
 Fits == me.segs > 0 /\ me.last < Room
+Appends(s, t) ==
+  \/ pc = "idle" /\ Fits /\ CallerMayChange(s, t)
+  \/ pc = "AppendEvent" /\ me.ev = <<s, t>>
 
 AppendEvent(s, t, out) ==
-  /\ pc = "idle" /\ Fits /\ CallerMayChange(s, t)
+  /\ Appends(s, t)
   /\ Outcome(out)
   /\ IF out = "ok" THEN From("AppendEvent", "ok") /\ me' = [me EXCEPT !.ev = <<s, t>>]
      ELSE Poisons
@@ -473,18 +483,21 @@ AppendEvent(s, t, out) ==
              [] out = "fail" -> fs
   /\ ChangeShows(s, t) /\ UNCHANGED mark
 
+Applied == [me EXCEPT !.st[me.ev[1]] = me.ev[2], !.last = @ + 1, !.high = Max(@, me.ev[1])]
+IsFirstOfSegment == me.last = 0
+
 \* The acknowledgement, after it the event is for good.
-Noted ==
-  LET s == me.ev[1]
-  IN  /\ me' = [me EXCEPT !.st[s] = me.ev[2], !.last = @ + 1, !.high = Max(@, s)]
-      /\ ChangeStays(s, me.ev[2])
+Noted == me' = Applied /\ ChangeStays(me.ev[1], me.ev[2])
 
 SyncsSegment(out) ==
   LET fd == IF pc = "stage.FsyncSegment" THEN "new" ELSE "seg"
       f == FsSync(fs, fd)
   IN  /\ pc \in {"FsyncSegment", "stage.FsyncSegment"}
       /\ IF out # "ok" THEN fs' \in FsSyncFails(fs, fd) /\ Poisons /\ UNCHANGED History
-         ELSE CASE pc = "FsyncSegment" -> fs' = f /\ Noted /\ Ends("ok")
+         ELSE CASE pc = "FsyncSegment" /\ ~IsFirstOfSegment -> fs' = f /\ Noted /\ Ends("ok")
+                [] pc = "FsyncSegment" /\ IsFirstOfSegment ->
+                     /\ fs' = f /\ me' = [Applied EXCEPT !.why = "grow"]
+                     /\ Ends("first") /\ UNCHANGED History
                 [] pc = "stage.FsyncSegment" ->
                      /\ fs' = FsClose(f, "new") /\ UNCHANGED History
                      /\ me' = [me EXCEPT !.n = @ + 1]
@@ -507,7 +520,7 @@ Kill ==
   /\ fs' = FsCloseAll(fs, AllFds) /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED <<mark, History>>
 
 KillInWrite(s, t) ==
-  /\ pc = "idle" /\ Fits /\ CallerMayChange(s, t)
+  /\ Appends(s, t)
   /\ Spend("kills")
   /\ fs' = FsCloseAll(FsAppend(fs, "seg", <<Front[RecordFor(s, t)]>>), AllFds)
   /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED <<mark, History>>
@@ -518,24 +531,31 @@ HostCrash ==
   /\ mark' = "lost" /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED History
 
 \* Somebody else, while the queue is closed: garbage behind the last record, a damaged record in an
-\* earlier segment, a manifest that is gone, a segment that is gone, all files but the lock.
+\* earlier segment, a manifest that is gone, a last record that is gone, all files but the lock.
 Foreign(h) ==
-  /\ pc = "down" /\ mark = "clean" /\ hurt = "no"
+  /\ pc = "down" /\ mark = "clean" /\ hurt = "no" /\ h # "segment"
   /\ \E v \in {Found(fs)} :
-       LET i == fs.dir[SegName(v.gen, IF h = "tail" THEN v.segs ELSE 1)]
+       LET i == fs.dir[SegName(v.gen, IF h = "middle" THEN 1 ELSE v.segs)]
            c == IF h = "tail" THEN Append(fs.ino[i].mem, Front[ItemRec(1, "p")])
+                ELSE IF h = "record" THEN SubSeq(fs.ino[i].mem, 1, 2 * v.last - 2)
                 ELSE [fs.ino[i].mem EXCEPT ![Len(fs.ino[i].mem)] = Nul]
        IN  /\ v.kind = "ok"
            /\ h = "tail" => v.segs > 0
-           /\ h = "segment" => v.last > 0
+           /\ h = "record" => v.last > 0
            /\ h = "middle" => v.segs > 1
            /\ Spend("hurts")
            /\ fs' = IF h = "manifest" THEN FsSyncDir(FsUnlink(fs, ManifestFile))
-                    ELSE IF h = "segment" THEN FsSyncDir(FsUnlink(fs, SegName(v.gen, v.segs)))
                     ELSE IF h = "all" THEN FsEmpty
                     ELSE [fs EXCEPT !.ino[i] =
                             [mem |-> c, want |-> <<c, << >> >>, disk |-> {<<c, << >> >>}]]
            /\ hurt' = h /\ UNCHANGED <<pc, mark, me, may, given>>
+
+\* Somebody deletes any segment, after any kind of end.
+DeleteSegment(name) ==
+  /\ pc = "down" /\ hurt = "no" /\ "segment" \in Hurts /\ FsExists(fs, name)
+  /\ Spend("hurts")
+  /\ fs' = FsSyncDir(FsUnlink(fs, name))
+  /\ hurt' = "segment" /\ UNCHANGED <<pc, mark, me, may, given>>
 
 \* Nothing to do; keeps deadlock checking on.
 Done == pc \in {"idle", "down", "corrupt", "poisoned"} /\ UNCHANGED vars
@@ -552,6 +572,7 @@ Next ==
   \/ \E s \in Seqs, t \in States, out \in Writes : AppendEvent(s, t, out)
   \/ \E s \in Seqs, t \in States : KillInWrite(s, t)
   \/ \E h \in Hurts : Foreign(h)
+  \/ \E name \in Segments : DeleteSegment(name)
   \/ Kill
   \/ HostCrash
   \/ Done
@@ -572,10 +593,13 @@ Promise ==
     LET v == Found(fs) IN v.kind # "corrupt" /\ \A s \in Seqs : v.st[s] \in may[s]
 
 \* Damage that no crash makes is told, and nothing goes on over it; files that are gone are no empty
-\* queue (L4, L10, L16).
+\* queue (L4, L10, L16).  A deleted segment may go untold only if no caller has heard of its records.
+IsHarmless ==
+  /\ hurt = "segment"
+  /\ \E v \in {Found(fs)} : \A s \in Seqs : v.st[s] \in may[s] /\ (s \in given => s <= v.high)
 DamageIsTold ==
   hurt \notin {"no", "tail"} =>
-    pc \in {"down", "SetMark", "ListQueue", "ReadMeta", "ReadSegment", "corrupt"}
+    pc \in {"down", "SetMark", "ListQueue", "ReadMeta", "ReadSegment", "corrupt"} \/ IsHarmless
 
 \* The next number was never given before, an empty snapshot or not (L7).
 FreshNumbers == pc = "idle" => \A s \in given : s <= me.high
@@ -638,6 +662,7 @@ WritingStep ==
   \/ UnlinkSegment("ok") \/ CreateSegment("ok") \/ CopyItems("ok") \/ FsyncSegment("ok")
   \/ UnlinkMeta("ok") \/ CreateMeta("ok") \/ WriteMeta("ok") \/ FsyncMeta("ok")
   \/ RenameMeta("ok") \/ FsyncQueueDir("ok") \/ ClearMark
+  \/ pc = "AppendEvent" /\ AppendEvent(me.ev[1], me.ev[2], "ok")
 CanGoOn ==
   CASE pc \in {"down", "poisoned"} ->
          left.opens > 0 => ENABLED ((ReadMark \/ ListQueue) /\ pc' # pc)

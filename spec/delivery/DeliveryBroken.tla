@@ -27,14 +27,15 @@ FsyncQueueDirLetter(out) ==
 
 \* ... or before it only.
 FsyncQueueDirNotAfter(out) ==
-  \/ pc = "man.FsyncQueueDir" /\ me.why \notin {"confirm", "end"} /\ out = "ok"
+  \/ pc = "man.FsyncQueueDir" /\ me.why \in {"open", "compact"} /\ out = "ok"
      /\ me' = Selected /\ fs' = OpenLast(fs, Selected) /\ UNCHANGED <<mark, left, History>>
      /\ Ends(IF me.why = "open" THEN "open" ELSE OkOrOld(fs, me.new))
-  \/ (pc # "man.FsyncQueueDir" \/ me.why \in {"confirm", "end"}) /\ SyncsDir(out) /\ UNCHANGED mark
+  \/ (pc # "man.FsyncQueueDir" \/ me.why \notin {"open", "compact"})
+     /\ SyncsDir(out) /\ UNCHANGED mark
 
 \* ... or not when a segment is added to the generation in use.
 FsyncQueueDirNotGrown(out) ==
-  \/ pc = "grow.FsyncQueueDir" /\ out = "ok" /\ SkipNames("idle")
+  \/ pc = "grow.FsyncQueueDir" /\ out = "ok" /\ SkipNames("AppendEvent")
   \/ pc # "grow.FsyncQueueDir" /\ SyncsDir(out) /\ UNCHANGED mark
 
 \* ... or not before new bytes: what was unlinked may come back beside them (L12).
@@ -62,12 +63,12 @@ ReadMetaNoMarker ==
 
 \* The answer comes before the fsync (L2).
 AppendEventUnsynced(s, t, out) ==
-  /\ pc = "idle" /\ Fits /\ CallerMayChange(s, t) /\ out = "ok"
+  /\ Appends(s, t) /\ out = "ok"
   /\ fs' = FsAppend(fs, "seg", Line(RecordFor(s, t)))
   /\ me' = [me EXCEPT !.st[s] = t, !.last = @ + 1, !.high = Max(@, s)]
   /\ may' = [may EXCEPT ![s] = {t}]
   /\ given' = given \cup {s}
-  /\ UNCHANGED <<pc, mark, left, hurt>>
+  /\ Goto("idle") /\ UNCHANGED <<mark, left, hurt>>
 
 \* The next number follows the highest one left in the log; the manifest's mark is not looked at.
 ManRecZero(g, b, h) == Id(<<"m", g, b, 0>>)
@@ -123,8 +124,11 @@ ReadSegmentSynced ==
       /\ fs' = IF v.segs = 0 THEN f ELSE FsOpen(f, "seg", SegName(v.gen, v.segs))
       /\ Goto("clean") /\ UNCHANGED <<mark, left, History>>
 
-\* A clean close says nothing of where the log ended: a missing log passes for an empty one (L16).
+\* A clean close says nothing of where the log ended: a log that was cut passes for whole (L16).
 IsEndKnownAlways == TRUE
+
+\* Only a clean close tells the manifest of new segments: after a kill they vanish unnoticed (L16).
+IsFirstOfSegmentNever == FALSE
 
 \* Staging begins beside what earlier ones left.
 InactiveNever(f, g) == {}
