@@ -37,6 +37,9 @@ from lychgate_tools.tlc.values import parse
 
 Rule = Callable[..., None]
 
+THEN = "then"
+"""A rule has this last parameter if its action can lead to several states. It numbers one."""
+
 
 @dataclass(frozen=True, eq=False)
 class Edge:
@@ -67,7 +70,7 @@ class Model(EngineBinding):
         }
         self._rules = {rule.title().replace("_", ""): rule for rule in self._parameters}
         signatures = {
-            action: [machine.sets[parameter] for parameter in self._parameters[rule]]
+            action: [machine.sets[it] for it in self._parameters[rule] if it != THEN]
             for action, rule in self._rules.items()
         }
         super().__init__(graph.load(spec.modules(), model.module, config, signatures), config)
@@ -86,8 +89,10 @@ class Model(EngineBinding):
         if label not in self._calls:
             action, arguments = label.split(" ", 1)
             rule, values = self._rules[action], cast(tuple[Any, ...], parse(arguments))
-            self._calls[label] = rule, dict(zip(self._parameters[rule], values, strict=True))
-        return Edge(*self._calls[label], target)
+            self._calls[label] = rule, dict(zip(self._parameters[rule], values, strict=False))
+        rule, given = self._calls[label]
+        then = {THEN: target} if THEN in self._parameters[rule] else {}
+        return Edge(rule, given | then, target)
 
     def edges(self, state: int, rule: str) -> list[Edge]:
         """Return the steps that the specification allows for a rule in a state."""
@@ -141,7 +146,7 @@ def action(method: Rule) -> Rule:
     """Make a rule that follows the edges of the action with the same name, in CamelCase.
 
     While the method runs, `self.state` is already the state after the step, and `self.before` is
-    the state before it. The arguments must decide which state follows.
+    the state before it. The arguments must decide which state follows, if need be by `THEN`.
     """
 
     def edges(self: Twin) -> list[Edge]:

@@ -14,12 +14,7 @@ from pkgutil import resolve_name
 from types import ModuleType
 from typing import Any
 
-from dev.walk import (
-    dead_letters,
-    delivery,
-    delivery_leases,
-    delivery_space,
-)
+from dev.walk import dead_letters
 from dev.walk.compare import EngineBinding
 from dev.walk.graph import Graph
 from lychgate.core.wal import ROTATE_BYTES
@@ -30,14 +25,14 @@ from lychgate_tools.tlc import cfg
 SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
     "MCLock": dead_letters.DeadLettersBinding,
     "MCDeadTasks": dead_letters.DeadLettersBinding,
-    "Delivery": delivery.DeliveryBinding,
-    "DeliverySpace": delivery_space.DeliverySpaceBinding,
-    "DeliverySpec": delivery_leases.DeliveryLeasesBinding,
 }
 """The engine's side, by root module; called with the graph and the text of the model file."""
 
 MACHINES = {
     "DeadLetter": "derived.test_dead_letter:DeadLetter",
+    "Delivery": "derived.test_delivery:Delivery",
+    "DeliverySpace": "derived.test_delivery_space:DeliverySpace",
+    "DeliverySpec": "derived.test_delivery_leases:DeliveryLeases",
     "GroupCommit": "derived.test_group_commit:GroupCommit",
     "Sql": "derived.test_sql_store:SqlStore",
     "Wal": "derived.test_wal:Wal",

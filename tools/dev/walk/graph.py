@@ -99,9 +99,7 @@ def _labelling_module(root: str, signatures: Signatures) -> str:
 
 def _labels(action: str, printed: str) -> list[str]:
     """Return the action with each tuple of arguments that TLC has printed for one of its edges."""
-    arguments = mapping(parse(str(parse(printed)))).get(action)
-    if not arguments:
-        raise UserError(f"the graph has a step of {action} that fits no signature", ExitCode.SHORT)
+    arguments = mapping(parse(str(parse(printed)))).get(action, ())
     return sorted(f"{action} {render(it)}" for it in arguments)
 
 
@@ -158,7 +156,10 @@ def parse_dump(lines: Iterator[str], arguments: Sequence[str] | None = None) -> 
     initial: set[int] = set()
     for line in lines:
         if edge := _EDGE.match(line):
-            for action in [edge[3]] if arguments is None else labels(edge[3], next(unused)):
+            actions = [edge[3]] if arguments is None else labels(edge[3], next(unused))
+            if not actions and edge[1] != edge[2]:  # A step that changes nothing needs no rule.
+                raise UserError(f"a step of {edge[3]} fits no signature", ExitCode.SHORT)
+            for action in actions:
                 edges[numbers[edge[1]]][action, numbers[edge[2]]] = None
         elif state := _STATE.match(line):
             label = _ESCAPE.sub(lambda it: "\n" if it[1] == "n" else it[1], state[2])

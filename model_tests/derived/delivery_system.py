@@ -1,0 +1,141 @@
+"""A process with a `DeliveryQueue` on a simulated disk, which stops before each step of the model.
+
+A record of Delivery.tla has two cells: its last eight bytes are the second one. `i1p` is item 1 as
+a record of its own, which is pending, and `e1c` is an event, here a claim of item 1. `m102` is the
+manifest of generation 1 that counts 0 cells and has given number 2, and `F` is the format marker.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from derived.test_delivery_space import PATH, files_in
+from lychgate.core.fs import OpenMode
+from lychgate.delivery import format as fmt
+from lychgate.delivery.limits import EMPTY, Fill
+from lychgate.delivery.queue import DeliveryQueue
+from lychgate.delivery.segments import LOCK, parse_segment_name, segment_name
+from lychgate.delivery.state import LiveItem
+from lychgate_conformance.crash.state import crash_state_of
+from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
+from lychgate_tools.simulator.stepping import SteppedThread, SteppingFs, SystemCall
+
+BACK_BYTES = 8
+_STATES = {fmt.State.PENDING: "p", fmt.State.CLAIMED: "c"}
+_EVENTS = {fmt.Kind.RETRY: "p", fmt.Kind.CLAIM: "c", fmt.Kind.ACK: "-"}
+
+
+class UnlimitedQueue(DeliveryQueue):
+    """It admits every item and compacts on request, as Delivery.tla does. DeliverySpace.tla says
+    when a queue does either, and its twin checks that."""
+
+    def compact(self) -> None:
+        def change() -> None:
+            self._is_changing = True
+            self._compact()
+            self._is_changing = False
+
+        self._call("compact", change)
+
+    def _admits(self, count: int, worst: Fill, size: int) -> bool:
+        return True
+
+    def _worst_case(self, items: list[LiveItem]) -> Fill:
+        return EMPTY
+
+
+class System:
+    """`call` is the call that is under way. `queue` is None until an open has returned."""
+
+    def __init__(self, room: int, segments_max: int) -> None:
+        self._segment_bytes = 66 * room + 1  # One or two records of any kind fit, and no more.
+        self._segments_max = segments_max
+        self.machine = Machine()
+        self.fs = SimFs(self.machine)
+        self.queue: UnlimitedQueue | None = None
+        self.call: SteppedThread | None = None
+
+    @property
+    def next_call(self) -> SystemCall | None:
+        return self.call and self.call.next_call
+
+    def begin(self, function: Callable[[], object]) -> None:
+        self.call = SteppedThread(function, self._is_step)
+
+    def open(self) -> None:
+        self.queue = UnlimitedQueue(
+            PATH,
+            payload_bytes_max=8,
+            segment_bytes=self._segment_bytes,
+            segments_max=self._segments_max,
+            fs=SteppingFs(self.fs),
+        )
+
+    def kill(self) -> None:
+        if self.call:
+            self.call.kill()
+        self.fs.kill()
+        self.fs, self.queue, self.call = SimFs(self.machine), None, None
+
+    def mount(self, files: Mapping[str, bytes], boot: str) -> None:
+        """End the process, and replace the disk by one that has these files."""
+        self.kill()
+        state = crash_state_of({f"{PATH[1:]}/{name}": data for name, data in files.items()})
+        self.machine = Machine(state, boot=boot)
+        self.fs = SimFs(self.machine)
+
+    def _is_step(self, call: SystemCall) -> bool:
+        """The model has no step for the lock, for parent directories, for closing a file, and for
+        a creation that finds a file in its way. It reads the queue in one go, after `list_dir`."""
+        if call.name == "open":
+            return call.arguments[1] is OpenMode.CREATE_NEW and not self.machine.look_up(call.path)
+        if call.name == "read":
+            return call.path.endswith(LOCK)
+        if call.name in ("fsync_dir", "list_dir"):
+            return call.path == PATH and bool(self.machine.locks)
+        return call.name in ("append", "overwrite", "truncate", "fsync", "rename", "unlink")
+
+    def cells(self, call: SystemCall) -> list[tuple[str, bytes]]:
+        """Return the name and the bytes of each cell that an `append` is about to write."""
+        name, data = call.path.rpartition("/")[2], call.arguments[1]
+        files, place = files_in(self.machine), parse_segment_name(name)
+        if place is None:
+            return _halves(_meta_name(data, files), data)
+        data, cells = files[name] + data, []
+        for record in fmt.records(data, *place):
+            assert isinstance(record, fmt.Record), f"the queue writes {record}"
+            if record.place.offset >= len(files[name]):
+                cells += _halves(_record_name(record), data[record.place.offset :][: record.size])
+        return cells
+
+
+def file_name(name: str) -> str:
+    """Return the file for a name of the model, such as g1s2 or manifest.tmp."""
+    return segment_name(int(name[1]), int(name[3])) if name[0] == "g" else f"queue.{name}"
+
+
+def _halves(name: str, data: bytes) -> list[tuple[str, bytes]]:
+    return [(f"{name}<", data[:-BACK_BYTES]), (f"{name}>", data[-BACK_BYTES:])]
+
+
+def _record_name(record: fmt.Record) -> str:
+    if record.kind is not fmt.Kind.ITEM:
+        return f"e{record.sequence}{_EVENTS.get(record.kind) or record.body.decode()}"
+    item = fmt.parse_item(record.body)
+    assert item and item.payload == b"%d" % record.sequence, f"the queue writes {item}"
+    return f"i{record.sequence}{_STATES.get(item.state) or item.reason.decode()}"
+
+
+def _meta_name(data: bytes, files: Mapping[str, bytes]) -> str:
+    if data == fmt.FORMAT_MARKER:
+        return "F"
+    manifest = fmt.parse_manifest(data)
+    assert isinstance(manifest, fmt.Manifest), f"the queue writes {manifest}"
+    cells = 0
+    for number in range(1, manifest.segment + 1):
+        log = files[segment_name(manifest.generation, number)]
+        log = log[: manifest.offset] if number == manifest.segment else log
+        records = fmt.records(log, manifest.generation, number)
+        cells += sum(2 if isinstance(record, fmt.Record) else 1 for record in records)
+    return f"m{manifest.generation}{cells}{manifest.high}"

@@ -1,0 +1,315 @@
+"""The twin of spec/delivery/Delivery.tla: the files of the delivery queue, one step at a time.
+
+A rule lets `DeliveryQueue` make one system call, which must be the model's, on the model's file and
+with the model's bytes. A power cut leaves the files that the model names, cut from the bytes that
+the queue has really written. harness.py explains `@action`, and delivery_system.py the cells.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections import defaultdict
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from hypothesis.stateful import invariant
+
+from derived.delivery_system import System, UnlimitedQueue, file_name
+from derived.harness import Model, State, Twin, action, run_examples, walk_every_edge
+from derived.test_delivery_space import LETTERS, PATH, claim_item, files_in
+from lychgate import StorageError
+from lychgate.core.lock import clean_flag
+from lychgate.delivery.errors import DeliveryCorrupt, DeliveryPoisoned, Result
+from lychgate.delivery.results import Enqueued
+from lychgate.delivery.segments import LOCK
+from lychgate_tools.tlc.cfg import constant
+
+READING = ("ListQueue", "ReadMeta", "ReadSegment")
+BETWEEN_CALLS = ("down", "idle", "poisoned", "corrupt")
+
+
+class Delivery(Twin):
+    sets = {
+        "out": "Writes",
+        "item": "Seqs",
+        "to": "States",
+        "hurt": "Hurts",
+        "name": "Segments",
+    }
+
+    def __init__(self, model: Model) -> None:
+        super().__init__(model)
+        self.system = System(*(int(constant(model.config, it)) for it in ("Room", "SegMax")))
+        self.written: dict[int, list[bytes]] = defaultdict(list)  # It has each inode's cells.
+        self.last_clean_flag = b""
+
+    def teardown(self) -> None:
+        self.system.kill()
+
+    @property
+    def queue(self) -> UnlimitedQueue:
+        assert self.system.queue is not None, "the open has not returned"
+        return self.system.queue
+
+    # OPENING AND RECOVERY.
+
+    @action
+    def read_mark(self) -> None:
+        self.system.begin(self.system.open)
+        self._step("read", LOCK)
+
+    @action
+    def set_mark(self) -> None:
+        self._step("overwrite", LOCK)
+
+    @action
+    def list_queue(self) -> None:
+        if self.before["pc"] == "poisoned" and self.system.queue:
+            self.system.begin(self.queue.recover)
+        elif self.before["pc"] == "poisoned":  # An open that has failed leaves no instance.
+            self.system.begin(self.system.open)
+            self._step("read", LOCK)
+            self._step("overwrite", LOCK)
+        self._read()
+
+    @action
+    def read_meta(self) -> None:
+        self._read()
+
+    @action
+    def read_segment(self) -> None:
+        self._read()
+
+    def _read(self) -> None:
+        """Reading changes nothing, so the queue does all of it at the model's last such step."""
+        if self.state["pc"] not in READING:
+            self._step("list_dir", "")
+
+    # CHANGES AND COMPACTION.
+
+    @action
+    def create_segment(self, out: str, then: int) -> None:
+        me = self.state["me"]
+        if self.before["pc"] != "idle":
+            return self._step("open", file_name(f"g{me['new']}s{me['n']}"), out)
+        self._begin_change(*(me["ev"] if out == "ok" else (me["high"] + 1, "p")))
+        self._step("open", file_name(f"g{me['gen']}s{self.before['me']['segs'] + 1}"), out)
+
+    @action
+    def append_event(self, item: int, to: str, out: str) -> None:
+        self._begin_change(item, to)
+        self._write("seg", out)
+
+    @action
+    def copy_items(self, out: str) -> None:
+        self._write("new", out)
+
+    @action
+    def fsync_segment(self, out: str, then: int) -> None:
+        role = "seg" if self.before["pc"] == "FsyncSegment" else "new"
+        self._step("fsync", self._file_behind(role), out)
+
+    @action
+    def unlink_segment(self, out: str) -> None:
+        self._begin(lambda: self.queue.compact())
+        active = f"g{self.before['me']['gen']}"
+        old = [name for name in _inodes(self.before) if name[0] == "g" and name[:2] != active]
+        self._step("unlink", file_name(min(old)), out)
+
+    @action
+    def fsync_queue_dir(self, out: str, then: int) -> None:
+        self._begin(lambda: self.queue.compact())
+        self._step("fsync_dir", "", out)
+
+    # THE MANIFEST, THE FORMAT MARKER, AND CLOSING.
+
+    @action
+    def unlink_meta(self, out: str) -> None:
+        self._step("unlink", self._temporary(), out)
+
+    @action
+    def create_meta(self, out: str) -> None:
+        self._begin(lambda: self.queue.close())
+        self._step("open", self._temporary(), out)
+
+    @action
+    def write_meta(self, out: str) -> None:
+        self._write("meta", out)
+
+    @action
+    def fsync_meta(self, out: str, then: int) -> None:
+        self._step("fsync", self._temporary(), out)
+
+    @action
+    def rename_meta(self, out: str) -> None:
+        self._step("rename", self._temporary(), out)
+
+    @action
+    def clear_mark(self) -> None:
+        self._begin(lambda: self.queue.close())
+        self._step("overwrite", LOCK)
+        self.last_clean_flag = files_in(self.system.machine)[LOCK]
+
+    # THE FAULTS.
+
+    @action
+    def kill(self) -> None:
+        if self.before["pc"] == "poisoned" and self.system.queue:
+            self.queue.close()  # This must leave what a kill leaves.
+        self.system.kill()
+
+    @action
+    def kill_in_write(self, item: int, to: str) -> None:
+        self._begin_change(item, to)
+        self._write("seg", "killed")
+        self.system.kill()
+
+    @action
+    def host_crash(self, then: int) -> None:
+        """The dirty flag is never fsynced, so the last clean one comes back."""
+        files = self._specified_files() | {LOCK: self.last_clean_flag}
+        self.system.mount(files, f"{self.system.machine.boot}+")
+
+    @action
+    def foreign(self, hurt: str) -> None:
+        if hurt == "tail":
+            for name, inode in _inodes(self.before).items():
+                self.written[inode][len(_cells(self.before, name)) :] = [b"garbage"]
+        self._mount_in_same_boot()
+
+    @action
+    def delete_segment(self, name: str) -> None:
+        self._mount_in_same_boot()
+
+    def _mount_in_same_boot(self) -> None:
+        flag = files_in(self.system.machine)[LOCK]
+        self.system.mount(self._specified_files() | {LOCK: flag}, self.system.machine.boot)
+
+    # THE QUEUE IS IN THE STATE OF THE SPECIFICATION.
+
+    @invariant()
+    def files_match(self) -> None:
+        files = files_in(self.system.machine)
+        is_clean = files.pop(LOCK, None) == clean_flag(self.system.machine.boot)
+        assert is_clean == (self.state["mark"] == "clean"), "the dirty flag differs"
+        assert files == self._specified_files(), f"the files are {files}"
+
+    @invariant()
+    def poisoned_matches(self) -> None:
+        if self.system.queue and self.state["pc"] == "poisoned":
+            with pytest.raises(DeliveryPoisoned):
+                self.queue.items()
+        elif self.system.queue and self.state["me"]["why"] not in ("open", "confirm"):
+            assert not self.queue.stats()["poisoned"], "the queue is poisoned"
+
+    @invariant()
+    def memory_matches(self) -> None:
+        if self.state["pc"] != "idle":
+            return
+        me, stats = self.state["me"], self.queue.stats()
+        items = {it.sequence: it.reason or LETTERS[it.state] for it in self.queue.items()}
+        wanted = {number: st for number, st in enumerate(me["st"], 1) if st != "-"}
+        assert items == wanted, f"the items are {items}"
+        assert all(self.queue.read(n).payload == b"%d" % n for n in items), "a payload differs"
+        assert stats["sequence_high"] == me["high"], "the highest number differs"
+        assert (stats["generation"], stats["segments"]) == (me["gen"], me["segs"]), "log differs"
+
+    # TAKING A STEP.
+
+    def _begin(self, function: Callable[[], object]) -> None:
+        """Begin a call, unless this step belongs to one that is under way."""
+        if self.before["pc"] == "idle":
+            self.system.begin(function)
+
+    def _begin_change(self, item: int, to: str) -> None:
+        def change() -> None:
+            if item > self.queue.stats()["sequence_high"]:
+                assert self.queue.enqueue(b"%d" % item) == Enqueued(Result.OK, item)
+            elif to == "c":
+                assert claim_item(self.queue, item).result is Result.OK
+            elif to == "p":
+                assert self.queue.retry(item, 0) is Result.OK
+            elif to == "-":
+                assert self.queue.ack(item) is Result.OK
+            else:
+                assert self.queue.quarantine(item, to) is Result.OK
+
+        self._begin(change)
+
+    def _write(self, role: str, out: str) -> None:
+        """Let the queue append to a file. Of a write that ends early, one cell or none arrives."""
+        file, inode = self._file_behind(role), self.before["fs"]["fd"][role]
+        self._expect("append", file)
+        assert (call := self.system.next_call)
+        old, new = (state["fs"]["ino"][inode - 1]["mem"] for state in (self.before, self.state))
+        cells = self.system.cells(call)[: None if out == "ok" else len(new) - len(old)]
+        names = [name for name, _ in cells]
+        assert (*old, *names) == new, f"the queue writes {names} in place of {new[len(old) :]}"
+        self.written[inode][len(old) :] = [data for _, data in cells]
+        if out in ("part", "killed"):
+            self.system.fs.append(call.arguments[0], cells[0][1])
+        if out != "killed":
+            self._step("append", file, out)
+
+    def _expect(self, name: str, file: str) -> None:
+        call = self.system.next_call
+        real = f"{call.name}({call.path.removeprefix(PATH).lstrip('/')})" if call else "nothing"
+        assert real == f"{name}({file})", f"the queue calls {real} in place of {name}({file})"
+
+    def _step(self, name: str, file: str, out: str = "ok") -> None:
+        """Make the next system call or let it fail, and compare how the call of the queue ends."""
+        self._expect(name, file)
+        call, pc = self.system.call, self.state["pc"]
+        assert call is not None
+        call.step(None if out == "ok" else OSError(errno.EIO, "injected"))
+        if call.next_call is not None:
+            is_opening = file == LOCK and self.before["pc"] == "poisoned"
+            assert pc not in BETWEEN_CALLS or is_opening, f"the call goes on where it is {pc}"
+            return
+        error = call.error
+        wanted = {"poisoned": StorageError, "corrupt": DeliveryCorrupt}.get(pc, type(None))
+        ended = f"the call ends with {error!r} where it is {pc}"
+        assert pc in BETWEEN_CALLS and isinstance(error, wanted), ended
+        if isinstance(error, StorageError) and self.system.queue:
+            assert not error.definite, "the error says that nothing has happened"
+        if pc == "down" or not self.system.queue:
+            assert not self.system.fs.open_descriptors(), "a file stays open"
+            self.system.kill()
+
+    def _temporary(self) -> str:
+        return file_name("format.tmp" if self.before["pc"].startswith("fmt.") else "manifest.tmp")
+
+    def _file_behind(self, role: str) -> str:
+        inode = self.before["fs"]["fd"][role]
+        return next(file_name(name) for name, it in _inodes(self.before).items() if it == inode)
+
+    def _specified_files(self) -> dict[str, bytes]:
+        """Return the files of the model, with the written bytes for each cell that is not NUL."""
+        files = {}
+        for name, inode in _inodes(self.state).items():
+            cells = zip(_cells(self.state, name), self.written[inode], strict=False)
+            parts = (bytes(len(data)) if cell == "0" else data for cell, data in cells)
+            files[file_name(name)] = b"".join(parts)
+        return files
+
+
+def _inodes(state: State) -> dict[str, int]:
+    return {name: inode for name, inode in state["fs"]["dir"].items() if inode}
+
+
+def _cells(state: State, name: str) -> Any:
+    return state["fs"]["ino"][state["fs"]["dir"][name] - 1]["mem"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("model", ["DeliveryTinyCrash", "DeliveryTinyFault", "DeliveryClose"])
+def test_random_behaviours(model: str) -> None:
+    print(run_examples(Delivery, model, examples=50))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("model", ["DeliveryTinyKill", "DeliveryTinyTwice"])
+def test_every_edge(model: str) -> None:
+    """Walk the smallest graphs. `./dev walk` walks the others as well."""
+    print(walk_every_edge(Delivery, model))

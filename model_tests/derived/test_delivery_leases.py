@@ -1,0 +1,167 @@
+"""The twin of spec/delivery/DeliverySpec.tla: leases, receipts, order, and a clock that jumps.
+
+A rule is one call of `DeliveryQueue`, or one move of its clock. One tick is one millisecond, so a
+lease that ends a millisecond early or late is noticed. The queue's clock has an offset from zero,
+and another one from the clock of its file system. harness.py explains `@action`.
+"""
+
+from __future__ import annotations
+
+import errno
+from typing import Any
+
+import pytest
+from hypothesis.stateful import invariant
+
+from derived.harness import Model, Twin, action, run_examples
+from lychgate import StorageError
+from lychgate.delivery.errors import DeliveryPoisoned, Result
+from lychgate.delivery.queue import DeliveryQueue
+from lychgate.delivery.results import Claim, Claimed, Enqueued
+from lychgate_tools.simulator.faults import SimulatedFault
+from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
+from lychgate_tools.tlc.cfg import constant
+
+OFFSET_MS = 1_234_567_890_123
+HELD = {"p": "delayed", "c": "leased"}
+
+
+class DeliveryLeases(Twin):
+    sets = {
+        "consumer": "Consumers",
+        "item": "Items",
+        "receipt": "1..AttemptMax",
+        "is_shown": "BOOLEAN",
+        "reason": "Reasons",
+        "time": "0..Latest",
+    }
+
+    def __init__(self, model: Model) -> None:
+        super().__init__(model)
+        self.attempts_max = int(constant(model.config, "AttemptMax"))
+        self.machine = Machine()
+        self._open()
+
+    def _open(self) -> None:
+        self.fs = SimFs(self.machine)
+        self.queue = DeliveryQueue("/q", clock=self._clock, fs=self.fs)
+
+    def _clock(self) -> float:
+        return float(OFFSET_MS + self.state["now"] + 0.5) / 1000  # The half outweighs rounding.
+
+    def _item(self, number: int) -> Any:
+        return self.state["item"][number - 1]
+
+    # THE CALLS.
+
+    @action
+    def enqueue(self) -> None:
+        number = self.before["next"]
+        assert self.queue.enqueue(b"%d" % number) == Enqueued(Result.OK, number)
+
+    @action
+    def claim(self, consumer: str, item: int) -> None:
+        now = self._item(item)
+        wanted = Claimed(Result.OK, Claim(item, now["attempt"], OFFSET_MS + now["until"]))
+        claimed = self.queue.claim(now["length"])
+        assert claimed == wanted, f"the claim of item {item} returns {claimed}"
+
+    @action
+    def ack(self, consumer: str, item: int, receipt: int, is_shown: bool) -> None:
+        assert self.queue.ack(item, receipt if is_shown else None) is Result.OK
+
+    @action
+    def retry(self, consumer: str, item: int, receipt: int, is_shown: bool) -> None:
+        delay = self._item(item)["length"]
+        assert self.queue.retry(item, delay, receipt if is_shown else None) is Result.OK
+
+    @action
+    def quarantine(
+        self, consumer: str, item: int, receipt: int, is_shown: bool, reason: str
+    ) -> None:
+        assert self.queue.quarantine(item, reason, receipt if is_shown else None) is Result.OK
+
+    # THE FAULTS.
+
+    @action
+    def fail(self) -> None:
+        self.fs.inject(SimulatedFault(self.fs.calls + 1, errno.EIO))
+        with pytest.raises(StorageError):
+            self.queue.enqueue(b"")
+
+    @action
+    def reopen(self) -> None:
+        """At odd times, a new process then reads what the recovery has written."""
+        self.queue.recover()
+        if self.state["now"] % 2:
+            self.fs.kill()
+            self._open()
+
+    # THE CLOCK. `_clock` reads it from the state, so these rules have nothing left to do.
+
+    @action
+    def tick(self) -> None: ...
+
+    @action
+    def jump(self, time: int) -> None: ...
+
+    # THE QUEUE IS IN THE STATE OF THE SPECIFICATION.
+
+    @invariant()
+    def poisoned_matches(self) -> None:
+        assert self.queue.stats()["poisoned"] == self.state["poisoned"], "poisoned differs"
+        if self.state["poisoned"]:
+            with pytest.raises(DeliveryPoisoned):
+                self.queue.claim()
+
+    @invariant()
+    def items_match(self) -> None:
+        if self.state["poisoned"]:
+            return
+        assert self.queue.stats()["sequence_high"] + 1 == self.state["next"], "next differs"
+        views = {view.sequence: view for view in self.queue.items()}
+        live = [n for n, it in enumerate(self.state["item"], 1) if it["st"] not in ("-", "a")]
+        assert list(views) == live, f"the queue has the items {list(views)}"
+        for number, view in views.items():
+            item = self._item(number)
+            until = OFFSET_MS + item["until"] if item["attempt"] else 0
+            wanted = item["attempt"], until, item["reason"]
+            assert (view.attempts, view.until_ms, view.reason) == wanted, f"an item is {view}"
+            states = ("quarantined",) if item["st"] == "q" else ("available", HELD[item["st"]])
+            assert view.state in states, f"an item is {view}"
+            assert self.queue.read(number).payload == b"%d" % number, "a payload differs"
+
+    @invariant()
+    def offers_what_can_be_claimed(self) -> None:
+        if self.state["poisoned"]:
+            return
+        wanted = {edge.arguments["item"] for edge in self.model.edges(self.state.number, "claim")}
+        oldest = [view for view in self.queue.items() if view.state == "available"][:1]
+        offered = {view.sequence for view in oldest if view.attempts < self.attempts_max}
+        assert offered == wanted, f"the queue offers {[*offered]} in place of {[*wanted]}"
+        if not oldest:
+            assert self.queue.claim() == Claimed(Result.EMPTY), "a held item is claimed"
+
+    @invariant()
+    def late_consumers_are_told(self) -> None:
+        """Where the graph has no edge for the holder of a claim, each of its calls is rejected."""
+        if self.state["poisoned"]:
+            return
+        edges = self.model.edges(self.state.number, "ack")
+        allowed = {tuple(edge.arguments.values())[1:] for edge in edges}
+        claims = {claim for held in self.state["holds"].values() for claim in held}
+        calls = {(*claim, is_shown) for claim in claims for is_shown in (False, True)}
+        for number, receipt, is_shown in sorted(calls - allowed):
+            item, shown = self._item(number), receipt if is_shown else None
+            wanted = Result.NOT_CLAIMED if shown in (None, item["attempt"]) else Result.CLAIM_LOST
+            wanted = Result.ALREADY_DONE if item["st"] in ("a", "q") else wanted
+            assert self.queue.retry(number, 0, shown) is wanted, f"retry is not {wanted.name}"
+            assert self.queue.ack(number, shown) is wanted, f"ack is not {wanted.name}"
+            assert self.queue.quarantine(number, "late", shown) is wanted, "a reason is replaced"
+
+
+@pytest.mark.slow
+def test_random_behaviours() -> None:
+    """`./dev walk` takes every edge."""
+    print(run_examples(DeliveryLeases, "DeliveryShort", examples=100))
