@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 import traceback
+from pathlib import Path
 
 import pytest
 
-from engine.delivery_mutants import ALL, detect
-from lychgate_tools.simulator.mutant import EngineMutant, injected
+from derived.harness import walk_every_edge
+from dev.walk import bindings
+from engine import delivery_behaviour, delivery_damage
+from lychgate_tools.simulator.mutant import EngineMutant, injected, read_mutants
 
-SCRIPTS = {it.workload: it for it in ALL if it.part == "crashed"}
-"""One mutant for each crashed script. Other tests run the engine with failing calls, with damage,
-and through the checks of its behaviour."""
+ALL = tuple(read_mutants(Path(__file__).with_name("delivery_mutants.txt")))
+EXAMPLES = {"behaviour": delivery_behaviour, "damage": delivery_damage}
+
+
+def detect(mutant: EngineMutant) -> None:
+    """Run the check that must notice a mutant. Other tests and `./dev walk` run it without one."""
+    if mutant.part in EXAMPLES:
+        getattr(EXAMPLES[mutant.part], mutant.workload)()
+    else:
+        walk_every_edge(bindings.machine(mutant.part)[1], mutant.workload)
 
 
 @pytest.mark.slow
@@ -22,13 +32,6 @@ def test_mutant_is_killed(mutant: EngineMutant) -> None:
         detect(mutant)
     assertion = traceback.extract_tb(failed.tb)[-1].line
     assert mutant.finds in f"{assertion}\n{failed.value}"
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("mutant", SCRIPTS.values(), ids=lambda mutant: mutant.name)
-def test_the_engine_passes_the_same_script(mutant: EngineMutant) -> None:
-    """A script that failed without the mutant, too, would show nothing about the mutant."""
-    detect(mutant)
 
 
 def test_mutants_are_named_once() -> None:

@@ -98,8 +98,8 @@ def retire(log: Log, stats: Stats) -> None:
 def record_end(log: Log, index: ItemIndex) -> None:
     """Let the manifest say where the log ends, so that a missing log is not taken as empty (L16).
 
-    The manifest promises only one byte of the last record, because that record may be torn, as
-    after any other end.
+    A queue does this after the first record of each segment, and when it is closed. The manifest
+    promises only one byte of the last record, because any last record may be torn (L4).
     """
     last = next((segment for segment in reversed(log.segments) if segment.size), None)
     if last and log.boundary not in ((last.number, last.size), (last.number, last.last + 1)):

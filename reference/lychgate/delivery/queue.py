@@ -346,6 +346,8 @@ class DeliveryQueue:
         problem = self._index.apply(Record(kind, sequence, event, body, place, size))
         assert problem is None, "we write only records that we can read"
         segment.grow(size)
+        if place.offset == 0:  # Unless the manifest names the new segment, nobody would miss it.
+            record_end(log, self._index)
         self._is_changing = False
 
     def _compact(self) -> None:
