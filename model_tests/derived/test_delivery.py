@@ -31,7 +31,8 @@ BETWEEN_CALLS = ("down", "idle", "poisoned", "corrupt")
 
 class Delivery(Twin):
     sets = {
-        "out": "Writes",
+        "out": "Outcomes",
+        "write": "Writes",
         "item": "Seqs",
         "to": "States",
         "hurt": "Hurts",
@@ -97,9 +98,9 @@ class Delivery(Twin):
         self._step("open", file_name(f"g{me['gen']}s{self.before['me']['segs'] + 1}"), out)
 
     @action
-    def append_event(self, item: int, to: str, out: str) -> None:
+    def append_event(self, item: int, to: str, write: str) -> None:
         self._begin_change(item, to)
-        self._write("seg", out)
+        self._write("seg", write)
 
     @action
     def copy_items(self, out: str) -> None:
