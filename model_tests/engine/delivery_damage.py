@@ -121,6 +121,7 @@ def prefixes() -> Iterator[tuple[int, FoundItems]]:
         assert isinstance(record, Record)
         ends.append(ends[-1] + record.size)
     assert ends[-1] == len(data) and len(ends) == 6
+    files["q/queue.manifest"] = encode_manifest(Manifest(0, 0, 0, 1))  # It promises no record.
     for end in ends:
         found, opening, _ = opened({**files, SEGMENT: data[:end]}, WIDE)
         assert isinstance(found, FoundItems) and opening.truncation is None
@@ -131,7 +132,8 @@ def truncated_anywhere() -> None:
     """L4: a log that ends inside a record loses that record alone, counted and told where."""
     files, known = made(SCRIPT, WIDE, closed=False), dict(prefixes())
     data = files[SEGMENT]
-    for size in range(len(data)):
+    told({**files, SEGMENT: b""}, SEGMENT, 0, WIDE)
+    for size in range(1, len(data)):
         for boot in ("boot-1", "boot-2"):
             found, opening, _ = opened({**files, SEGMENT: data[:size]}, WIDE, boot)
             end = max(e for e in known if e <= size)
@@ -246,13 +248,17 @@ SHORT = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=200, segments_m
 
 
 def segments() -> None:
-    """L4: a segment that is missing, empty, cut or torn before the last one is told."""
+    """L4: after a kill, any missing or empty segment is told, and so is a cut before the last."""
     limits = SHORT
     files = made(MANY, limits, closed=False)
     first, second, third = (f"q/{segment_name(0, n)}" for n in (1, 2, 3))
     assert third in files
-    for name in (first, second):
+    for name in (first, second, third):
         told({k: v for k, v in files.items() if k != name}, name, 0, limits)
+        told({**files, name: b""}, name, 0, limits)
+    told({k: v for k, v in files.items() if "segment" not in k}, first, 0, limits)
+    files["q/queue.manifest"] = encode_manifest(Manifest(0, 0, 0, 0))  # This names no segment.
+    for name in (first, second):
         told({**files, name: b""}, name, 0, limits)
         told({**files, name: files[name][:-1]}, name, None, limits)
     ends = [r.place.offset for r in records(files[second], 0, 2) if isinstance(r, Record)]
@@ -270,6 +276,7 @@ def generations() -> None:
     snapshot = [r for r in records(files[name], 1, 1) if isinstance(r, Record)][:2]
     cut = snapshot[1].place.offset
     others = {k: v for k, v in files.items() if not ("segment" in k and k != name)}
+    others["q/queue.manifest"] = encode_manifest(Manifest(1, 1, cut + snapshot[1].size, 2))
     told({**others, name: files[name][:cut]}, name, cut)
     told({**others, name: files[name][: cut + 3]}, name, cut)
     told({k: v for k, v in others.items() if k != name}, name, 0)
