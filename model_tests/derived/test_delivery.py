@@ -304,7 +304,7 @@ def _cells(state: State, name: str) -> Any:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("model", ["DeliveryTinyCrash", "DeliveryTinyFault", "DeliveryClose"])
+@pytest.mark.parametrize("model", ["DeliveryTinyCrash", "DeliveryCloseFault", "DeliveryClose"])
 def test_random_behaviours(model: str) -> None:
     print(run_examples(Delivery, model, examples=50))
 
