@@ -103,4 +103,4 @@ class DeliverySpace(Twin):
 @pytest.mark.slow
 def test_random_behaviours() -> None:
     """`./dev walk` takes every edge."""
-    print(run_examples(DeliverySpace, "DeliverySpace", examples=100))
+    print(run_examples(DeliverySpace, "DeliverySpaceScarce", examples=100))
