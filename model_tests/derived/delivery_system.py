@@ -58,7 +58,7 @@ class System:
 
     @property
     def next_call(self) -> SystemCall | None:
-        return self.call and self.call.next_call
+        return self.call.next_call if self.call else None
 
     def begin(self, function: Callable[[], object]) -> None:
         self.call = SteppedThread(function, self._is_step)
