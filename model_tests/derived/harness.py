@@ -203,6 +203,11 @@ class Twin(stateful.RuleBasedStateMachine):
             self.take(edge)
             self.check()
 
+    @stateful.precondition(lambda self: not self.model.graph.edges[self.state.number])
+    @stateful.rule()
+    def rest(self) -> None:
+        """The behaviour has ended, but Hypothesis needs a rule that it can choose."""
+
     def take(self, edge: Edge) -> None:
         getattr(self, edge.rule)(**edge.arguments)
 
