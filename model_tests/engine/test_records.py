@@ -343,6 +343,17 @@ def test_an_undecodable_payload_is_dead_lettered_with_its_bytes() -> None:
             assert found == dead(kept)
 
 
+def test_an_undecodable_payload_is_written_back_to_the_log() -> None:
+    """D39, U12: a task of another release can wait for that release."""
+    for name in ("pickle", "json", ""):
+        kept = Undecodable(name, b"\xff\n")
+        record = parse_wal(wal_add_line(JSON, "a", kept, None)[9:-1])
+        assert isinstance(record, WalAdd) and decode_payload(JSON, record.payload) == kept
+    for name in ("a=b", "a\nb", "\xe4"):
+        with pytest.raises(Refused, match="name of a codec"):
+            wal_add_line(JSON, "a", Undecodable(name, b""), None)
+
+
 def test_error_text_is_cut() -> None:
     """D25: rather than failing the write."""
     name, text = describe_error(ValueError("x" * 20_000))

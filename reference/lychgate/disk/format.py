@@ -29,7 +29,6 @@ from lychgate.records import (
     Undecodable,
     checked_time,
     decode_value,
-    encode,
     encode_value,
     public_name,
 )
@@ -59,10 +58,12 @@ def _fits(line: bytes) -> bytes:
 
 
 def _payload(codec: Codec, value: object) -> bytes:
-    data = encode(codec, value)
-    if codec.name == JSON.name:
+    name, data = encode_value(codec, value)  # What can be read can be written back (D39).
+    if name == JSON.name and not isinstance(value, Undecodable):
         return data
-    return b"=%b=%b" % (codec.name.encode("ascii"), b64encode(data))
+    if not name.isascii() or "=" in name or "\n" in name:
+        raise Refused(f"{name!r} cannot be the name of a codec")
+    return b"=%b=%b" % (name.encode("ascii"), b64encode(data))
 
 
 def decode_payload(codec: Codec, payload: bytes) -> object:
