@@ -13,10 +13,18 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from derived.queue_inputs import (
+    CLASS_TIME_LIMIT_S,
+    DAMAGE,
+    MAX_RETRIES,
+    WRITE_ONCE,
+    Delay,
+    delay_after,
+)
 from derived.queue_storages import POLL_S
 from dev.history import events
 from lychgate.backend import Depth
-from lychgate.errors import ClosedError, ConfigError
+from lychgate.errors import ClosedError, ConfigError, Refused
 from lychgate.queue.errors import StoreUnavailable, TimeLimitExceeded, Unloadable
 from lychgate.queue.store import (
     Claim,
@@ -31,11 +39,10 @@ from lychgate.queue.store import (
 )
 from lychgate.queue.task import current
 from lychgate.queue.worker import Phase
+from lychgate.records import DeadTask
 
 if TYPE_CHECKING:
     from derived.queue_world import Node, World
-
-RETRY_S = 1.0
 
 # The documented times are repeated here, so that a change of the engine's constants shows.
 HAND_OVER_S = 0.5
@@ -81,9 +88,11 @@ class RunUnderWay:
     number: int
     shift: Shift
     claim: Claim
+    attempt: int
     limit_at: float
     hangs_at: float
     has_ended: bool = False
+    error: BaseException | None = None
 
 
 @dataclass(eq=False)
@@ -103,7 +112,8 @@ class Promises:
         self.waiting: dict[str, Waiting] = {}
         self.stored: set[str] = set()  # The store may have these tasks, and has no others.
         self.successors: dict[str, str] = {}
-        self.last_work_at = 0.0
+        self.damaged: dict[str, object] = {}  # Each id has the value that the store has got.
+        self.last_work_at = self.last_retry_due_at = 0.0
         self._most_stored = 0  # This is the largest size of `stored` at this moment.
         self.has_doubts = False  # `stored` may be too large.
         self._first_claimed_at: dict[str, float] = {}
@@ -190,7 +200,9 @@ class Promises:
     def _has_suspect(self, shift: Shift) -> bool:
         claims = [*shift.claims.values(), *shift.ending.values()]
         crashes = [_field(claim, "crashes") for claim in claims]
-        return bool(max(crashes, default=0) >= max(1, self._world.limits.crashes_max - 1))
+        return bool(
+            max(filter(None, crashes), default=0) >= max(1, self._world.limits.crashes_max - 1)
+        )
 
     # The application calls the following methods.
 
@@ -237,25 +249,39 @@ class Promises:
             assert stored == len(self.stored), "depth counts too few tasks"
             assert surely_later <= stored - due <= maybe_later, "depth is wrong about what is due"
 
-    def began(self, shift: Shift, number: int) -> RunUnderWay:
+    def check_dead(self, dead: DeadTask) -> None:
+        if dead.task_id in self.damaged:
+            assert dead.context == self.damaged[dead.task_id], "a damaged value is not kept"
+        else:
+            name = self._world.work_of(dead.task_id).name
+            assert dead.task_class == name, "a dead task has the wrong name"
+            assert self._world.labels[dead.task_id] in repr(dead.context), "arguments are lost"
+
+    def began(self, shift: Shift, number: int, attempt: int) -> RunUnderWay:
         assert shift.stopped_at is None, "a run begins after a stop"
         claim = shift.claims[int(self._scheduler.current.name.removeprefix("worker-"))]
         assert not self.is_superseded(claim), "a run begins under a lost claim"
-        limit_at = self._scheduler.now + (self._world.limits.time_limit or math.inf)
-        is_coroutine = shift.node.is_coroutine(_field(claim, "task"))
-        run = RunUnderWay(number, shift, claim, limit_at, limit_at + CANCEL_S * is_coroutine)
+        is_second = any(run.claim.task_id == claim.task_id for run in shift.runs)
+        assert self._world.storage.has_leases or not is_second, "two copies run in one worker"
+        name = _field(claim, "task")
+        limit = CLASS_TIME_LIMIT_S if name == "class" else self._world.limits.time_limit
+        limit_at = self._scheduler.now + (limit or math.inf)
+        hangs_at = limit_at + CANCEL_S * shift.node.is_coroutine(name)
+        run = RunUnderWay(number, shift, claim, attempt, limit_at, hangs_at)
         shift.runs.append(run)
         self._runs[id(claim)] = run
         return run
 
-    def end(self, run: RunUnderWay, has_failed: bool) -> None:
-        now = self._scheduler.now
+    def end(self, run: RunUnderWay, error: BaseException | None) -> None:
+        now, has_failed = self._scheduler.now, error is not None
         run.shift.has_overrun |= now >= run.hangs_at
         if run in run.shift.runs:
             run.shift.runs.remove(run)
         if not run.has_ended:
-            run.has_ended = True
-            self._world.record(events.Ended(run.number, has_failed, RETRY_S - ROUNDING_S))
+            run.has_ended, run.error = True, error
+            delay = Delay(0, 0) if error is None else delay_after(error, run.attempt)
+            retry_in = None if delay is None else max(0.0, delay.least - ROUNDING_S)
+            self._world.record(events.Ended(run.number, has_failed, retry_in))
         if (
             self.is_undisturbed()
             and run.limit_at < run.hangs_at
@@ -307,13 +333,18 @@ class Promises:
         return self._world.storage.has_leases and claim.token < self._tokens[claim.task_id]
 
     def finishing(self, shift: Shift, claim: Claim, outcome: Outcome) -> None:
-        """Check an outcome for which no run has ended."""
+        """Check an outcome that a worker is about to store."""
         now, limits = self._scheduler.now, self._world.limits
-        if isinstance(outcome, DeadLetter) and isinstance(outcome.error, Unloadable):
+        work, run = self._world.work_of(claim.task_id), self._runs.get(id(claim))
+        if work.value in DAMAGE and work.value != "another codec":
+            assert isinstance(outcome, DeadLetter), "a task waits that no release can load"
+        elif isinstance(outcome, DeadLetter) and isinstance(outcome.error, Unloadable):
             waited = now - self._first_claimed_at[claim.task_id]
-            assert not shift.node.knows(_field(claim, "task")), "a known task is unloadable"
+            is_known = work.value not in DAMAGE and shift.node.knows(work.name)
+            assert not is_known, "a known task is unloadable"
             assert waited >= limits.unloadable_timeout, "a task dies before a new release can come"
-        run = self._runs.get(id(claim))
+        if run is not None and run.error is not None and now < run.hangs_at:
+            self._a_failure_follows_the_policy(run, run.error, outcome)
         if run is not None and now >= run.hangs_at and isinstance(outcome, Retry | DeadLetter):
             self._world.let_fail(run.number)  # It may have returned just after it was taken away.
         if run is not None and run in shift.runs:
@@ -325,7 +356,17 @@ class Promises:
                 shift.runs.remove(run)
             else:
                 assert now >= run.hangs_at, "an outcome is stored before its run has ended"
-                self.end(run, has_failed=True)
+                self.end(run, TimeLimitExceeded())
+
+    def _a_failure_follows_the_policy(
+        self, run: RunUnderWay, error: BaseException, outcome: Outcome
+    ) -> None:
+        if isinstance(outcome, Retry):
+            delay = delay_after(error, run.attempt)
+            assert delay and delay.least <= outcome.delay <= delay.most, "a retry has a wrong delay"
+            assert run.attempt <= MAX_RETRIES[_field(run.claim, "task")], "a retry is one too many"
+            counts = [_field(outcome, name) for name in ("attempts", "crashes", "alone")]
+            assert counts == [run.attempt, 0, False], "a failed run leaves wrong counts"
 
 
 class WatchedStore:
@@ -349,8 +390,9 @@ class WatchedStore:
             owner = shift if shift is not None and shift.has_claimed else None
             entries = [self._storing(task) for task in tasks]
             try:
-                receipts: list[Receipt] = self._store.put(tasks)
-            except (ConfigError, ClosedError):
+                receipts: list[Receipt] = self._store.put([self._damaged(task) for task in tasks])
+            except (ConfigError, ClosedError, Refused) as error:
+                self._promises.has_doubts |= isinstance(error, Refused)  # The adapter keeps a hint.
                 for task in tasks:
                     self._promises.has_not_stored(task.task_id)
                 raise
@@ -409,8 +451,18 @@ class WatchedStore:
             self._store.retry_dead(successors)
 
     def backlog(self, limit: int) -> int:
+        world, promises = self._world, self._promises
         with self._seams("backlog"):
-            return int(self._store.backlog(limit))
+            stored, known = set(promises.stored), set(world.labels)
+            waiting = {it: task.due_at for it, task in promises.waiting.items()}
+            count: int = self._store.backlog(limit)
+            soon = world.scheduler.now + 2 * ROUNDING_S
+            later = {it for it, due_at in waiting.items() if soon < due_at < math.inf}
+            most = len(stored - later) + len(world.labels.keys() - known)
+            with world.checking():
+                is_exact = world.storage.is_shared and promises.is_undisturbed()
+                assert count <= most or not is_exact, "the backlog counts tasks that are not due"
+            return count
 
     def _finish(
         self, claim: Claim, outcome: Outcome, call: Callable[[], tuple[bool, Claim | None]]
@@ -426,10 +478,20 @@ class WatchedStore:
         shift.unstored.add(claim.slot.number)
         shift.ending[claim.slot.number] = claim
         with self._seams("finish"):
+            if isinstance(outcome, Retry):
+                due_at = self._world.scheduler.now + outcome.delay
+                promises.last_retry_due_at = max(promises.last_retry_due_at, due_at)
             waits_again = isinstance(outcome, Retry | GiveBack)
             entry = promises.waiting.setdefault(claim.task_id, Waiting()) if waits_again else None
             was_lost = promises.is_superseded(claim)
-            was_held, following = call()
+            try:
+                was_held, following = call()
+            except Refused:  # The worker must now choose another outcome (D39).
+                with self._world.checking():
+                    assert self._world.work_of(claim.task_id).value == WRITE_ONCE
+                del self._outcomes[id(claim)]
+                promises.waiting.pop(claim.task_id, None)
+                raise
             with self._world.checking():
                 assert not (was_lost and was_held), "an outcome is stored under a lost claim"
             shift.unstored.discard(claim.slot.number)
@@ -459,6 +521,13 @@ class WatchedStore:
         self._world.labels[task.task_id] = label
         return self._promises.storing(task.task_id)
 
+    def _damaged(self, task: NewTask) -> NewTask:
+        if (damage := DAMAGE.get(self._world.work_of(task.task_id).value)) is None:
+            return task
+        job: Any = task.value
+        self._promises.damaged[task.task_id] = damage(job)
+        return task._replace(value=damage(job))
+
     def _note_claim(self, shift: Shift, claim: Claim | None) -> Claim | None:
         if claim is not None:
             self._promises.claimed(shift, claim)
@@ -479,6 +548,5 @@ class WatchedStore:
         self._world.seam(f"after {call}")
 
 
-def _field(claim: Claim, name: str) -> Any:
-    value: Any = claim.value
-    return value[name]
+def _field(holder: Claim | Retry, name: str) -> Any:
+    return holder.value.get(name) if isinstance(holder.value, dict) else None

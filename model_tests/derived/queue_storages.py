@@ -2,25 +2,27 @@
 
 A *seam* is a place where the running thread may lose its turn, and where a fault may strike. Each
 call of `Store` has one before and one after it. Disk has another one at each system call, SQLite
-around each transaction, and the plain backend around each of its methods.
+around each transaction, and the plain backend around each of its methods. `read_tasks` of Disk
+needs no system call, but that of another backend might, so it has a seam of its own.
 """
 
 from __future__ import annotations
 
+import asyncio
 import errno
-import json
 import os
 import sqlite3
 import tempfile
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from typing import Any, NamedTuple, Protocol, cast
 
+from derived.queue_inputs import Codec
 from derived.scheduler import Process, Scheduler
 from dev.history.events import Event, MayRepeat
-from lychgate import Disk, Sql
-from lychgate.backend import REQUIRED
+from lychgate import Disk, Sql, aio
+from lychgate.backend import REQUIRED, PendingTask
 from lychgate.disk.backend import PREFIX
 from lychgate.records import DeadTask
 from lychgate.sql import schema
@@ -65,11 +67,18 @@ class Storage:
 
     def __init__(self, world: Surroundings, fsync_frequency: float) -> None:
         self._world = world
-        self._memory = Memory()
+        self._memory = Memory(codec=Codec())
         self._memory.clock = Process(world.scheduler, 0)
 
     def open(self, process: Process) -> Any:
         return self._memory
+
+    def for_asyncio(self, backend: Any, process: Process) -> Any:
+        """Return an open backend in one of the forms that `aio.Queue` takes."""
+        return backend
+
+    def inherit(self, backend: Any, parents_backend: Any) -> None:
+        """Give a backend what a forked child has in its memory from the backend of its parent."""
 
     def kill(self, process: Process) -> None:
         """Do what the system does when a process ends."""
@@ -85,12 +94,31 @@ class Storage:
     def dead_tasks(self) -> list[DeadTask]:
         return self._memory.list_dead_tasks()
 
-    def values(self) -> list[Any]:
-        """Return the values of the tasks that wait or are claimed, after all processes ended."""
-        return [value for _, value, _ in self._memory.pending_tasks()]
+    def ids(self) -> list[str]:
+        """Return the ids of the tasks that wait or are claimed, after all processes ended."""
+        return [task_id for task_id, _, _ in self._memory.pending_tasks()]
 
     def close(self) -> None:
         """Remove what the simulation has left outside of its memory."""
+
+
+class Coroutines:
+    """A third party's backend under asyncio. Each method calls a blocking one in a thread."""
+
+    def __init__(self, backend: Any, process: Process) -> None:
+        self._backend = backend
+        self._process = process
+        self.codec = backend.codec
+        for name in dir(backend):
+            if not name.startswith("_") and callable(getattr(backend, name)):
+                setattr(self, name, partial(self._call, name))
+
+    async def _call(self, name: str, *arguments: object, **options: object) -> object:
+        call = self._process.call(partial(getattr(self._backend, name), *arguments, **options))
+        while not call.done():  # No call takes effect after it has ended, even if it is cancelled.
+            with suppress(asyncio.CancelledError):
+                await asyncio.wait([call])
+        return call.result()
 
 
 class PlainStorage(Storage):
@@ -106,6 +134,9 @@ class PlainStorage(Storage):
     def open(self, process: Process) -> Any:
         methods = {name: partial(self._call, name) for name in REQUIRED}
         return type("Plain", (), {"codec": self._memory.codec, **methods})()
+
+    def for_asyncio(self, backend: Any, process: Process) -> Any:
+        return self._world.scheduler.random.choice([backend, Coroutines(backend, process)])
 
     def _call(self, name: str, *arguments: object) -> object:
         self._world.seam("backend")
@@ -139,10 +170,28 @@ class DiskStorage(Storage):
         self._fs: dict[Process, SimFs] = {}
         self._unsynced: dict[str, Write] = {}  # Each log has its oldest such write.
 
-    def open(self, process: Process) -> Disk:
+    def open(self, process: Process) -> Any:
         self._fs[process] = SimFs(self._machine)
         port = cast(Any, _Port(self, process))
-        return Disk(STORE, fsync_frequency=self._fsync_frequency, fs=port, threads=process)
+        disk: Any = Disk(
+            STORE, PREFIX, self._fsync_frequency, codec=Codec(), fs=port, threads=process
+        )
+        disk.read_tasks = partial(self._read_tasks, disk.read_tasks)
+        return disk
+
+    def for_asyncio(self, backend: Any, process: Process) -> Any:
+        return self._world.scheduler.random.choice(
+            [aio.Disk(backend), Coroutines(backend, process)]
+        )
+
+    def inherit(self, backend: Any, parents_backend: Any) -> None:
+        backend._by_process = dict(parents_backend._by_process)
+
+    def _read_tasks(
+        self, read_tasks: Callable[[list[str]], list[PendingTask]], task_ids: list[str]
+    ) -> list[PendingTask]:
+        self._world.seam("inside read")
+        return read_tasks(task_ids)
 
     def kill(self, process: Process) -> None:
         self._note_copies(process)
@@ -174,11 +223,11 @@ class DiskStorage(Storage):
         return min(own, default=None)
 
     def dead_tasks(self) -> list[DeadTask]:
-        return self.open(Process(self._world.scheduler, 0)).list_dead_tasks()
+        return list(self.open(Process(self._world.scheduler, 0)).list_dead_tasks())
 
-    def values(self) -> list[Any]:
+    def ids(self) -> list[str]:
         tasks = self.open(Process(self._world.scheduler, 0)).pending_tasks()
-        return [value for _, value, _ in tasks]
+        return [task_id for task_id, _, _ in tasks]
 
     def system_call(self, process: Process, name: str, *arguments: Any) -> object:
         fs = self._fs[process]
@@ -237,18 +286,22 @@ class SqliteStorage(Storage):
         self._opened = [self._reader]
 
     def open(self, process: Process) -> Sql:
-        times: Any = {"heartbeat_interval": 1.0, "stale_threshold": LEASE_S}
-        backend = Sql(self._url, **times, clock=process, threads=process, intercept=self._intercept)
+        options: Any = {"heartbeat_interval": 1.0, "stale_threshold": LEASE_S, "codec": Codec()}
+        backend = Sql(
+            self._url, **options, clock=process, threads=process, intercept=self._intercept
+        )
         self._opened.append(backend)
         return backend
+
+    def for_asyncio(self, backend: Any, process: Process) -> Any:
+        return aio.Sql(backend)
 
     def dead_tasks(self) -> list[DeadTask]:
         return self._reader.list_dead_tasks()
 
-    def values(self) -> list[Any]:
+    def ids(self) -> list[str]:
         with closing(sqlite3.connect(self.path)) as db:
-            rows = db.execute("SELECT serialized_task FROM lychgate_tasks").fetchall()
-        return [json.loads(data) for (data,) in rows]
+            return [task_id for (task_id,) in db.execute("SELECT id FROM lychgate_tasks")]
 
     def close(self) -> None:
         for backend in self._opened:

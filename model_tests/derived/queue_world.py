@@ -21,12 +21,23 @@ from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
 
-from derived.queue_promises import CLEAN_UP_S, RETRY_S, ROUNDING_S, Promises, Shift, WatchedStore
+from derived.queue_inputs import (
+    CLASS_TIME_LIMIT_S,
+    DAMAGE,
+    ERRORS,
+    MAX_RETRIES,
+    REFUSED,
+    RETRY_IN,
+    RETRY_S,
+    WRITE_ONCE,
+)
+from derived.queue_promises import CLEAN_UP_S, ROUNDING_S, Promises, Shift, WatchedStore
 from derived.queue_storages import LEASE_S, STORAGES, Injected, SqliteStorage
 from derived.scheduler import EPOCH, Loop, Process, Scheduler, Shutdown, never
 from dev.history import events
 from lychgate import Queue, aio
-from lychgate.errors import ClosedError, ConfigError, DeadTasksLockTimeout, StorageError
+from lychgate.aio.bridge import Bridge
+from lychgate.errors import ClosedError, ConfigError, DeadTasksLockTimeout, Refused, StorageError
 from lychgate.queue.errors import (
     NotRetriable,
     QueueBusy,
@@ -39,7 +50,6 @@ from lychgate.queue.options import TaskCall
 from lychgate.queue.policy import Limits
 from lychgate.queue.task import Current, Registry, Task, current
 
-MAX_RETRIES = 1
 DURATIONS = {"short": 0.25, "long": 3.0, "hang": 20.0}
 STORE_ERRORS = (Injected, StorageError, DeadTasksLockTimeout)
 
@@ -56,6 +66,7 @@ class Work(NamedTuple):
 
     script: tuple[str, ...] = ("succeed",)
     name: str = "coroutine"  # Only `aio.Queue` has a coroutine, and an old release lacks "new".
+    value: str = "sound"  # The others are WRITE_ONCE, and the keys of DAMAGE and of REFUSED.
 
 
 @dataclass
@@ -94,6 +105,7 @@ class World:
         self.traps: list[Trap] = []
         self.labels: dict[str, str] = {}  # Each id has the label of its task.
         self.tasks: dict[str, int] = {}  # Each label has the number of its runs.
+        self.works: dict[str, Work] = {}
         self.numbers = count(1)
         self.calm_at = 0.0  # From this time on, the promises about time hold again.
         self.trouble_ends_at = -math.inf  # Unlike `calm_at`, this includes single stalled calls.
@@ -117,8 +129,8 @@ class World:
         """Let the threads run until all of them wait."""
         self.let_pass(math.inf, self.scheduler.is_settled)
 
-    def start_node(self, is_async: bool, is_old_release: bool = False) -> Node:
-        self.nodes.append(Node(self, is_async, is_old_release))
+    def start_node(self, is_async: bool, is_old_release: bool, parent: Node | None) -> Node:
+        self.nodes.append(Node(self, is_async, is_old_release, parent))
         return self.nodes[-1]
 
     def close(self) -> None:
@@ -175,7 +187,7 @@ class World:
         """Say that a run has failed by its time limit, whatever it has returned."""
         for position, event in enumerate(self.history):
             if isinstance(event, events.Ended) and event.run == run:
-                self.history[position] = replace(event, failed=True)
+                self.history[position] = replace(event, failed=True, retry_in=RETRY_S - ROUNDING_S)
 
     def end_retry(self, retry: RetryCall, retried: set[str] | None) -> None:
         self.retries.remove(retry)
@@ -189,7 +201,10 @@ class World:
         return EPOCH + self.scheduler.now + self.highest_clock_error
 
     def may_have_copies(self) -> bool:
-        return any(isinstance(event, events.MayRepeat) for event in self.history)
+        return events.MayRepeat() in self.history
+
+    def work_of(self, task_id: str) -> Work:
+        return self.works[self.labels[task_id]]
 
     def dead_labels(self) -> dict[str, int]:
         return {self.labels[dead.task_id]: dead.attempts for dead in self.storage.dead_tasks()}
@@ -220,7 +235,7 @@ class World:
         is_lowest = name == "backend"
         if is_lowest:
             name = f"inside {_store_call.get()}"
-        else:
+        elif not name.startswith("inside"):
             _store_call.set(name.split()[1])
         self.seams_passed.append(name)
         for trap in [trap for trap in self.traps if trap.seam == name]:
@@ -313,7 +328,9 @@ class World:
 class Node:
     """One process with one queue."""
 
-    def __init__(self, world: World, is_async: bool, is_old_release: bool) -> None:
+    def __init__(
+        self, world: World, is_async: bool, is_old_release: bool, parent: Node | None
+    ) -> None:
         self.world = world
         self.process = Process(world.scheduler, next(world.numbers))
         self.shifts: dict[str, Shift] = {}  # The keys are the ids of the workers.
@@ -328,19 +345,23 @@ class Node:
         self.loop = Loop(world.scheduler) if is_async else None
         self._calls: list[asyncio.Task[None]] = []
         registry = Registry()
-        self._tasks = {name: self._declare(registry, name) for name in ("function", "coroutine")}
-        if not is_old_release:
-            self._tasks["new"] = self._declare(registry, "new")
+        names = [name for name in MAX_RETRIES if name != "new" or not is_old_release]
+        self._tasks = {name: self._declare(registry, name) for name in names}
+        self.backend: Any = world.storage.open(self.process)
         kind: Any = aio.Queue if is_async else Queue
         self.queue = kind(
-            world.storage.open(self.process),
+            world.storage.for_asyncio(self.backend, self.process) if is_async else self.backend,
             world.limits,
             registry=registry,
             around_run=self._around_run,
             clock=self.process,
             threads=self.process,
         )
+        if parent is not None:  # A forked child has only what its parent kept under its own pid.
+            world.storage.inherit(self.backend, parent.backend)
+            self.queue._processes._by_pid = dict(parent.queue._processes._by_pid)
         self.inside: Any = self.queue._processes.mine()
+        assert parent is None or self.inside is not parent.inside, "a child is its parent's worker"
         self.inside.store = self.inside.pressure._store = WatchedStore(self.inside.store, self)
         self.inside.new_worker = partial(self._new_worker, self.inside.new_worker)
         if self.loop is not None:
@@ -349,6 +370,10 @@ class Node:
 
     def knows(self, name: str) -> bool:
         return name in self._tasks
+
+    def can_revive(self, label: str) -> bool:
+        work = self.world.works[label]
+        return work.value == "sound" and self.knows(work.name)
 
     def spawn(self, call: Callable[..., Coroutine[Any, Any, object]], *arguments: object) -> None:
         """Let the application begin a call of the queue, unless a trap has just killed it."""
@@ -391,6 +416,10 @@ class Node:
 
         assert self.loop is not None
         self.may_cancel = True
+        if index is None and isinstance(self.queue._setup.backend, Bridge):
+            self.world.disturb(
+                0
+            )  # A call of the backend is a task too, and fails if it is cancelled.
         for shift in self.world.shifts:
             if shift.node is self and shift.stopped_at is not None:
                 self.world.record(events.Stopping(shift.name))  # The grace may end at once.
@@ -409,7 +438,9 @@ class Node:
     async def enqueue(
         self, works: list[Work], delay: float | None = None, key: str | None = None
     ) -> bool:
-        """Enqueue one task or a batch. Return False if the queue was full."""
+        """Enqueue one task or a batch. Return False if the queue has rejected it."""
+        if any(work.value in REFUSED for work in works):
+            works = [work for work in works if work.value in REFUSED][:1]  # Others might be stored.
         world, began = self.world, self.process.elapsed()
         calls = [self._announce(work, delay, key) for work in works]
         options: dict[str, object] = {}
@@ -425,9 +456,11 @@ class Node:
                 ids = [await _result(self.queue.enqueue(calls[0].task, *calls[0].args, **options))]
             else:
                 ids = await _result(self.queue.enqueue_many(calls, **options))
-        except (QueueFull, ConfigError) as error:
+        except (QueueFull, ConfigError, Refused) as error:
             if isinstance(error, QueueFull):
                 world.promises.refused(began)
+            elif isinstance(error, Refused):
+                assert works[0].value in REFUSED, error
             else:
                 assert key is not None and not world.storage.has_keys, error
             for call in calls:
@@ -439,7 +472,7 @@ class Node:
 
     async def enqueue_in_transaction(self, work: Work, key: str | None, commits: bool) -> None:
         """Enqueue through the application's connection. No other thread runs meanwhile."""
-        world, call = self.world, self._announce(work, None, key)
+        world, call = self.world, self._announce(work._replace(value="sound"), None, key)
         assert isinstance(world.storage, SqliteStorage)
         with closing(sqlite3.connect(world.storage.path)) as db:
             enqueuer = self.queue.options(key=key, transaction=db)
@@ -468,17 +501,22 @@ class Node:
         world, label = self.world, f"task-{next(self.world.numbers)}"
         name = work.name if self.knows(work.name) else "function"
         due = None if delay is None else world.time() + delay - 0.01
-        world.record(events.Enqueuing(label, due, key, MAX_RETRIES, unloadable=name == "new"))
-        world.tasks[label] = 0
+        is_unloadable = name == "new" or work.value != "sound"
+        world.record(events.Enqueuing(label, due, key, MAX_RETRIES[name], is_unloadable))
+        if work.value == WRITE_ONCE:  # The store can keep no count for this task.
+            world.record(events.MayRepeat({label}))
+        world.tasks[label], world.works[label] = 0, work._replace(name=name)
         for retry in world.retries:
-            if retry.is_for_all:  # The new task may be dead before that call reads the list.
+            # The new task may be dead before that call reads the list.
+            if retry.is_for_all and retry.node.can_revive(label):
                 retry.labels.append(label)
                 world.record(events.Retrying(label))
-        return TaskCall(self._tasks[name], label, work.script)
+        return TaskCall(self._tasks[name], label, work.script, REFUSED.get(work.value, work.value))
 
     def _acknowledge(self, call: TaskCall, task_id: str) -> None:
         label, stored = str(call.args[0]), self.world.labels[task_id]
         was_added = getattr(task_id, "added", True)
+        assert self.world.works[label].value not in REFUSED, "an enqueue accepts a bad value"
         assert was_added == (stored == label), "an enqueue returns the id of another task"
         self.world.record(events.Enqueued(label, None if was_added else stored))
 
@@ -486,6 +524,7 @@ class Node:
         """Retry one dead task, or all of them."""
         world = self.world
         labels = list(world.tasks) if dead_id is None else [world.labels[dead_id]]
+        labels = [label for label in labels if self.can_revive(label)]
         for label in labels:
             world.record(events.Retrying(label))
         world.retries.append(retry := RetryCall(self, labels, dead_id is None))
@@ -499,7 +538,9 @@ class Node:
         except Exception:  # A call that is only cancelled goes on in its thread.
             world.end_retry(retry, None)
             raise
-        world.end_retry(retry, {world.labels[old_id] for old_id in old_ids})
+        retried = {world.labels[old_id] for old_id in old_ids}
+        assert all(map(self.can_revive, retried)), "a dead task that cannot run is retried"
+        world.end_retry(retry, retried)
         if self.shift is not None:
             self.shift.reasons_to_poll += 1
 
@@ -585,10 +626,10 @@ class Node:
         async def sleep_in_thread(seconds: float) -> None:
             self.process.sleep(seconds)
 
-        def function(label: str, script: list[str]) -> None:
+        def function(label: str, script: list[str], value: object) -> None:
             _complete(self._behave(label, script, sleep_in_thread, self.loop is None))
 
-        async def coroutine(label: str, script: list[str]) -> None:
+        async def coroutine(label: str, script: list[str], value: object) -> None:
             self.coroutines += 1
             try:
                 await self._behave(label, script, asyncio.sleep, True)
@@ -598,13 +639,17 @@ class Node:
             finally:
                 self.coroutines -= 1
 
-        if name == "new":
-            run: dict[str, object] = {"run": lambda _, label, script: function(label, script)}
-            policy = {"max_retries": MAX_RETRIES, "retry_in": {BaseException: lambda _: RETRY_S}}
-            return type("New", (Task,), run | policy, name=name, registry=registry)
-        declare = registry.task(
-            name=name, max_retries=MAX_RETRIES, retry_in={BaseException: RETRY_S}
-        )
+        if name == "class":
+
+            class Base(Task, abstract=True):
+                max_retries, retry_in, time_limit = MAX_RETRIES[name], RETRY_IN, CLASS_TIME_LIMIT_S
+
+            class Derived(Base, name=name, registry=registry):
+                def run(self, label: str, script: list[str], value: object) -> None:
+                    function(label, script, value)
+
+            return Derived
+        declare = registry.task(name=name, max_retries=MAX_RETRIES[name], retry_in=RETRY_IN)
         task: Callable[..., object] = coroutine if self.is_coroutine(name) else function
         return declare(task)
 
@@ -617,6 +662,7 @@ class Node:
         assert self.world.tasks[label] < 50, "the work never ends"
         script[:] = ["changed"]
         assert step != "changed", "a run sees what an earlier one did to its arguments"
+        has_counts = self.world.works[label].value != WRITE_ONCE  # Or it would kill for ever.
         if step in DURATIONS:
             await sleep(DURATIONS[step])
         elif step == "ignore cancellation":
@@ -629,15 +675,11 @@ class Node:
                 finally:
                     self.coroutines_ignoring -= 1
                 raise
-        elif step == "fail":
-            raise ValueError("the task fails")
-        elif step == "exit":
-            raise SystemExit(1)
-        elif step == "cancel":
-            raise asyncio.CancelledError
+        elif step in ERRORS:
+            raise ERRORS[step]
         elif step == "enqueue" and can_enqueue:
             await self.enqueue([Work()])
-        elif step == "kill" and self.world.storage.can_fail:
+        elif step == "kill" and self.world.storage.can_fail and has_counts:
             await sleep(DURATIONS["short"])  # Neighbours get the time to begin.
             self.world.kill(self)
             self.world.scheduler.pause()
@@ -649,15 +691,17 @@ class Node:
         label = world.labels[running.task_id]
         world.record(events.Began(label, shift.name, running.attempt, number))
         with world.checking():
-            run, has_failed = world.promises.began(shift, number), True
+            assert world.works[label].value not in DAMAGE, "a damaged task runs"
+            run = world.promises.began(shift, number, running.attempt)
             try:
                 yield
                 assert all(it is not running for it in self._raised), (
                     "a task that has raised counts as done"
                 )
-                has_failed = False
-            finally:
-                world.promises.end(run, has_failed)
+            except BaseException as error:
+                world.promises.end(run, error)
+                raise
+            world.promises.end(run, None)
 
 
 async def _result(returned: Any) -> Any:

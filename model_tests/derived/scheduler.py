@@ -291,6 +291,10 @@ class Process:
 
     call_for_long = call
 
+    def result(self, future: Future[R]) -> R:
+        self._scheduler.wait(future.done)
+        return future.result()
+
 
 class Loop(asyncio.BaseEventLoop):
     """An event loop that waits in the scheduler, where a real one waits in a selector."""

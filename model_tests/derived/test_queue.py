@@ -3,6 +3,7 @@
     scheduler.py       runs one thread at a time, under a virtual clock
     queue_storages.py  has the stores: Disk on the simulated file system, SQLite, Memory, and a
                        backend with only the seven methods
+    queue_inputs.py    has the retry policy, the errors of tasks, and damaged and refused values
     queue_world.py     has the processes, their tasks and the faults, and writes the history
     queue_promises.py  checks what needs a clock or a count, which the specification does not have
 
@@ -30,6 +31,7 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
+from derived.queue_inputs import DAMAGE, ERRORS, REFUSED, WRITE_ONCE
 from derived.queue_storages import LEASE_S, STORAGES
 from derived.queue_world import DURATIONS, Node, Trap, Work, World
 from dev.history import events
@@ -50,11 +52,13 @@ LIMITS = st.builds(
     time_limit=st.sampled_from([None, None, 2.0]),
     store_timeout=st.sampled_from([600.0, 600.0, 2.0]),
 )
-STEPS = ["succeed", "fail", *DURATIONS, "kill", "enqueue", "cancel", "exit", "ignore cancellation"]
+STEPS = ["succeed", *DURATIONS, "kill", "enqueue", "ignore cancellation", *ERRORS]
 SCRIPTS = st.sampled_from([("succeed",), ("fail",), ("long",), ("kill",)]) | st.tuples(
     st.sampled_from(STEPS), st.sampled_from(["succeed", "fail", "short", "long"])
 )
-WORKS = st.builds(Work, SCRIPTS, st.sampled_from(["coroutine"] * 3 + ["function"] * 2 + ["new"]))
+NAMES = st.sampled_from(["coroutine"] * 3 + ["function", "class", "new"])
+VALUES = st.sampled_from(["sound"] * 60 + [WRITE_ONCE] * 4 + [*DAMAGE, *REFUSED])
+WORKS = st.builds(Work, SCRIPTS, NAMES, VALUES)
 DELAYS = st.sampled_from([None, None, None, 0.3, 6.0])
 FAULTS = ["freeze", "kill", "stop", "outage", "power cut"]
 SECONDS = st.sampled_from([2 * LEASE_S, 1.0, 15.0])
@@ -67,6 +71,7 @@ THEN = st.sampled_from([0.0, 0.3, 1.0, 4.0]) | st.integers(0, 40)
 def traps(*calls: str) -> st.SearchStrategy[list[Trap]]:
     """Return faults that strike before, after or inside of one of these calls of the store."""
     seams = [f"{at} {call}" for call in calls for at in ("after", "before", "inside", "inside")]
+    seams += ["inside read"] if "claim" in calls else []
     faults = st.sampled_from(["error", "error", "stall", *FAULTS])
     trap = st.builds(Trap, st.sampled_from(seams), st.integers(0, 23), faults, SECONDS)
     return st.lists(trap, max_size=2)
@@ -117,6 +122,17 @@ class QueueMachine(RuleBasedStateMachine):
         node = self._new_node(is_async, is_old_release)
         if runs:
             node.spawn(node.run, False)
+        self._go_on(then)
+
+    @precondition(lambda self: not self.world.storage.is_for_one_process)
+    @rule(who=WHO, works=st.lists(WORKS, max_size=2), runs=st.booleans(), then=THEN)
+    def fork(self, who: int, works: list[Work], runs: bool, then: float) -> None:
+        parent = self._node(who)
+        child = self._new_node(parent.loop is not None, not parent.knows("new"), parent)
+        if works:
+            child.spawn(child.enqueue, works)
+        if runs:
+            child.spawn(child.run, False)
         self._go_on(then)
 
     @rule(
@@ -240,7 +256,8 @@ class QueueMachine(RuleBasedStateMachine):
             world.set_clock(world.highest_clock_error - scheduler.clock_error)
         began = since = max(scheduler.now, world.trouble_ends_at)
         while scheduler.now < began or world.promises.stored or world.has_callers():
-            if scheduler.now > max(since, world.promises.last_work_at) + QUIET_S:
+            busy_until = max(world.promises.last_work_at, world.promises.last_retry_due_at)
+            if scheduler.now > max(since, busy_until) + QUIET_S:
                 break
             assert scheduler.now < began + 600, "the work never ends"
             if all(it.until_idle or it.is_stopping() for it in world.shifts):
@@ -260,7 +277,9 @@ class QueueMachine(RuleBasedStateMachine):
 
     def _judge(self) -> None:
         world = self.world
-        stored = {value["args"][0] for value in world.storage.values()}
+        stored = {world.labels[task_id] for task_id in world.storage.ids()}
+        for dead in world.storage.dead_tasks():
+            world.promises.check_dead(dead)
         world.record(events.Seen(world.dead_labels(), stored))
         rules = events.Rules(world.storage.is_shared, max(2, world.limits.crashes_max))
         judge(world.history, rules)
@@ -268,7 +287,8 @@ class QueueMachine(RuleBasedStateMachine):
 
     def _go_on(self, then: float, traps: Sequence[Trap] = ()) -> None:
         for trap in traps:
-            steps = self.world.storage.seams_in_a_call if "inside" in trap.seam else 2
+            is_inside = "inside" in trap.seam and trap.seam != "inside read"
+            steps = self.world.storage.seams_in_a_call if is_inside else 2
             if self.allows(trap.fault):
                 self.world.traps.append(replace(trap, skip=trap.skip % steps))
         if isinstance(then, int):
@@ -284,14 +304,16 @@ class QueueMachine(RuleBasedStateMachine):
         nodes = [node for node in self.world.nodes if not node.is_closed]
         return nodes[who % len(nodes)] if nodes else self._new_node(self.is_async)
 
-    def _new_node(self, is_async: bool, is_old_release: bool = False) -> Node:
+    def _new_node(
+        self, is_async: bool, is_old_release: bool = False, parent: Node | None = None
+    ) -> Node:
         """Start a process. If there are too many, kill one, and prefer one that runs no tasks."""
         world = self.world
         if world.storage.can_fail:
             most = 1 if world.storage.is_for_one_process else NODES_MAX
             if len(world.nodes) >= most:
                 world.kill(min(world.nodes, key=lambda node: node.shift is not None))
-        return world.start_node(is_async, is_old_release)
+        return world.start_node(is_async, is_old_release, parent)
 
 
 def search(storage: str, examples: int, *, shrinks: bool = True, repeatable: bool = False) -> None:

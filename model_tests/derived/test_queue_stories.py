@@ -2,16 +2,19 @@
 
 A random history seldom has a fault at the one step where it matters. So each story is first told
 without a fault, to list the seams that it passes. Every later telling has another schedule, and a
-fault at one of these seams. The same judge and the same promises apply.
+fault at one of these seams. The same judge and the same promises apply. Where a step is too rare
+for such a sample, `EVERY_PASSAGE` puts a fault at each time that a story passes it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from random import Random
 
 import pytest
 
+from derived.queue_inputs import DAMAGE, ERRORS, REFUSED, WRITE_ONCE
 from derived.queue_storages import LEASE_S, STORAGES
 from derived.queue_world import Trap, Work
 from derived.test_queue import FAULTS, QueueMachine, quiet  # noqa: F401
@@ -37,6 +40,11 @@ def enqueue(machine: QueueMachine, steps: str, then: float, delay: float | None 
 @story(2, Limits(concurrency=1))
 def two_workers(machine: QueueMachine) -> None:
     machine.enqueue(0, [Work(("fail", "hang")), Work(("short",))], None, [], 4.0)
+
+
+@story(2, Limits(concurrency=1))
+def every_outcome(machine: QueueMachine) -> None:
+    machine.enqueue(0, [Work(("fail", "fail", "succeed")), Work()], None, [], 3.0)
 
 
 @story(1, Limits(concurrency=3))
@@ -126,6 +134,7 @@ def enqueue_at_the_start(machine: QueueMachine) -> None:
 
 @story(0, Limits(concurrency=1, high_water=2, enqueue_timeout=2.0))
 def back_pressure(machine: QueueMachine) -> None:
+    enqueue(machine, "succeed", 0.0, delay=6.0)
     enqueue(machine, "enqueue", 0.0)
     machine.fill(0)
     machine.wait(3.0)
@@ -155,6 +164,45 @@ def clock_jumps(machine: QueueMachine) -> None:
     machine.set_clock(10.0, 4.0)
 
 
+@story(1, Limits(concurrency=3))
+def retry_policies(machine: QueueMachine) -> None:
+    steps = machine.world.scheduler.random.sample(sorted(ERRORS), 2)
+    machine.enqueue(0, [Work((step, step, "succeed"), "class") for step in steps], None, [], 2.0)
+
+
+@story(1, Limits(concurrency=1))
+def crashes_between_failures(machine: QueueMachine) -> None:
+    machine.enqueue(0, [Work(("kill", "fail", "succeed"), "class")], None, [], 1.0)
+    machine.start_process(machine.is_async, False, True, 1.0)
+
+
+@story(1, Limits(concurrency=2, unloadable_timeout=1.0))
+def bad_values(machine: QueueMachine) -> None:
+    random = machine.world.scheduler.random
+    machine.enqueue(0, [Work(value=random.choice(sorted(REFUSED)))], None, [], 0.0)
+    works = [Work(value=value) for value in random.sample(sorted(DAMAGE), 3)]
+    works += [Work((step,), value=WRITE_ONCE) for step in ("succeed", "fail")]
+    machine.enqueue(0, [*works, Work(("fail for good", "succeed"))], None, [], 3.0)
+    machine.retry_dead([(0, False), (0, True)], [], 1.0)
+
+
+@story(1, Limits(concurrency=2))
+def second_copy(machine: QueueMachine) -> None:
+    """On disk, two processes that retry one dead task may each store its successor."""
+    machine.enqueue(0, [Work(("fail for good", "long", "succeed"))], None, [], 1.0)
+    if not machine.world.storage.is_for_one_process:
+        machine.start_process(False, False, False, 0.0)
+    machine.retry_dead([(0, False), (1, False)], [], 4.0)
+
+
+@story(1, Limits(concurrency=2))
+def fork(machine: QueueMachine) -> None:
+    enqueue(machine, "long", 0.3)
+    if not machine.world.storage.is_for_one_process:
+        machine.fork(0, [Work()], False, 2.0)
+        machine.fork(0, [], True, 2.0)
+
+
 def tell(name: str, storage: str, random: Random, traps: list[Trap]) -> list[str]:
     """Tell a story once, and return the seams that it has passed."""
     function, limits, workers = STORIES[name]
@@ -179,15 +227,48 @@ def sweep(name: str, storage: str, times: int, seed: int = 0, at: str | None = N
         fault = random.choice(["error", "error", "error", "stall", "stall", *FAULTS])
         seconds = random.choice([1.0, 3 * LEASE_S, 3 * LEASE_S])
         trap = Trap(seam, random.randrange(seams.count(seam) or 1), fault, seconds)
-        described = f"This is telling {telling} of {name} on {storage}, with {trap}."
-        try:
+        with noting(f"This is telling {telling} of {name} on {storage}, with {trap}."):
             tell(name, storage, random, [trap])
-        except AssertionError as failure:
-            failure.add_note(described)
-            raise
+
+
+@contextmanager
+def noting(note: str) -> Iterator[None]:
+    try:
+        yield
+    except AssertionError as failure:
+        failure.add_note(note)
+        raise
 
 
 @pytest.mark.parametrize("storage", STORAGES)
 @pytest.mark.parametrize("name", STORIES)
 def test_a_story_with_a_fault(name: str, storage: str) -> None:
     sweep(name, storage, times=8 if storage == "memory" else 25)
+
+
+EVERY_PASSAGE = [
+    # A worker loses its lease while it holds a claim.
+    ("every_outcome", "sqlite", "freeze", ("after claim", "before finish", "after finish")),
+    # A call of the store takes effect, and its result is lost.
+    ("every_outcome", "sqlite", "error", ("after claim", "after finish")),
+    # An operator acts on a dead task that another one has retried long ago.
+    ("operators", "sqlite", "stall", ("before retry_dead",)),
+    ("operators", "disk", "stall", ("before retry_dead",)),
+    # The backend fails in a tick or in a read.
+    ("lone_producer", "disk", "error", ("inside heartbeat",)),
+    ("every_outcome", "disk", "error", ("inside read",)),
+]
+
+
+@pytest.mark.parametrize(("name", "storage", "fault", "seams"), EVERY_PASSAGE)
+def test_a_fault_at_every_passage(
+    name: str, storage: str, fault: str, seams: tuple[str, ...]
+) -> None:
+    tellings = [tell(name, storage, Random(seed), []) for seed in range(4)]
+    assert set(seams) <= set().union(*tellings), "the story no longer passes these seams"
+    for seed, passed in enumerate(tellings):
+        for seam in seams:
+            for skip in range(passed.count(seam)):
+                trap = Trap(seam, skip, fault, 3 * LEASE_S)
+                with noting(f"This telling has the seed {seed} and {trap}."):
+                    tell(name, storage, Random(seed), [trap])

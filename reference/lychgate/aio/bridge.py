@@ -9,6 +9,7 @@ from typing import Any, cast
 
 from lychgate.aio.disk import Disk
 from lychgate.aio.sql import Sql
+from lychgate.aio.threads import LoopThreads
 from lychgate.backend import AsyncBackend, Backend, SharedBackend
 from lychgate.nil import AioNil, Nil
 
@@ -18,7 +19,7 @@ _METHODS = [
 ]
 
 
-def blocking_backend(backend: AsyncBackend | Backend) -> Backend:
+def blocking_backend(backend: AsyncBackend | Backend, threads: LoopThreads) -> Backend:
     """Return the same backend with methods that block.
 
     Our own backends wrap a blocking one. The queue calls that directly, so that its heartbeats and
@@ -29,7 +30,7 @@ def blocking_backend(backend: AsyncBackend | Backend) -> Backend:
     if isinstance(backend, AioNil):
         return Nil()
     if inspect.iscoroutinefunction(backend.add_task):
-        return cast(Backend, Bridge(backend))
+        return cast(Backend, Bridge(backend, threads))
     return cast(Backend, backend)
 
 
@@ -38,7 +39,8 @@ class Bridge:
 
     loop: asyncio.AbstractEventLoop
 
-    def __init__(self, backend: object) -> None:
+    def __init__(self, backend: object, threads: LoopThreads) -> None:
+        self._threads = threads
         for name in ("codec", "pending_scope"):
             if hasattr(backend, name):
                 setattr(self, name, getattr(backend, name))
@@ -52,6 +54,7 @@ class Bridge:
             return await result if isinstance(result, Awaitable) else result
 
         def call(*args: object, **kwargs: object) -> object:
-            return asyncio.run_coroutine_threadsafe(on_loop(*args, **kwargs), self.loop).result()
+            future = asyncio.run_coroutine_threadsafe(on_loop(*args, **kwargs), self.loop)
+            return self._threads.result(future)
 
         return call

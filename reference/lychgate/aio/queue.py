@@ -51,7 +51,7 @@ class Queue:
         threads: LoopThreads = OsLoopThreads(),
     ) -> None:
         check_backend(backend)
-        blocking = blocking_backend(backend)
+        blocking = blocking_backend(backend, threads)
         self._setup = Setup(blocking, limits, registry, around_run, clock, threads)
         self._processes = Processes(self._setup)
         self._threads = threads

@@ -38,6 +38,9 @@ class LoopThreads(Threads, Protocol):
     def call_for_long(self, function: Callable[[], R]) -> asyncio.Future[R]:
         """Begin a call that may last for ever, in a thread that does not keep the process alive."""
 
+    def result(self, future: Future[R]) -> R:
+        """Make the calling thread wait for a future, and return its result."""
+
 
 class OsLoopThreads(OsThreads):
     def call(self, function: Callable[[], R]) -> asyncio.Future[R]:
@@ -55,6 +58,9 @@ class OsLoopThreads(OsThreads):
         self.start(main, "run")
         _yield_to_threads({ended}, _LONG_CALL_PAUSE_EVERY_S)
         return asyncio.wrap_future(ended)
+
+    def result(self, future: Future[R]) -> R:
+        return future.result()
 
 
 def in_thread(call: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[R]:

@@ -1,0 +1,87 @@
+"""What the simulated application gives to the queue: retry policies, errors and bad values."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from lychgate.queue.policy import Interval
+from lychgate.records import JSON, Undecodable
+
+RETRY_S = 1.0
+CLASS_TIME_LIMIT_S = 10.0
+MAX_RETRIES = {"function": 1, "coroutine": 1, "new": 1, "class": 3}
+
+
+class Delay(NamedTuple):
+    least: float
+    most: float
+
+
+RETRY_IN: dict[type[BaseException], Interval] = {
+    **dict.fromkeys([ValueError, OSError, SystemExit, asyncio.CancelledError], RETRY_S),
+    LookupError: None,
+    KeyError: lambda attempt: attempt / 2,
+    ArithmeticError: lambda attempt: attempt / 0,
+    OverflowError: math.inf,
+}
+
+ERRORS: dict[str, type[BaseException]] = {
+    "fail": UnicodeError,  # The entry of its base class applies.
+    "fail for good": IndexError,
+    "fail with a growing delay": KeyError,
+    "fail with a broken interval": ZeroDivisionError,
+    "fail with an endless interval": OverflowError,
+    "fail without an entry": RuntimeError,
+    "exit": SystemExit,
+    "cancel": asyncio.CancelledError,
+}
+"""Each of these steps of a task raises an error."""
+
+
+def delay_after(error: BaseException, attempt: int) -> Delay | None:
+    """Return the delay that `RETRY_IN` means, or None if it forbids a retry (U2)."""
+    if isinstance(error, ValueError | OSError | SystemExit | asyncio.CancelledError):
+        return Delay(RETRY_S, RETRY_S)
+    if isinstance(error, KeyError):
+        return Delay(attempt / 2, attempt / 2)
+    if isinstance(error, LookupError):
+        return None
+    return Delay(attempt**4 + 10, attempt**4 + 10 + 14 * attempt)
+
+
+DAMAGE: dict[str, Callable[[dict[str, Any]], object]] = {
+    "broken JSON": lambda job: Undecodable("json", b'{"task":'),
+    "another codec": lambda job: Undecodable("other", b"\0\n"),
+    "a list": lambda job: [job],
+    "no name": lambda job: {**job, "task": 7},
+    "no arguments": lambda job: {**job, "args": None},
+    "no time": lambda job: {**job, "enqueued_at": "today"},
+    "no count": lambda job: {**job, "crashes": -1},
+    "no key": lambda job: {**job, "key": 7},
+}
+"""The store gets such a value in place of the job, as if another program had written it (U6)."""
+
+_ENDLESS: list[object] = []
+_ENDLESS.append(_ENDLESS)
+
+REFUSED: dict[str, object] = {"an object": object(), "a number as key": {1: 1}, "a cycle": _ENDLESS}
+"""An enqueue must refuse each of these arguments."""
+
+WRITE_ONCE = "write once"
+"""`Codec` turns this argument into one that it cannot write again (D39)."""
+
+
+class Codec:
+    name = JSON.name
+
+    def dumps(self, value: object) -> bytes:
+        data = JSON.dumps(value)
+        if b'"unwritable"' in data:
+            raise TypeError("this value cannot be written")
+        return data
+
+    def loads(self, data: bytes) -> object:
+        return JSON.loads(data.replace(f'"{WRITE_ONCE}"'.encode(), b'"unwritable"'))
