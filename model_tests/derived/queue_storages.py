@@ -8,18 +8,17 @@ needs no system call, but that of another backend might, so it has a seam of its
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import os
 import sqlite3
 import tempfile
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from functools import partial
 from typing import Any, NamedTuple, Protocol, cast
 
 from derived.queue_inputs import Codec
-from derived.scheduler import Process, Scheduler
+from derived.scheduler import Process, Scheduler, to_its_end
 from dev.history.events import Event, MayRepeat
 from lychgate import Disk, Sql, aio
 from lychgate.backend import REQUIRED, PendingTask
@@ -115,10 +114,7 @@ class Coroutines:
 
     async def _call(self, name: str, *arguments: object, **options: object) -> object:
         call = self._process.call(partial(getattr(self._backend, name), *arguments, **options))
-        while not call.done():  # No call takes effect after it has ended, even if it is cancelled.
-            with suppress(asyncio.CancelledError):
-                await asyncio.wait([call])
-        return call.result()
+        return await to_its_end(call)  # So no call takes effect after it has returned.
 
 
 class PlainStorage(Storage):

@@ -33,7 +33,7 @@ from derived.queue_inputs import (
 )
 from derived.queue_promises import CLEAN_UP_S, ROUNDING_S, Promises, Shift, WatchedStore
 from derived.queue_storages import LEASE_S, STORAGES, Injected, SqliteStorage
-from derived.scheduler import EPOCH, Loop, Process, Scheduler, Shutdown, never
+from derived.scheduler import EPOCH, Loop, Process, Scheduler, Shutdown, never, to_its_end
 from dev.history import events
 from lychgate import Queue, aio
 from lychgate.aio.bridge import Bridge
@@ -558,6 +558,7 @@ class Node:
             error, self.has_stopped = raised, True
         except asyncio.CancelledError:
             mine[0].was_asked_to_stop = self.has_stopped = True
+            await self._outlast(mine[0])
         assert not had_stopped, "a queue that had stopped has run again"
         self.has_stopped |= is_overtaken  # One run may follow a stop, and must end at once.
         is_clean = self.shift is not mine[0] or self.coroutines == self.coroutines_ignoring
@@ -571,6 +572,17 @@ class Node:
             world.await_sweep()
         world.record(events.Stopped(mine[0].name))
         world.shifts.remove(mine[0])
+
+    async def _outlast(self, shift: Shift) -> None:
+        """Wait for the worker's threads. A second cancellation ends `run` while they go on."""
+
+        def has_ended() -> bool:
+            return self.inside._worker is not shift.worker
+
+        if not has_ended():
+            task = asyncio.current_task()
+            assert task is not None and task.cancelling() > 1, "run has left its worker behind"
+            await to_its_end(self.process.call(partial(self.world.scheduler.wait, has_ended)))
 
     def _new_worker(self, new_worker: Any, until_idle: bool, run_coroutine: object) -> Any:
         """Note the moment at which a call of `run` is accepted."""

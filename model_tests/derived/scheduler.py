@@ -13,6 +13,7 @@ import math
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
+from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from random import Random
@@ -30,6 +31,14 @@ class Shutdown(BaseException):
 
 def never() -> bool:
     return False
+
+
+async def to_its_end(future: asyncio.Future[R]) -> R:
+    """Wait for a future, and ignore every cancellation meanwhile."""
+    while not future.done():
+        with suppress(asyncio.CancelledError):
+            await asyncio.wait([future])
+    return future.result()
 
 
 class Thread:

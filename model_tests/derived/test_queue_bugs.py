@@ -11,8 +11,9 @@ import pytest
 from derived.test_queue import quiet, search  # noqa: F401
 from derived.test_queue_stories import sweep
 from lychgate import aio
+from lychgate.aio.bridge import Bridge
 from lychgate.aio.queue import Coroutines
-from lychgate.queue import outcomes, requeue, runner, worker
+from lychgate.queue import outcomes, policy, requeue, runner, worker
 from lychgate.queue.adapter import BackendStore, Held
 from lychgate.queue.backpressure import BackPressure
 from lychgate.queue.process import Process
@@ -70,6 +71,16 @@ BUGS = {
         "now - renewed_at <= self._store.lease / 2 and ",
         "",
         "two_workers",
+        "sqlite",
+        "begins under a lost claim",
+        "after claim",
+    ),
+    "a lease counts from the result": Bug(
+        Worker,
+        "_repeat",
+        "call(), began",
+        "call(), self._clock.elapsed()",
+        "every_outcome",
         "sqlite",
         "begins under a lost claim",
         "after claim",
@@ -193,6 +204,33 @@ BUGS = {
     "a crash is no attempt": Bug(
         outcomes, "after_crash", "job.attempts + 1", "job.attempts", "killer", "plain", MISCOUNTED
     ),
+    "a failed run keeps the crashes": Bug(
+        outcomes,
+        "after_failure",
+        "crashes=0, ",
+        "",
+        "crashes_between_failures",
+        "plain",
+        "wrong counts",
+    ),
+    "the backoff ignores the attempt": Bug(
+        policy,
+        "_interval",
+        "backoff(attempt, draw)",
+        "backoff(1, 0)",
+        "retry_policies",
+        "memory",
+        "wrong delay",
+    ),
+    "a damaged value is not kept": Bug(
+        outcomes.UnloadableTasks,
+        "outcome",
+        "dead_letter(",
+        "after_refusal(",
+        "bad_values",
+        "memory",
+        "is not kept",
+    ),
     "an unknown task dies at once": Bug(
         outcomes.UnloadableTasks,
         "outcome",
@@ -288,6 +326,28 @@ BUGS = {
     ),
     "a lost claim is not returned again": Bug(
         BackendStore, "claim", "self._held.get(slot) or ", "", "one_worker", "plain", STUCK
+    ),
+    "a failed read forgets the task": Bug(
+        BackendStore,
+        "_hold",
+        "self._timetable.add_due(due.task_id, due.publish_at)",
+        "pass",
+        "every_outcome",
+        "disk",
+        STUCK,
+        "inside read",
+    ),
+    "a second copy runs beside the first": Bug(
+        BackendStore,
+        "_hold",
+        "held.claim.task_id == due.task_id",
+        "False",
+        "second_copy",
+        "disk",
+        "two copies run",
+    ),
+    "a child keeps the role of its parent": Bug(
+        BackendStore, "_call", "not self._backend_knows_role or ", "", "fork", "disk", STUCK
     ),
     "a failed put is forgotten": Bug(
         BackendStore,
@@ -458,7 +518,25 @@ BUGS = {
         RUNS_AGAIN,
         "before retry_dead",
     ),
+    "the backlog counts delayed tasks": Bug(
+        Statements,
+        "backlog",
+        "{_DUE_TASKS}",
+        "lychgate_tasks",
+        "back_pressure",
+        "sqlite",
+        "that are not due",
+    ),
     # These are bugs of asyncio.
+    "the bridge lacks a method": Bug(
+        Bridge,
+        "__init__",
+        "in _METHODS",
+        "in set(_METHODS) - {'sync'}",
+        "power_cut_after_a_retry",
+        "disk",
+        LOST,
+    ),
     "a cancelled run waits for the grace": Bug(
         aio.Queue, "run", "worker.end_grace()", "pass", "cancellation", "memory", "cancelled"
     ),

@@ -74,6 +74,15 @@ def cancellation(machine: QueueMachine) -> None:
         machine.cancel(0, 0, 4.0)
 
 
+@story(1, Limits(concurrency=2, grace=5.0))
+def loop_that_ends(machine: QueueMachine) -> None:
+    """Every task of the loop is cancelled, and again while the worker stops."""
+    enqueue(machine, "long succeed", 0.3)
+    for then in (machine.world.scheduler.random.randrange(40), 4.0):
+        if any(node.loop for node in machine.world.nodes):
+            machine.cancel(0, None, then)
+
+
 @story(1, Limits(concurrency=2, time_limit=2.0, grace=0.5))
 def time_limit(machine: QueueMachine) -> None:
     enqueue(machine, "hang long succeed", 6.0)
