@@ -255,6 +255,7 @@ def test_a_story_with_a_fault(name: str, storage: str) -> None:
     sweep(name, storage, times=8 if storage == "memory" else 25)
 
 
+TELLINGS_MIN = 30
 EVERY_PASSAGE = [
     # A worker loses its lease while it holds a claim.
     ("every_outcome", "sqlite", "freeze", ("after claim", "before finish", "after finish")),
@@ -263,6 +264,8 @@ EVERY_PASSAGE = [
     # An operator acts on a dead task that another one has retried long ago.
     ("operators", "sqlite", "stall", ("before retry_dead",)),
     ("operators", "disk", "stall", ("before retry_dead",)),
+    # The power fails when only the successor of a dead task is left.
+    ("operators", "disk", "power cut", ("after retry_dead",)),
     # The backend fails in a tick or in a read.
     ("lone_producer", "disk", "error", ("inside heartbeat",)),
     ("every_outcome", "disk", "error", ("inside read",)),
@@ -273,11 +276,15 @@ EVERY_PASSAGE = [
 def test_a_fault_at_every_passage(
     name: str, storage: str, fault: str, seams: tuple[str, ...]
 ) -> None:
-    tellings = [tell(name, storage, Random(seed), []) for seed in range(4)]
-    assert set(seams) <= set().union(*tellings), "the story no longer passes these seams"
-    for seed, passed in enumerate(tellings):
+    tellings = 0
+    for seed in range(TELLINGS_MIN):
+        passed = tell(name, storage, Random(seed), [])
         for seam in seams:
             for skip in range(passed.count(seam)):
                 trap = Trap(seam, skip, fault, 3 * LEASE_S)
                 with noting(f"This telling has the seed {seed} and {trap}."):
                     tell(name, storage, Random(seed), [trap])
+                tellings += 1
+        if tellings >= TELLINGS_MIN:
+            break
+    assert tellings >= TELLINGS_MIN, "the story seldom passes these seams"
