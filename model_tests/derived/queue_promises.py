@@ -113,6 +113,7 @@ class Promises:
         self.stored: set[str] = set()  # The store may have these tasks, and has no others.
         self.successors: dict[str, str] = {}
         self.damaged: dict[str, object] = {}  # Each id has the value that the store has got.
+        self.may_be_dead: set[str] = set()  # A claim that was not lost has tried to end so.
         self.last_work_at = self.last_retry_due_at = 0.0
         self._most_stored = 0  # This is the largest size of `stored` at this moment.
         self.has_doubts = False  # `stored` may be too large.
@@ -250,6 +251,7 @@ class Promises:
             assert surely_later <= stored - due <= maybe_later, "depth is wrong about what is due"
 
     def check_dead(self, dead: DeadTask) -> None:
+        assert dead.task_id in self.may_be_dead, "a task has died under a lost claim"
         if dead.task_id in self.damaged:
             assert dead.context == self.damaged[dead.task_id], "a damaged value is not kept"
         else:
@@ -484,6 +486,8 @@ class WatchedStore:
             waits_again = isinstance(outcome, Retry | GiveBack)
             entry = promises.waiting.setdefault(claim.task_id, Waiting()) if waits_again else None
             was_lost = promises.is_superseded(claim)
+            if isinstance(outcome, DeadLetter) and not was_lost:
+                promises.may_be_dead.add(claim.task_id)
             try:
                 was_held, following = call()
             except Refused:  # The worker must now choose another outcome (D39).
