@@ -97,8 +97,8 @@ BUGS = {
     "a failed finish is not repeated": Bug(
         Worker,
         "_finish",
-        "self._repeat(finish, self._limits.store_timeout)\n    except Refused",
-        "finish(), 0\n    except OSError:\n        return None\n    except Refused",
+        "self._repeat(partial(finish, outcome), patience)\n    except Refused",
+        "finish(outcome), 0\n    except OSError:\n        return None\n    except Refused",
         "one_worker",
         "plain",
         RUNS_AGAIN + "|without storing an outcome|two outcomes",
