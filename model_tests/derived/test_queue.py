@@ -260,7 +260,9 @@ class QueueMachine(RuleBasedStateMachine):
             if scheduler.now > max(since, busy_until) + QUIET_S:
                 break
             assert scheduler.now < began + 600, "the work never ends"
-            if all(it.until_idle or it.is_stopping() for it in world.shifts):
+            # The new process must not kill a run, because not every task can count its crashes.
+            would_kill = world.storage.is_for_one_process and any(it.runs for it in world.shifts)
+            if not would_kill and all(it.until_idle or it.is_stopping() for it in world.shifts):
                 node, since = self._new_node(self.is_async), max(since, scheduler.now)
                 node.spawn(node.run, False)
             world.let_pass(1.0)
