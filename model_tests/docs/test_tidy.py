@@ -23,6 +23,7 @@ OUTSIDE_ALLOWED = {
     "aio/threads.py": "hears of forks, and lets its threads run",
     "clock.py": "the queue's clock and chance, behind an interface of their own",
     "threads.py": "the port to threads, which also lets one sleep",
+    "queue/fork.py": "ends a forked child that leaves its task",
     "queue/signals.py": "hears of forks, so that a child gets the handlers of the program",
     "sql/sqlite_files.py": "names of files, beside what SQLite itself does with them",
     "sql/fork.py": "hears of forks",

@@ -5,19 +5,17 @@ from __future__ import annotations
 import asyncio
 import inspect
 import math
-import os
-import sys
-import traceback
-from collections.abc import Callable, Coroutine, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from collections.abc import Callable, Coroutine
+from contextlib import AbstractContextManager, nullcontext
 from contextvars import Context
 from dataclasses import dataclass
-from typing import Any, NoReturn
+from typing import Any
 
 from lychgate.clock import Clock
 from lychgate.errors import Refused
 from lychgate.queue import outcomes
 from lychgate.queue.errors import TimeLimitExceeded, Unloadable
+from lychgate.queue.fork import ending_forked_children
 from lychgate.queue.job import Job, from_json, to_json
 from lychgate.queue.log import log
 from lychgate.queue.policy import Limits
@@ -97,7 +95,7 @@ class Runner:
         current = Current(run.claim.task_id, job.attempts + 1, job.retry_of, job.key)
         running.set(current)
         own = from_json(to_json(job))  # A retry must not see what this run does to its arguments.
-        with self._hook(current), _ending_forked_children():
+        with self._hook(current), ending_forked_children():
             result = run.spec.call(*own.args, **own.kwargs)
             if inspect.iscoroutine(result):
                 run_coroutine(_within(run.time_limit, result))
@@ -117,30 +115,6 @@ class Runner:
             text = "Task %s (%s) failed, and will run again in %.1f s."
             log.warning(text, *task, outcome.delay, exc_info=error)
         return outcome
-
-
-@contextmanager
-def _ending_forked_children() -> Iterator[None]:
-    """End a child that leaves the task which has forked it, or it would go on as the worker."""
-    pid = os.getpid()
-    try:
-        yield
-    except BaseException as error:
-        if os.getpid() != pid:
-            _exit(error)
-        raise
-    if os.getpid() != pid:
-        _exit(SystemExit())
-
-
-def _exit(error: BaseException) -> NoReturn:
-    """End this process with the status that Python gives to a program which raises `error`."""
-    code = (error.code or 0) if isinstance(error, SystemExit) else None
-    with suppress(Exception):
-        if not isinstance(code, int):
-            traceback.print_exception(error)
-        sys.stdout.flush()
-    os._exit(code if isinstance(code, int) else 1)
 
 
 async def _within(seconds: float, coroutine: Coroutine[Any, Any, object]) -> None:
