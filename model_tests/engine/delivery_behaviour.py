@@ -205,7 +205,7 @@ def poisoned_end_is_copied() -> None:
     """L11: a failed sync poisons the queue; closing it says nothing of a clean end."""
     desk = Desk()
     desk.enqueue()
-    desk.fs.inject(SimulatedFault(desk.fs.calls + 2, errno.EIO))
+    desk.fs.inject(SimulatedFault(desk.fs.calls + 3, errno.EIO))  # is_named, append, fsync
     try:
         desk.enqueue()
         raise AssertionError("the sync failed")

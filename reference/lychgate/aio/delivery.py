@@ -17,7 +17,7 @@ from lychgate.delivery import queue
 from lychgate.delivery.errors import DeliveryBusy, Result
 from lychgate.delivery.queue import DELAY_MS, LEASE_MS, Delivery
 from lychgate.delivery.recovery import Truncation
-from lychgate.delivery.results import Claimed, Enqueued, ItemView, Payload
+from lychgate.delivery.results import Claimed, Enqueued, ItemView, Payload, as_bytes
 
 R = TypeVar("R")
 
@@ -43,8 +43,8 @@ class DeliveryQueue:
                 await in_thread(opening.result().close)
             raise
 
-    async def enqueue(self, payload: bytes) -> Enqueued:
-        return await self._call(self._blocking.enqueue, payload)
+    async def enqueue(self, payload: bytes | bytearray | memoryview) -> Enqueued:
+        return await self._call(self._blocking.enqueue, as_bytes(payload))
 
     async def claim(self, lease_ms: int = LEASE_MS) -> Claimed:
         return await self._call(self._blocking.claim, lease_ms)

@@ -226,8 +226,8 @@ def parse_retry(body: bytes) -> tuple[int, int] | None:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """Selects a generation. The snapshot ends at `offset` of `segment` (0, 0: it is empty), and
-    `high` is the highest sequence that was given when it was made."""
+    """Selects a generation. Its log reaches at least to `offset` of `segment` (0, 0: it may be
+    empty), and `high` is the highest sequence that was given when the manifest was written."""
 
     generation: int
     segment: int

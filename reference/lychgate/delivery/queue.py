@@ -17,6 +17,7 @@ from lychgate.core.lock import DIRTY_FLAG, LockFile, clean_flag
 from lychgate.delivery.compaction import publish, record_end, retire
 from lychgate.delivery.errors import (
     DeliveryBusy,
+    DeliveryCorrupt,
     DeliveryLimits,
     DeliveryLocked,
     DeliveryPoisoned,
@@ -25,6 +26,7 @@ from lychgate.delivery.errors import (
 from lychgate.delivery.foreign import reject_foreign
 from lychgate.delivery.format import (
     U32_MAX,
+    U64_MAX,
     ItemBody,
     Kind,
     Record,
@@ -36,6 +38,7 @@ from lychgate.delivery.format import (
 )
 from lychgate.delivery.limits import (
     EMPTY,
+    SPAN_MS_MAX,
     Capacity,
     Fill,
     admits,
@@ -52,6 +55,7 @@ from lychgate.delivery.results import (
     Enqueued,
     ItemView,
     Payload,
+    as_bytes,
     cut_reason,
     number,
     span,
@@ -64,7 +68,7 @@ from lychgate.disk.backend import check_path
 from lychgate.disk.directory import make_directory
 from lychgate.disk.failures import Reporting
 from lychgate.disk.os_fs import OsFs, ResolvingFs
-from lychgate.errors import ClosedError
+from lychgate.errors import ClosedError, ConfigError
 from lychgate.stats import Stats
 
 R = TypeVar("R")
@@ -124,7 +128,8 @@ class DeliveryQueue:
         self._stats = Stats()
         self._log = Log(self._fs, self._directory)
         self._index = ItemIndex()
-        self._worst = EMPTY  # The items need at most this much room.
+        # The items need at most this much room. Only `_enqueue` and `_load` count it anew.
+        self._worst = EMPTY
         self._is_changing = False  # This stays set if a change ends early, for whatever reason.
         self._is_poisoned = self._is_closed = False
         self.truncation: Truncation | None = None
@@ -135,14 +140,15 @@ class DeliveryQueue:
             self._release()
             raise
 
-    def enqueue(self, payload: bytes) -> Enqueued:
+    def enqueue(self, payload: bytes | bytearray | memoryview) -> Enqueued:
         """Store a payload. The result is OK with its number, or says why the queue rejects it.
 
         After FULL there may be room later. After TOO_LARGE or QUARANTINE_FULL, waiting is useless.
 
-        Raises StorageError, after which the queue is poisoned and the item may be stored.
+        Raises Refused for a payload of another type. Raises StorageError, after which the queue is
+        poisoned and the item may be stored.
         """
-        return self._call("enqueue", lambda: self._enqueue(payload))
+        return self._call("enqueue", lambda: self._enqueue(as_bytes(payload)))
 
     def claim(self, lease_ms: int = LEASE_MS) -> Claimed:
         """Claim the oldest available item for `lease_ms` milliseconds. The result may be EMPTY."""
@@ -244,13 +250,24 @@ class DeliveryQueue:
 
     def _recover(self) -> None:
         self._check_open()
+        self._check_lock()
         self._load(trusted=False, used=True)
 
     def _load(self, trusted: bool, used: bool) -> None:
+        """Replace the state in memory by that of the disk.
+
+        `trusted` says that the last instance closed the queue during this boot, so that its files
+        need no copy. `used` says that a queue has been here, so that missing files are an error.
+        """
         self._is_changing = True
         self._log.close()
         found = read_queue(self._fs, self._directory, used)
-        self._log, self._index = found.log, found.index
+        self._log = found.log
+        if found.index.high < self._index.high:  # Somebody has cut the log under this instance.
+            what = f"item {self._index.high} was stored, and the log ends before it"
+            end = self._log.fill
+            raise DeliveryCorrupt(self._log.segment_path(end.segments or 1), end.last, what)
+        self._index = found.index
         self._worst = self._worst_case(self._index.snapshot())
         count = len(self._index.items)
         if count > self._limits.items_max or (count and not admits(self._limits, self._worst)):
@@ -272,7 +289,9 @@ class DeliveryQueue:
             self._release()
 
     def _record_end(self) -> bool:
+        """Return True if the manifest now says where the log ends."""
         try:
+            self._check_lock()
             record_end(self._log, self._index)
         except OSError:
             self._stats.count("ends_unrecorded")
@@ -285,6 +304,8 @@ class DeliveryQueue:
         self._own_fs.close_all()  # An interrupt can make us forget a descriptor.
 
     def _enqueue(self, payload: bytes) -> Enqueued:
+        """Admit a payload. For one that does not fit now, ask whether it would fit into an empty
+        queue (else TOO_LARGE), and beside the quarantined items alone (else QUARANTINE_FULL)."""
         size = worst_size(self._limits, len(payload), 0, quarantined=False)
         if len(payload) > self._limits.payload_bytes_max or not self._admits(0, EMPTY, size):
             return Enqueued(Result.TOO_LARGE)
@@ -325,6 +346,8 @@ class DeliveryQueue:
     def _finish(self, sequence: int, receipt: int | None, kind: Kind, body: bytes) -> Result:
         """Store what a consumer says about an item that it has claimed."""
         item = self._index.items.get(number(sequence))
+        if receipt is not None:
+            number(receipt, "receipt")
         result = verdict(item, sequence, self._index.high, receipt)
         if result is not Result.OK:
             return result
@@ -335,6 +358,7 @@ class DeliveryQueue:
         """Make one record durable, and only then apply it to the items in memory."""
         log, size = self._log, control_size(len(body))
         self._is_changing = True
+        self._check_lock()
         if not fits(self._limits, put(self._limits, log.fill, size)):
             self._compact()
         if not log.takes(size, self._limits):
@@ -401,6 +425,12 @@ class DeliveryQueue:
         if self._is_closed:
             raise ClosedError("this queue was closed; open a new one")
 
+    def _check_lock(self) -> None:
+        """Without our lock file, another instance may own the directory and its manifest (L3)."""
+        if not self._lock.is_in_place():
+            what = "the lock file was deleted or replaced, so close the queue and open it again"
+            raise OSError(errno.ESTALE, what, self._log.path(LOCK))
+
     def _check_not_poisoned(self) -> None:
         if self._is_poisoned:
             raise DeliveryPoisoned(
@@ -409,4 +439,7 @@ class DeliveryQueue:
             )
 
     def _now_ms(self) -> int:
-        return max(0, int(self._clock() * 1000))
+        now = self._clock()
+        if not abs(now) * 1000 < U64_MAX - SPAN_MS_MAX:  # A record could not hold a lease's end.
+            raise ConfigError(f"clock returned {now}; it must return the seconds since the epoch")
+        return max(0, int(now * 1000))

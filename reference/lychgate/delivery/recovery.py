@@ -72,6 +72,9 @@ def read_queue(fs: Fs, directory: str, used: bool) -> Found:
             raise DeliveryCorrupt(log.path(FORMAT), 0, "it is missing, and there are segments")
         if used:
             raise DeliveryCorrupt(log.path(FORMAT), 0, "it is missing, and a queue was closed here")
+        # A creation that a crash has interrupted leaves only the manifest of an empty queue.
+        if MANIFEST in names and _read_manifest(log) != Manifest(0, 0, 0, 0):
+            raise DeliveryCorrupt(log.path(FORMAT), 0, "it is missing, and the queue had items")
         return Found(log, ItemIndex())
     if marker != FORMAT_MARKER:
         raise DeliveryCorrupt(log.path(FORMAT), 0, "it is not the marker that this engine writes")
@@ -151,7 +154,11 @@ def _judge_bad(log: Log, segment: Segment, data: bytes, bad: Bad, last: bool, pa
 
 
 def repair(found: Found, limits: Capacity, trusted: bool, stats: Stats) -> None:
-    """Make what was found the state of the disk, and drop what is torn."""
+    """Make what was found the state of the disk, and drop what is torn.
+
+    There are three cases. A new queue gets its manifest and its marker. A queue that was closed
+    cleanly (`trusted`) stays as it is. Any other one is copied into a new generation.
+    """
     log, index = found.log, found.index
     if found.torn is not None:
         stats.count("records_truncated")

@@ -103,8 +103,15 @@ def span(name: str, value: int, least: int) -> int:
     return value
 
 
-def number(sequence: int) -> int:
-    """A sequence number. Raises Refused for anything else."""
-    if isinstance(sequence, bool) or not isinstance(sequence, int):
-        raise Refused("sequence must be the number that enqueue gave")
-    return sequence
+def number(value: int, name: str = "sequence") -> int:
+    """Return a sequence number or a receipt. Raises Refused for anything but an integer."""
+    if isinstance(value, bool) or not isinstance(value, int):
+        raise Refused(f"{name} must be the number that the queue gave")
+    return value
+
+
+def as_bytes(payload: bytes | bytearray | memoryview) -> bytes:
+    """Return a payload that cannot change, and whose `len` counts bytes. Raises Refused."""
+    if not isinstance(payload, bytes | bytearray | memoryview):
+        raise Refused(f"a payload must be bytes, and not {type(payload).__name__}; encode it first")
+    return bytes(payload)

@@ -7,7 +7,6 @@ other threads may be looking at the old one (L16).
 
 from __future__ import annotations
 
-from collections import Counter
 from dataclasses import dataclass, replace
 from heapq import heappop, heappush
 
@@ -30,7 +29,10 @@ _STALE_MAX = 1000
 
 @dataclass(slots=True)
 class LiveItem:
-    """One item. Its payload stays on the disk, in the record at `place`."""
+    """One item. Its payload stays on the disk, in the record at `place`.
+
+    `until_ms` and `length_ms` describe its lease if it is claimed, and its delay if it is pending.
+    """
 
     sequence: int
     state: State
@@ -65,7 +67,10 @@ class ItemIndex:
         self.items: dict[int, LiveItem] = {}
         self.high = high
         self.events = 0
-        self._ready: list[int] = []  # heaps; an entry counts only if the item agrees
+        # Two heaps spare `choose` a scan. An item waits in `_timed` as (until_ms, sequence), and
+        # its number moves to `_ready` at that time. A change leaves the item's old entries behind,
+        # so `choose` checks each entry against `items`.
+        self._ready: list[int] = []
         self._timed: list[tuple[int, int]] = []
         self._latest_ms = 0  # the latest time that was seen: here, or when a lease or delay began
 
@@ -80,6 +85,7 @@ class ItemIndex:
         return None
 
     def _apply(self, record: Record) -> str:
+        """Return what is wrong with the record, or "" after applying it. So do its helpers."""
         if record.event != self.events + 1:
             return f"event {record.event} where event {self.events + 1} belongs"
         if record.kind is Kind.ITEM:
@@ -188,7 +194,7 @@ class ItemIndex:
     def counts(self, now_ms: int) -> dict[str, int]:
         """How many items stand where."""
         items = self.snapshot()
-        found: Counter[str] = Counter(items=len(items))
+        found = {f"items_{state}": 0 for state in ("available", "leased", "delayed", "quarantined")}
         for item in items:
             if item.state is State.QUARANTINED:
                 found["items_quarantined"] += 1
@@ -198,7 +204,7 @@ class ItemIndex:
                 found["items_leased"] += 1
             else:
                 found["items_delayed"] += 1
-        return dict(found)
+        return {"items": len(items), **found}
 
 
 def _item(record: Record, body: ItemBody) -> LiveItem:
