@@ -86,7 +86,7 @@ class DeliveryLeases(Twin):
 
     @action
     def fail(self) -> None:
-        self.fs.inject(SimulatedFault(self.fs.calls + 1, errno.EIO))
+        self.fs.inject(SimulatedFault(self.fs.calls + 2, errno.EIO))  # is_named comes first.
         with pytest.raises(StorageError):
             self.queue.enqueue(b"")
 

@@ -265,7 +265,7 @@ def can_be_looked_at_any_time() -> None:
 
 def close_without_room() -> None:
     """L16, F2: a close that cannot record the end of the log loses nothing and raises nothing."""
-    for at in range(1, 8):
+    for at in range(1, 9):
         desk = Desk()
         desk.enqueue()
         desk.fs.inject(SimulatedFault(desk.fs.calls + at, errno.ENOSPC))
