@@ -69,8 +69,8 @@ class LockFile:
         return False
 
     def is_in_place(self) -> bool:
-        """Return False if somebody has deleted or replaced the file since we took the lock."""
-        return self._fs.is_named(self._fd, self._path)
+        """Return False if we have closed the file, or somebody has deleted or replaced it."""
+        return self._fd >= 0 and self._fs.is_named(self._fd, self._path)
 
     def flag(self) -> bytes:
         return self._fs.read(self._fd, 0, FLAG_BYTES)
