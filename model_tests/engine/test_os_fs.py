@@ -139,6 +139,7 @@ def test_what_somebody_else_put_at_a_name_is_not_written(
         if name == "wal":
             use()  # a file that cannot be taken over stays, and does not stop the store
         elif (name, kind) == ("data", "hard link"):
+            (shared / names["lock"]).touch()  # Without it, the content is rejected as foreign.
             use()  # The first opening only reads it, and gives the name to a copy.
         else:
             with pytest.raises(StorageError, match="move it away|remove") as raised:
