@@ -210,11 +210,6 @@ def test_list_needs_no_tlc(
         assert "Barged" not in _lychgate(capsys, "check", "--spec", str(spec), "--list", *choice)[1]
 
 
-def test_a_budget_is_not_ignored(capsys: pytest.CaptureFixture[str]) -> None:
-    code, _, err = _lychgate(capsys, "check", "--budget", "1m")
-    assert code == ExitCode.USAGE and "--timeout" in err
-
-
 def test_an_interrupt_keeps_the_results_so_far(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

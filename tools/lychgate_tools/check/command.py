@@ -35,8 +35,7 @@ from lychgate_tools.tlc.toolchain import Toolchain
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, table
 
 EXAMPLE = """lychgate check --main
-  lychgate check --trace DeadLetterOriginal
-  lychgate check --mutants"""
+  lychgate check --trace DeadLetterOriginal"""
 _TIMEOUT_S = {"quick": 900.0, "full": 7200.0}
 
 
@@ -62,20 +61,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--record", action="store_true", help="write the measured numbers into the manifest"
-    )
-    parser.add_argument(
-        "--mutants",
-        action="store_true",
-        help="break the spec on purpose: does every property notice some mutant?",
-    )
-    parser.add_argument(
-        "--budget",
-        type=duration,
-        metavar="TIME",
-        help="time for --mutants, e.g. 90s, 15m, 2h (default: 15m)",
-    )
-    parser.add_argument(
-        "--all", action="store_true", help="with --mutants: the whole matrix, not one killer each"
     )
     parser.add_argument(
         "--spec", metavar="DIR", help="the specification (default: the one in this directory)"
@@ -108,10 +93,6 @@ def run(args: argparse.Namespace) -> int:
     if not chosen:
         kind = "main" if args.main else time_class
         raise UserError(f"{spec.root} has no {kind} model", ExitCode.USAGE)
-    if args.mutants:
-        from lychgate_tools.check import mutant_matrix
-
-        return mutant_matrix.run(args, spec, [model for model in chosen if model.positive])
     is_whole = not (names or args.main or args.record) and time_class == "quick"
     scope = _Scope(spec, toolchain.find(), manifest.models, chosen, is_whole)
     modules = in_words(spec.modules()) if args.trace and not chosen[0].positive else spec.modules()
@@ -172,10 +153,6 @@ def _check_options(args: argparse.Namespace) -> None:
     if args.page and not args.trace:
         raise UserError(
             "--page writes the trace of one model: name it with --trace", ExitCode.USAGE
-        )
-    if (args.budget or args.all) and not args.mutants:
-        raise UserError(
-            "--budget and --all need --mutants; --timeout limits each model", ExitCode.USAGE
         )
 
 

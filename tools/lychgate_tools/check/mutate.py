@@ -1,7 +1,6 @@
 """`lychgate mutate My.tla My.cfg`: break a specification in many small ways. Who notices?
 
-`lychgate check --mutants` asks whether every property is violated by some mutant. This command asks
-the opposite question, of any specification: is every mutant noticed by some property? A mutant that
+This command asks, of any specification: is every mutant noticed by some property? A mutant that
 no property notices is a survivor. It shows behaviour that the properties say nothing about, most
 often something that should happen and no longer does. Each survivor deserves a property, or a
 written reason why it makes no difference:
