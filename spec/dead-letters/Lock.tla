@@ -98,8 +98,7 @@ NextLockFd == LockFds[CHOOSE k \in DOMAIN LockFds :
 \* A missing lock file is created.  It is empty, which counts as a dirty flag.
 OpenLock(w, f) ==
   /\ pc[w][f] = "OpenLock" /\ GoNext(w, f)
-  /\ fs' = IF FsExists(fs, "lock") THEN FsOpen(fs, NextLockFd, "lock")
-           ELSE FsCreate(fs, NextLockFd, "lock")
+  /\ fs' = FsCreate(fs, NextLockFd, "lock")
   /\ lock' = [lock EXCEPT ![w][f] = NextLockFd]
   /\ UNCHANGED <<inherited, left, known>>
 

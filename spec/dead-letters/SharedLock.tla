@@ -30,8 +30,7 @@ Begins(w, d) == /\ lock[w] = None /\ lock' = [lock EXCEPT ![w] = d]
 
 OpenLock(w) ==
   /\ Begins(w, Id(<<w, "k">>))
-  /\ fs' = IF FsExists(fs, "lock") THEN FsOpen(fs, Id(<<w, "k">>), "lock")
-           ELSE FsCreate(fs, Id(<<w, "k">>), "lock")
+  /\ fs' = FsCreate(fs, Id(<<w, "k">>), "lock")
 
 \* A fiber tries until this holds.  flock succeeds on a descriptor that has the lock already.
 MayLock(w) == ~flag[w] /\ FsLockFree(fs, lock[w])

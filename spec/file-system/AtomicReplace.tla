@@ -11,7 +11,7 @@ CONSTANT Program  \* one of those below
 VARIABLES fs, pc  \* the file system; which step of the program comes next
 
 INSTANCE FileSystem WITH
-  Names <- {"file", "new"}, Inodes <- 1..2, Fds <- {"f"}, AtomicRename <- TRUE,
+  Names <- {"file", "new"}, Inodes <- 1..2, Fds <- {"f"}, Nul <- "NUL", AtomicRename <- TRUE,
   HonestFsync <- TRUE, TornWrites <- TRUE, NulTails <- TRUE, StaleTails <- FALSE, FailModes <- {}
 
 Right       == <<"create", "write", "fsync", "rename", "fsync directory">>
@@ -44,8 +44,8 @@ OldOrNew == FsDurable(fs, "file") \subseteq {OldText, NewText}
 DoneIsDone == pc > Len(Program) => FsDurable(fs, "file") = {NewText}
 
 \* Until the fsync a power cut may leave any part of the new text, with NUL where a cell is missing.
-Parts == {part \in UNION {[1..n -> {"new", "text", Nul}] : n \in 0..2} :
-            \A k \in DOMAIN part : part[k] \in {NewText[k], Nul}}
+Parts == {part \in UNION {[1..n -> {"new", "text", "NUL"}] : n \in 0..2} :
+            \A k \in DOMAIN part : part[k] \in {NewText[k], "NUL"}}
 WrittenIsNotDurable == pc = 3 => FsDurable(fs, "new") = Parts
 
 THEOREM Init /\ [][Next]_<<fs, pc>> /\ Program = Right =>

@@ -24,11 +24,15 @@
 (* owners, symlinks, damaged media.                                        *)
 (***************************************************************************)
 EXTENDS Integers, Sequences, FiniteSets
+LOCAL INSTANCE TLC
 
 CONSTANTS
   Names,          \* the names that the directory may hold
   Inodes,         \* 1..N; 0 stands for "no inode"
   Fds,            \* open file descriptions that may exist at one time
+  \* A file is a sequence of cells: strings, numbers, tuples or records, as fine as you need them.
+  \* Nul must be of the same kind as your cells, because TLC cannot compare a tuple with a string.
+  Nul,            \* the cell that a crash may show where a byte never arrived
   \* F1, each assumption a switch:
   AtomicRename,   \* TRUE: after a crash a rename has happened wholly or not at all
   HonestFsync,    \* TRUE: an fsync that returned success has made its object durable
@@ -45,11 +49,6 @@ ASSUME /\ \A s \in {AtomicRename, HonestFsync, TornWrites, NulTails, StaleTails}
        /\ Inodes = 1..Cardinality(Inodes)
 
 -----------------------------------------------------------------------------
-\* A file is a sequence of cells: strings or model values of your choice, as fine as you need them.
-\* Nul is the cell that a crash may show where a byte never arrived.  If your cells are tuples or
-\* records, replace it by one of them in the configuration: TLC cannot compare those with a string.
-Nul == "NUL"
-
 LOCAL Min(a, b) == IF a < b THEN a ELSE b
 LOCAL Max(a, b) == IF a > b THEN a ELSE b
 
@@ -143,7 +142,11 @@ Collect(fs) ==
     [f EXCEPT !.ino = [i \in Inodes |-> IF i \in live THEN f.ino[i] ELSE EmptyInode]]))
 
 FreeInodes(fs) == Inodes \ Reached(fs)
-FreeInode(fs) == Once(FreeInodes(fs), LAMBDA free : CHOOSE i \in free : \A j \in free : i <= j)
+LOCAL TooFewInodes ==
+  "FsCreate found no free inode, so make Inodes larger. A deleted file may still use one."
+FreeInode(fs) ==
+  Once(FreeInodes(fs), LAMBDA free :
+    IF free = {} THEN Assert(FALSE, TooFewInodes) ELSE CHOOSE i \in free : \A j \in free : i <= j)
 
 \* What readers see: through a description, and by name.
 FsContent(fs, d) == fs.ino[fs.fd[d]].mem
@@ -161,8 +164,11 @@ Relink(fs, f(_)) ==
 
 FsOpen(fs, d, n) == [fs EXCEPT !.fd[d] = fs.dir[n]]
 
+\* Like open(O_CREAT), this opens a file that exists and keeps its content.  For O_EXCL, make
+\* ~FsExists(fs, n) a condition of your action.  For O_TRUNC, apply FsTruncate to the result.
 FsCreate(fs, d, n) ==
-  Once(FreeInode(fs), LAMBDA i :
+  IF FsExists(fs, n) THEN FsOpen(fs, d, n)
+  ELSE Once(FreeInode(fs), LAMBDA i :
     [Relink(fs, LAMBDA dir : [dir EXCEPT ![n] = i]) EXCEPT !.fd[d] = i, !.ino[i] = EmptyInode])
 
 FsUnlink(fs, n) == Collect(Relink(fs, LAMBDA dir : [dir EXCEPT ![n] = 0]))

@@ -81,6 +81,7 @@ ACreation ==
   \/ Shows(FsEmpty, Booted(Dir(0, 0), Blank, Blank))
   \/ Shows(<<Created.dir, Created.dirs, Created.fd.e>>, <<Dir(1, 2), {Dir(1, 0), Dir(1, 2)}, 2>>)
   \/ Shows(<<FsExists(Created, "g"), FsExists(File(<< >>), "g")>>, <<TRUE, FALSE>>)
+  \/ Shows(FsCreate(TwoFiles, "d", "g"), [TwoFiles EXCEPT !.fd.d = 2])
 
 ARename ==
   \/ Shows(Renamed.dir, Dir(2, 0))

@@ -1,0 +1,43 @@
+"""Plain TLC does with the example of docs/file-system-spec.md what the page says."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from lychgate_tools.tlc import java, toolchain
+
+ROOT = Path(__file__).resolve().parents[2]
+PAGE = (ROOT / "docs" / "file-system-spec.md").read_text("utf-8")
+(EXAMPLE,) = re.findall(r"(?s)```tla\n(.*?)```", PAGE)
+(CONFIGURATION,) = re.findall(r"`(INIT .*?)`", PAGE)
+
+pytestmark = pytest.mark.slow
+
+
+def _tlc_says(module: str, folder: Path) -> str:
+    shutil.copy(ROOT / "spec" / "file-system" / "FileSystem.tla", folder)
+    (folder / "Log.tla").write_text(module, "utf-8")
+    (folder / "Log.cfg").write_text(CONFIGURATION, "utf-8")
+    tools, words = toolchain.find(), ["tlc2.TLC", "Log.tla"]
+    done = java.run([str(tools.java)], tools.jar, folder, words, toolchain.environment(), 120)
+    return done.stdout.decode()
+
+
+def test_records_can_be_cells_under_instance(tmp_path: Path) -> None:
+    assert "No error has been found" in _tlc_says(EXAMPLE, tmp_path)
+
+
+def test_the_example_loses_an_entry_without_its_fsync(tmp_path: Path) -> None:
+    module = EXAMPLE.replace('FsSync(fs, "f")', "fs")
+    assert "Invariant NoLoss is violated" in _tlc_says(module, tmp_path)
+
+
+def test_too_few_inodes_give_advice(tmp_path: Path) -> None:
+    """The deleted log keeps the only inode, because it is still open."""
+    replace = """fs' = FsCreate(FsUnlink(fs, "log"), "f", "log") /\\ UNCHANGED synced"""
+    module = EXAMPLE.replace("Next == Write", f"Next == ({replace})")
+    assert "FsCreate found no free inode, so make Inodes larger" in _tlc_says(module, tmp_path)
