@@ -93,7 +93,7 @@ def test_the_verdict_names_its_subject_and_what_was_left_out(
     assert re.search(rf"TLC \d.* in {re.escape(str(spec))}\.", subject)
     assert left_out == (
         "Left out: 3 quick models (lychgate check), 1 large model (lychgate check --class full), "
-        "the search for actions that no model takes."
+        "the search for actions and clauses that no model reaches."
     )
 
 

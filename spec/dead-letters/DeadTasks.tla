@@ -257,15 +257,37 @@ AcknowledgedSurvives ==
 \* A removed record stays away (D19), and so does a failed add that a listing has missed (D29).
 AbsentStaysAbsent == \A s \in Durable \cup {Seen} : \A r \in s : known[r] # "absent"
 
-\* No call writes to a file that has lost its name (D20).
+\* An add stores its record once, even if a write is short or the store must be healed first.
+\* So the file has a record at most as often as callers may have added it.
+Copies(c, r) == Len(SelectSeq(RecordsOf(c), LAMBDA other : other = r))
+AddsOf(r) == {k \in 1..(Len(Plan) - left.calls) : <<"add", r>> \in Plan[k]}
+AddStoresOnce ==
+  \A r \in Records : AddsOf(r) # {} =>
+    Copies(FsSeen(fs, "live"), r) <= Copies(FsSeen(InitialFs, "live"), r) + Cardinality(AddsOf(r))
+
+\* A removal that finds nothing leaves the records as they are.  Under a clean flag it leaves the
+\* very same file, and the flag stays clean.  Under a dirty one it has to heal the store (D19).
+FindsNothing(w, f) == /\ job[w][f].op = "remove" /\ Holds(w, f)
+                      /\ job[w][f].rec \notin Seen /\ known[job[w][f].rec] # "removing"
+IdleRemovalChangesNothing ==
+  [][\A w \in Workers, f \in Fibers : FindsNothing(w, f) /\ left'.faults = left.faults =>
+       /\ RecordsOf(FsSeen(fs', "live")) = RecordsOf(FsSeen(fs, "live"))
+       /\ FsSeen(fs, "lock") = Clean => /\ fs'.dir["live"] = fs.dir["live"]
+                                        /\ FsSeen(fs', "live") = FsSeen(fs, "live")
+                                        /\ FsSeen(fs', "lock") = Clean]_vars
+
+\* SELF-CHECK.  No call writes to a file that has lost its name (D20).
 NoGhostWrite ==
   \A w \in Workers, f \in Fibers :
     pc[w][f] \in {"Repair", "Write", "Fsync"} => FsIsNamed(fs, LiveFd(w, f), "live")
 
-\* A listing returns the lines that were there while it held the lock (D36).
+\* A listing returns the lines that were there while it held the lock (D36), and these include
+\* every record that was acknowledged by then.
 ListingIsComplete ==
-  \A w \in Workers, f \in Fibers :
-    pc[w][f] = "CloseLive" /\ job[w][f].op = "list" => job[w][f].buf = job[w][f].there
+  \A w \in Workers, f \in Fibers : job[w][f].op = "list" =>
+    /\ pc[w][f] = "CloseLive" => job[w][f].buf = job[w][f].there
+    /\ pc[w][f] = "Unlock" /\ job[w][f].outcome = "ok" =>
+         \A r \in Records : known[r] = "present" => r \in SetOf(job[w][f].there)
 
 \* Acknowledged records keep their order (D11, D16).
 Order(c, rs) ==
@@ -274,12 +296,13 @@ Order(c, rs) ==
       at == SelectSeq([k \in 1..Len(all) |-> k], LAMBDA k : all[k] \in rs /\ isFirst(k))
   IN  [k \in 1..Len(at) |-> all[at[k]]]
 EarlierIntact ==
-  [][\/ FsSeen(fs, "live") = FsSeen(fs', "live")
-     \/ LET rs == {r \in Records : known[r] = "present" /\ known'[r] = "present"}
-        IN  Order(FsSeen(fs, "live"), rs) = Order(FsSeen(fs', "live"), rs)]_vars
+  [][FsSeen(fs, "live") # FsSeen(fs', "live") =>
+       LET rs == {r \in Records : known[r] = "present" /\ known'[r] = "present"}
+       IN  Order(FsSeen(fs, "live"), rs) = Order(FsSeen(fs', "live"), rs)]_vars
 
 \* The flag is dirty only where it must be.  It is clean during a Write that needed no healing, so
 \* a writer that dies there costs the next one no copy.  It is clean after an undisturbed change.
+\* SELF-CHECK.
 FlagIsSetLate ==
   [][\A w \in Workers, f \in Fibers :
        /\ Holds(w, f) /\ Holds(w, f)' /\ IsClean(w, f) /\ ~IsClean(w, f)'
@@ -293,5 +316,6 @@ Trusted == Assumed /\ (StaleTails => Budget.remounts = 0)
 THEOREM Trusted /\ DeadSpec => [](AcknowledgedSurvives /\ AbsentStaysAbsent /\ NoGhostWrite)
 THEOREM Trusted /\ DeadSpec => []ListingIsComplete /\ EarlierIntact /\ FlagIsSetLate
 THEOREM Trusted /\ DeadSpec => [](MutualExclusion /\ HolderKeepsLock /\ NothingLeaks)
+THEOREM Trusted /\ DeadSpec => []AddStoresOnce /\ IdleRemovalChangesNothing
 THEOREM Trusted /\ FairDeadSpec => []ErrorsHaveCauses /\ CallEnds /\ LockFreed
 =============================================================================

@@ -16,6 +16,13 @@ AppendWithoutSetFlag == <<"OpenLive", "StatLive", "ReadTail", "Repair", "Write",
 AppendWithoutFsync   == <<"OpenLive", "StatLive", "ReadTail", "Repair", "Write", "CloseLive">>
 MeasuringWithoutReadTail == <<"OpenLive", "StatLive">>
 
+\* An add writes its line again after the fsync, as a retry loop in the wrong place would.
+AppendTwice == <<"OpenLive", "StatLive", "ReadTail", "Repair", "Write", "SetFlag", "Fsync", "Write",
+                 "Fsync", "CloseLive">>
+
+\* A removal that finds nothing replaces the file all the same (D19).
+AlwaysPublish(j, steps) == steps
+
 \* Nobody looks at the dirty flag, so nobody heals the store (D19, D29, D32).
 AlwaysClean(w, f) == TRUE
 

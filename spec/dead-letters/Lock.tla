@@ -217,6 +217,7 @@ LockSpec == Init /\ [][Next]_vars /\ Fairness
 MutualExclusion ==
   \A w, v \in Workers, f, g \in Fibers : Holds(w, f) /\ Holds(v, g) => w = v /\ f = g
 
+\* SELF-CHECK.  The kernel agrees with Holds, which the clean-up of a call relies on.
 HolderKeepsLock == \A w \in Workers, f \in Fibers : Holds(w, f) => lock[w][f] \in fs.lk
 
 \* Every open descriptor belongs to a running call, or to a child that is about to close it.

@@ -2,7 +2,7 @@
 (***************************************************************************)
 (* The constants among which the models of DeadTasks.tla choose.           *)
 (***************************************************************************)
-EXTENDS DeadTasks
+EXTENDS DeadTasks, TLC
 
 Inodes6 == 1..6
 FourLockFds == LockFdsUpTo(4)
@@ -26,7 +26,12 @@ PlanGhostRename == <<{List}, {Removes("a")}, {Adds("b")}, {Removes("a")}>>
 PlanAfterWrite == <<{Adds("b")}, {List, Removes("b")}, {Adds("c")}>>
 PlanOrphan == <<{Adds("b")}, {Removes("c")}, {Removes("b")}>>
 PlanPair == <<{Adds("b")}, {Removes("a"), List}>>
+PlanThree == <<{Adds("b")}, {Removes("a")}, {Adds("c")}>>
+PlanRemoveAbsent == <<{Removes("b")}>>
 PlanTiny == <<{Adds("b"), Removes("a"), Removes("b"), List}, {Adds("b")}>>
+
+\* No worker and no fiber is special.
+Alike == Permutations(Workers) \cup Permutations(Fibers)
 
 NoFaults == [faults |-> 3, kills |-> 0, crashes |-> 0, remounts |-> 0, fails |-> 0, forks |-> 0,
              meddles |-> 0]

@@ -604,7 +604,7 @@ DamageIsTold ==
 \* The next number was never given before, an empty snapshot or not (L7).
 FreshNumbers == pc = "idle" => \A s \in given : s <= me.high
 
-\* Memory is what the disk says.
+\* SELF-CHECK.  Memory is what the disk says.
 MemoryIsBacked == pc = "idle" /\ hurt \in {"no", "tail"} => me.st = Found(fs).st
 
 \* Log bytes of every directory that there is or that a crash may leave (L12), in cells.
@@ -623,9 +623,10 @@ SegmentsOf(g) == {SegName(g, n) : n \in 1..SegMax}
 Spent(what) == left'[what] < left[what]
 
 \* Only damage is called corruption: every other directory can be opened (L4).
-CorruptionHasCause == pc = "corrupt" => hurt \notin {"no", "tail"}
+CorruptionHasCause == hurt \in {"no", "tail"} => pc # "corrupt"
 
-\* Between calls, memory and callers know exactly what the files say, and no file is left over.
+\* SELF-CHECK.  Between calls, memory and callers know exactly what the files say, and no file is
+\* left over.
 IdleIsExact ==
   pc = "idle" =>
     /\ \E v \in {Found(fs)} :
@@ -650,7 +651,7 @@ DurableInTime ==
          \A k \in 2..Len(rs) : Meaning[rs[k - 1]][1] < Meaning[rs[k]][1]
   /\ pc = "clean" /\ (\E p \in Present(fs) : p[1] # me.gen) => IsDurable(ManifestFile)
 
-\* An instance that has ended, or that recovers, keeps nothing of before.
+\* SELF-CHECK.  An instance that has ended, or that recovers, keeps nothing of before.
 NothingStaysBehind ==
   /\ pc = "down" => me = NoMemory
   /\ pc = "ReadMeta" => me = [NoMemory EXCEPT !.why = "open", !.trusted = me.trusted]
@@ -663,6 +664,7 @@ WritingStep ==
   \/ UnlinkMeta("ok") \/ CreateMeta("ok") \/ WriteMeta("ok") \/ FsyncMeta("ok")
   \/ RenameMeta("ok") \/ FsyncQueueDir("ok") \/ ClearMark
   \/ pc = "AppendEvent" /\ AppendEvent(me.ev[1], me.ev[2], "ok")
+\* SELF-CHECK.
 CanGoOn ==
   CASE pc \in {"down", "poisoned"} ->
          left.opens > 0 => ENABLED ((ReadMark \/ ListQueue) /\ pc' # pc)
@@ -695,6 +697,7 @@ FailuresPoison ==
      ELSE pc' # "poisoned"]_vars
 
 \* The mark is clean from the end of a close until the next open or host crash, and only then.
+\* SELF-CHECK.
 MarkTellsTheEnd ==
   [][/\ pc' \notin {"down", "SetMark"} \/ Spent("crashes") => mark' # "clean"
      /\ Spent("kills") => pc # "down"
@@ -704,13 +707,15 @@ MarkTellsTheEnd ==
           /\ IF pc = "idle" THEN Spent("closes") ELSE pc = "ClearMark" /\ me.why = "end"
           /\ \E m \in ManifestOf(fs) : m[2] + 1 >= 2 * ((me.segs - 1) * Room + me.last)]_vars
 
-\* An open copies the items, unless the last instance ended cleanly and no record is torn (D32).
+\* SELF-CHECK.  An open copies the items, unless the last instance ended cleanly and no record is
+\* torn (D32).
 CopiesIfInDoubt ==
   [][pc = "ReadSegment" /\ pc' \notin {"down", "corrupt"} =>
        (pc' \in {"idle", "retire.UnlinkSegment"} <=> me.trusted /\ ~Found(fs).cut)]_vars
 
 \* A staging file is always a new one.  A manifest is followed by what it was written for: the
 \* clean-up, the end, the format marker of an open, or the end of a compaction.
+\* SELF-CHECK.
 PublishesInOrder ==
   [][/\ fs.fd["meta"] = 0 /\ fs'.fd["meta"] # 0 => Named(fs.dir) \subseteq Named(fs'.dir) \cup {0}
      /\ pc' \in {"man.CreateMeta", "fmt.CreateMeta"} /\ pc' # pc => fs'.dir = fs.dir
@@ -723,7 +728,7 @@ PublishesInOrder ==
           me'.why = "confirm" /\ \E p \in Present(fs) : p[1] # me'.gen
      /\ me.why = "confirm" /\ UNCHANGED left => ManifestOf(fs') = ManifestOf(fs)]_vars
 
-\* A new item is pending, and only a claim leads on from there (L1).
+\* SELF-CHECK.  A new item is pending, and only a claim leads on from there (L1).
 ClaimComesFirst ==
   pc = "FsyncSegment" =>
     <<me.st[me.ev[1]], me.ev[2]>> \in {<<"-", "p">>, <<"p", "c">>} \cup ({"c"} \X States)

@@ -106,7 +106,7 @@ Spec == Init /\ [][Next]_vars
 -----------------------------------------------------------------------------
 TypeOK == Len(items) <= ItemsMax /\ log[1] \in 0..SegMax /\ log[2] \in 0..SegBytes
 
-\* A log of one segment has no gaps, and a longer one has not more bytes than room.
+\* SELF-CHECK.  A log of one segment has no gaps, and a longer one has not more bytes than room.
 Counted == IF log[1] <= 1 THEN bytes = log[2] ELSE bytes \in log[2]..(log[1] * SegBytes)
 
 \* Every record that an item may ask for finds room: it can always reach an end state.
@@ -115,7 +115,7 @@ NeverStuck ==
     /\ items[k].st \in {"p", "c"} => HasRoom(ClaimBytes)
     /\ items[k].st = "c" => HasRoom(RetryBytes) /\ HasRoom(QuarantineMax)
 
-\* Reopened with the same limits, the queue is admitted again (L12).
+\* SELF-CHECK.  Reopened with the same limits, the queue is admitted again (L12).
 StaysAdmitted == Admits(items)
 
 \* A payload is too large only if no segment holds it with the longest reason (L9).
@@ -147,6 +147,7 @@ QuarantineStays ==
        \E l \in 1..Len(items') : items'[l] = items[k]]_vars
 
 \* A record goes behind the log if it fits there; only else the log is compacted.
+\* SELF-CHECK.
 CompactsLast ==
   [][log' = Place(log, bytes' - bytes) \/ ~Direct(bytes' - Total(Sizes(items)))]_vars
 

@@ -116,10 +116,12 @@ Numbered == \A s \in Items : item[s].st = "-" <=> s >= next
 EndsStay ==
   [][\A s \in Items : item[s].st \in {"a", "q"} => item'[s] = item[s]]_vars
 
-\* Oldest first, among those that can be claimed.
+\* Oldest first: a claim passes over no item whose lease or delay has run out.  The second clause
+\* repeats the rule of Claim, which also covers a clock that was set back.
 InOrder ==
   [][\A s \in Items : item'[s].attempt > item[s].attempt =>
-       \A r \in Items : r < s => ~Available(r)]_vars
+       \A r \in Items : r < s => /\ item[r].st \in {"p", "c"} => now < item[r].until
+                                 /\ ~Available(r)]_vars
 
 \* While no clock jumps, nobody claims what another has on a lease, or what waits for its retry.
 LeaseKept ==

@@ -268,21 +268,35 @@ NothingIsLost == \A t \in Tasks : told[<<t, 0>>].added =>
 \* On a database, this includes that a dead task has only one successor.
 RepeatsHaveACause == [][\A s \in Slots : BeginsRun(s) => told[thread[s].id].mayRun]_vars
 \* No task waits behind the run of another one, where a free worker could not get it.
-NothingIsHoarded == \A s \in Slots : IsAt(s, "run") => HeldBy(s) \subseteq {thread[s].id}
-\* Only failures and faults cost attempts.  Stops are free.
-StopsAreFree == Killers = {} => \A i \in Ids : rows[i].job.attempts <= told[i].failures + FaultCount
+NothingIsHoarded == \A s \in Slots, i \in Ids :
+                      IsAt(s, "run") /\ i # thread[s].id /\ IsStored(i) => s \notin rows[i].holder
+\* Only failures and faults cost attempts.  In particular, stops are free.
+AttemptsHaveACause ==
+  Killers = {} => \A i \in Ids : rows[i].job.attempts <= told[i].failures + FaultCount
+StopsAreFree == Count("stop") > 0 => AttemptsHaveACause
+\* Without faults, a task that keeps failing runs Retries + 1 times, and its record says so.
+RetriesAreUsedUp == \A i \in Ids : FaultCount = 0 /\ Killers = {} /\ told[i].failures > 0 =>
+                      /\ told[i].failures <= Retries + 1
+                      /\ buried[i] > 0 => buried[i] = Retries + 1 /\ told[i].failures = buried[i]
 \* A task that kills its worker takes no sound task with it to the dead tasks.
 NeighboursSurvive == \A i \in Ids : buried[i] > 0 => i[1] \in Killers \cup Failing \/ FaultCount > 0
 \* A caller whose enqueue was suppressed can rely on a run that begins later.
 SuppressedIsServed == unserved => \E i \in Keyed \X (0..Revivals) :
                                     (IsStored(i) /\ told[i].mayRun) \/ buried[i] > 0
-\* Of the tasks with one key, only one waits for its first claim.
-KeyIsUnique == Cardinality({i \in Ids : i[1] \in Keyed /\ rows[i].holdsKey}) <= 1
+\* Of the tasks with one key, only one waits for its first claim.  Until something goes wrong,
+\* callers see that without a look at the key: every other task that waits has failed before.
+IsUntried(t) == rows[<<t, 0>>].place = "waiting" /\ told[<<t, 0>>].failures = 0
+KeyIsUnique == \A t, u \in Keyed :
+                 /\ rows[<<t, 0>>].holdsKey /\ rows[<<u, 0>>].holdsKey => t = u
+                 /\ FaultCount + Count("stop") = 0 /\ Killers = {} =>
+                      (IsUntried(t) /\ IsUntried(u) => t = u)
 
 \* No run begins once the store may have given its task to another worker.
-RunsAreClaimed == [][\A s \in Slots : BeginsRun(s) => Holds(s)]_vars
+RunsAreClaimed == [][\A s \in Slots : BeginsRun(s) =>
+                       /\ rows[thread[s].id].holder = {s}
+                       /\ rows[thread[s].id].token = thread[s].row.token]_vars
 \* No run begins after somebody has asked its worker to stop.
-StopIsObeyed == [][\A s \in Slots : BeginsRun(s) => mode[s[1]] = "running"]_vars
+StopIsObeyed == [][\A s \in Slots : mode[s[1]] # "running" => ~BeginsRun(s)]_vars
 
 \* On a database, each task lives as OneTask.tla says: it never runs early, its attempts are
 \* exact, and a run whose claim has ended changes nothing.
@@ -290,18 +304,18 @@ Newest(t) == CHOOSE i \in IdsOf(t) : /\ i[2] = 0 \/ rows[i].place # "new"
                                      /\ i[2] = Revivals \/ rows[Successor(i)].place = "new"
 LifeOf(i) ==
   LET r == rows[i]
-      runs == {thread[s].run : s \in {s \in r.holder : thread[s].id = i /\ Holds(s)}}
+      runs == {thread[s].run : s \in {s \in r.holder : thread[s].id = i /\ thread[s].row.token = r.token}}
   IN [place |-> r.place, due |-> r.due, holdsKey |-> r.holdsKey, interrupted |-> r.interrupted,
       run |-> IF runs = {} THEN "none" ELSE CHOOSE run \in runs : TRUE,
       attempts |-> IF r.place = "gone" THEN buried[i] ELSE r.job.attempts,
-      crashes |-> IF IsSuspect(r.job) THEN CrashesMax - 1 ELSE r.job.crashes,
+      crashes |-> IF r.job.crashes >= CrashesMax THEN CrashesMax - 1 ELSE r.job.crashes,
       alone |-> r.job.alone, dead |-> IF buried[i] > 0 THEN "yes" ELSE "no"]
 One(t) == INSTANCE OneTask WITH life <- LifeOf(Newest(t)), Modulus <- 100, Loadable <- TRUE
 EachTaskLivesAsPromised == [][\A t \in Tasks : One(t)!Next \/ UNCHANGED LifeOf(Newest(t))]_vars
 
 THEOREM Spec => /\ [](NothingIsLost /\ NothingIsHoarded /\ StopsAreFree /\ NeighboursSurvive)
                 /\ [](SuppressedIsServed /\ KeyIsUnique) /\ RepeatsHaveACause /\ RunsAreClaimed
-                /\ StopIsObeyed
+                /\ StopIsObeyed /\ [](AttemptsHaveACause /\ RetriesAreUsedUp)
 THEOREM Atomic /\ Spec => EachTaskLivesAsPromised
 
 \* PROGRESS.  Threads keep running, time passes, and a worker that has ended is replaced.

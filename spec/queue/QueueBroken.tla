@@ -30,6 +30,10 @@ ForgetCrash(job)  == OutcomeOf("giveBack", job)
 StopAsCrash(job)   == AfterCrash(job)
 StopAsSuccess(job) == OutcomeOf("done", job)
 
+\* A task becomes a dead task when it has one retry left.
+DieEarly(job) == OutcomeOf(IF job.attempts + 1 < Retries THEN "retry" ELSE "dead",
+                           [FreshJob EXCEPT !.attempts = job.attempts + 1])
+
 \* An operator who has once seen a dead task can add its successor.
 MayReviveAgain(i) == i[2] < Revivals /\ rows[i].place = "gone" /\ ~told[i].succeeded
 

@@ -287,7 +287,8 @@ FairSpec ==
 (* What callers can rely on. *)
 
 Runs(s) == held[s] # NoClaim /\ held[s].outcome = "none"
-Owns(s) == held[s].id \in ClaimsOf(db, s) /\ db.row[held[s].id].token = held[s].token
+Owns(s) == /\ held[s].id \in RowIds(db)
+           /\ db.row[held[s].id].slot = s /\ db.row[held[s].id].token = held[s].token
 
 \* For the length of the lease, nobody else can take or end a task that a thread was given.
 LeaseIsKept == \A s \in Slots : Runs(s) /\ held[s].age <= Lease => Owns(s)
@@ -296,11 +297,13 @@ LeaseIsKept == \A s \in Slots : Runs(s) /\ held[s].age <= Lease => Owns(s)
 LivingWorkersKeepClaims == \A s \in Slots : Runs(s) /\ WorkerOf(s) \notin froze => Owns(s)
 
 \* A thread never has a second claim, which it would not know of and its heartbeats would keep.
-OneClaimPerThread == \A s \in Slots : Cardinality(ClaimsOf(db, s)) <= 1
+OneClaimPerThread ==
+  \A t, u \in RowIds(db) : db.row[t].slot # 0 /\ db.row[u].slot = db.row[t].slot => t = u
 
 WaitsForFirstRun == {t \in Keyed \cap RowIds(db) : db.row[t].token = 0}
 
-KeySuppressesDuplicates == Cardinality(WaitsForFirstRun) <= 1
+KeySuppressesDuplicates ==
+  \A t, u \in Keyed : t \in WaitsForFirstRun /\ u \in WaitsForFirstRun => t = u
 
 \* After a put with the key has committed, a task with that key is still to begin.
 DuplicateIsNotLost == unserved => WaitsForFirstRun # {}

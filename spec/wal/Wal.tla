@@ -233,14 +233,14 @@ AfterKill == UNION {file[f].now : f \in dir.now}
 SurelyLeft == UNION {file[f].least : f \in dir.least}
 PossiblyLeft == UNION {file[f].most : f \in dir.most}
 
-AddedSurvivesKill == Told({"added", "synced"}) \subseteq AfterKill
-SyncedSurvivesPowerCut == Told({"synced"}) \subseteq SurelyLeft
+AddedSurvivesKill == \A t \in Told({"added", "synced"}) : t \in AfterKill
+SyncedSurvivesPowerCut == \A t \in Told({"synced"}) : t \in SurelyLeft
 \* No file system moves a task atomically, so a twin may come back, and may have two owners.
-RemovedStaysAway == /\ Told({"removed"}) \cap AfterKill \subseteq twins
-                    /\ Told({"gone"}) \cap PossiblyLeft \subseteq twins
+RemovedStaysAway == /\ \A t \in Told({"removed"}) \ twins : t \notin AfterKill
+                    /\ \A t \in Told({"gone"}) \ twins : t \notin PossiblyLeft
 OneOwner == \A v, w \in Workers : v # w => /\ LockedBy(v) \cap LockedBy(w) = {}
                                            /\ me[v].waiting \cap me[w].waiting \subseteq twins
-\* After a call that has succeeded, a worker has one file, with exactly the tasks in its memory.
+\* SELF-CHECK.  After a successful call, a worker has one file, with exactly the tasks in its memory.
 LogMatchesMemory == \A w \in Workers : me[w].todo = << >> /\ ~me[w].stale =>
                       /\ Len(me[w].held) = 1
                       /\ LogOf(w) \in dir.now => file[LogOf(w)].now = me[w].waiting

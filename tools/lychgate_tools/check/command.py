@@ -2,7 +2,8 @@
 
 Compared: the verdict by the full rule of `tlc.output`, the violated property by name, the length of
 the counter-example, distinct states, depth; and over all quick models, that every action is taken
-in one of them. Any drift is exit code 1, so that a spec that quietly shrinks is caught.
+in one of them. A model must also reach the condition of each of its properties (`conditions`).
+Any drift is exit code 1, so that a spec that quietly shrinks is caught.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from lychgate_tools.check.models import (
     ModelResult,
     TlcLimits,
     dead_actions,
+    dead_clauses,
     default_jobs,
     measurements,
     merged_coverage,
@@ -108,10 +110,27 @@ def run(args: argparse.Namespace) -> int:
         return _print_trace(scope, result, args.json)
     if args.record:
         return _record(scope, results)
-    dead = dead_actions(results) if is_whole else []
+    dead = _Dead(dead_actions(results), dead_clauses(results)) if is_whole else _Dead()
     code = _exit_code(results, dead)
     _show(args, scope, results, dead, code)
     return code
+
+
+@dataclass(frozen=True)
+class _Dead:
+    """What none of the quick models gets to."""
+
+    actions: Sequence[tuple[str, str]] = ()  # module and action
+    clauses: Sequence[tuple[str, str]] = ()  # property and place
+
+    def lines(self) -> list[str]:
+        return [
+            f"{module}.{action}: no quick model ever takes this action"
+            for module, action in self.actions
+        ] + [
+            f"{place}: no quick model reaches the condition of this clause of {name}"
+            for name, place in self.clauses
+        ]
 
 
 @dataclass(frozen=True)
@@ -141,7 +160,7 @@ class _Scope:
         if counts["full"]:
             parts.append(f"{_models(counts['full'], 'large model')} (lychgate check --class full)")
         if not self.finds_dead_actions:
-            parts.append("the search for actions that no model takes")
+            parts.append("the search for actions and clauses that no model reaches")
         return f"Left out: {', '.join(parts) or 'nothing'}."
 
 
@@ -161,7 +180,8 @@ def _interrupted(args: argparse.Namespace, scope: _Scope, results: list[ModelRes
     if results and args.record:
         _record(scope, results)
     elif results:
-        _show(args, replace(scope, finds_dead_actions=False), results, [], ExitCode.INTERRUPTED)
+        scope = replace(scope, finds_dead_actions=False)
+        _show(args, scope, results, _Dead(), ExitCode.INTERRUPTED)
     raise KeyboardInterrupt
 
 
@@ -169,7 +189,7 @@ def _show(
     args: argparse.Namespace,
     scope: _Scope,
     results: list[ModelResult],
-    dead: list[tuple[str, str]],
+    dead: _Dead,
     code: int,
 ) -> None:
     report = _report(scope, results, dead, code)
@@ -198,10 +218,10 @@ def _limits(args: argparse.Namespace, chosen: list[TlcModel]) -> TlcLimits:
 # --- results ----------------------------------------------------------------------------------
 
 
-def _exit_code(results: list[ModelResult], dead: list[tuple[str, str]]) -> int:
+def _exit_code(results: list[ModelResult], dead: _Dead) -> int:
     """A check that fell short outweighs a fault, and that outweighs what could not be measured."""
     codes = {result.code for result in results}
-    if ExitCode.SHORT in codes or dead:
+    if ExitCode.SHORT in codes or dead.lines():
         return ExitCode.SHORT
     for code in (ExitCode.FAULT, ExitCode.INCONCLUSIVE):
         if code in codes:
@@ -209,9 +229,7 @@ def _exit_code(results: list[ModelResult], dead: list[tuple[str, str]]) -> int:
     return ExitCode.OK
 
 
-def _report(
-    scope: _Scope, results: list[ModelResult], dead: list[tuple[str, str]], code: int
-) -> dict[str, Any]:
+def _report(scope: _Scope, results: list[ModelResult], dead: _Dead, code: int) -> dict[str, Any]:
     ended = {result.model.name for result in results}
     return {
         "schema": "lychgate-check-1",
@@ -225,7 +243,8 @@ def _report(
             {"module": module, "action": action, "generated": steps}
             for (module, action), steps in merged_coverage(results).items()
         ],
-        "dead_actions": [{"module": module, "action": action} for module, action in dead],
+        "dead_actions": [{"module": module, "action": action} for module, action in dead.actions],
+        "dead_clauses": [{"property": name, "place": place} for name, place in dead.clauses],
     }
 
 
@@ -242,10 +261,12 @@ def _result_json(result: ModelResult) -> dict[str, Any]:
         "trace_length": len(result.verdict.trace) or None,
         "seconds": round(result.seconds, 2),
         "problems": list(result.problems),
+        "conditions_reached": result.reach.shown if result.reach else [],
+        "conditions_not_judged": list(result.unjudged),
     }
 
 
-def _print(results: list[ModelResult], dead: list[tuple[str, str]], reports: str | None) -> None:
+def _print(results: list[ModelResult], dead: _Dead, reports: str | None) -> None:
     rows = [
         (
             result.model.name,
@@ -263,9 +284,14 @@ def _print(results: list[ModelResult], dead: list[tuple[str, str]], reports: str
     for result in results:
         for problem in result.problems:
             print(colour(f"{result.model.name}: {problem}", "bad"))
-    for module, action in dead:
-        print(colour(f"{module}.{action}: no quick model ever takes this action", "bad"))
-    wrong = sum(bool(result.problems) for result in results) + len(dead)
+    for line in dead.lines():
+        print(colour(line, "bad"))
+    if unjudged := sorted({name for result in results for name in result.unjudged}):
+        print(
+            "It was not judged whether these properties can fail, because no condition could be "
+            f"read from them: {', '.join(unjudged)}."
+        )
+    wrong = sum(bool(result.problems) for result in results) + len(dead.lines())
     states = sum(result.verdict.distinct or 0 for result in results)
     summary = f"{_models(len(results))}, {states:,} distinct states: "
     print(summary + (colour("all as expected", "good") if not wrong else f"{wrong} fell short"))

@@ -9,14 +9,17 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import cache
 from typing import TypeVar
 
+from lychgate_tools.check import conditions
+from lychgate_tools.check.conditions import Clause, Reach
 from lychgate_tools.check.manifest import MEASURED, TlcModel
 from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.check.spec_text import Source
-from lychgate_tools.tlc import cfg
+from lychgate_tools.tlc import cfg, sany
 from lychgate_tools.tlc.output import TlcVerdict
-from lychgate_tools.tlc.runner import Runner, TlcTask
+from lychgate_tools.tlc.runner import Runner, TlcRun, TlcTask
 from lychgate_tools.ui import ExitCode, Progress, UserError
 
 Item = TypeVar("Item")
@@ -40,6 +43,8 @@ class ModelResult:
     verdict: TlcVerdict
     seconds: float
     problems: tuple[str, ...]
+    reach: Reach | None = None  # Only a model that holds has this.
+    unjudged: tuple[str, ...] = ()  # Nothing is known about the conditions of these properties.
 
     @property
     def code(self) -> ExitCode:
@@ -101,17 +106,22 @@ def run_models(
     tasks = {model.name: task_of(spec, modules, model, limits) for model in models}
     states = _StateCount(models, progress)
     results: list[ModelResult] = []
+    parse = cache(lambda root: sany.parse(runner.tools, modules, root))
 
     def one(model: TlcModel) -> None:
         task = tasks[model.name]
         if count_steps and _needs_counting(model, tasks, list(results)):
             task = replace(task, extra=_COUNT_STEPS)
-        run = runner.run(task, lambda found: states.partly(model, found))
+        clauses: Sequence[Clause] = ()
+        if model.positive:
+            with suppress(UserError):  # TLC will say why the module does not parse.
+                clauses = conditions.clauses_of(task, parse(model.module))
+        run, reach = _run_watching(runner, task, clauses, lambda n: states.partly(model, n))
         states.done(model, run.verdict.distinct)
         verdict = _named(run.verdict, source, model.module, cfg.parse(task.config).properties)
         if not runner.is_stopped:
-            problems = tuple(compare(model, verdict))
-            results.append(ModelResult(model, verdict, run.seconds, problems))
+            result = ModelResult(model, verdict, run.seconds, tuple(compare(model, verdict)))
+            results.append(_with_reach(result, reach, cfg.parse(task.config).checked))
 
     # The largest models go first, so that no processor is idle at the end. But steps are
     # cheaper to count in small models, so those go first when steps are counted.
@@ -119,6 +129,34 @@ def run_models(
     with suppress(KeyboardInterrupt):
         in_parallel(one, ordered, limits.jobs, runner, states.show)
     return sorted(results, key=lambda result: models.index(result.model))
+
+
+def _run_watching(
+    runner: Runner, task: TlcTask, clauses: Sequence[Clause], on_progress: Callable[[int], None]
+) -> tuple[TlcRun, Reach]:
+    """Run a task, and see which of the clauses it reaches.
+
+    TLC cannot evaluate every condition outside its module, for example one with a LOCAL name.
+    After such an error the task runs again as it was written, and nothing is known of its clauses.
+    """
+    if clauses:
+        run = runner.run(conditions.watching(task, clauses), on_progress)
+        if run.verdict.kind not in ("parse", "config", "evaluation"):
+            return run, conditions.reach_of(clauses, run.output)
+    return runner.run(task, on_progress), Reach()
+
+
+def _with_reach(result: ModelResult, reach: Reach, checked: Sequence[str]) -> ModelResult:
+    """Add a problem for each property that cannot fail. Only a complete search can tell."""
+    if not (result.model.positive and result.verdict.outcome == "ok"):
+        return result
+    problems = [
+        f"{name} cannot fail here, because the model never reaches its condition. Enlarge the "
+        "model, check the property in another one, or write it as Condition => Claim."
+        for name in reach.vacuous
+    ]
+    unjudged = tuple(name for name in checked if name not in reach.vacuous + reach.shown)
+    return replace(result, problems=(*result.problems, *problems), reach=reach, unjudged=unjudged)
 
 
 def _needs_counting(
@@ -214,6 +252,14 @@ def dead_actions(results: Iterable[ModelResult]) -> list[tuple[str, str]]:
     """Module and action of every action that some model has and none ever takes. A newer TLC
     calls a disjunct over an empty set `Next`, which is no action."""
     return [key for key, n in merged_coverage(results).items() if n == 0 and key[1] != "Next"]
+
+
+def dead_clauses(results: Iterable[ModelResult]) -> list[tuple[str, str]]:
+    """Return the property and the place of each clause whose condition no model reaches."""
+    reaches = [result.reach for result in results if result.reach]
+    listed = {(it.property, it.place) for reach in reaches for it in reach.clauses}
+    reached = {(it.property, it.place) for reach in reaches for it in reach.reached}
+    return sorted((name, str(place)) for name, place in listed - reached)
 
 
 def merged_coverage(results: Iterable[ModelResult]) -> dict[tuple[str, str], int]:

@@ -1,0 +1,115 @@
+"""`lychgate check` with the real TLC on properties that hold only because nothing happens."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from lychgate_tools.cli import main
+from lychgate_tools.ui import ExitCode
+
+# The module defines Print, as TLC's standard module does, and has comments where text is cut.
+MODULE = r"""---- MODULE Counter ----
+EXTENDS Naturals
+CONSTANTS Max, Callers
+VARIABLE n
+Print == n
+Spec == n = 0 /\ [][n' = IF n < Max THEN n + 1 ELSE n]_n /\ WF_n(n < Max /\ n' = n + 1)
+
+Implies == n = 2 => n > 1
+Nested == n > 0 => (n = 2 => n > 1)
+Bulleted == /\ n > 0  \* a comment
+            /\ \/ n = 2
+               \/ n = 7
+            => n > 1
+Ranged == \A k \in 2..n, c \in Callers : (* why: because *) (k <= n)
+Exclusive == \A c, d \in Callers : n = c /\ n = d => c = d
+Named == Implies /\ Nested
+Always == [](n = 2 => n > 1)
+Steps == [][n = 1 => n' = 2]_n
+LeadsTo == n = 1 ~> n = Max
+Ends == \A c \in Callers \ {1} : <>[](n = Max)
+
+Plain == n <= Max
+Partly == /\ n = 1 => n > 0
+          /\ n = 9 => n > 8
+LOCAL IsLarge == n = 9
+Hidden == IsLarge => n > 8
+Wrong == n = 1 => n = 0
+====
+"""
+INVARIANTS = ["Bulleted", "Exclusive", "Implies", "Named", "Nested", "Ranged"]
+PROPERTIES = ["Always", "Ends", "LeadsTo", "Steps"]
+ALL = f"INVARIANTS {' '.join(INVARIANTS)} PROPERTIES {' '.join(PROPERTIES)}"
+
+
+def _write(root: Path, largest: int, checked: str) -> list[str]:
+    """Write a model that counts up to `largest`, and return the command that checks it."""
+    callers = ", ".join(str(caller + 1) for caller in range(largest))
+    (root / "Counter.tla").write_text(MODULE)
+    (root / "Counter.cfg").write_text(
+        f"SPECIFICATION Spec CONSTANTS Max = {largest} Callers = {{{callers}}} {checked}"
+    )
+    (root / "manifest.toml").write_text(
+        '[[model]]\nname = "Counter"\nmodule = "Counter"\nconfig = "Counter.cfg"\nexpect = "ok"\n'
+        f'class = "quick"\ndistinct = {largest + 1}\ndepth = {largest + 1}\n'
+        f"liveness = {str('LeadsTo' in checked).lower()}\n"
+    )
+    return ["check", "--spec", str(root)]
+
+
+def _report(capsys: pytest.CaptureFixture[str], command: list[str]) -> Any:
+    main([*command, "--json"])
+    return json.loads(capsys.readouterr().out)
+
+
+def test_each_form_of_property_is_vacuous_in_a_model_that_is_too_small(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The counter stays at 1, so the only step from there stutters, which Steps ignores."""
+    report = _report(capsys, [*_write(tmp_path, 1, ALL), "Counter"])
+    [model] = report["models"]
+    assert (report["exit_code"], model["verdict"]) == (ExitCode.SHORT, "ok")
+    flagged = [problem.partition(" cannot fail here")[0] for problem in model["problems"]]
+    assert flagged == sorted(INVARIANTS + PROPERTIES)
+
+
+def test_a_larger_model_reaches_every_condition(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    report = _report(capsys, _write(tmp_path, 2, ALL + " INVARIANT Plain"))
+    [model] = report["models"]
+    assert report["exit_code"] == ExitCode.OK, report
+    assert model["conditions_reached"] == sorted(INVARIANTS + PROPERTIES)
+    assert model["conditions_not_judged"] == ["Plain"]
+
+
+def test_a_clause_that_no_model_reaches_is_named_by_its_line(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    line = MODULE[: MODULE.index("n = 9 =>")].count("\n") + 1
+    assert main(_write(tmp_path, 2, "INVARIANT Partly")) == ExitCode.SHORT
+    out = capsys.readouterr().out
+    assert re.findall(r"(\S+): no quick model reaches .* Partly", out) == [f"Counter:{line}"]
+    assert "cannot fail" not in out
+
+
+def test_a_condition_that_cannot_be_watched_is_reported_as_not_judged(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main(_write(tmp_path, 2, "INVARIANT Hidden")) == ExitCode.OK
+    assert re.search(r"(?m)^It was not judged .*: Hidden\.$", capsys.readouterr().out)
+
+
+def test_a_violation_is_still_found_and_nothing_is_called_vacuous(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """TLC stops before it gets to the condition of Implies."""
+    report = _report(capsys, _write(tmp_path, 2, "INVARIANTS Wrong Implies"))
+    [problem] = report["models"][0]["problems"]
+    assert problem.startswith("expected ok, got violates Wrong")
+    assert not report["dead_clauses"]
