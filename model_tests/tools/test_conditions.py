@@ -78,6 +78,13 @@ def test_each_form_of_property_is_vacuous_in_a_model_that_is_too_small(
     assert flagged == sorted(INVARIANTS + PROPERTIES)
 
 
+def test_recording_a_model_reports_a_vacuous_property(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main([*_write(tmp_path, 1, "INVARIANT Implies"), "--record"]) == ExitCode.SHORT
+    assert "Counter: Implies cannot fail here" in capsys.readouterr().out
+
+
 def test_a_larger_model_reaches_every_condition(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

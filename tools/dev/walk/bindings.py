@@ -50,6 +50,7 @@ _WITHOUT_ENGINE = {
     "SharedLock": "the lock of the original design, which the engine does not use",
     "DeadTasksRefines": "it compares two modules, and the engine is tested with each of them",
     "DeadLetterInductive": "it is a part of a proof about DeadLetter, which has the steps",
+    "DeadLetterThree": "it only adds symmetry to DeadLetter, which has the steps",
     "AtomicReplace": "an example for other people's specifications",
     "FileSystemExamples": "examples of what we assume of a disk",
 }
@@ -58,6 +59,8 @@ _NOT_WALKED = {
     "DeadLetterProgress": "it has the same graph as DeadLetterThreads",
     "SqlWithin": "SQLite has one writer, so model_tests/sql walks it on the servers",
     "LockSymmetric": "symmetry merges its states, and the model Lock has its whole graph",
+    "LockThree": "symmetry merges its states, so its edges are not steps of one worker",
+    "DeadTasksThree": "symmetry merges its states, so its edges are not steps of one worker",
 }
 
 

@@ -22,6 +22,7 @@ from lychgate_tools.check.manifest import TlcModel
 from lychgate_tools.check.models import (
     ModelResult,
     TlcLimits,
+    cannot_fail,
     dead_actions,
     dead_clauses,
     default_jobs,
@@ -340,7 +341,10 @@ def _record(scope: _Scope, results: list[ModelResult]) -> int:
     for result in results:
         if result not in good:
             print(colour(f"{result.model.name}: not recorded: {result.problems[0]}", "bad"))
-    return ExitCode.OK if len(good) == len(results) else ExitCode.SHORT
+    vacuous = [(it.model.name, name) for it in good if it.reach for name in it.reach.vacuous]
+    for model, name in vacuous:
+        print(colour(f"{model}: {cannot_fail(name)}", "bad"))
+    return ExitCode.OK if len(good) == len(results) and not vacuous else ExitCode.SHORT
 
 
 def _write(path: Path, report: dict[str, Any]) -> None:

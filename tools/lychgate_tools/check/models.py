@@ -150,13 +150,16 @@ def _with_reach(result: ModelResult, reach: Reach, checked: Sequence[str]) -> Mo
     """Add a problem for each property that cannot fail. Only a complete search can tell."""
     if not (result.model.positive and result.verdict.outcome == "ok"):
         return result
-    problems = [
-        f"{name} cannot fail here, because the model never reaches its condition. Enlarge the "
-        "model, check the property in another one, or write it as Condition => Claim."
-        for name in reach.vacuous
-    ]
+    problems = map(cannot_fail, reach.vacuous)
     unjudged = tuple(name for name in checked if name not in reach.vacuous + reach.shown)
     return replace(result, problems=(*result.problems, *problems), reach=reach, unjudged=unjudged)
+
+
+def cannot_fail(name: str) -> str:
+    return (
+        f"{name} cannot fail here, because the model never reaches its condition. Enlarge the "
+        "model, check the property in another one, or write it as Condition => Claim."
+    )
 
 
 def _needs_counting(
