@@ -1,8 +1,7 @@
 """Spec mutants: one small fault each, made from the TLA+ source when they are needed.
 
-A property that no mutant violates may be vacuous. The operators replace one expression, whose exact
-place and meaning SANY gave, by text that keeps the columns of everything after it, so that bullet
-lists stay what they are:
+The operators replace one expression, whose exact place and meaning SANY gave, by text that keeps
+the columns of everything after it, so that bullet lists stay what they are:
 
     guard        one conjunct of a guard, or of a state condition, becomes TRUE
     frozen       one update `x' = e` becomes `x' = x`
@@ -15,7 +14,10 @@ lists stay what they are:
     some         `\\A` becomes `\\E`: one element where all are meant
     skips        a step is followed by the one after the next
     swaps        two steps that follow each other are taken in the other order
-    garbage      what an update assigns becomes a model value that belongs to no type
+    branch       the branches of an IF change places
+    number       a numeral, or a constant that is a number, is off by one
+    variable     another variable of the same kind is read
+    index        `f[p]` becomes `f[q]`
 
 Only what the behaviour is made of is mutated. A definition that a property uses as well is left
 alone, unless it is an action: otherwise the yardstick would change with what it measures.
@@ -24,12 +26,13 @@ alone, unless it is an action: otherwise the yardstick would change with what it
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from lychgate_tools.check import wrong_values
+from lychgate_tools.check.spec_text import Source
 from lychgate_tools.tlc.sany import ACTION, STATE, TEMPORAL, Definition, Expr, Parsed, TextSpan
 
-GARBAGE = "LychgateGarbage"
 _CONJUNCTIONS = ("$ConjList", "\\land")
 _FAIR = ("$WF", "$SF")
 _WIDER = {"<": "<=", ">": ">="}
@@ -63,21 +66,7 @@ class Mutation:
         source = modules[self.place.module]
         for place, text in self.edits:
             source = replaced(source, place, text)
-        if self.operator == "garbage":
-            source = _declared(source)
         return {**modules, self.place.module: source}
-
-    @property
-    def constants(self) -> str:
-        """What the model file needs besides."""
-        return f"CONSTANT {GARBAGE} = {GARBAGE}\n" if self.operator == "garbage" else ""
-
-
-def _declared(source: str) -> str:
-    """The source with the model value declared; done last, since it moves the lines below."""
-    head = EXTENDS.search(source) or HEADER.search(source)
-    assert head is not None, "a module has a header"
-    return f"{source[: head.end()]}\nCONSTANT {GARBAGE}\n{source[head.end() :]}"
 
 
 def mutants(
@@ -85,8 +74,14 @@ def mutants(
     modules: Mapping[str, str],
     behaviours: tuple[str, ...],
     properties: tuple[str, ...],
+    numbers: Collection[str] = (),
+    alike: Collection[tuple[str, str]] = (),
 ) -> list[Mutation]:
-    """All mutants of the behaviours, in an order that visits every definition early."""
+    """Return all mutants of the behaviours, in an order that visits every definition early.
+
+    Only `modules` are mutated. `numbers` names the constants that are numbers, and `alike` has the
+    pairs of variables that are of one kind.
+    """
     used = parsed.reachable(*behaviours)
     actions = {uid for uid in used if parsed.definitions[uid].level == ACTION}
     yardstick = parsed.reachable(*properties, without=actions)  # not what ENABLED looks into
@@ -97,6 +92,9 @@ def mutants(
         key=lambda one: (-one.level, one.place.module, one.place.line, one.place.column),
     )
     steps = _steps(ordered)
+    in_steps = parsed.reachable(*(parsed.definitions[uid].name for uid in actions))
+    stepping = {parsed.definitions[uid].place for uid in in_steps}
+    adding = _with_arithmetic(modules)
     shared = {parsed.definitions[uid].place for uid in yardstick}
     for definition in ordered:
         if definition.place.module not in modules or "!" in definition.name:
@@ -105,13 +103,28 @@ def mutants(
             continue
         found = []
         moved = (*_swapped(definition, ordered, steps), *_in_table(definition))
-        for mutant in (*_of(definition, modules, steps), *moved):
+        constants = numbers if definition.place.module in adding else ()
+        # Init assigns to variables without a prime, so we cannot tell there which ones it reads.
+        variables = alike if definition.place in stepping else ()
+        wrong = _wrong(parsed, definition, constants, variables)
+        for mutant in (*_of(definition, modules, steps), *moved, *wrong):
             if tuple(mutant.edits) not in seen and _changes(mutant, modules):
                 seen.add(tuple(mutant.edits))
                 found.append(mutant)
         if found:
             per_definition.append(found)
     return _spread(per_definition)
+
+
+def _with_arithmetic(modules: Mapping[str, str]) -> set[str]:
+    """Return the modules in which `+` is defined."""
+    source = Source(modules)
+    return {
+        name
+        for name in modules
+        for extended in source.extended(name)
+        if {"Naturals", "Integers"} & {*source.modules[extended].extends}
+    }
 
 
 def _spread(groups: list[list[Mutation]]) -> list[Mutation]:
@@ -135,9 +148,34 @@ def _of(
         yield from _updates(definition, node)
         yield from _weakened(definition, node, modules)
         yield from _assigned(definition, node)
+        yield from _branches(definition, node, modules)
         yield from _quantified(definition, node, modules)
         yield from _skipped(definition, node, steps)
     yield from _disabled(definition)
+
+
+def _wrong(
+    parsed: Parsed,
+    definition: Definition,
+    numbers: Collection[str],
+    alike: Collection[tuple[str, str]],
+) -> Iterator[Mutation]:
+    if definition.level == TEMPORAL:
+        return
+    for operator, changes in (
+        ("number", wrong_values.off_by_one(definition, numbers)),
+        ("variable", wrong_values.other_variable(parsed, definition, alike)),
+        ("index", wrong_values.other_index(definition)),
+    ):
+        yield from (_mutant(operator, definition, node.place, text) for node, text in changes)
+
+
+def _branches(definition: Definition, node: Expr, modules: Mapping[str, str]) -> Iterator[Mutation]:
+    """Negate the condition of an IF, which swaps its branches."""
+    if node.name == "$IfThenElse" and node.operands[0].level <= STATE:
+        condition = text_at(modules, node.operands[0].place)
+        if "\n" not in condition:
+            yield _mutant("branch", definition, node.operands[0].place, f"~({condition})")
 
 
 def _guards(definition: Definition, node: Expr) -> Iterator[Mutation]:
@@ -153,12 +191,10 @@ def _guards(definition: Definition, node: Expr) -> Iterator[Mutation]:
 def _updates(definition: Definition, node: Expr) -> Iterator[Mutation]:
     if node.name != "=" or not node.operands or node.operands[0].name != "'":
         return
-    variable, value = node.operands[0].operands[0], node.operands[1]
+    variable = node.operands[0].operands[0]
     if variable.operands:  # `f[x]' = …`: nothing to name it by
         return
     yield _mutant("frozen", definition, node.place, f"{variable.name}' = {variable.name}")
-    if value.name != "$Except":
-        yield _mutant("garbage", definition, value.place, GARBAGE)
 
 
 def _assigned(definition: Definition, node: Expr) -> Iterator[Mutation]:
@@ -167,7 +203,6 @@ def _assigned(definition: Definition, node: Expr) -> Iterator[Mutation]:
         for pair in node.operands[1:]:
             if len(pair.operands) == 2:
                 yield _mutant("stays", definition, pair.operands[1].place, "@")
-                yield _mutant("garbage", definition, pair.operands[1].place, GARBAGE)
 
 
 def _weakened(definition: Definition, node: Expr, modules: Mapping[str, str]) -> Iterator[Mutation]:
@@ -320,13 +355,17 @@ def text_at(modules: Mapping[str, str], place: TextSpan) -> str:
 
 
 def replaced(source: str, place: TextSpan, text: str) -> str:
-    """The source with one place replaced. Later lines of the place are blanked, what follows it on
-    its last line keeps its column where the text is not longer."""
+    """Return the source with one place replaced, and the later lines of that place blanked.
+
+    What follows the place keeps its column, on a new line if the text is longer than the place.
+    """
     assert "\n" not in text, "a replacement is one line"
     lines = source.split("\n")
     rest = lines[place.end_line - 1][place.end_column :]
     head = lines[place.line - 1][: place.column - 1] + text
-    if place.line == place.end_line:
+    if place.line == place.end_line and len(head) > place.end_column:
+        lines[place.line - 1] = f"{head}\n{' ' * place.end_column}{rest}".rstrip()
+    elif place.line == place.end_line:
         lines[place.line - 1] = (head.ljust(place.end_column) + rest).rstrip()
     else:
         lines[place.line - 1] = head

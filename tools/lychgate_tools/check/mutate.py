@@ -1,41 +1,22 @@
-"""`lychgate mutate My.tla My.cfg`: break a specification in many small ways. Who notices?
+"""`lychgate mutate My.tla My.cfg` breaks a specification in many small ways, and sees who notices.
 
-This command asks, of any specification: is every mutant noticed by some property? A mutant that
-no property notices is a survivor. It shows behaviour that the properties say nothing about, most
-often something that should happen and no longer does. Each survivor deserves a property, or a
-written reason why it makes no difference:
+A mutant that no property notices is a survivor. It shows behaviour that the properties say nothing
+about. Each survivor deserves a property, or an entry in survivors.toml (see `survivors`).
 
-    [[survivor]]                                  # in survivors.toml, next to the module
-    mutant = "guard LockTry: held = {} -> TRUE"   # as in the --json report; * stands for any text
-    module = "Lock"                               # if only there
-    reason = "…"                                  # one for several mutants, if they are a list
-
-    [models]                                      # what to try if no configuration is named
-    Lock = "Lock.cfg LockLive.cfg"
-
-    [given]                                       # modules that it extends and that stay whole
-    Lock = "FileSystem"
-
-A mutant with the very state graph of the specification is equivalent, and no survivor: no property
-could tell the two apart. That holds for the configuration that was run. So name several
-(`My.tla A.cfg B.cfg`), which together take every action. A mutant is tried with each one until a
-property notices it or a reason explains it. A mutant that none of them reaches is a survivor.
-
-An abstract module says what others may do, so most of its survivors are steps that nobody misses
-there. The modules that refine it do: `Abstract.tla Abstract.cfg Concrete.tla Concrete.cfg` tries a
-mutant of the first module with the models of the second one, too.
-
-The control run comes first: the specification as it is must pass.
+The control runs come first: TLC checks each model as it is, and the command says how long the rest
+will take. Then each mutant is tried with one model after another, until a property notices it or an
+entry explains it. docs/mutate.md is the page for users.
 """
 
 from __future__ import annotations
 
 import argparse
 import json
+import os
 import re
 import sys
 import time
-import tomllib
+import zipfile
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
@@ -43,18 +24,29 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
-from lychgate_tools.check import switches
+from lychgate_tools.check import control, survivors, switches
+from lychgate_tools.check.control import ControlRun
 from lychgate_tools.check.models import TlcLimits, default_jobs, in_parallel
 from lychgate_tools.check.mutants import Mutation, mutants, text_at
 from lychgate_tools.check.options import duration, memory, positive
 from lychgate_tools.check.spec_dir import read, read_modules
+from lychgate_tools.check.survivors import Review, SurvivorsFile
 from lychgate_tools.tlc import cfg, helper, sany, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, seconds, table
 
 EXAMPLE = """lychgate mutate My.tla My.cfg Live.cfg
-  lychgate mutate My.tla --only Send --budget 2m"""
-REASONS = "survivors.toml"
+  lychgate mutate My.tla --only Send --budget 2m
+  lychgate mutate My.tla --library tlapm/library --library CommunityModules.jar"""
+_OUTCOMES = ("noticed", "same graph", "equivalent", "gap", "unreviewed", "survived", "undecided")
+_PLUSCAL = re.compile(r"--(fair\s+)?algorithm\b")
+_CONTROL_SHARE, _CONTROL_MIN_S = 0.1, 20.0  # A model is too large if it needs more of the budget.
+_HEADS = {
+    "gap": "known gap",
+    "unreviewed": "nobody has reviewed",
+    "undecided": "the search did not end",
+    "survived": "no property notices",
+}
 _LIVE = ("$WF", "$SF", "<>", "~>", "\\leadsto")
 _PATIENCE, _PATIENCE_MIN_S = 5.0, 30.0  # a mutant may take so many times as long as the control
 _ALIKE = ("same", "unreached")
@@ -67,30 +59,39 @@ _NO_HELPER = (
 
 
 @dataclass(frozen=True)
-class Pass:
-    """One way to try mutants: modules by name, the root module, a configuration, what it checks."""
+class MutatedModel:
+    """A root module with a configuration, and all the modules that TLC may need for them."""
 
     modules: dict[str, str]
     root: str
     config: cfg.Config
-    names: tuple[str, ...]  # the properties
-    live: bool  # whether they are liveness properties, which need a run for each mutant
     deadlock: bool
     limits: TlcLimits
 
-    def task(self, timeout_s: float | None, mutant: Mutation | None = None) -> TlcTask:
-        """Without symmetry and view: they merge states, and a mutant need not respect that."""
+    def task(
+        self, names: Sequence[str], timeout_s: float, mutant: Mutation | None = None
+    ) -> TlcTask:
+        """Check `names`. Symmetry and views merge states, and a mutant need not respect that."""
         config = self.config.without("SYMMETRY", "VIEW", *cfg.NEWER)
         return TlcTask(
             modules=mutant.applied(self.modules) if mutant else self.modules,
             root=self.root,
-            config=config.checking(frozenset(self.names)),
-            liveness=self.live,
+            config=config.checking(frozenset(names)),
             deadlock=self.deadlock and self.config.names("CHECK_DEADLOCK") != ("FALSE",),
             memory=self.limits.memory,
             timeout_s=timeout_s,
             lenient=True,
         )
+
+
+@dataclass(frozen=True)
+class Pass:
+    """One way to try mutants: with the safety properties of a model, or with its other ones."""
+
+    model: MutatedModel
+    control: ControlRun
+    names: tuple[str, ...]  # the properties
+    live: bool  # whether they are liveness properties, which need a run for each mutant
 
 
 @dataclass
@@ -99,28 +100,34 @@ class Tried:
 
     name: str
     place: str
-    reason: str
+    review: Review | None
     outcomes: set[str] = field(default_factory=set)  # as in `switches.outcomes`
     noticed_by: str = ""
     alike: set[cfg.Config] = field(default_factory=set)  # same graph and fairness: equally live
     late: bool = False  # some pass has ended before its turn
 
     @property
+    def is_explained(self) -> bool:
+        return self.review is not None and self.review.kind != "unreviewed"
+
+    @property
     def said(self) -> str:
-        """What became of it: `noticed`, `equivalent`, `explained`, `survived`, `undecided`."""
+        """Return what has become of the mutant, which is one of `_OUTCOMES`."""
         if "noticed" in self.outcomes:
             return "noticed"
         if self.late:
             return "undecided"
-        if self.outcomes - {"unreached"} == {"same"} and not self.name.startswith("never"):
-            return "equivalent"
-        if self.reason:
-            return "explained"
+        is_same = self.outcomes - {"unreached"} == {"same"} and not self.name.startswith("never")
+        if is_same and not self.is_explained:
+            return "same graph"
+        if self.review:
+            return self.review.kind
         return "undecided" if "endless" in self.outcomes else "survived"
 
     @property
     def settled(self) -> bool:
-        return self.said in ("noticed", "explained") and bool(self.outcomes - {*_ALIKE})
+        differs = bool(self.outcomes - {*_ALIKE})
+        return "noticed" in self.outcomes or (self.is_explained and differs)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -130,6 +137,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         nargs="*",
         metavar="FILE.cfg",
         help="default: the one named like the module; after another MODULE.tla, its own",
+    )
+    parser.add_argument(
+        "--library",
+        action="append",
+        default=[],
+        metavar="PATH",
+        help="a directory or jar with further modules, such as TLAPS.tla (repeatable)",
     )
     parser.add_argument(
         "--only", action="append", metavar="NAME", help="break this definition only (repeatable)"
@@ -154,12 +168,18 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     path = Path(args.module)
-    notes = _notes(path.parent)
-    usual = [str(path.parent / word) for word in notes.get("models", {}).get(path.stem, "").split()]
+    notes = survivors.load(path.parent)
+    usual = [str(path.parent / word) for word in notes.models.get(path.stem, "").split()]
     words = args.config or usual
     roots = [path, *(Path(word) for word in words if word.endswith(".tla"))]
-    modules = read_modules([*roots, *(it for root in roots for it in root.parent.glob("*.tla"))])
-    models = _models(path, words)
+    own = read_modules([*roots, *(it for root in roots for it in root.parent.glob("*.tla"))])
+    own = {name: source.expandtabs() for name, source in own.items()}  # as SANY counts columns
+    modules = _libraries(args.library) | own
+    limits = TlcLimits(args.jobs or default_jobs("quick"), args.memory, None)
+    models = [
+        MutatedModel(modules, root, config, not args.no_deadlock, limits)
+        for root, config in _configurations(path, words)
+    ]
     earlier = _noticed_in(Path(args.resume)) if args.resume else {}
     started = time.monotonic()
     tools = toolchain.find()
@@ -167,30 +187,25 @@ def run(args: argparse.Namespace) -> int:
     if classes is None:
         print(f"lychgate: {_NO_HELPER}", file=sys.stderr)
     with Runner(tools) as runner, Progress("mutants", unit="mutants") as progress:
-        parsed = {root: sany.parse(runner.tools, modules, root) for root in dict(models)}
-        configs = [config for root, config in models if root == path.stem]
-        behaviours = tuple(config.behaviour for config in configs)
-        checked = tuple(name for config in configs for name in config.checked)
-        found = [
-            mutant
-            for mutant in mutants(parsed[path.stem], modules, behaviours, checked)
-            if mutant.operator != "garbage" and (not args.only or mutant.definition in args.only)
-            if mutant.place.module not in notes.get("given", {}).get(path.stem, "").split()
-        ]
+        parsed = {root: _parse(tools, modules, root) for root in {it.root for it in models}}
+        passes = _passes(runner, models, parsed, args.budget)
+        given = notes.given.get(path.stem, "").split()
+        mutable = {name: source for name, source in own.items() if name not in given}
+        found = _mutants(parsed[path.stem], mutable, passes, path.stem)
+        found = [mutant for mutant in found if not args.only or mutant.definition in args.only]
         if not found:
             raise UserError(f"{path}: nothing to break there", ExitCode.USAGE)
-        limits = TlcLimits(args.jobs or default_jobs("quick"), args.memory, None)
-        passes = [
-            Pass(modules, root, config, names, live, not args.no_deadlock, limits)
-            for live in (False, True)
-            for root, config in models
-            for names in [tuple(it for it in config.checked if _is_live(parsed[root], it) == live)]
-            if names or not live
-        ]
         tried = _untried(found, modules, notes, earlier)
-        for one in passes:  # those with liveness last, since they cost most
+        left = sum(not it.settled for it in tried.values())
+        estimate_s = time.monotonic() - started + _estimate_s(passes, left, classes is not None)
+        progress.message(_forecast(passes, left, estimate_s, args.budget))
+        for one in passes:
             Passes(runner, classes, tried, args.states, started + args.budget, progress).run(one)
-    report = _report(list(tried.values()), time.monotonic() - started) | tools.subject(path.parent)
+    report = _report(list(tried.values()), passes) | tools.subject(path.parent)
+    report["seconds"] = round(time.monotonic() - started, 1)
+    report["estimated_seconds"] = round(estimate_s, 1)
+    mutated = {mutant.place.module for mutant in found}
+    report["pluscal"] = sorted(name for name in mutated if _PLUSCAL.search(modules[name]))
     if args.json:
         print_json(report)
     else:
@@ -198,8 +213,24 @@ def run(args: argparse.Namespace) -> int:
     return int(report["exit_code"])
 
 
-def _models(path: Path, words: Sequence[str]) -> list[tuple[str, cfg.Config]]:
-    """Root module and configuration of each model, in the order of the command line."""
+def _libraries(paths: Sequence[str]) -> dict[str, str]:
+    """Return the modules in these directories and jars, by name. The first of a name counts."""
+    modules: dict[str, str] = {}
+    for path in reversed(paths):
+        if zipfile.is_zipfile(path):
+            with zipfile.ZipFile(path) as jar:
+                names = [name for name in jar.namelist() if name.endswith(".tla")]
+                found = {Path(name).stem: jar.read(name).decode(errors="replace") for name in names}
+        else:
+            found = read_modules(Path(path).glob("*.tla"))
+        if not found:
+            raise UserError(f"--library {path}: there is no .tla file in it", ExitCode.USAGE)
+        modules |= found
+    return modules
+
+
+def _configurations(path: Path, words: Sequence[str]) -> list[tuple[str, cfg.Config]]:
+    """Return the root module and configuration of each model, in the order of the command line."""
     models: list[tuple[str, cfg.Config]] = []
     root = path.stem
     for word in words:
@@ -210,6 +241,71 @@ def _models(path: Path, words: Sequence[str]) -> list[tuple[str, cfg.Config]]:
     if path.stem not in dict(models):
         models.insert(0, (path.stem, cfg.parse(read(path.with_suffix(".cfg")))))
     return models
+
+
+def _parse(tools: toolchain.Toolchain, modules: dict[str, str], root: str) -> sany.Parsed:
+    try:
+        return sany.parse(tools, modules, root)
+    except UserError as error:
+        if "Cannot find source file" not in error.message:
+            raise
+        advice = "Name its directory or jar with --library PATH"
+        raise UserError(f"{error.message} {advice}", ExitCode.USAGE) from error
+
+
+def _passes(
+    runner: Runner, models: Sequence[MutatedModel], parsed: dict[str, sany.Parsed], budget_s: float
+) -> list[Pass]:
+    """Make the control runs, and return the passes. Liveness comes last, because it costs most."""
+    timeout_s = max(_CONTROL_MIN_S, _CONTROL_SHARE * budget_s)
+    safety, liveness = [], []
+    for model in models:
+        checked = model.config.checked
+        timed = control.run(runner, model.task(checked, timeout_s))
+        live = tuple(name for name in checked if _is_live(parsed[model.root], name))
+        safety.append(Pass(model, timed, tuple(it for it in checked if it not in live), False))
+        if live:
+            liveness.append(Pass(model, timed, live, True))
+    return safety + liveness
+
+
+def _mutants(
+    parsed: sany.Parsed, modules: dict[str, str], passes: Sequence[Pass], root: str
+) -> list[Mutation]:
+    """Return the mutants of the behaviours that the models of the root module have."""
+    own = [one for one in passes if one.model.root == root]
+    configs = [one.model.config for one in own]
+    constants = " ".join(word for config in configs for word in config.names("CONSTANTS"))
+    return mutants(
+        parsed,
+        modules,
+        behaviours=tuple(config.behaviour for config in configs),
+        properties=tuple(name for config in configs for name in config.checked),
+        numbers=re.findall(r"(\w+) ?= ?\d+\b", constants),
+        alike={pair for one in own for pair in one.control.alike},
+    )
+
+
+def _estimate_s(passes: Sequence[Pass], count: int, has_helper: bool) -> float:
+    total_s = sum(
+        it.control.estimate_s(count, live=it.live, has_helper=has_helper) for it in passes
+    )
+    return total_s / min(passes[0].model.limits.jobs, os.cpu_count() or 1)
+
+
+def _forecast(passes: Sequence[Pass], count: int, estimate_s: float, budget_s: float) -> str:
+    controls = [one.control for one in passes if not one.live]
+    said = (
+        f"Without a mutant, TLC checks {sum(it.states for it in controls):,} states in "
+        f"{seconds(sum(it.seconds for it in controls))}. "
+        f"The run with {count} mutants will take roughly {seconds(estimate_s)}."
+    )
+    if estimate_s > budget_s:
+        said += (
+            f" That exceeds the budget of {seconds(budget_s)}, so some will stay undecided. "
+            "Choose smaller constants, name definitions with --only, or raise --budget."
+        )
+    return said
 
 
 def _is_live(parsed: sany.Parsed, name: str) -> bool:
@@ -235,7 +331,7 @@ class Passes:
             mutant
             for mutant, it in self.tried.items()
             if not it.settled
-            and (one.config not in it.alike if one.live else mutant.operator != "unfair")
+            and (one.model.config not in it.alike if one.live else mutant.operator != "unfair")
         ]
         left = set(todo)
 
@@ -245,21 +341,21 @@ class Passes:
                 self.tried[mutant].outcomes.add(outcome)
                 self.tried[mutant].noticed_by = by
                 if outcome in _ALIKE:
-                    self.tried[mutant].alike.add(one.config)
+                    self.tried[mutant].alike.add(one.model.config)
 
         def tick() -> None:
             self.progress.update(len(todo) - len(left), "")
 
         if todo and time.monotonic() < self.deadline:
-            jobs = min(one.limits.jobs, len(todo))
+            jobs = min(one.model.limits.jobs, len(todo))
             self.progress.total = len(todo)
             in_parallel(share, [todo[at::jobs] for at in range(jobs)], jobs, self.runner, tick)
         for mutant in left:
             self.tried[mutant].late = True
 
     def _safety(self, one: Pass, mine: Sequence[Mutation]) -> Iterator[tuple[Mutation, str, str]]:
-        task = one.task(self.deadline - time.monotonic())
-        states = {it: _GLANCE if self.tried[it].reason else self.states for it in mine}
+        task = one.model.task(one.names, self.deadline - time.monotonic())
+        states = {it: _GLANCE if self.tried[it].is_explained else self.states for it in mine}
         if self.helper is None:
             results = switches.outcomes_by_tlc(self.runner, task, states)
         else:
@@ -268,46 +364,35 @@ class Passes:
             if next(results, None) == (None, "same", ""):
                 yield from ((mutant, outcome, by) for mutant, outcome, by in results if mutant)
             elif time.monotonic() < self.deadline:
-                self._control(one)
                 raise UserError(
-                    f"{one.root} holds, but TLC fails with the mutants in it: "
+                    f"{one.model.root} holds, but TLC fails with the mutants in it: "
                     "give it more --memory, or choose definitions with --only"
                 )
 
     def _liveness(self, one: Pass, mine: Sequence[Mutation]) -> Iterator[tuple[Mutation, str, str]]:
-        patience_s = max(_PATIENCE_MIN_S, _PATIENCE * self._control(one))
+        patience_s = max(_PATIENCE_MIN_S, _PATIENCE * one.control.seconds)
         for mutant in takewhile(lambda _: time.monotonic() < self.deadline, mine):
-            verdict = self.runner.run(one.task(patience_s, mutant)).verdict
+            timeout_s = min(patience_s, self.deadline - time.monotonic())
+            verdict = self.runner.run(one.model.task(one.names, timeout_s, mutant)).verdict
             if verdict.outcome == "violates" or verdict.kind == "evaluation":
                 yield mutant, "noticed", verdict.violated or verdict.kind or " or ".join(one.names)
-            else:
+            elif verdict.outcome == "ok" or time.monotonic() < self.deadline:
                 yield mutant, "differs" if verdict.outcome == "ok" else "endless", ""
-
-    def _control(self, one: Pass) -> float:
-        """Plain TLC on the specification as it is. Returns the seconds that it took."""
-        run = self.runner.run(one.task(None))
-        if run.verdict.outcome != "ok":
-            said = f"{run.verdict.said} ({run.verdict.detail})"
-            other = ", or pass --no-deadlock" * (run.verdict.violated == "Deadlock")
-            raise UserError(f"{one.root} as it is: {said}: fix that first{other}", ExitCode.SHORT)
-        return run.seconds
 
 
 def _untried(
     found: Sequence[Mutation],
     modules: dict[str, str],
-    notes: dict[str, Any],
+    notes: SurvivorsFile,
     earlier: dict[str, str],
 ) -> dict[Mutation, Tried]:
     """Each mutant with its written reason, and with what has noticed it in an earlier run."""
-    reasons = _reasons(notes)
     tried = {}
     for mutant in found:
         name = _name(mutant, modules)
-        fit = (why for known, why in reasons if known.fullmatch(f"{mutant.place.module} {name}"))
         outcomes = {"noticed"} if name in earlier else set()
-        place, reason = str(mutant.place), next(fit, "")
-        tried[mutant] = Tried(name, place, reason, outcomes, earlier.get(name, ""))
+        review = notes.review(mutant.place.module, name)
+        tried[mutant] = Tried(name, str(mutant.place), review, outcomes, earlier.get(name, ""))
     return tried
 
 
@@ -327,37 +412,19 @@ def _name(mutant: Mutation, modules: dict[str, str]) -> str:
     return f"{mutant.operator} {mutant.definition}: {before} -> {mutant.text}"
 
 
-def _notes(directory: Path) -> dict[str, Any]:
-    """The file of reasons. Its table `models` has the usual configurations of a module."""
-    path = directory / REASONS
-    try:
-        return tomllib.loads(read(path)) if path.exists() else {}
-    except tomllib.TOMLDecodeError as error:
-        raise UserError(f"{path}: {error}") from error
-
-
-def _reasons(notes: dict[str, Any]) -> list[tuple[re.Pattern[str], str]]:
-    """Pattern of `module mutant`, and the reason."""
-    found = []
-    for entry in notes.get("survivor", []):
-        if not {"mutant", "reason"} <= entry.keys() <= {"mutant", "reason", "module"}:
-            raise UserError(f"{REASONS}: {entry}: mutant and reason, perhaps module")
-        for mutant in [entry["mutant"]] if isinstance(entry["mutant"], str) else entry["mutant"]:
-            name = f"{entry.get('module', '*')} {mutant}"
-            found.append((re.compile(".*".join(map(re.escape, name.split("*")))), entry["reason"]))
-    return found
-
-
-def _report(tried: Sequence[Tried], took_s: float) -> dict[str, Any]:
-    said = {one.said for one in tried}
-    code = ExitCode.INCONCLUSIVE if "undecided" in said else ExitCode.OK
-    if "survived" in said:
+def _report(tried: Sequence[Tried], passes: Sequence[Pass]) -> dict[str, Any]:
+    counts = {kind: sum(one.said == kind for one in tried) for kind in _OUTCOMES}
+    code = ExitCode.INCONCLUSIVE if counts["undecided"] or counts["unreviewed"] else ExitCode.OK
+    if counts["survived"]:
         code = ExitCode.SHORT
+    noticing = {word for one in tried for word in one.noticed_by.split()}
     return {
-        "schema": "lychgate-mutate-1",
+        "schema": "lychgate-mutate-2",
         "exit_code": int(code),
-        "seconds": round(took_s, 1),
+        "states": sum(one.control.states for one in passes if not one.live),
+        "counts": counts,
         "not_tried": sum(one.late and one.said == "undecided" for one in tried),
+        "idle_properties": sorted({name for one in passes for name in one.names} - noticing),
         "mutants": [
             {
                 "mutant": one.name,
@@ -365,7 +432,7 @@ def _report(tried: Sequence[Tried], took_s: float) -> dict[str, Any]:
                 "outcome": one.said,
                 "noticed_by": one.noticed_by,
                 "reached": one.outcomes != {"unreached"},
-                "reason": one.reason,
+                "reason": one.review.reason if one.review else "",
             }
             for one in tried
         ],
@@ -373,21 +440,23 @@ def _report(tried: Sequence[Tried], took_s: float) -> dict[str, Any]:
 
 
 def _print(tried: Sequence[Tried], report: dict[str, Any], subject: str) -> None:
-    """The survivors first: they are what the command is for."""
-    for said, head in ("survived", "no property notices"), ("undecided", "the search did not end"):
+    """Print the mutants that need attention, and then the counts."""
+    for said, head in _HEADS.items():
         shown = [one for one in tried if one.said == said and not one.late]
         if shown:
             print(table(("place", head), [(one.place, one.name[:_SHOWN]) for one in shown]) + "\n")
-    kinds = ("noticed", "equivalent", "explained", "survived", "undecided")
-    counts = {kind: sum(one.said == kind for one in tried) for kind in kinds}
+    for module in report["pluscal"]:
+        print(f"{module} has a PlusCal algorithm. Names and line numbers refer to its translation.")
+    counts = report["counts"]
     told = ", ".join(f"{count} {kind}" for kind, count in counts.items() if count)
     print(subject)
     print(f"{len(tried)} mutants in {seconds(report['seconds'])}: {told}")
-    if report["not_tried"]:
-        late = report["not_tried"]
+    if late := report["not_tried"]:
         why = "the budget or the memory ended first"
         print(colour(f"{late} were not tried with every configuration: {why}", "note"))
+    if idle := report["idle_properties"]:
+        print(f"These properties were never the first to notice a mutant: {', '.join(idle)}.")
     if counts["survived"]:
-        print(f"for each survivor: a property that notices it, or a reason in {REASONS}")
+        print(f"Give each survivor a property that notices it, or an entry in {survivors.FILE}.")
     elif report["exit_code"] == ExitCode.OK:
-        print(colour("no unexplained survivor is left", "good"))
+        print(colour(f"Every survivor is explained. Known gaps: {counts['gap']}.", "good"))

@@ -55,6 +55,7 @@ class Expr:
     level: int
     place: TextSpan
     operands: tuple[Expr, ...]
+    binds: tuple[str, ...]  # the names that a quantifier or a constructor introduces
 
     def walk(self) -> Iterator[Expr]:
         yield self
@@ -68,6 +69,7 @@ class Definition:
     place: TextSpan
     level: int
     body: Expr
+    parameters: tuple[str, ...]
 
 
 @dataclass(frozen=True)
@@ -166,6 +168,7 @@ def read(xml: bytes, visible: Sequence[str]) -> Parsed:
             _place(node),
             int(node.findtext("level", "0")),
             _node(body[0], names),
+            _introduced(node, "params", names),
         )
         for uid, node in entries.items()
         if node.tag == "UserDefinedOpKind" and (body := node.find("body")) is not None and len(body)
@@ -203,7 +206,16 @@ def _node(element: ElementTree.Element, names: Mapping[str, str]) -> Expr:
         level=int(element.findtext("level", "0")),
         place=_place(element),
         operands=tuple(_children(element, names)),
+        binds=_introduced(element, "boundSymbols", names),
     )
+
+
+def _introduced(
+    element: ElementTree.Element, tag: str, names: Mapping[str, str]
+) -> tuple[str, ...]:
+    """Return the names of the parameters or bound variables that are listed under a tag."""
+    uids = element.iterfind(f"{tag}/*/FormalParamNodeRef/UID")
+    return tuple(names.get(uid.text or "", "") for uid in uids)
 
 
 def _children(element: ElementTree.Element, names: Mapping[str, str]) -> Iterator[Expr]:
