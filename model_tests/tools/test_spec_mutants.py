@@ -1,16 +1,16 @@
-"""Spec mutants: made from the source without breaking it, and a kill matrix that can be trusted."""
+"""`lychgate mutate` makes mutants that parse, and tells the truth about each of them."""
 
 from __future__ import annotations
 
 import json
-import tomllib
+import zipfile
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from dev.main_job import MANY_MUTANTS
-from lychgate_tools.check import mutants, switches
+from lychgate_tools.check import control, mutants, mutate, survivors, switches
 from lychgate_tools.check.mutants import Mutation, replaced
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.cli import main
@@ -25,7 +25,7 @@ PATHS = locate().paths()
 USUAL = {
     module
     for path in locate().root.rglob("survivors.toml")
-    for module in tomllib.loads(path.read_text("utf-8"))["models"]
+    for module in survivors.load(path.parent).models
 }
 
 
@@ -41,6 +41,8 @@ def test_replacement_keeps_columns() -> None:
     assert one.splitlines()[0] == "A == /\\ TRUE  /\\ y = 2"
     two = replaced(source, TextSpan("M", 2, 9, 3, 11), "TRUE")
     assert two.splitlines()[1:] == ["B == /\\ TRUE", "", "     /\\ z"]
+    longer = replaced(source, TextSpan("M", 1, 13, 1, 13), "(N + 1)")
+    assert longer.splitlines()[:2] == ["A == /\\ x = (N + 1)", "              /\\ y = 2"]
 
 
 def test_actions_are_found_by_the_rule_of_tlc(parsed: Parsed) -> None:
@@ -49,7 +51,8 @@ def test_actions_are_found_by_the_rule_of_tlc(parsed: Parsed) -> None:
 
 
 def _mutants(parsed: Parsed) -> list[Mutation]:
-    return mutants.mutants(parsed, MODULES, ("Spec",), ("TypeOK", "Mutex", "Counts", "Ends"))
+    properties = ("TypeOK", "Mutex", "Counts", "Ends")
+    return mutants.mutants(parsed, MODULES, ("Spec",), properties, numbers={"Max"})
 
 
 def test_every_operator_finds_its_places(parsed: Parsed) -> None:
@@ -60,7 +63,7 @@ def test_every_operator_finds_its_places(parsed: Parsed) -> None:
         ("never", "Done"),
         ("bound", "LockTry"),
         ("kept", "Unlock"),
-        ("garbage", "LockTry"),
+        ("number", "LockTry"),
         ("unfair", "Fairness"),
     } <= found
     assert "Barge" not in {definition for _, definition in found}, "not part of the behaviour"
@@ -75,7 +78,7 @@ def test_every_mutant_differs_and_parses(parsed: Parsed) -> None:
         source = mutant.applied(MODULES)["Tiny"]
         assert source != tiny.MODULE
         modules[f"Tiny{number}"] = source.replace("MODULE Tiny", f"MODULE Tiny{number}")
-    constants = f"CONSTANTS Workers, Max, {mutants.GARBAGE}\nVARIABLES pc, held, n\n"
+    constants = "CONSTANTS Workers, Max\nVARIABLES pc, held, n\n"
     instances = "".join(f"I{n} == INSTANCE {name}\n" for n, name in enumerate(modules))
     root = f"---- MODULE Root ----\n{constants}{instances}====\n"
     sany.parse(toolchain.find(), {**modules, "Root": root}, "Root")
@@ -128,14 +131,19 @@ def test_survivors_are_what_no_property_notices(
     assert (code, found[lost]) == (ExitCode.SHORT, "survived")
     assert found["bound Ask: n < 3 -> n <= 3"] == "noticed"
     (tmp_path / "survivors.toml").write_text(
-        """[[survivor]]\nmutant = ['x', '* Ask: asked*']\nreason = "nobody reads it"\n"""
+        """[[gap]]\nmutant = ['x', '* Ask: asked*']\nreason = "No property reads it."\n"""
+        """[[equivalent]]\nmutant = 'number Count: 2 -> 3'\nreason = "Nothing uses k."\n"""
+        """[[unreviewed]]\nmutant = '*'\nreason = "These are new."\n"""
     )
     code, found = _mutate(capsys, tmp_path, "Small")
-    assert found[lost] == "explained"
+    assert (found[lost], found["number Count: 2 -> 3"]) == ("gap", "equivalent")
+    assert (code, found["number Ask: 3 -> 2"]) == (ExitCode.INCONCLUSIVE, "noticed")
+    assert found["number Count: 1 -> 0"] == "unreviewed"
+    (tmp_path / "survivors.toml").unlink()
     code, found = _mutate(capsys, tmp_path, "Small Answered")
-    assert (code, found[lost]) == (ExitCode.OK, "noticed")
-    assert found["guard Done: n = 3 -> TRUE"] == "equivalent", "it adds steps that change nothing"
-    assert found["some Count: \\A -> \\E"] == "equivalent", "two ways to the same state"
+    assert found[lost] == "noticed"
+    assert found["guard Done: n = 3 -> TRUE"] == "same graph", "it adds steps that change nothing"
+    assert found["some Count: \\A -> \\E"] == "same graph", "two ways to the same state"
 
 
 @pytest.mark.slow
@@ -180,8 +188,7 @@ def test_the_helper_agrees_with_one_run_of_tlc_for_each_mutant() -> None:
     if classes is None:
         pytest.skip("this Java has no compiler")
     task = TlcTask(modules, "Save", "INIT Init\nNEXT Next\nINVARIANT Saved\nPROPERTY Rests\n")
-    made = mutants.mutants(sany.parse(tools, modules, "Save"), modules, ("Next",), ("Saved",))
-    found = [mutant for mutant in made if mutant.operator != "garbage"]
+    found = mutants.mutants(sany.parse(tools, modules, "Save"), modules, ("Next",), ("Saved",))
     states = dict.fromkeys(found, 100)
     with Runner(tools) as runner:
         outcomes = {it: said for it, said, _ in switches.outcomes(runner, classes, task, states)}
@@ -238,7 +245,7 @@ def test_steps_of_a_table_are_swapped() -> None:
     modules = {"T": text.format("b", "c", "end")}
     found = mutants.mutants(sany.parse(toolchain.find(), modules, "T"), modules, ("Next",), ())
     [swapped] = [it.applied(modules)["T"] for it in found if it.operator == "swaps"]
-    assert swapped.replace(" ", "") == text.format("c", "end", "b").replace(" ", "")
+    assert "".join(swapped.split()) == "".join(text.format("c", "end", "b").split())
 
 
 ABSTRACT = """---- MODULE Abstract ----
@@ -285,15 +292,15 @@ def test_a_module_that_refines_notices_a_step_that_it_needs(
 def test_every_survivor_of_our_models_is_explained(
     module: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """What no property notices has a reason in survivors.toml. `./run --all` tries the others."""
-    code = main(["mutate", str(PATHS[module]), "--jobs", "1", "--budget", "9m"])
-    out = capsys.readouterr().out
-    assert code == ExitCode.OK and "no unexplained survivor is left" in out, out
+    """Each survivor has an entry in survivors.toml. `./run --all` tries the other modules."""
+    main(["mutate", str(PATHS[module]), "--jobs", "1", "--budget", "9m", "--json"])
+    found = json.loads(capsys.readouterr().out)["mutants"]
+    assert not [one["mutant"] for one in found if one["outcome"] in ("survived", "undecided")]
 
 
 @pytest.mark.slow
 def test_the_examples_pin_the_file_system_down(capsys: pytest.CaptureFixture[str]) -> None:
-    """A mutant that changes no example counts as equivalent. Here it needs a reason as well."""
+    """A mutant that changes no example has the same graph. Here it needs a reason as well."""
     main(["mutate", str(PATHS["FileSystemExamples"]), "--jobs", "1", "--json"])
     found = json.loads(capsys.readouterr().out)["mutants"]
     assert {one["place"].split(":")[0] for one in found} == {"FileSystem", "Lines"}
@@ -313,6 +320,95 @@ def test_mutate_reads_the_configuration_of_a_newer_tlc(
     (tmp_path / "Counter.cfg").write_text(config + "CHECK_DEADLOCK FALSE\n")
     main(words)
     assert "guard Ask: n < 3 -> TRUE" in capsys.readouterr().out.partition("did not end")[2]
+
+
+WRONG = r"""---- MODULE Wrong ----
+EXTENDS Naturals, Lent
+CONSTANT Max
+VARIABLES sent, seen, open, at
+Init == sent = 0 /\ seen = 0 /\ open = TRUE /\ at = [p \in {"a", "b"} |-> "out"]
+Send == Below(sent, 9) /\ sent < Max /\ sent' = sent + 1 /\ UNCHANGED <<seen, open, at>>
+See == seen' = (IF open THEN sent ELSE 7) /\ UNCHANGED <<sent, open, at>>
+Enter(p) ==<tab>/\ \A q \in DOMAIN at : at[q] = "out"
+<tab><tab>/\ at[p] = "out" /\ at' = [at EXCEPT ![p] = "in"] /\ UNCHANGED <<sent, seen, open>>
+Next == Send \/ See \/ \E p \in DOMAIN at : Enter(p)
+Bounded == seen <= sent /\ sent <= Max
+Alone == at["a"] = "out" \/ at["b"] = "out"
+Fresh == [][seen' # seen => seen' = sent]_seen
+Vacuous == sent = sent
+(* --algorithm Wrong *)
+====
+"""
+LENT = "---- MODULE Lent ----\nEXTENDS Naturals\nBelow(a, b) == a < b\n====\n"
+
+
+def _write_wrong(directory: Path) -> list[str]:
+    (directory / "Wrong.tla").write_text(WRONG.replace("<tab>", "\t"))
+    (directory / "Wrong.cfg").write_text(
+        "INIT Init NEXT Next CONSTANT Max = 2 INVARIANTS Bounded Alone Vacuous PROPERTY Fresh"
+    )
+    with zipfile.ZipFile(directory / "lent.jar", "w") as jar:
+        jar.writestr("modules/Lent.tla", LENT)
+    return ["mutate", str(directory / "Wrong.tla"), "--jobs", "1"]
+
+
+def test_wrong_values_are_tried(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The module also has tabs, and it uses a library, which must stay whole."""
+    main([*_write_wrong(tmp_path), "--library", str(tmp_path / "lent.jar"), "--json"])
+    out, err = capsys.readouterr()
+    report = json.loads(out)
+    noticed_by = {one["mutant"]: one["noticed_by"] for one in report["mutants"]}
+    assert noticed_by["number Send: Max -> (Max + 1)"] == "Bounded"
+    assert noticed_by["number Send: Max -> (Max - 1)"] == ""
+    assert noticed_by["variable Send: sent -> seen"] != "evaluation"
+    assert noticed_by["branch See: open -> ~(open)"] == "Fresh"
+    assert noticed_by["index Enter: q -> p"] == "Alone"
+    assert "index Enter: p -> q" not in noticed_by, "q is not in scope there"
+    swaps = {name.partition(": ")[2] for name in noticed_by if name.startswith("variable")}
+    assert swaps == {"sent -> seen"}, "only the two numbers are of one kind"
+    assert {one["place"].split(":")[0] for one in report["mutants"]} == {"Wrong"}
+    assert report["idle_properties"] == ["Vacuous"]
+    assert f"The run with {len(report['mutants'])} mutants will take roughly" in err
+
+
+def test_mutate_asks_for_a_library_and_speaks_of_pluscal(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    words = _write_wrong(tmp_path)
+    assert main(words) == ExitCode.USAGE
+    assert "--library PATH" in capsys.readouterr().err
+    (tmp_path / "library").mkdir()
+    words += ["--library", str(tmp_path / "library")]
+    assert main(words) == ExitCode.USAGE
+    assert "no .tla file" in capsys.readouterr().err
+    (tmp_path / "library" / "Lent.tla").write_text(LENT)
+    assert main([*words, "--budget", "0.01s"]) == ExitCode.INCONCLUSIVE
+    out, err = capsys.readouterr()
+    assert "That exceeds the budget" in err and "were not tried" in out
+    assert "line numbers refer to its translation" in out
+
+
+def test_a_model_that_is_too_large_is_refused(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """This counter never stops, so no machine is fast enough."""
+    monkeypatch.setattr(mutate, "_CONTROL_MIN_S", 1.0)
+    (tmp_path / "Counter.tla").write_text(COUNTER.replace("n < 3", "n >= 0"))
+    (tmp_path / "Counter.cfg").write_text("INIT Init\nNEXT Next\n")
+    words = ["mutate", str(tmp_path / "Counter.tla"), "--budget", "5s"]
+    assert main(words) == ExitCode.INCONCLUSIVE
+    assert "too large to mutate" in capsys.readouterr().err
+
+
+def test_variables_that_share_only_the_empty_set_are_not_alike() -> None:
+    dump = "State 1:\n/\\ a = {}\n/\\ b = {}\n/\\ c = {1, 2}\n\nState 2:\n/\\ a = { 1,\n  2 }\n"
+    assert control.alike_variables(dump) == {("a", "c"), ("c", "a")}
+
+
+def test_an_entry_must_say_whether_it_is_a_gap(tmp_path: Path) -> None:
+    (tmp_path / "survivors.toml").write_text("[[survivor]]\nmutant = 'x'\nreason = 'y'\n")
+    with pytest.raises(UserError, match="survivor is unknown"):
+        survivors.load(tmp_path)
 
 
 def test_mutate_needs_a_spec_that_holds(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

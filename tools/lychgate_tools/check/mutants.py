@@ -92,8 +92,7 @@ def mutants(
         key=lambda one: (-one.level, one.place.module, one.place.line, one.place.column),
     )
     steps = _steps(ordered)
-    in_steps = parsed.reachable(*(parsed.definitions[uid].name for uid in actions))
-    stepping = {parsed.definitions[uid].place for uid in in_steps}
+    initial = {parsed.definitions[it].place for it in parsed.reachable(*behaviours, without=actions)}
     adding = _with_arithmetic(modules)
     shared = {parsed.definitions[uid].place for uid in yardstick}
     for definition in ordered:
@@ -105,7 +104,7 @@ def mutants(
         moved = (*_swapped(definition, ordered, steps), *_in_table(definition))
         constants = numbers if definition.place.module in adding else ()
         # Init assigns to variables without a prime, so we cannot tell there which ones it reads.
-        variables = alike if definition.place in stepping else ()
+        variables = () if definition.place in initial else alike
         wrong = _wrong(parsed, definition, constants, variables)
         for mutant in (*_of(definition, modules, steps), *moved, *wrong):
             if tuple(mutant.edits) not in seen and _changes(mutant, modules):

@@ -24,6 +24,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from lychgate_tools.check.mutants import EXTENDS, HEADER, Mutation, text_at
+from lychgate_tools.check.spec_text import Source
+from lychgate_tools.tlc import cfg
 from lychgate_tools.tlc.runner import Runner, TlcRun, TlcTask
 from lychgate_tools.tlc.sany import TextSpan
 
@@ -55,9 +57,10 @@ def outcomes(
     task = replace(task, modules=switched(task.modules, list(mutants)) | _root(task))
     command = (_NAME, _ROOT, str(task.deadlock), *map(str, mutants.values()))
     numbered = [None, *mutants]
+    source = Source(task.modules)
     with closing(runner.lines(task, helper, command)) as lines:
         for result in filter(None, map(_RESULT.match, lines)):
-            yield numbered[int(result[1])], result[2], result[3]
+            yield numbered[int(result[1])], result[2], _named(source, task, result[3])
 
 
 def outcomes_by_tlc(
@@ -86,7 +89,8 @@ def outcomes_by_tlc(
         run, graph = _with_graph(runner, mutated)
         verdict = run.verdict
         if verdict.outcome == "violates" or verdict.kind == "evaluation":
-            yield mutant, "noticed", verdict.violated or verdict.kind
+            by = _named(Source(mutated.modules), mutated, verdict.violated or verdict.kind)
+            yield mutant, "noticed", by
         elif verdict.outcome != "ok":
             return  # The time or the memory is used up, so the others count as not tried.
         elif (verdict.distinct or 0) > states:
@@ -95,6 +99,11 @@ def outcomes_by_tlc(
             yield mutant, "unreached", ""
         else:
             yield mutant, "same" if graph == control_graph else "differs", ""
+
+
+def _named(source: Source, task: TlcTask, said: str) -> str:
+    """Return the name of a violated property. TLC names an action property by its place."""
+    return source.property_at(said, _ROOT, cfg.parse(task.config).properties)
 
 
 def _with_graph(runner: Runner, task: TlcTask) -> tuple[TlcRun, set[tuple[str, ...]]]:
