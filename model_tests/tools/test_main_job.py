@@ -136,3 +136,9 @@ def test_ctrl_c_ends_the_run_and_all_that_it_has_started(tmp_path: Path) -> None
     assert (job.returncode, err.splitlines()[-1]) == (130, b"./dev: interrupted")
     assert b"Traceback" not in err
     assert processes_below(tmp_path) == []
+
+
+def test_a_summary_of_mutants_shows_gaps_and_unreviewed_survivors() -> None:
+    counts = {"noticed": 7, "gap": 2, "unreviewed": 3, "survived": 0}
+    summary = main_job.summarise({"counts": counts, "idle_properties": []})
+    assert summary.startswith("7 noticed, 2 gap, 3 unreviewed; an unreviewed survivor may be a bug")

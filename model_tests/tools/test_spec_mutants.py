@@ -293,7 +293,7 @@ def test_every_survivor_of_our_models_is_explained(
     module: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Each survivor has an entry in survivors.toml. `./run --all` tries the other modules."""
-    main(["mutate", str(PATHS[module]), "--jobs", "1", "--budget", "9m", "--json"])
+    main(["mutate", str(PATHS[module]), "--jobs", "1", "--budget", "30m", "--json"])
     found = json.loads(capsys.readouterr().out)["mutants"]
     assert not [one["mutant"] for one in found if one["outcome"] in ("survived", "undecided")]
 
@@ -301,7 +301,7 @@ def test_every_survivor_of_our_models_is_explained(
 @pytest.mark.slow
 def test_the_examples_pin_the_file_system_down(capsys: pytest.CaptureFixture[str]) -> None:
     """A mutant that changes no example has the same graph. Here it needs a reason as well."""
-    main(["mutate", str(PATHS["FileSystemExamples"]), "--jobs", "1", "--json"])
+    main(["mutate", str(PATHS["FileSystemExamples"]), "--jobs", "1", "--budget", "30m", "--json"])
     found = json.loads(capsys.readouterr().out)["mutants"]
     assert {one["place"].split(":")[0] for one in found} == {"FileSystem", "Lines"}
     assert not [one["mutant"] for one in found if not one["noticed_by"] and not one["reason"]]

@@ -126,8 +126,17 @@ TwoBatchesAtMost ==
   \A steps \in {{"begin"}, {"write", "fsync"}} :
     \A c, d \in Callers : pc[c] \in steps /\ pc[d] \in steps => c = d
 
+\* Each fault can happen, and a caller gets an indefinite error only if no better result is known.
+FaultsAreTold ==
+  \A c \in Callers :
+    /\ pc[c] = "write" => ENABLED (Fail(c) /\ told'[c] = "absent")
+    /\ pc[c] = "begin" => (ENABLED TimeOut(c) <=> \E l \in Callers : pc[l] \in {"write", "fsync"})
+    /\ pc[c] = "follow" => ENABLED (Interrupt(c) /\ told'[c] = "unknown")
+    /\ pc[c] = "follow" /\ pc[batch[c]] = "done" /\ state[batch[c]] = "collecting" =>
+         ENABLED (Wake(c) /\ pc'[c] = "join")
+
 EveryoneIsTold == <>(\A c \in Callers : pc[c] = "done")
 
 THEOREM Spec => [](TypeOK /\ AcknowledgedIsDurable /\ FailedIsAbsent /\ WrittenOnce)
-THEOREM Spec => []TwoBatchesAtMost /\ EveryoneIsTold
+THEOREM Spec => [](TwoBatchesAtMost /\ FaultsAreTold) /\ EveryoneIsTold
 =============================================================================

@@ -147,6 +147,8 @@ HolderDecides ==
     /\ {ENABLED Ack(c, h[1], h[2], TRUE), ENABLED Retry(c, h[1], h[2], TRUE)}
          \cup {ENABLED Quarantine(c, h[1], h[2], TRUE, r) : r \in Reasons}
          = {h[2] = item[h[1]].attempt}
+    \* Fenced would say nothing if such an end were not noted.
+    /\ ~ENABLED (Ack(c, h[1], h[2], TRUE) /\ ended'[h[1]] = << >>)
 
 \* A claim uses up one attempt, a retry waits for its delay, and nothing else touches either.
 RetriesAreExact ==
@@ -158,9 +160,11 @@ RetriesAreExact ==
        /\ item[s].st = "c" /\ item'[s].st = "p" =>
             item'[s].until = now + Delay /\ item'[s].length = Delay]_vars
 
-\* As long as there are numbers, an item can be added; and time passes.
+\* As long as there are numbers, an item can be added; and time passes.  Faults can happen.
 Progress == /\ ~poisoned /\ next \in Items => ENABLED (Enqueue /\ item'[next].st = "p")
             /\ now < Latest => ENABLED (Tick /\ now' > now)
+            /\ ~poisoned => ENABLED (Fail /\ poisoned')
+            /\ jumpsLeft > 0 => ENABLED (Jump(0) /\ now' = 0)
 
 \* A poisoned queue can be opened again.  Until then nothing changes, and the open ends no lease.
 CanReopen == poisoned => ENABLED (Reopen /\ ~poisoned')

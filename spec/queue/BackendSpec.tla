@@ -116,12 +116,16 @@ Next ==
 Spec == Init /\ [][Next]_vars
 
 \* What must happen: each call can be made at any time, shows at once, and earns its guarantee.
+\* A transaction does only one thing to a task.
 CallsWork ==
   \A i \in Ids :
     /\ ENABLED (AddTask(i) /\ task'[i].now) /\ ENABLED (RemoveTask(i) /\ ~task'[i].now)
     /\ task[i].now => ENABLED (Sync({i}, {i}) /\ i \in owed')
     /\ ENABLED (AddDead(i) /\ dead'[i].now /\ i \in owed')
     /\ ENABLED (DropDead({i}) /\ dead'[i] = Absent)
+    /\ ENABLED (Transact({}, {i}, {}) /\ task'[i] = Absent /\ dead'[i].now /\ i \in owed')
+    /\ ENABLED (Transact({}, {}, {i}) /\ task'[i] = Absent)
+    /\ ~ENABLED (Transact({i}, {i}, {}) \/ Transact({i}, {}, {i}) \/ Transact({}, {i}, {i}))
 
 \* An interrupted call may leave an entry in doubt, until the next writer or a crash settles it.
 \* The handoff keeps the promise for a task that is durably dead.

@@ -155,6 +155,12 @@ Progress ==
             ENABLED (Look(w) /\ IF orphans = {} THEN since'[w] = 0 ELSE has'[w] # {})
   /\ (\A x \in Processes : has[x] = {}) /\ (\A w \in Workers \cap up : since[w] < Interval) =>
        ENABLED Tick
+  \* StartsInTime would say nothing if waiting were not counted, or if a kill ended no process.
+  /\ \A t \in Added \ (done \cup UNION {running[w] : w \in Workers}) :
+       (\E w \in Workers \cap up : has[w] = {}) =>
+         ~ENABLED (Tick /\ waited'[t] = 0)
+  /\ \A x \in up : kills < KillMax =>
+       ENABLED (Kill(x) /\ x \notin up' /\ \A w \in Workers \ {x} : running'[w] = running[w])
 
 THEOREM Spec => [](TypeOK /\ OneOwner /\ EndsOnce /\ Progress) /\ NothingLost /\ FirstTaskCounts
 THEOREM Spec => [](BatchMax = 1 => StartsInTime) /\ OneRunAtATime

@@ -45,7 +45,7 @@ _GRACE_S = 1.2  # what children get for their clean-up after Ctrl-C
 _MARK = "LYCHGATE_RUN"
 
 # The mutants of these modules take minutes. `./test --all` tries those of the other modules.
-MANY_MUTANTS = ("Sql", "Delivery", "MCDeadTasks", "MCLock", "Queue")
+MANY_MUTANTS = ("Sql", "Delivery", "MCDeadTasks", "MCLock", "Queue", "Wal", "DeadLetter")
 _MODULES = {"lychgate": "lychgate_tools.cli", "./dev": "dev.cli"}
 _NO_STRACE = (
     "strace is not installed, so kills at every call, power cuts and failed system calls cannot be "
@@ -358,12 +358,22 @@ def summarise(report: dict[str, Any]) -> str:
         walked = sum(model["walked"] for model in report["models"])
         steps = f"all {edges:,}" if walked == edges else f"only {walked:,} of {edges:,}"
         return f"the engine takes {steps} edges of {len(report['models'])} state graphs"
+    if "idle_properties" in report:
+        return _mutants(report)
     if "dead_actions" in report:
         return _models(report)
     if report.get("answer"):
         return " · ".join(f"{guarantee}: {found}" for guarantee, found in report["answer"].items())
     counts = {word: count for word, count in report.get("counts", {}).items() if count}
     return ", ".join(f"{count} {word}" for word, count in counts.items()) or "done"
+
+
+def _mutants(report: dict[str, Any]) -> str:
+    """Count the outcomes of `lychgate mutate`, and say why unreviewed survivors do not pass."""
+    said = ", ".join(f"{count} {word}" for word, count in report["counts"].items() if count)
+    if report["counts"]["unreviewed"]:
+        said += "; an unreviewed survivor may be a bug that no property notices"
+    return said
 
 
 def _models(report: dict[str, Any]) -> str:

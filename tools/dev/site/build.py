@@ -68,7 +68,10 @@ _ORDER = (
             "CHANGELOG",
         ),
     ),
-    ("Understand", ("spec-tour", "spec-names", "file-system-spec", "testing", "decisions")),
+    (
+        "Understand",
+        ("spec-tour", "spec-names", "mutate", "file-system-spec", "testing", "decisions"),
+    ),
     ("Evidence", ("crash-results", "results", "litmus", "performance", "diagrams")),
 )
 """Groups of the navigation; a page that is not named comes in a group of its own."""

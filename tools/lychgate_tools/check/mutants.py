@@ -92,7 +92,9 @@ def mutants(
         key=lambda one: (-one.level, one.place.module, one.place.line, one.place.column),
     )
     steps = _steps(ordered)
-    initial = {parsed.definitions[it].place for it in parsed.reachable(*behaviours, without=actions)}
+    initial = {
+        parsed.definitions[it].place for it in parsed.reachable(*behaviours, without=actions)
+    }
     adding = _with_arithmetic(modules)
     shared = {parsed.definitions[uid].place for uid in yardstick}
     for definition in ordered:
