@@ -131,7 +131,7 @@ FaultsAreTold ==
   \A c \in Callers :
     /\ pc[c] = "write" => ENABLED (Fail(c) /\ told'[c] = "absent")
     /\ pc[c] = "begin" => (ENABLED TimeOut(c) <=> \E l \in Callers : pc[l] \in {"write", "fsync"})
-    /\ pc[c] = "follow" => ENABLED (Interrupt(c) /\ told'[c] = "unknown")
+    /\ pc[c] \notin {"join", "done"} => ENABLED (Interrupt(c) /\ told'[c] = "unknown")
     /\ pc[c] = "follow" /\ pc[batch[c]] = "done" /\ state[batch[c]] = "collecting" =>
          ENABLED (Wake(c) /\ pc'[c] = "join")
 

@@ -123,6 +123,7 @@ CallsWork ==
     /\ task[i].now => ENABLED (Sync({i}, {i}) /\ i \in owed')
     /\ ENABLED (AddDead(i) /\ dead'[i].now /\ i \in owed')
     /\ ENABLED (DropDead({i}) /\ dead'[i] = Absent)
+    /\ ENABLED (Transact({i}, {}, {}) /\ task'[i].now /\ dead' = dead /\ i \in owed')
     /\ ENABLED (Transact({}, {i}, {}) /\ task'[i] = Absent /\ dead'[i].now /\ i \in owed')
     /\ ENABLED (Transact({}, {}, {i}) /\ task'[i] = Absent)
     /\ ~ENABLED (Transact({i}, {i}, {}) \/ Transact({i}, {}, {i}) \/ Transact({}, {i}, {i}))
