@@ -210,6 +210,11 @@ RemovalStays == \A p \in Callers : todo[p] = <<"Unlock">> =>
 
 THEOREM Spec => [](OneAtATime /\ NoLoss /\ RemovalStays)
 
+\* While a worker lives, no other worker gets its tasks, because both would then run them.
+TasksStayPut == [][\A t \in Tasks : wal[t] \in up' => wal'[t] \in {wal[t], "released"}]_vars
+
+THEOREM Spec => TasksStayPut
+
 \* PROGRESS.  We assume that the faults end at some time, that callers keep running, that a dead
 \* worker starts again, and that a task whose handoff has failed is given up again.
 FairSpec == /\ Spec /\ <>[][~Fault]_vars

@@ -37,6 +37,10 @@ WithoutFlagForRename == [Omit({"SetFlag"}) EXCEPT !.add = Add]
 HealByFsyncDir == AddIs(<<"Lock", "ReadFlag", "FsyncDir">> \o AppendSteps)
 ReleaseFirst   == AddIs(<<"Release">> \o Except(Add, {"Release"}))
 
+\* A worker that starts takes every log that it finds, and does not ask whether its owner lives.
+TakeOverAll(p) == /\ Do(p, "TakeOver") /\ Move(TasksAt({"orphaned"} \cup Workers), WorkerOf(p))
+                  /\ up' = up \cup {WorkerOf(p)} /\ UNCHANGED <<files, locks, deleted>>
+
 \* If the threads of a worker share one descriptor, flock admits them all.  The original design
 \* adds a flag in memory, which is set while a thread of this worker is inside.
 SharedDescriptor(p) == \A q \in flock : WorkerOf(q) = WorkerOf(p)

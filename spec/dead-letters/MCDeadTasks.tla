@@ -27,6 +27,7 @@ PlanAfterWrite == <<{Adds("b")}, {List, Removes("b")}, {Adds("c")}>>
 PlanOrphan == <<{Adds("b")}, {Removes("c")}, {Removes("b")}>>
 PlanPair == <<{Adds("b")}, {Removes("a"), List}>>
 PlanThree == <<{Adds("b")}, {Removes("a")}, {Adds("c")}>>
+PlanAfterRemove == <<{Adds("b")}, {Removes("a")}, AnyCall>>
 PlanRemoveAbsent == <<{Removes("b")}>>
 PlanTiny == <<{Adds("b"), Removes("a"), Removes("b"), List}, {Adds("b")}>>
 

@@ -311,11 +311,19 @@ DuplicateIsNotLost == unserved => WaitsForFirstRun # {}
 \* A task that has ended never waits again. So two operators make one successor.
 EndedStaysEnded == [][\A t \in added \ RowIds(db) : t \notin RowIds(db')]_vars
 
+\* The next thread hears that a task was interrupted exactly if its last claim ended without an
+\* outcome. The queue counts that as a crash, so a wrong mark could make a sound task a dead one.
+SendsOutcome(s) == held'[s] # held[s] /\ worker'[WorkerOf(s)] # "left"
+InterruptionsAreExact ==
+  [][\A s \in Slots : Runs(s) /\ Owns(s) /\ held[s].id \in RowIds(db') =>
+       (db'.row[held[s].id].slot # s \/ db'.row[held[s].id].token # held[s].token
+          => db'.row[held[s].id].interrupted = ~SendsOutcome(s))]_vars
+
 \* No task stays stored for ever, even if its worker was killed.
 EveryTaskEnds == \A t \in Tasks : t \in RowIds(db) ~> t \notin RowIds(db)
 
 THEOREM Spec => /\ [](LeaseIsKept /\ OneClaimPerThread /\ KeySuppressesDuplicates /\ DuplicateIsNotLost)
-                /\ EndedStaysEnded
+                /\ EndedStaysEnded /\ InterruptionsAreExact
 THEOREM FaultMax <= 1 \/ "outage" \notin Faults => (Spec => []LivingWorkersKeepClaims)
 THEOREM FairSpec => EveryTaskEnds
 =============================================================================

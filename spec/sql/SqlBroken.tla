@@ -26,6 +26,9 @@ InterruptAtOnce(row) == TRUE
 \* Nobody sweeps, as if each short-lived worker waited an interval before its first sweep.
 NeverInterrupt(row) == FALSE
 
+\* A claim ends without a mark, so the queue never counts the crashes of a task.
+NotMarked(row) == Unclaimed(row)
+
 \* The waiting task runs before the application's transaction commits, and misses its changes.
 NothingLocked == {}
 
