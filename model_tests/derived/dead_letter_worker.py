@@ -6,6 +6,7 @@ runs it on real files. A task is only its id here, which is also the body of its
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterable
 from posixpath import basename
 
@@ -40,6 +41,10 @@ class Worker:
         return str(task)
 
     def remove_task(self, task_id: str) -> None:
+        # Only one thread at a time may be inside the log, and another one may enqueue before this
+        # step. So the thread stops outside, where the backend's threads wait for their turn.
+        if isinstance(thread := threading.current_thread(), SteppedThread):
+            thread.reach(SystemCall("turn", LOG, ()))
         self.wal.append([seal(f"rem:{task_id}".encode())])
         self.sync()
 

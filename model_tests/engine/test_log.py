@@ -12,7 +12,7 @@ import pytest
 
 import lychgate
 from lychgate import Disk, Queue, Registry
-from lychgate.queue.log import log
+from lychgate.log import queue_log as log
 
 EVIL = "x\x1b[2J\nERROR all is lost\r\u2028\x85y"
 

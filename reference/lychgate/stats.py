@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import logging
 from collections import Counter
 
-log = logging.getLogger("lychgate.store")
+from lychgate.log import store_log
 
 
 class Stats:
@@ -23,7 +22,7 @@ class Stats:
         if message not in self._reported:
             self._reported.add(message)
             self.count(name)
-            log.warning("%s", message)
+            store_log.warning("%s", message)
 
     def snapshot(self) -> dict[str, int]:
         """The counters that are not zero, by name."""

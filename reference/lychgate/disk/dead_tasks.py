@@ -23,8 +23,9 @@ from lychgate.disk.format import IdFilter, failed_at, id_field, parse_dead, reco
 from lychgate.disk.group_commit import GroupCommit
 from lychgate.disk.search import lines_starting_with
 from lychgate.errors import DeadTasksLockTimeout
+from lychgate.log import store_log
 from lychgate.records import Codec, DeadTask
-from lychgate.stats import Stats, log
+from lychgate.stats import Stats
 from lychgate.threads import Locks
 
 R = TypeVar("R")
@@ -210,7 +211,7 @@ class _WatchedFs:
         if self.expects_file:
             self.expects_file = False
             self._stats.count("dead_files_missing")
-            log.warning("%s", deleted(self._live_path))
+            store_log.warning("%s", deleted(self._live_path))
 
     def open(self, path: str, mode: OpenMode) -> int:
         try:

@@ -21,7 +21,7 @@ from lychgate.backend import RUNNING, Backend, Depth, SharedBackend, is_running
 from lychgate.clock import Clock
 from lychgate.core.handoff import give_up
 from lychgate.errors import ConfigError, Refused
-from lychgate.queue.log import log
+from lychgate.log import queue_log as log
 from lychgate.queue.store import (
     Claim,
     DeadLetter,

@@ -13,12 +13,12 @@ from lychgate.backend import Backend
 from lychgate.clock import Clock
 from lychgate.errors import ConfigError, Refused
 from lychgate.ids import TaskIds
+from lychgate.log import queue_log as log
 from lychgate.queue import requeue
 from lychgate.queue.adapter import BackendStore
 from lychgate.queue.backpressure import BackPressure
 from lychgate.queue.errors import NotRetriable, QueueBusy, QueueClosed, Unloadable
 from lychgate.queue.job import Job, name_of, to_json
-from lychgate.queue.log import log
 from lychgate.queue.options import Options, TaskCall
 from lychgate.queue.policy import Limits, publish_time
 from lychgate.queue.runner import Hook, RunCoroutine, Runner

@@ -13,11 +13,11 @@ from typing import Any
 
 from lychgate.clock import Clock
 from lychgate.errors import Refused
+from lychgate.log import queue_log as log
 from lychgate.queue import outcomes
 from lychgate.queue.errors import TimeLimitExceeded, Unloadable
 from lychgate.queue.fork import ending_forked_children
 from lychgate.queue.job import Job, from_json, to_json
-from lychgate.queue.log import log
 from lychgate.queue.policy import Limits
 from lychgate.queue.store import Claim, DeadLetter, Done, Outcome, Retry
 from lychgate.queue.task import Current, Registry, TaskSpec, running

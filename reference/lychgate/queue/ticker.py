@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from lychgate.clock import Clock
-from lychgate.queue.log import log
+from lychgate.log import queue_log as log
 from lychgate.stats import Stats
 from lychgate.threads import Threads
 

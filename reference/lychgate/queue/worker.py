@@ -18,9 +18,9 @@ from typing import NamedTuple, TypeVar
 
 from lychgate.clock import Clock
 from lychgate.errors import Refused
+from lychgate.log import queue_log as log
 from lychgate.queue.errors import StoreUnavailable, TimeLimitExceeded
 from lychgate.queue.job import to_json
-from lychgate.queue.log import log
 from lychgate.queue.outcomes import after_refusal, is_suspect
 from lychgate.queue.policy import Limits
 from lychgate.queue.runner import Run, RunCoroutine, Runner

@@ -1,4 +1,4 @@
-"""The queue's logger. Whatever a task's id or an error says, it cannot forge a line of the log.
+"""The engine's loggers. No id of a task, name of a file or error can forge a line of the log.
 
 Ids, names and messages come from anybody who can enqueue. Control characters in them are escaped,
 line breaks included; so are those in the messages of a traceback, whose own lines stay as they are.
@@ -61,5 +61,7 @@ def _messages(first: BaseException) -> Iterator[str]:
             errors += error.exceptions
 
 
-log = logging.getLogger("lychgate.queue")
-log.addFilter(Escaping())
+queue_log = logging.getLogger("lychgate.queue")
+queue_log.addFilter(Escaping())
+store_log = logging.getLogger("lychgate.store")
+store_log.addFilter(Escaping())
