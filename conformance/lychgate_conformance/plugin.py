@@ -56,7 +56,7 @@ def pytest_addoption(parser: Any) -> None:
     group.addoption(
         "--lychgate-server",
         metavar="COMMAND",
-        help="start the store's server, and crash it too, as `lychgate conform --server` does",
+        help="start the store's server, and crash it too, as --server of `lychgate conform` does",
     )
     group.addoption(
         "--lychgate-server-setup", metavar="COMMAND", help="prepare an empty {dir} with this first"
