@@ -388,6 +388,17 @@ def test_mutate_asks_for_a_library_and_speaks_of_pluscal(
     assert "line numbers refer to its translation" in out
 
 
+@pytest.mark.parametrize("library", ["missing", "Wrong.tla", "lent.jar"])
+def test_a_library_that_cannot_be_read_is_refused(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], library: str
+) -> None:
+    words = _write_wrong(tmp_path)
+    jar = tmp_path / "lent.jar"
+    jar.write_bytes(jar.read_bytes().replace(b"MODULE", b"BROKEN"))
+    assert main([*words, "--library", str(tmp_path / library)]) == ExitCode.USAGE
+    assert "neither a directory nor a readable jar" in capsys.readouterr().err
+
+
 def test_a_model_that_is_too_large_is_refused(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -17,6 +17,7 @@ import re
 import sys
 import time
 import zipfile
+import zlib
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
@@ -49,7 +50,7 @@ _HEADS = {
 }
 _LIVE = ("$WF", "$SF", "<>", "~>", "\\leadsto")
 _PATIENCE, _PATIENCE_MIN_S = 5.0, 30.0  # a mutant may take so many times as long as the control
-_ALIKE = ("same", "unreached")
+_ALIKE = ("same", "unreached")  # With these outcomes, a mutant has the graph of the original.
 _GLANCE = 100  # states of its own, after which the written reason of a mutant is believed
 _SHOWN = 90  # columns of a mutant's name
 _NO_HELPER = (
@@ -101,10 +102,11 @@ class Tried:
     name: str
     place: str
     review: Review | None
-    outcomes: set[str] = field(default_factory=set)  # as in `switches.outcomes`
+    outcomes: set[str] = field(default_factory=set)  # of the passes; see `switches.outcomes`
     noticed_by: str = ""
-    alike: set[cfg.Config] = field(default_factory=set)  # same graph and fairness: equally live
-    late: bool = False  # some pass has ended before its turn
+    # In these models the mutant has the original's graph, so their liveness passes skip it.
+    alike: set[cfg.Config] = field(default_factory=set)
+    late: bool = False  # Some pass ran out of time or memory before it got to this mutant.
 
     @property
     def is_explained(self) -> bool:
@@ -126,6 +128,7 @@ class Tried:
 
     @property
     def settled(self) -> bool:
+        """Whether later passes skip the mutant: it is noticed, or it differs and is explained."""
         differs = bool(self.outcomes - {*_ALIKE})
         return "noticed" in self.outcomes or (self.is_explained and differs)
 
@@ -189,6 +192,7 @@ def run(args: argparse.Namespace) -> int:
     with Runner(tools) as runner, Progress("mutants", unit="mutants") as progress:
         parsed = {root: _parse(tools, modules, root) for root in {it.root for it in models}}
         passes = _passes(runner, models, parsed, args.budget)
+        # survivors.toml may declare modules as given, and those are not mutated.
         given = notes.given.get(path.stem, "").split()
         mutable = {name: source for name, source in own.items() if name not in given}
         found = _mutants(parsed[path.stem], mutable, passes, path.stem)
@@ -217,16 +221,27 @@ def _libraries(paths: Sequence[str]) -> dict[str, str]:
     """Return the modules in these directories and jars, by name. The first of a name counts."""
     modules: dict[str, str] = {}
     for path in reversed(paths):
-        if zipfile.is_zipfile(path):
-            with zipfile.ZipFile(path) as jar:
-                names = [name for name in jar.namelist() if name.endswith(".tla")]
-                found = {Path(name).stem: jar.read(name).decode(errors="replace") for name in names}
-        else:
+        if os.path.isdir(path):
             found = read_modules(Path(path).glob("*.tla"))
+        else:
+            found = _modules_in_jar(path)
         if not found:
             raise UserError(f"--library {path}: there is no .tla file in it", ExitCode.USAGE)
         modules |= found
     return modules
+
+
+def _modules_in_jar(path: str) -> dict[str, str]:
+    try:
+        with zipfile.ZipFile(path) as jar:
+            names = [name for name in jar.namelist() if name.endswith(".tla")]
+            return {Path(name).stem: jar.read(name).decode(errors="replace") for name in names}
+    except (OSError, zipfile.BadZipFile, zlib.error) as error:
+        why = error.strerror if isinstance(error, OSError) else error
+        raise UserError(
+            f"--library {path}: it is neither a directory nor a readable jar ({why})",
+            ExitCode.USAGE,
+        ) from error
 
 
 def _configurations(path: Path, words: Sequence[str]) -> list[tuple[str, cfg.Config]]:
@@ -361,6 +376,7 @@ class Passes:
         else:
             results = switches.outcomes(self.runner, self.helper, task, states)
         with closing(results):
+            # The first result is that of no mutant at all, which must behave like the original.
             if next(results, None) == (None, "same", ""):
                 yield from ((mutant, outcome, by) for mutant, outcome, by in results if mutant)
             elif time.monotonic() < self.deadline:
