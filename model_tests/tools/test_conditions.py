@@ -40,10 +40,17 @@ Partly == /\ n = 1 => n > 0
 LOCAL IsLarge == n = 9
 Hidden == IsLarge => n > 8
 Wrong == n = 1 => n = 0
+
+Stable == [][n = 2 => n' = n]_n
+Frozen == [][n = 2 => UNCHANGED n]_n
+Three == \A c, d \in Callers : n = c /\ n = d /\ n > 0 => c = d
+Later == [](n = 1 => [](n = 2 => n > 1))
+Settles == [](n = 1 => <>[](n > 0))
+Apart == \A c, d \in Callers : c # d => ~(n = 8 + c /\ n = 8 + d)
 ====
 """
-INVARIANTS = ["Bulleted", "Exclusive", "Implies", "Named", "Nested", "Ranged"]
-PROPERTIES = ["Always", "Ends", "LeadsTo", "Steps"]
+INVARIANTS = ["Bulleted", "Exclusive", "Implies", "Named", "Nested", "Ranged", "Three"]
+PROPERTIES = ["Always", "Ends", "Frozen", "LeadsTo", "Stable", "Steps"]
 ALL = f"INVARIANTS {' '.join(INVARIANTS)} PROPERTIES {' '.join(PROPERTIES)}"
 
 
@@ -88,11 +95,11 @@ def test_recording_a_model_reports_a_vacuous_property(
 def test_a_larger_model_reaches_every_condition(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    report = _report(capsys, _write(tmp_path, 2, ALL + " INVARIANT Plain"))
+    report = _report(capsys, _write(tmp_path, 2, f"{ALL} Later Settles INVARIANTS Apart Plain"))
     [model] = report["models"]
     assert report["exit_code"] == ExitCode.OK, report
     assert model["conditions_reached"] == sorted(INVARIANTS + PROPERTIES)
-    assert model["conditions_not_judged"] == ["Plain"]
+    assert sorted(model["conditions_not_judged"]) == ["Apart", "Later", "Plain", "Settles"]
 
 
 def test_a_clause_that_no_model_reaches_is_named_by_its_line(

@@ -5,15 +5,23 @@ condition of each clause of a property from its form:
 
     A => B            A, and then the condition of B
     A /\ A2 => K      A /\ ~K, if only K is constant, as in `Inside(p) /\ Inside(q) => p = q`
+                      (A2 is left out, because a state with all three would violate the property)
     \A x \in S : B    some x in S meets the condition of B
     A /\ B            two clauses
     [][A]_v           a step that changes v meets the condition of A
     A ~> B            A /\ ~B
     <>B, <>[]B        ~B
+    A => []B          A alone, because B speaks of later states (likewise for ~> and <>[])
 
-TLC looks for these conditions in the same run in which it checks the model. A generated module
+A step need not change v if the claim is that v stays, because such a step would be a violation.
+
+A property is *vacuous* if the model reaches none of its clauses, and *shown* if it reaches one
+whose condition depends on the state. Every other property is reported as not judged.
+
+`clauses_of` splits the properties, `watching` extends the task, and `reach_of` reads TLC's output.
+TLC looks for the conditions in the same run in which it checks the model. A generated module
 adds formulas that are always true, and that print a number when a condition first holds. After
-that they only read a register, so they cost almost nothing.
+that they only read a register (TLCGet), so they cost almost nothing.
 
 A property that reaches its condition may still be too weak. `lychgate mutate` looks for that.
 """
@@ -30,7 +38,7 @@ from lychgate_tools.tlc.output import Output
 from lychgate_tools.tlc.runner import TlcTask
 from lychgate_tools.tlc.sany import CONSTANT, STATE, TEMPORAL, Expr, Parsed, TextSpan
 
-_AND = ("$ConjList", "\\land")
+_AND = ("$ConjList", "\\land")  # These are SANY's names of the bulleted and the infix form.
 _FIRST_REGISTER = 900  # A specification that uses TLCSet itself is likely to count from 0.
 _REACHED = re.compile(r'<<"lychgate reached", (\d+)>>')
 
@@ -41,11 +49,15 @@ class Clause:
 
     property: str
     place: TextSpan
-    guards: tuple[str, ...] = ()  # Each ends with `/\` or `:`, so that the next one can follow.
-    is_conditional: bool = False  # A guard says more than that a constant set has a member.
+    # The guards are the condition as pieces of TLA+ text. Each ends with `/\` or `:`, so they
+    # form one formula when they are joined and followed by TRUE.
+    guards: tuple[str, ...] = ()
+    is_conditional: bool = False  # The guards depend on the state, so reaching them is evidence.
     subscript: str = ""  # This is v if the claim is about the steps of [][A]_v.
+    forbids_change: bool = False  # The claim is that this v keeps its value.
 
     def under(self, guard: str, is_conditional: bool = True) -> Clause:
+        """Return this clause with one more guard."""
         guards = (*self.guards, guard)
         return replace(self, guards=guards, is_conditional=self.is_conditional or is_conditional)
 
@@ -83,6 +95,8 @@ def clauses_of(task: TlcTask, parsed: Parsed) -> tuple[Clause, ...]:
 
 @dataclass(frozen=True)
 class _Reader:
+    """Takes formulas apart by SANY's tree, and cuts their conditions out of the source text."""
+
     modules: Mapping[str, str]
     parsed: Parsed
     replaced: set[str]  # The configuration gives these names another meaning.
@@ -94,26 +108,33 @@ class _Reader:
         if node.name in (*_AND, "[]"):
             for part in parts:
                 yield from self.split(part, clause)
-        elif node.name == "$BoundedForall":
+        elif node.name == "$BoundedForall":  # Its operands are the body and then the sets.
             varies = any(bound.level > CONSTANT for bound in parts[1:])
             yield from self.split(parts[0], clause.under(self._exists(node), varies))
-        elif node.name == "$SquareAct":
+        elif node.name == "$SquareAct":  # This is [A]_v.
             yield from self.split(parts[0], replace(clause, subscript=self._text(parts[1])))
         elif node.name == "=>" and parts[0].level == TEMPORAL:
             yield from self.split(parts[1], clause)  # No single state shows such an assumption.
         elif node.name == "=>" and (parts[1].level > CONSTANT or node.level == CONSTANT):
-            yield from self.split(parts[1], clause.under(self._text(parts[0]) + " /\\"))
+            varies = parts[0].level > CONSTANT
+            guarded = clause.under(self._text(parts[0]) + " /\\", varies)
+            if varies and _has_later_condition(parts[1]):  # Only a part of it is watched.
+                yield replace(guarded, place=node.place, is_conditional=False)
+            else:
+                yield from self.split(parts[1], guarded)
         elif called and not parts and "!" not in node.name and node.name not in self.replaced:
+            # The text of a definition with parameters, or of an instance, would need substitution.
             yield from self.split(called.body, clause)
         else:
             guard = self._last_guard(node)
+            clause = replace(clause, forbids_change=self._keeps(node, clause.subscript))
             yield replace(clause.under(guard) if guard else clause, place=node.place)
 
     def _last_guard(self, node: Expr) -> str:
         """Return the condition of a formula that `split` cannot take apart, if it has one."""
         parts = node.operands
         if node.name == "=>":  # Its claim is constant.
-            first = self._text(parts[0].operands[0]) if parts[0].name in _AND else "TRUE"
+            first = self._text(_first_conjunct(parts[0])) if parts[0].name in _AND else "TRUE"
             return f"~{self._text(parts[1])} /\\ {first} /\\"
         if node.name == "~>" and all(part.level < TEMPORAL for part in parts):
             return f"{self._text(parts[0])} /\\ ~{self._text(parts[1])} /\\"
@@ -122,7 +143,14 @@ class _Reader:
             return f"~{self._text(goal)} /\\" if goal.level <= STATE else ""
         return ""
 
+    def _keeps(self, node: Expr, subscript: str) -> bool:
+        """Return True if `node` is `UNCHANGED v`, `v' = v` or `v = v'` for this subscript v."""
+        v = "".join(subscript.split())[1:-1]  # `_text` has put it in parentheses.
+        claim = "".join(self._source(node.place).split()) if v else None
+        return claim in (f"UNCHANGED{v}", f"UNCHANGED<<{v}>>", f"{v}'={v}", f"{v}={v}'")
+
     def _text(self, node: Expr) -> str:
+        """Return the source of `node` in parentheses. The new line keeps its columns."""
         return f"(\n{self._source(node.place)})"
 
     def _exists(self, node: Expr) -> str:
@@ -143,13 +171,26 @@ class _Reader:
         return "\n".join(lines)
 
 
+def _has_later_condition(claim: Expr) -> bool:
+    """Return True if the first state of a behaviour cannot show the condition of `claim`."""
+    is_plain_goal = claim.name == "<>" and claim.operands[0].level <= STATE
+    return claim.level == TEMPORAL and not is_plain_goal
+
+
+def _first_conjunct(node: Expr) -> Expr:
+    r"""Return A of `A /\ B /\ C`, which SANY reads as `(A /\ B) /\ C` unless it has bullets."""
+    first = node.operands[0]
+    return _first_conjunct(first) if node.name == first.name == "\\land" else first
+
+
 def watching(task: TlcTask, clauses: Sequence[Clause]) -> TlcTask:
     """Return the same task, in which TLC also prints the number of each clause that it reaches."""
     lines = ["---- MODULE LychgateWatch ----", f"EXTENDS {task.root}", "Lychgate == INSTANCE TLC"]
     config = task.config
     for number, clause in enumerate(clauses):
         name, register = f"LychgateWatch{number}", _FIRST_REGISTER + number
-        is_moving = f"~UNCHANGED {clause.subscript} /\\ " if clause.subscript else ""
+        must_move = clause.subscript and not clause.forbids_change
+        is_moving = f"~UNCHANGED {clause.subscript} /\\ " if must_move else ""
         watch = (
             f"IF Lychgate!TLCGet({register}) THEN TRUE "
             f"ELSE IF {is_moving}{' '.join(clause.guards)} TRUE "
