@@ -50,6 +50,14 @@ BUGS = {
         "read_flag",
         "'Unlock'}, and not at .*'Copy'",
     ),
+    "idle removal publishes": Bug(
+        DeadLetters,
+        "remove",
+        "removal.chosen == 0",
+        "False",
+        "copy",
+        "'FsyncCopy'}, and not at .*'Unlock'",
+    ),
     "no tail repair": Bug(
         DeadLetters, "_repair_tail", "end < size", "False", "repair", "live is .*torn [|]-> TRUE"
     ),

@@ -317,7 +317,7 @@ def test_every_module_is_in_the_tour() -> None:
     assert not missing
 
 
-KINDS = frozenset({"python", "console", "ini", "protocol", "wal", "dead", "names", "lock"})
+KINDS = frozenset({"python", "console", "ini", "tla", "protocol", "wal", "dead", "names", "lock"})
 
 
 # --- words --------------------------------------------------------------------------------------

@@ -72,7 +72,7 @@ def _readers_of_history(root: str, steps: str) -> set[str]:
     ("root", "steps", "outsiders"),
     [
         ("DeadTasks", "DeadNext", set()),
-        ("Delivery", "Next", {"Foreign"}),
+        ("Delivery", "Next", {"Foreign", "DeleteSegment"}),
         ("DeliverySpec", "Next", set()),
         ("Handover", "Next", set()),
         ("Journal", "JNext", set()),

@@ -36,6 +36,7 @@ NOT_HERE = {
     "DeadTasksGhostRename": "the same design, with another way to lose",
     "DeadTasksNameNotDurable": "no-dir-fsync: one line fsyncs the directory for both",
     "DeadTasksRepairOnly": "flag-ignored: the same bug, with another way to lose",
+    "DeadTasksAlwaysPublishes": "it loses nothing, so test_dead_letter_bugs.py plants it",
     "DeadTasksLockRestored": "no bug of the engine: somebody restores an old lock file (D24)",
     "DeadTasksRemountStale": "no bug of the engine, but a limit (D29)",
     "DeadTasksReaderBelieves": "no bug of the engine: a caller believes too much (D34)",
