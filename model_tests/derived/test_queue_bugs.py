@@ -70,7 +70,7 @@ BUGS = {
         "_run",
         "now - renewed_at <= self._store.lease / 2 and ",
         "",
-        "two_workers",
+        "every_outcome",
         "sqlite",
         "begins under a lost claim",
         "after claim",
