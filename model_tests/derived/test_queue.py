@@ -107,6 +107,8 @@ class QueueMachine(RuleBasedStateMachine):
         traps: list[Trap],
         then: float,
     ) -> None:
+        # Only a failure of this history may keep `teardown` from judging it.
+        self._earlier_error = sys.exception()
         self.world = World(self.storage, limits, fsync_frequency, seed, switching)
         self.is_async = is_async
         for _ in range(workers):
@@ -238,12 +240,12 @@ class QueueMachine(RuleBasedStateMachine):
         if not hasattr(self, "world"):
             return
         try:
-            if sys.exception() is None:
+            if sys.exception() is self._earlier_error:
                 self._drain()
                 self._close_all()
                 self._judge()
         finally:
-            if sys.exception() is not None and currently_in_test_context():
+            if sys.exception() is not self._earlier_error and currently_in_test_context():
                 note("\n".join(map(repr, self.world.history)))
             self.world.close()
 

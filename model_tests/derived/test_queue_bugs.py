@@ -70,7 +70,7 @@ BUGS = {
         "_run",
         "now - renewed_at <= self._store.lease / 2 and ",
         "",
-        "every_outcome",
+        "two_workers",
         "sqlite",
         "begins under a lost claim",
         "after claim",

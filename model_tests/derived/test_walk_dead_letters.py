@@ -33,7 +33,7 @@ def test_the_core_takes_every_edge(binding: DeadLettersBinding) -> None:
         (LockFile, "set_dirty", lambda self: None, "overwrite"),
         (LockFile, "set_clean", lambda self: None, "overwrite"),
         (LockFile, "is_clean", lambda self: True, "read"),
-        (LockFile, "_close", lambda self: None, "close"),
+        (LockFile, "close", lambda self: None, "close"),
         (DeadLetters, "_repair_tail", lambda self, live: None, "status"),
         (dead_letters, "write_all", lambda fs, fd, data: data and fs.append(fd, data), "append"),
         (lines, "read_exactly", lambda fs, fd, offset, size: fs.read(fd, offset, size), "read"),

@@ -52,11 +52,14 @@ def interrupt(
     before = sys.gettrace() if install is sys.settrace else sys.getprofile()
     try:
         install(hook)
-        call()
+        # An Alarm at the end of an `except` block leaves its exception as the one being handled.
+        # A generator has such a state of its own, so later tests do not inherit the exception.
+        list(call() for _ in range(1))
     except Alarm:
         pass
     finally:
         install(before)
+    assert sys.exception() is None
     return has_raised
 
 
