@@ -110,7 +110,7 @@ def test_each_distinct_record_of_an_id_gets_a_successor(target: str) -> None:
 def test_the_command_and_a_queue_choose_the_same_id(
     target: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """U8: a task can therefore use its id as an idempotency key, whoever has retried it."""
+    """U8: a task can therefore use its id as an idempotency key, also after a retry."""
     registry = Registry()
     registry.task(name="shop.send")(lambda what: None)
     add_dead(target, "a")

@@ -291,7 +291,7 @@ class Worker:
             )
 
     def _give_back(self, run: Run, deadline: float) -> None:
-        """End the claim of a run that has outlasted the grace. A stop is not an attempt (U7)."""
+        """End the claim of a run that has outlasted the grace. That run does not count (U7)."""
         outcome: Outcome = GiveBack(run.claim.value)
         if deadline <= self._clock.elapsed():
             error = TimeLimitExceeded(f"the run took more than {run.time_limit:g} s")
