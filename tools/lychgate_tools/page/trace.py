@@ -1,0 +1,94 @@
+"""A trace for people is a list of steps, each with the files as they are after that step.
+
+Every source of traces, from TLC to a recorded program, builds these values, and `draw.py` is the
+only code that turns them into pictures, pages and text.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum
+from typing import Literal, NamedTuple
+
+
+class Piece(NamedTuple):
+    """A part of a file that is drawn as one box, such as a record or half a line."""
+
+    kind: Literal["record", "torn", "damaged", "data", "flag"]
+    text: str
+
+
+Content = tuple[Piece, ...] | None
+"""The pieces of a file, or None if there is no file with that name."""
+
+
+class Survivor(NamedTuple):
+    """One content that a power cut may leave of a file, and whether it breaks a guarantee."""
+
+    content: Content
+    is_bad: bool = False
+
+
+@dataclass(frozen=True)
+class File:
+    """One file, as programs see it in the page cache, and as a power cut may leave it."""
+
+    name: str
+    cache: Content
+    disk: tuple[Survivor, ...]
+    """A durable file has exactly one survivor. The tuple is empty if the source does not know."""
+    note: str = ""
+    """What else a reader must know about the file, such as "locked by A"."""
+    matters: bool = True
+    """A file that does not matter is hidden until the reader asks for it."""
+
+
+@dataclass(frozen=True)
+class Excerpt:
+    """Lines of a file of the repository. All line numbers count from 1 in that file."""
+
+    path: str
+    first: int
+    lines: tuple[str, ...]
+    marked: frozenset[int] = frozenset()
+    """These lines take the step."""
+    removed: frozenset[int] = frozenset()
+    """The broken code lacks these lines."""
+    added: tuple[tuple[int, str], ...] = ()
+    """Only the broken code has these lines. Each follows the line with the given number."""
+
+
+class Difference(Enum):
+    """How a step of a broken run differs from the correct run."""
+
+    SAME = "same"
+    MISSING = "missing"
+    """The correct run takes this step here, and the broken run does not."""
+    EXTRA = "extra"
+    """Only the broken run takes this step here."""
+
+
+@dataclass(frozen=True)
+class Step:
+    actor: str
+    """The worker that takes the step. It is empty for an event such as a power cut."""
+    action: str
+    sentence: str
+    files: tuple[File, ...]
+    excerpts: tuple[Excerpt, ...] = ()
+    difference: Difference = Difference.SAME
+    violation: str = ""
+    """A sentence that says which guarantee no longer holds after this step."""
+    matters: bool = True
+    """A step that does not matter is hidden until the reader asks for it."""
+
+
+@dataclass(frozen=True)
+class Trace:
+    title: str
+    steps: tuple[Step, ...]
+    broken: str = ""
+    """A sentence that says what was broken on purpose. It is empty for unmodified code."""
+    verdict: str = ""
+    command: str = ""
+    """The command line that produces this trace again."""
