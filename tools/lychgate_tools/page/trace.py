@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import Enum
+from itertools import count
 from typing import Literal, NamedTuple
 
 
@@ -82,6 +83,15 @@ class Step:
     matters: bool = True
     """A step that does not matter is hidden until the reader asks for it."""
 
+    @property
+    def is_missing(self) -> bool:
+        return self.difference is Difference.MISSING
+
+    @property
+    def is_shown(self) -> bool:
+        """A difference and a violation are always shown, because they are what the trace is for."""
+        return self.matters or bool(self.violation) or self.difference is not Difference.SAME
+
 
 @dataclass(frozen=True)
 class Trace:
@@ -92,3 +102,8 @@ class Trace:
     verdict: str = ""
     command: str = ""
     """The command line that produces this trace again."""
+
+    def numbers(self) -> list[int | None]:
+        """Number the steps from 1. A missing step has no number, because nobody takes it."""
+        counter = count(1)
+        return [None if step.is_missing else next(counter) for step in self.steps]

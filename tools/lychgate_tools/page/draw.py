@@ -1,0 +1,200 @@
+"""Turns a trace into HTML, or into text for a terminal.
+
+Python renders every step, so a page is complete without scripts and in print. The script only
+hides all steps but one. A page with steppers includes `STYLE` once, and `SCRIPT` once at its end.
+"""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
+
+from lychgate_conformance import frame
+from lychgate_tools.page.figure import STYLE as FIGURE_STYLE
+from lychgate_tools.page.figure import describe, disk_label, figure, in_words
+from lychgate_tools.page.trace import Difference, Excerpt, File, Step, Trace
+
+__all__ = ["SCRIPT", "STYLE", "describe", "excerpt", "figure", "page", "stepper", "text"]
+
+STYLE = FIGURE_STYLE + Path(__file__).with_name("stepper.css").read_text(encoding="utf-8")
+SCRIPT = Path(__file__).with_name("stepper.js").read_text(encoding="utf-8")
+
+_SIGNS = {"removed": "-", "added": "+", "marked": ">", "plain": " "}
+_TAGS = {"removed": "del", "added": "ins", "marked": "mark", "plain": "span"}
+
+
+def page(trace: Trace) -> str:
+    """Return a whole HTML file that shows one trace and needs no other file."""
+    body = f"<main><h1>{frame.text(trace.title)}</h1>\n{stepper(trace)}</main>"
+    return frame.page(trace.title, f"{body}\n<script>{SCRIPT}</script>", STYLE)
+
+
+def stepper(trace: Trace, extra: Mapping[int, str] = {}) -> str:
+    """Return HTML in which the reader steps through a trace.
+
+    `extra` maps the index of a step to HTML that ends its panel, and may hold further steppers.
+    """
+    numbers = trace.numbers()
+    total = sum(number is not None for number in numbers)
+    start = _first_to_show(trace)
+    buttons, panels = [], []
+    for index, (number, step) in enumerate(zip(numbers, trace.steps, strict=True)):
+        buttons.append(_button(step, number, index == start))
+        panels.append(_panel(step, number, total, extra.get(index, "")))
+    show_all = ""
+    if not all(step.is_shown for step in trace.steps):
+        show_all = f'<label><input type="checkbox"> Show all {total} steps</label>'
+    broken = _paragraph("broken", trace.broken, "Broken on purpose.")
+    again = ""
+    if trace.command:
+        command = f"<code>{frame.text(trace.command)}</code>"
+        again = f'<p class="command">This command shows the trace again: {command}</p>'
+    return f"""<section class="stepper" aria-label="{frame.text(trace.title)}">
+{broken}{_paragraph("verdict", trace.verdict)}
+<ol class="steps">{"".join(buttons)}</ol>
+<div class="controls"><button type="button" data-move="-1">← Previous</button>
+<button type="button" data-move="1">Next →</button>{show_all}</div>
+<div class="panels" aria-live="polite">{"".join(panels)}</div>
+{again}</section>"""
+
+
+def excerpt(code: Excerpt) -> str:
+    """Return HTML that shows lines of a file. What was broken on purpose appears as a diff."""
+    rows = []
+    for kind, number, line in _rows(code):
+        indent = len(line) - len(line.lstrip())
+        style = f' style="--indent:{indent}ch"' if indent else ""
+        tag, sign = _TAGS[kind], {"removed": "−", "added": "+"}.get(kind, "")
+        rows.append(f'<{tag} data-line="{sign}{number}"{style}>{frame.text(line.strip())}</{tag}>')
+    language = {".py": "Python", ".tla": "TLA+"}.get(Path(code.path).suffix, "")
+    caption = f"<figcaption><b>{language}</b> {frame.text(code.path)}</figcaption>"
+    lines = "\n".join(rows)
+    return f'<figure class="excerpt">{caption}<div class="lines">{lines}</div></figure>'
+
+
+def _rows(code: Excerpt) -> Iterator[tuple[str, str, str]]:
+    """Yield the kind, the number and the text of each line, without their common indentation."""
+    rows = [("added", "", line) for after, line in code.added if after < code.first]
+    for number, line in enumerate(code.lines, code.first):
+        kind = "marked" if number in code.marked else "plain"
+        rows.append(("removed" if number in code.removed else kind, str(number), line))
+        rows += [("added", "", new) for after, new in code.added if after == number]
+    indents = [len(line) - len(line.lstrip()) for _, _, line in rows if line.strip()]
+    for kind, label, line in rows:
+        yield kind, label, line[min(indents, default=0) :]
+
+
+def _first_to_show(trace: Trace) -> int:
+    different = [n for n, step in enumerate(trace.steps) if step.difference is not Difference.SAME]
+    shown = [n for n, step in enumerate(trace.steps) if step.is_shown]
+    return (different or shown or [0])[0]
+
+
+def _classes(step: Step) -> str:
+    return (
+        step.difference.value + " violation" * bool(step.violation) + " minor" * (not step.is_shown)
+    )
+
+
+def _name(step: Step) -> str:
+    actor = f'<span class="actor">{frame.text(step.actor)}</span> ' if step.actor else ""
+    return f'{actor}<span class="action">{frame.text(step.action)}</span>'
+
+
+def _button(step: Step, number: int | None, is_current: bool) -> str:
+    current = ' aria-current="step"' if is_current else ""
+    suffix = " <small>extra</small>" * (step.difference is Difference.EXTRA)
+    suffix += " ✗" * bool(step.violation)
+    label = f"<small>{number or 'missing'}</small> {_name(step)}{suffix}"
+    return f'<li class="{_classes(step)}"><button type="button"{current}>{label}</button></li>'
+
+
+def _panel(step: Step, number: int | None, total: int, extra: str) -> str:
+    place = f"Step {number} of {total}" if number else "Missing step"
+    if step.difference is Difference.EXTRA:
+        place += ", which the correct run does not take here"
+    pictures = figure(step.files)
+    others = [replace(file, matters=True) for file in step.files if not file.matters]
+    if others:
+        pictures += f"<details><summary>Other files</summary>{figure(others)}</details>"
+    code = "".join(excerpt(one) for one in step.excerpts)
+    return f"""<div class="panel {_classes(step)}">
+<p class="place"><small>{place}</small> {_name(step)}</p>
+{_paragraph("sentence", step.sentence)}{_paragraph("violated", step.violation, "✗")}
+<div class="sides"><div class="pictures">{pictures}</div><div class="code">{code}</div></div>
+{extra}</div>"""
+
+
+def _paragraph(kind: str, sentence: str, lead: str = "") -> str:
+    """Return a paragraph, or nothing if there is no sentence. Backticks mark code."""
+    if not sentence:
+        return ""
+    parts = frame.text(sentence).split("`")
+    html = "".join(f"<code>{part}</code>" if n % 2 else part for n, part in enumerate(parts))
+    return f'<p class="{kind}">{f"<strong>{lead}</strong> " if lead else ""}{html}</p>'
+
+
+# --- text -------------------------------------------------------------------------------------
+
+
+def text(trace: Trace, width: int = 80, full: bool = False) -> str:
+    """Return the trace for a terminal. Below each step are the files that the step has changed.
+
+    `full` adds the steps and files that do not matter, and the code of every step.
+    """
+    lines = _wrapped(trace.title, width)
+    if trace.broken:
+        lines += ["", *_wrapped(f"Broken on purpose. {trace.broken}", width)]
+    if trace.verdict:
+        lines += ["", *_wrapped(trace.verdict, width)]
+    lines.append("")
+    known: dict[str, File] = {}
+    for number, step in zip(trace.numbers(), trace.steps, strict=True):
+        if full or step.is_shown:
+            files = {file.name: file for file in step.files if full or file.matters}
+            changed = [file for name, file in files.items() if known.get(name) != file]
+            lines += _step_as_text(step, number, changed, width, full)
+            known = files
+    hidden = 0 if full else sum(not step.is_shown for step in trace.steps)
+    if hidden:
+        steps = "1 step that does" if hidden == 1 else f"{hidden} steps that do"
+        lines += ["", *_wrapped(f"Add --full to see {steps} not matter here.", width)]
+    if trace.command:
+        lines += ["", f"Again: {trace.command}"]
+    return "\n".join(lines)
+
+
+def _step_as_text(
+    step: Step, number: int | None, changed: list[File], width: int, full: bool
+) -> list[str]:
+    mark = "" if step.difference is Difference.SAME else f"{step.difference.name}: "
+    name = f"{step.actor} {step.action}".strip()
+    lines = _wrapped(f"{mark}{name}. {step.sentence}", width, f"{number or '-':>3}  ", 5)
+    if full or step.difference is not Difference.SAME:
+        for code in step.excerpts:
+            lines.append(f"       {code.path}")
+            lines += [
+                f"     {_SIGNS[kind]} {n:>4} {line}".rstrip() for kind, n, line in _rows(code)
+            ]
+    for file in changed:
+        note = f" ({file.note})" if file.note else ""
+        parts = [f"in the cache [{in_words(file.cache)}]"]
+        if file.disk:
+            left = (f"[{in_words(it.content)}]{' ✗' * it.is_bad}" for it in file.disk)
+            parts.append(f"{disk_label(file)} {' or '.join(left)}")
+        lines += _wrapped(f"{file.name}{note}: {'; '.join(parts)}", width, " " * 7, 9)
+    if step.violation:
+        lines += _wrapped(f"✗ {step.violation}", width, " " * 5, 7)
+    return lines
+
+
+def _wrapped(sentence: str, width: int, first: str = "", indent: int = 0) -> list[str]:
+    return textwrap.wrap(
+        sentence,
+        width,
+        initial_indent=first,
+        subsequent_indent=" " * indent,
+        break_on_hyphens=False,
+    )
