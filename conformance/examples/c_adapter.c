@@ -412,11 +412,11 @@ static int crash_check(Text request, Buffer *out) {
 static int answer(Text request, Buffer *out) {
     Text verb = member(request, "do");
     if (is(verb, "\"hello\"")) {
-        put_word(out, "{\"protocol\":1,\"name\":\"c log\",\"claims\":{\"pending_scope\":\"all\",");
+        put_word(out, "{\"protocol\":1,\"name\":\"c log\",\"capabilities\":{\"pending_scope\":\"all\",");
         put_word(out, "\"survives_host_crash\":true,");
         put_word(out, "\"fsync_policy\":\"always\",");
         put_word(out, "\"uses_path\":true,\"reclaims_space\":false},");
-        put_word(out, "\"capabilities\":");
+        put_word(out, "\"features\":");
         put_word(out, "[\"sync\",\"chdir\",\"times\",\"crash_check\"]}");
         return 1;
     }

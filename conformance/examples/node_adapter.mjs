@@ -10,7 +10,7 @@ import fs from "node:fs";
 import path from "node:path";
 import readline from "node:readline";
 
-const claims = {
+const capabilities = {
   pending_scope: "all",
   survives_host_crash: true,
   fsync_policy: "always",
@@ -19,7 +19,7 @@ const claims = {
   reclaims_space: false,
   exact_numbers: false, // a number is a double here
 };
-const capabilities = ["sync", "chdir", "times", "crash_check"];
+const features = ["sync", "chdir", "times", "crash_check"];
 
 class Refusal extends Error {}
 
@@ -141,7 +141,7 @@ const stores = new Map();
 
 function answer(message) {
   const verb = message.do;
-  if (verb === "hello") return { protocol: 1, name: "node log", claims, capabilities };
+  if (verb === "hello") return { protocol: 1, name: "node log", capabilities, features };
   if (verb === "open") {
     stores.set(message.store, new Store(message.path, message.options));
     return null;

@@ -11,8 +11,8 @@ import net from "node:net";
 import path from "node:path";
 import readline from "node:readline";
 
-const claims = { profile: "delivery", survives_host_crash: true, uses_path: true };
-const capabilities = ["clock", "times", "crash_check"];
+const capabilities = { profile: "delivery", survives_host_crash: true, uses_path: true };
+const features = ["clock", "times", "crash_check"];
 const LOG_BYTES_MAX = 1_000; // or twice its size when it was written anew
 
 class Refusal extends Error {
@@ -208,7 +208,7 @@ const queues = new Map();
 
 async function answer(message) {
   const verb = message.do;
-  if (verb === "hello") return { protocol: 1, name: "node queue", claims, capabilities };
+  if (verb === "hello") return { protocol: 1, name: "node queue", capabilities, features };
   if (verb === "open") {
     queues.set(message.store, await Queue.open(message.path, message.options));
     return null;

@@ -153,9 +153,9 @@ class Store
   end
 end
 
-CLAIMS = { pending_scope: "all", survives_host_crash: true,
+CAPABILITIES = { pending_scope: "all", survives_host_crash: true,
            fsync_policy: "always", uses_path: true, reclaims_space: false }.freeze
-CAPABILITIES = %w[sync chdir times crash_check].freeze
+FEATURES = %w[sync chdir times crash_check].freeze
 STORES = {}
 
 def open_store(message)
@@ -164,7 +164,7 @@ end
 
 def answer(message)
   case verb = message["do"]
-  when "hello" then { protocol: 1, name: "ruby log", claims: CLAIMS, capabilities: CAPABILITIES }
+  when "hello" then { protocol: 1, name: "ruby log", capabilities: CAPABILITIES, features: FEATURES }
   when "open"
     STORES[message["store"]] = Store.new(message["path"], message["options"]["prefix"])
     nil

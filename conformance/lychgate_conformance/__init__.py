@@ -1,6 +1,6 @@
 """The conformance suite finds out which guarantees of a backend hold.
 
-It judges a backend by the calls that every backend has, and by what the backend claims (`Claims`).
+It judges a backend by its calls, and by the `Capabilities` that it declares.
 Each case tries one promise. It has an id that never changes, a level, the requirements that it
 cites, and a mutant: a backend with one fault, on which the case is shown to fail.
 
@@ -26,18 +26,18 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from lychgate_conformance.claims import Claims
+    from lychgate_conformance.capabilities import Capabilities
     from lychgate_conformance.harness.case import Case, all_cases
     from lychgate_conformance.harness.target import Target, load_target
     from lychgate_conformance.runner.options import Options
     from lychgate_conformance.runner.result import Report
     from lychgate_conformance.runner.run import run
-    from lychgate_conformance.verdict import AdapterFault, UsageError, Verdict
+    from lychgate_conformance.verdict import AdapterError, UsageError, Verdict
 
 __all__ = [
-    "AdapterFault",
+    "AdapterError",
     "Case",
-    "Claims",
+    "Capabilities",
     "Options",
     "Report",
     "Target",
@@ -49,7 +49,9 @@ __all__ = [
 ]
 
 
-_MODULES = "verdict claims harness.case harness.target runner.result runner.options runner.run"
+_MODULES = (
+    "verdict capabilities harness.case harness.target runner.result runner.options runner.run"
+)
 """Where the public names are, the quickest to import first."""
 
 

@@ -35,7 +35,7 @@ def pytest_addoption(parser: Any) -> None:
         "--lychgate-level", type=int, action="append", default=[], help="only cases of this level"
     )
     group.addoption(
-        "--lychgate-claim",
+        "--lychgate-capability",
         metavar="NAME=VALUE",
         action="append",
         default=[],

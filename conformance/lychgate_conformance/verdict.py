@@ -19,7 +19,7 @@ class Verdict(enum.Enum):
 
     PASS = "pass"
     FAIL = "fail"
-    NOT_CLAIMED = "not claimed"  # the backend does not promise this: not tried, listed
+    NOT_SUPPORTED = "not supported"  # the backend does not promise this: not tried, listed
     NOT_MEASURED = "NOT MEASURED"  # promised, but it cannot be tried here
     SKIPPED = "skipped by user"  # with the user's reason
     INCONCLUSIVE = "inconclusive"  # tried, and no answer within the time
@@ -32,7 +32,7 @@ class ExitCode(enum.IntEnum):
     CONFORMANT = 0
     NOT_CONFORMANT = 1
     INCONCLUSIVE = 2
-    FAULT = 3
+    TOOL_ERROR = 3
     USAGE = 4
 
 
@@ -56,7 +56,7 @@ _LONG_NUMBER = re.compile(r"\b[0-9a-f]*[0-9][0-9a-f]{7,}\b|\d{6,}(\.\d+)?", re.I
 _UNEXPLAINED = re.compile(r"worker \d+: (\w+)\(.* cannot follow from .*?(: a task is lost)?$")
 
 
-ANOTHER_FAULT = "\nanother fault: "
+ANOTHER_BUG = "\nanother bug: "
 """Stands between the faults of one message. Its signature has one line for each of them."""
 THROUGH = "; through "
 """Stands between the effect and the cause in a signature, if the cause is known."""
@@ -169,7 +169,7 @@ def exit_code(verdicts: Iterable[Verdict]) -> ExitCode:
     if Verdict.FAIL in seen:
         return ExitCode.NOT_CONFORMANT
     if Verdict.HARNESS_ERROR in seen:
-        return ExitCode.FAULT
+        return ExitCode.TOOL_ERROR
     if Verdict.INCONCLUSIVE in seen or Verdict.NOT_MEASURED in seen:
         return ExitCode.INCONCLUSIVE
     if Verdict.PASS not in seen:  # nothing was tried at all: no promise was seen to hold
@@ -199,13 +199,13 @@ class BackendDied(Failed):
     """The process that held the backend ended inside a call that nobody told it to end in."""
 
 
-class NotClaimed(CaseEnd):
+class NotSupported(CaseEnd):
     """The backend turned out not to offer what the case is about."""
 
-    verdict = Verdict.NOT_CLAIMED
+    verdict = Verdict.NOT_SUPPORTED
 
 
-class NoConnection(NotClaimed):
+class NoConnection(NotSupported):
     """The store is neither below its path nor behind a connection, so its calls are unknown."""
 
 
@@ -221,7 +221,7 @@ class Inconclusive(CaseEnd):
     verdict = Verdict.INCONCLUSIVE
 
 
-class AdapterFault(Exception):
+class AdapterError(Exception):
     """The backend cannot be tried at all: it does not load, or does not have the contract's shape.
 
     `trace` is the traceback of the cause, shown on request only.

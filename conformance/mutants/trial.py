@@ -123,7 +123,7 @@ def try_control(name: str, case_ids: tuple[str, ...]) -> Trial:
         name,
         {it.case.id: 0 for it in results if it.verdict is Verdict.FAIL},
         tuple(it.case.id for it in results if it.verdict is Verdict.PASS),
-        _odd(it for it in results if it.verdict is not Verdict.NOT_CLAIMED),
+        _odd(it for it in results if it.verdict is not Verdict.NOT_SUPPORTED),
         "",
         time.monotonic() - begun,
     )

@@ -35,8 +35,8 @@ def adapter(language: str, place: Path) -> Command:
     return Command((program, str(EXAMPLES / ending)))
 
 
-def python_adapter(spec: str, *claims: str) -> Command:
-    return Command((sys.executable, str(HOME / "python_adapter.py"), spec, *claims))
+def python_adapter(spec: str, *capabilities: str) -> Command:
+    return Command((sys.executable, str(HOME / "python_adapter.py"), spec, *capabilities))
 
 
 def _compiled(compiler: str, place: Path) -> Path:

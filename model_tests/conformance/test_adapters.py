@@ -18,7 +18,7 @@ from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.runner.smoke import smoke
 
-QUIET = (Verdict.PASS, Verdict.NOT_CLAIMED)
+QUIET = (Verdict.PASS, Verdict.NOT_SUPPORTED)
 SLOW = (
     *("L0-ROT", "L0-TEXT-008", "L0-TEXT-009", "L0-DEAD-018", "L0-ADD-003", "L0-DEAD-025"),
     *("L0-REM-006", "L0-FILE-005", "L0-FILE-006", "L0-TEXT-010", "L1-KILL-004", "L1-KILL-006"),
@@ -146,7 +146,7 @@ def test_example_in_python_opens_while_another_process_writes(tmp_path: Path) ->
     end.join()
 
 
-def test_smoke_leaves_out_what_is_not_claimed() -> None:
+def test_smoke_leaves_out_what_is_not_supported() -> None:
     found = smoke(python_adapter(STORE, "survives_restart=no")).outcomes
     others = {it.check: it.verdict for it in found if it.verdict != "ok"}
     assert others == {"restarts": "left out", "crash-check": "left out"}

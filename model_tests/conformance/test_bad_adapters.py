@@ -16,7 +16,7 @@ import pytest
 from lychgate_conformance import Options, Verdict, run
 from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.protocol import pipes
-from lychgate_conformance.protocol.adapter_faults import FINDINGS, ProtocolFault
+from lychgate_conformance.protocol.adapter_errors import FINDINGS, ProtocolError
 from lychgate_conformance.protocol.session import Command, Session
 from lychgate_conformance.runner.smoke import smoke
 from lychgate_tools.cli import main
@@ -125,7 +125,7 @@ OUT_OF_ORDER = """
 import json, sys
 hello = json.loads(input())
 claims = {"stores": True}
-greeting = {"protocol": 1, "name": "b", "claims": claims, "capabilities": ["times"]}
+greeting = {"protocol": 1, "name": "b", "capabilities": claims, "features": ["times"]}
 print(json.dumps({"id": hello["id"], "ok": greeting}), flush=True)
 first, second = json.loads(input()), json.loads(input())
 print(json.dumps({"id": second["id"], "ok": None}), flush=True)
@@ -138,7 +138,7 @@ def test_replies_out_of_order(tmp_path: Path) -> None:
     try:
         session.send("remove_task", store=1, task_id="a")
         session.send("remove_task", store=1, task_id="b")
-        with pytest.raises(ProtocolFault, match="out-of-order"):
+        with pytest.raises(ProtocolError, match="out-of-order"):
             session.take(60.0)
     finally:
         session.end()

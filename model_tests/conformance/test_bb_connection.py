@@ -22,8 +22,8 @@ from lychgate_conformance.blackbox.injector import Strike, disconnect
 from lychgate_conformance.blackbox.ptrace import on_connection, taken
 from lychgate_conformance.blackbox.scope import CONNECTION, blind, unseen
 from lychgate_conformance.blackbox.strace import Syscall, parse, strace_path
-from lychgate_conformance.claims import Claims
-from lychgate_conformance.verdict import NotClaimed, NotMeasured
+from lychgate_conformance.capabilities import Capabilities
+from lychgate_conformance.verdict import NotMeasured, NotSupported
 from mutants.stores.remote import RemoteStore
 
 REMOTE = "mutants.stores.remote:RemoteStore"
@@ -142,26 +142,26 @@ def test_a_connection_is_lost_on_both_sides(served: tuple[socket.socket, socket.
 @needs_sockets
 @needs_strace
 def test_a_store_behind_a_connection_is_held_to_all_but_crash_states() -> None:
-    """Q1, D17: a sound store passes; what needs files of its own is not claimed."""
+    """Q1, D17: a sound store passes; what needs files of its own is not supported."""
     ids = ("L2-CUT-001", "L2-KILL-001", "L4-OPEN-002", "L5-KILL-001")
     with RemoteStore.serving():
         report = run(load_target(REMOTE, in_process=True), Options(case_ids=ids))
     found = {it.case.id: it.verdict for it in report.results}
-    assert found == {**dict.fromkeys(ids, Verdict.PASS), "L2-CUT-001": Verdict.NOT_CLAIMED}
+    assert found == {**dict.fromkeys(ids, Verdict.PASS), "L2-CUT-001": Verdict.NOT_SUPPORTED}
 
 
 def test_where_no_socket_can_be_looked_at_nothing_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
     """Q1: NOT MEASURED, for nobody knows whether there is a connection."""
     monkeypatch.setattr(scope, "taken", Mock(side_effect=PermissionError))
-    assert "pidfd_getfd" in str(unseen(Claims(), "dead:a"))
-    assert isinstance(unseen(Claims(), "dead:a"), NotMeasured)
+    assert "pidfd_getfd" in str(unseen(Capabilities(), "dead:a"))
+    assert isinstance(unseen(Capabilities(), "dead:a"), NotMeasured)
     monkeypatch.undo()
-    assert isinstance(unseen(Claims(), "open", lazy=True), NotClaimed)
+    assert isinstance(unseen(Capabilities(), "open", lazy=True), NotSupported)
 
 
 def test_who_has_neither_files_nor_a_connection_is_asked_for_no_more() -> None:
     """Q1: the first case that sees no call on the store tells for all."""
     ids = ("L2-KILL-001", "L5-ADD-001", "L5-READ-001")
     report = run(load_target(EXAMPLE, {"uses_path": False}), Options(case_ids=ids))
-    assert {it.verdict for it in report.results} <= {Verdict.NOT_CLAIMED, Verdict.NOT_MEASURED}
+    assert {it.verdict for it in report.results} <= {Verdict.NOT_SUPPORTED, Verdict.NOT_MEASURED}
     assert len({it.message for it in report.results}) == 1

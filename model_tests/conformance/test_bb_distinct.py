@@ -8,9 +8,9 @@ import pytest
 
 from lychgate_conformance import Options, load_target, run
 from lychgate_conformance.blackbox.strace import strace_path
-from lychgate_conformance.runner.answer import answers, faults_of
 from lychgate_conformance.runner.report import as_text
 from lychgate_conformance.runner.result import Result
+from lychgate_conformance.runner.summary import bugs_of, summary_of
 from lychgate_conformance.verdict import effect_of
 
 pytestmark = [
@@ -51,7 +51,7 @@ def test_one_cause_is_one_fault_at_every_level(store: str, cause: str) -> None:
     """Neither store lacks an fsync, so none is suggested."""
     case_ids = "L1-KILL-001", "L2-CUT-003", "L2-KILL-002", "L3-WAL-001", "L3-WAL-003"
     found = results(store, *case_ids)
-    (fault,) = faults_of(found)
+    (fault,) = bugs_of(found)
     assert fault.cause == cause and set(fault.case_ids) >= set(case_ids[1:])
     assert not any("fsync" in it.signature or "suggested fix" in it.message for it in found)
 
@@ -59,7 +59,7 @@ def test_one_cause_is_one_fault_at_every_level(store: str, cause: str) -> None:
 def test_kills_go_on_behind_the_first_fault() -> None:
     """Real kills show the same two faults as the recording."""
     both = {"L2-CUT-003", "L2-KILL-002"}
-    found = faults_of(results("HidesAll", *both))
+    found = bugs_of(results("HidesAll", *both))
     assert [(it.effect, it.cause, set(it.case_ids)) for it in found] == [
         ("cannot be opened afterwards", "calls of add_task that are not atomic together", both),
         ("loses tasks", "calls of remove_task that are not atomic together", both),
@@ -72,9 +72,9 @@ def test_a_fault_names_its_file_systems_and_a_model_leaves_the_others_out() -> N
     portable, ext4 = (
         run(target, Options(case_ids=("L3-WAL-001",), model=it)) for it in ("portable", "ext4")
     )
-    assert [it.file_systems for it in faults_of(portable.results)] == [("portable",)]
+    assert [it.file_systems for it in bugs_of(portable.results)] == [("portable",)]
     assert ext4.exit_code == 0 and "Only the power cuts that ext4 allows" in as_text(ext4)
-    first, _ = faults_of(results("TwoRenames", "L3-WAL-001"))
+    first, _ = bugs_of(results("TwoRenames", "L3-WAL-001"))
     assert "ext4" in first.file_systems
 
 
@@ -82,14 +82,14 @@ def test_a_fault_names_its_file_systems_and_a_model_leaves_the_others_out() -> N
     "case_id", ["L1-KILL-001", "L2-CUT-003", "L2-KILL-002", "L3-WAL-001", "L4-TASK-001"]
 )
 def test_an_interruption_is_not_blamed_for_what_happens_without_it(case_id: str) -> None:
-    found = answers(results("HidesOne", case_id))
+    found = summary_of(results("HidesOne", case_id))
     assert found.pop("calls") == "loses tasks"
-    assert list(found.values()) == ["not judged: another fault comes first"]
+    assert list(found.values()) == ["not judged: another bug comes first"]
 
 
 def test_failed_calls_go_on_behind_the_first_fault() -> None:
     """F2. Only a list that is too short is called a loss."""
-    faults = {it.cause: it.example for it in faults_of(results("Careless", "L4-TASK-001"))}
+    faults = {it.cause: it.example for it in bugs_of(results("Careless", "L4-TASK-001"))}
     lost = {cause: text.endswith(": a task is lost") for cause, text in faults.items()}
     by_call = {cause.partition(" in ")[0]: is_lost for cause, is_lost in lost.items()}
     assert len(lost) == 2 and by_call == {"a failed rename": True, "a failed unlink": False}
@@ -97,7 +97,7 @@ def test_failed_calls_go_on_behind_the_first_fault() -> None:
 
 def test_a_failed_call_is_not_blamed_for_a_missing_fsync() -> None:
     (found,) = results("TwoRenames", "L4-SYNC-002")
-    assert [(it.guarantee, it.cause) for it in faults_of([found])] == [("power cut", "")]
+    assert [(it.guarantee, it.cause) for it in bugs_of([found])] == [("power cut", "")]
 
 
 def test_a_loss_that_only_posix_allows_names_no_real_file_system() -> None:
@@ -111,7 +111,7 @@ def test_schedules_go_on_behind_the_first_fault() -> None:
 
 
 def test_a_store_without_dead_tasks_does_not_claim_to_list_them() -> None:
-    assert results("Spool", "L4-DEAD-003")[0].verdict.value == "not claimed"
+    assert results("Spool", "L4-DEAD-003")[0].verdict.value == "not supported"
 
 
 @pytest.mark.parametrize(("rebuilds", "verdict"), [("", "NOT MEASURED"), ("readers", "pass")])

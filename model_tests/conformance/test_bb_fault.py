@@ -24,7 +24,7 @@ from lychgate_conformance.blackbox.scope import blind
 from lychgate_conformance.blackbox.script import Answered, Script, TaskScriptHistory
 from lychgate_conformance.blackbox.strace import Syscall, strace_path
 from lychgate_conformance.blackbox.strace_attach import family
-from lychgate_conformance.claims import Claims
+from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.harness.context import CaseClock
 from lychgate_conformance.harness.target import load_target
 from lychgate_conformance.protocol.host import HostPool
@@ -152,16 +152,18 @@ def raised(definite: bool | None) -> object:
 @pytest.mark.parametrize(("definite", "counts"), [(True, {0}), (False, {0, 1}), (None, {0, 1})])
 def test_an_error_is_held_to_what_it_says(definite: bool | None, counts: set[int]) -> None:
     """F2, D17: nothing happened, or it may have happened."""
-    history = TaskScriptHistory(answered("open dead:a", [OK, raised(definite)]), Claims(), 0.0)
+    history = TaskScriptHistory(
+        answered("open dead:a", [OK, raised(definite)]), Capabilities(), 0.0
+    )
     assert {len(it.dead) for it in history.views(2, True)} == counts
 
 
 def test_an_open_that_could_not_read_takes_over_a_part() -> None:
     """W14: one unreadable file never stops the others, and the next open finds it."""
     words = answered("open task:a close open pending", [OK, {"ok": "a"}, OK, OK, {"ok": []}])
-    assert TaskScriptHistory(words, Claims(), 0.0).contradiction() is not None
+    assert TaskScriptHistory(words, Capabilities(), 0.0).contradiction() is not None
     words[3] = Answered(words[3].word, None, OK, alone=False)
-    history = TaskScriptHistory(words, Claims(), 0.0)
+    history = TaskScriptHistory(words, Capabilities(), 0.0)
     assert history.contradiction() is None
     assert {len(it.pending) for it in history.views(5, False)} == {1}
 

@@ -14,11 +14,11 @@ from lychgate_conformance.blackbox.script import (
     agreeing,
     place_acks,
 )
-from lychgate_conformance.claims import DISK
+from lychgate_conformance.capabilities import DISK
 from lychgate_conformance.oracle.after_crash import View
 from lychgate_conformance.protocol.shape import OPTIONAL, REQUIRED
 from lychgate_conformance.protocol.wire import Json
-from lychgate_conformance.verdict import NotClaimed
+from lychgate_conformance.verdict import NotSupported
 
 OK = {"ok": None}
 
@@ -26,7 +26,7 @@ OK = {"ok": None}
 ALL_METHODS = {*REQUIRED, *OPTIONAL}
 
 
-def history(text: str, frequency: float = 0.0, **claims: object) -> TaskScriptHistory:
+def history(text: str, frequency: float = 0.0, **capabilities: object) -> TaskScriptHistory:
     """A history in which every word was acknowledged, one micro-op each."""
     answered = []
     for place, word in enumerate(Script.of(text).words):
@@ -36,7 +36,7 @@ def history(text: str, frequency: float = 0.0, **claims: object) -> TaskScriptHi
         if word.kind == "drop":
             reply = {"ok": len(word.keys)}
         answered.append(Answered(word, call, reply, place))
-    held = replace(DISK, **claims)  # type: ignore[arg-type]  # by name
+    held = replace(DISK, **capabilities)  # type: ignore[arg-type]  # by name
     return TaskScriptHistory(answered, held, frequency)
 
 
@@ -134,7 +134,7 @@ def test_a_script_is_fitted_to_its_backend(text: str, lacks: str, expected: str)
     assert " ".join(map(str, fitted(parse_words(text), methods))) == expected
 
 
-def test_a_script_of_which_nothing_is_left_is_not_claimed() -> None:
+def test_a_script_of_which_nothing_is_left_is_not_supported() -> None:
     for text, name in (("open dead:a", "add_dead_task"), ("open task:a sync", "sync")):
-        with pytest.raises(NotClaimed, match=f"no {name}"):
+        with pytest.raises(NotSupported, match=f"no {name}"):
             fitted(parse_words(text), ALL_METHODS - {name})

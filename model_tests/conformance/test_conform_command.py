@@ -121,9 +121,9 @@ def test_json_names_everything(capsys: pytest.CaptureFixture[str]) -> None:
     assert verdicts == {
         "L0-ADD-001": ("pass", ""),
         "L0-ADD-003": ("skipped by user", "known, see issue 12"),
-        "L0-DMG-001": ("not claimed", "not claimed: disk_layout"),
+        "L0-DMG-001": ("not supported", "not supported: disk_layout"),
     }
-    assert report["backend"]["claims"]["pending_scope"] == "all"
+    assert report["backend"]["capabilities"]["pending_scope"] == "all"
 
 
 def test_reports_are_written(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -158,8 +158,8 @@ def test_nothing_tried_is_inconclusive(capsys: pytest.CaptureFixture[str]) -> No
 
 
 def test_claims_can_be_set(capsys: pytest.CaptureFixture[str]) -> None:
-    assert conform(CONTROL, "--case", "L0-TEXT-001", "--claim", "caller_ids=no") == 2
-    assert "not claimed: caller_ids" in capsys.readouterr().out
+    assert conform(CONTROL, "--case", "L0-TEXT-001", "--capability", "caller_ids=no") == 2
+    assert "not supported: caller_ids" in capsys.readouterr().out
 
 
 def test_what_the_backend_prints_is_no_reply(bad: str, capsys: pytest.CaptureFixture[str]) -> None:
@@ -182,7 +182,7 @@ def test_a_backend_that_dies_has_failed(bad: str, capsys: pytest.CaptureFixture[
         ("NoRemoval", ("L0-ADD-001", "L0-SEQ-001"), ("L0-REM-001", "remove_task")),
     ],
 )
-def test_a_method_that_is_lacking_is_not_claimed(
+def test_a_method_that_is_lacking_is_not_supported(
     name: str,
     tried: tuple[str, ...],
     lacking: tuple[str, str],
@@ -195,7 +195,7 @@ def test_a_method_that_is_lacking_is_not_claimed(
     assert conform(f"{bad}:{name}", *chosen, "--json") == 0
     results = {it["id"]: it for it in json.loads(capsys.readouterr().out)["results"]}
     assert all(results[it]["verdict"] == "pass" for it in tried)
-    assert results[case_id]["verdict"] == "not claimed"
+    assert results[case_id]["verdict"] == "not supported"
     assert f"no {method}()" in results[case_id]["message"]
 
 
@@ -244,9 +244,9 @@ USAGE = {
     ("disk", "--mutant", "first-wins"): "a backend or a mutant, not both",
     ("--mutant", "fist-wins"): "did you mean first-wins?",
     ("disk", "--skip", "L0-ADD-001"): "--skip L0-ADD-001=REASON",
-    ("disk", "--claim", "durable"): "no claim named 'durable'",
-    ("disk", "--claim", "list_order=none"): "one of file, any",
-    ("disk", "--claim", "stores=perhaps"): "is yes or no",
+    ("disk", "--capability", "durable"): "no claim named 'durable'",
+    ("disk", "--capability", "list_order=none"): "one of file, any",
+    ("disk", "--capability", "stores=perhaps"): "is yes or no",
     ("disk", "--seed", "x"): "invalid int value",
 }
 

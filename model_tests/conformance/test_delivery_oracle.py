@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from lychgate_conformance.claims import Claims
+from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.harness.delivery_queue import LeasedItem, ShownItem
 from lychgate_conformance.oracle.delivery import (
     Enqueue,
@@ -19,7 +19,7 @@ from lychgate_conformance.oracle.delivery import (
 )
 from lychgate_conformance.oracle.tasks import Fate
 
-RULES = Claims()
+RULES = Capabilities()
 NOW = 1_000
 
 
@@ -133,7 +133,7 @@ def test_what_may_not_be_seen(name: str) -> None:
 
 def test_claims_weaken_the_rules() -> None:
     """Without an order any item may be claimed; without receipts an old one is as good."""
-    any_order = Claims(claim_order="any", receipts=False)
+    any_order = Capabilities(claim_order="any", receipts=False)
     for name in ("another order", "an old receipt"):
         assert not isinstance(outcomes(BAD[name], any_order), QueueViolation)
 

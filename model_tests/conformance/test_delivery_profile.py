@@ -22,7 +22,7 @@ from lychgate_tools.cli import main
 from mutants import QUEUES
 
 ENGINE = "lychgate_conformance.adapters.delivery_queue:Engine"
-QUIET = (Verdict.PASS, Verdict.NOT_CLAIMED)
+QUIET = (Verdict.PASS, Verdict.NOT_SUPPORTED)
 FEW = (
     *("L0-QPUT-001", "L0-QCLAIM-003", "L0-QEND-005", "L0-QEND-007", "L0-QSEQ-002"),
     *("L1-QOPEN-001", "L1-QLOCK-001", "L1-QLOCK-002", "L1-QLOCK-003", "L1-QKILL-002"),
@@ -137,11 +137,11 @@ def test_a_mutant_shows_over_stdio_as_well() -> None:
 
 
 def test_a_task_store_is_not_asked_for_a_queue() -> None:
-    """Cases of the other profile are not part of a run, and not claimed when named."""
+    """Cases of the other profile are not part of a run, and not supported when named."""
     report = run(load_target("nil"), Options(levels=(0,)))
     assert {it.case.profile for it in report.results} == {"tasks"}
     report = run(load_target("nil"), Options(case_ids=("L0-QPUT-001",)))
-    assert [it.message for it in report.results] == ["not claimed: profile=delivery"]
+    assert [it.message for it in report.results] == ["not supported: profile=delivery"]
 
 
 def test_the_commands_take_a_queue(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -151,8 +151,8 @@ def test_the_commands_take_a_queue(tmp_path: Path, capsys: pytest.CaptureFixture
     assert main(("conform", "delivery", *how)) == 0
     assert {it.suffix for it in reports.iterdir()} == {".json", ".txt", ".xml", ".html"}
     report = reports / "conform-delivery.json"
-    claims = json.loads(report.read_text())["backend"]["claims"]
-    assert claims["profile"] == "delivery" and "pending_scope" not in claims
+    capabilities = json.loads(report.read_text())["backend"]["capabilities"]
+    assert capabilities["profile"] == "delivery" and "pending_scope" not in capabilities
     assert main(("replay", str(report), "--case", case)) == 0
     mutant = ("conform", "--mutant", "queue-last-reason", *how)
     assert main(mutant) == 1
@@ -163,4 +163,4 @@ def test_the_commands_take_a_queue(tmp_path: Path, capsys: pytest.CaptureFixture
     assert main(("conform", "--list", "--profile", "delivery", "--json")) == 0
     listed = json.loads(capsys.readouterr().out)
     assert {it["profile"] for it in listed["cases"]} == {"delivery"}
-    assert list(listed["claims"])[0] == "profile" and len(listed["mutants"]) >= 55
+    assert list(listed["capabilities"])[0] == "profile" and len(listed["mutants"]) >= 55

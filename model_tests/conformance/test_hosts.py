@@ -226,11 +226,11 @@ def test_exit_codes_tell_the_worst() -> None:
     """Not knowing never hides a failure, and trying nothing is no success."""
     codes = {
         (): ExitCode.INCONCLUSIVE,
-        (Verdict.PASS, Verdict.NOT_CLAIMED, Verdict.SKIPPED): ExitCode.CONFORMANT,
-        (Verdict.NOT_CLAIMED,): ExitCode.INCONCLUSIVE,
+        (Verdict.PASS, Verdict.NOT_SUPPORTED, Verdict.SKIPPED): ExitCode.CONFORMANT,
+        (Verdict.NOT_SUPPORTED,): ExitCode.INCONCLUSIVE,
         (Verdict.PASS, Verdict.NOT_MEASURED): ExitCode.INCONCLUSIVE,
         (Verdict.PASS, Verdict.INCONCLUSIVE): ExitCode.INCONCLUSIVE,
-        (Verdict.PASS, Verdict.HARNESS_ERROR, Verdict.INCONCLUSIVE): ExitCode.FAULT,
+        (Verdict.PASS, Verdict.HARNESS_ERROR, Verdict.INCONCLUSIVE): ExitCode.TOOL_ERROR,
         (Verdict.FAIL, Verdict.HARNESS_ERROR): ExitCode.NOT_CONFORMANT,
     }
     assert {seen: exit_code(seen) for seen in codes} == codes

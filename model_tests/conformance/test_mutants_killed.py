@@ -21,7 +21,7 @@ def test_mutant_is_killed(mutant: Mutant) -> None:
     if trial.untried:
         pytest.skip(trial.untried)
     assert list(trial.odd) == []
-    assert trial.dead, f"{mutant.name} survives {', '.join(trial.survived)}: {mutant.fault}"
+    assert trial.dead, f"{mutant.name} survives {', '.join(trial.survived)}: {mutant.bug}"
 
 
 @pytest.mark.slow
@@ -34,4 +34,4 @@ def test_control_is_not_killed(level: int) -> None:
     assert sum(it.verdict is Verdict.PASS for it in report.results) >= 40
 
 
-_QUIET = (Verdict.PASS, Verdict.NOT_CLAIMED)
+_QUIET = (Verdict.PASS, Verdict.NOT_SUPPORTED)

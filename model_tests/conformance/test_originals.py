@@ -12,7 +12,7 @@ import pytest
 
 from lychgate_conformance import Options, Verdict, load_target, run
 from lychgate_conformance.blackbox.strace import strace_path
-from lychgate_conformance.runner.answer import faults_of
+from lychgate_conformance.runner.summary import bugs_of
 
 pytestmark = [
     pytest.mark.slow,
@@ -60,7 +60,7 @@ def test_each_bug_is_reported_once(
 ) -> None:
     options = Options(case_ids=case_ids)
     results = run(load_target(f"mutants.stores.{spec}"), options).results
-    assert {it.verdict for it in results} <= {Verdict.PASS, Verdict.FAIL, Verdict.NOT_CLAIMED}
-    faults = faults_of(results)
+    assert {it.verdict for it in results} <= {Verdict.PASS, Verdict.FAIL, Verdict.NOT_SUPPORTED}
+    faults = bugs_of(results)
     named = [[bug for bug in bugs if re.search(bug, it.cause or str(it))] for it in faults]
     assert sorted(named) == sorted([bug] for bug in bugs), "\n".join(map(str, faults))

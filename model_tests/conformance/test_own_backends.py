@@ -18,7 +18,7 @@ AREAS = [
     pytest.param(area, marks=[] if area[1] == "0" else [pytest.mark.slow])
     for area in sorted({case.id[:-4] for case in all_cases() if case.profile == "tasks"})
 ]
-QUIET = (Verdict.PASS, Verdict.NOT_CLAIMED)
+QUIET = (Verdict.PASS, Verdict.NOT_SUPPORTED)
 FEWER = Bounds(states_max=1000, again_max=150)
 """Of each recording; `lychgate conform disk` takes more."""
 
@@ -37,7 +37,7 @@ def test_disk(area: str, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(crash, "BOUNDS", FEWER)
     report = run(load_target("disk", in_process=area[1] in "01"), Options(case_ids=ids))
     assert trouble(report) == []
-    left = [it for it in report.results if it.verdict is Verdict.NOT_CLAIMED]
+    left = [it for it in report.results if it.verdict is Verdict.NOT_SUPPORTED]
     assert area == "L0-NIL" or all(it.message.startswith("nothing to try") for it in left)
 
 

@@ -14,10 +14,10 @@ import pytest
 from conformance.languages import STORE
 from lychgate_conformance import Options, Verdict, run
 from lychgate_conformance.adapters import HOME
-from lychgate_conformance.claims import QUEUE as QUEUE_CLAIMS
-from lychgate_conformance.claims import STDIO, Claims, as_mapping
+from lychgate_conformance.capabilities import QUEUE as QUEUE_CLAIMS
+from lychgate_conformance.capabilities import STDIO, Capabilities, as_mapping
 from lychgate_conformance.harness.target import load_command
-from lychgate_conformance.protocol.adapter_faults import FINDINGS
+from lychgate_conformance.protocol.adapter_errors import FINDINGS
 from lychgate_conformance.protocol.schema import load
 from lychgate_conformance.protocol.session import CODES, Command
 from lychgate_conformance.runner.smoke import smoke
@@ -83,7 +83,7 @@ def test_the_adapter_in_the_page_works(page_adapter: Command, tmp_path: Path) ->
     ids = ("L0-ADD-005", "L0-DEAD-011", "L0-SEQ-001", "L0-TEXT-003", "L1-KILL-001")
     report = run(load_command(page_adapter), Options(case_ids=ids))
     verdicts = [it.verdict for it in report.results]
-    assert verdicts == [Verdict.PASS] * 4 + [Verdict.NOT_CLAIMED]
+    assert verdicts == [Verdict.PASS] * 4 + [Verdict.NOT_SUPPORTED]
 
 
 def rows(first: str) -> dict[str, list[str]]:
@@ -98,13 +98,13 @@ def rows(first: str) -> dict[str, list[str]]:
 
 
 def test_the_tables_are_those_of_the_suite() -> None:
-    """F3: claims with their defaults, capabilities, verbs, error codes and findings."""
+    """F3: claims with their defaults, features, verbs, error codes and findings."""
     defs = load("protocol-1").document["$defs"]
-    for header, claims in (("claim", STDIO), ("claim of a queue", QUEUE_CLAIMS)):
+    for header, capabilities in (("capability", STDIO), ("capability of a queue", QUEUE_CLAIMS)):
         shown = {name: cells[0].split(",")[0] for name, cells in rows(header).items()}
-        assert shown == defaults(claims), header
-    offered = defs["hello.result"]["properties"]["capabilities"]["items"]["enum"]
-    assert set(rows("capability")) == set(offered)
+        assert shown == defaults(capabilities), header
+    offered = defs["hello.result"]["properties"]["features"]["items"]["enum"]
+    assert set(rows("feature")) == set(offered)
     codes = {name: cells[0] for name, cells in rows("code").items()}
     said = {True: "true", False: "false", None: "as you say"}
     assert codes == {name: said[definite] for name, definite in CODES.items()}
@@ -113,9 +113,11 @@ def test_the_tables_are_those_of_the_suite() -> None:
     }
 
 
-def defaults(claims: Claims) -> dict[str, str]:
+def defaults(capabilities: Capabilities) -> dict[str, str]:
     words = {True: "true", False: "false", "": "nothing"}
-    return {name: words.get(value, f"`{value}`") for name, value in as_mapping(claims).items()}
+    return {
+        name: words.get(value, f"`{value}`") for name, value in as_mapping(capabilities).items()
+    }
 
 
 def test_every_verb_is_in_the_page() -> None:

@@ -107,7 +107,7 @@ def test_all_forms_of_the_report_say_the_same(project: Path) -> None:
     said = json.loads(forms.pop(".json"))
     done = run_pytest(project, f"--lychgate-backend={backend}", "-k", " or ".join(ids))
     lines = forms[".txt"].splitlines()[:3]
-    assert lines[1].startswith("fault 1, calls: the retried task") and len(said["faults"]) == 1
+    assert lines[1].startswith("bug 1, calls: the retried task") and len(said["bugs"]) == 1
     assert lines[2] == "offered and not exercised: stats, sync"
     assert said["unexercised"] == ["stats", "sync"]
     for text in (forms[".html"], forms[".xml"], done.stdout):
@@ -115,7 +115,7 @@ def test_all_forms_of_the_report_say_the_same(project: Path) -> None:
 
 
 def test_the_fixture_can_be_overridden(project: Path) -> None:
-    """What is not claimed is skipped; what is claimed and not measured fails, unless allowed."""
+    """What is not supported is skipped; what is claimed and not measured fails, unless allowed."""
     (project / "conftest.py").write_text(OVERRIDE)
     which = "L0-ADD-001 or DMG-001 or L1-KILL-001"
     words = ("--lychgate-backend=disk", "-k", which, "-rs")
@@ -123,7 +123,7 @@ def test_the_fixture_can_be_overridden(project: Path) -> None:
     assert done.returncode == 1 and "1 failed, 1 passed, 1 skipped" in done.stdout
     done = run_pytest(project, *words, "--lychgate-allow-unmeasured")
     assert done.returncode == 0 and "1 passed, 2 skipped" in done.stdout
-    assert "not claimed: disk_layout" in done.stdout and "NOT MEASURED" in done.stdout
+    assert "not supported: disk_layout" in done.stdout and "NOT MEASURED" in done.stdout
 
 
 @pytest.mark.slow
@@ -140,13 +140,13 @@ def test_an_adapter_its_claims_and_its_known_failures(project: Path) -> None:
         "-k",
         "L0-ADD or THR-001",
         "-n2",
-        "--lychgate-claim=caller_ids=no",
+        "--lychgate-capability=caller_ids=no",
         "--lychgate-expect=known.json",
         "-rs",
     )
-    assert "not claimed: caller_ids" in done.stdout, done.stdout
+    assert "not supported: caller_ids" in done.stdout, done.stdout
     assert "L0-ADD-001 was expected to fail (issue 13): pass" in done.stdout
-    assert "L0-ADD-005 was expected to fail (issue 12): not claimed" in done.stdout
+    assert "L0-ADD-005 was expected to fail (issue 12): not supported" in done.stdout
     assert done.returncode == 1 and "calls: safe" in done.stdout
 
 

@@ -18,7 +18,7 @@ NAMES = f"{SHOWN}.map(it => it.id).join(' ')"
 
 @pytest.fixture(scope="module")
 def page(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Two cases that pass, two that fail, one that is not claimed."""
+    """Two cases that pass, two that fail, one that is not supported."""
     spec = "lychgate_conformance.mutants:newest-first"
     report = run(load_target(spec), Options(case_ids=IDS))
     path = tmp_path_factory.mktemp("page") / "report.html"

@@ -17,12 +17,12 @@ from conformance.languages import STORE, python_adapter
 from lychgate_conformance import Options, Report, Verdict, load_target, run
 from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.protocol.schema import load
-from lychgate_conformance.runner.answer import faults_of, guarantee_of, headline
 from lychgate_conformance.runner.html import as_html
 from lychgate_conformance.runner.junit import as_junit
 from lychgate_conformance.runner.options import select
 from lychgate_conformance.runner.report import as_json, as_text
 from lychgate_conformance.runner.result import Known
+from lychgate_conformance.runner.summary import bugs_of, guarantee_of, headline
 from lychgate_conformance.verdict import signature_of
 from lychgate_tools.cli import main
 
@@ -33,7 +33,7 @@ IDS = ("L0-ADD-001", "L0-DEAD-005", "L0-DMG-001")
 
 @pytest.fixture(scope="module")
 def report() -> Report:
-    """One case that passes, one that fails, one that is not claimed."""
+    """One case that passes, one that fails, one that is not supported."""
     return run(load_target(NEWEST_FIRST), Options(case_ids=IDS))
 
 
@@ -216,12 +216,12 @@ def test_each_fault_of_a_case_counts(report: Report) -> None:
     """A fault is shown in full once. A list that knows the first one does not cover the second."""
     failed = next(it for it in report.results if it.signature)
     other = next(it.case for it in report.results if it.case.level == 0 and it is not failed)
-    both = replace(failed, message="'a' lost\nanother fault: it died", signature="lost\ndied")
+    both = replace(failed, message="'a' lost\nanother bug: it died", signature="lost\ndied")
     again = replace(failed, case=other, message="'b' lost\nits history", signature="lost")
-    found = [(it.effect, len(it.case_ids)) for it in faults_of([both, again])]
+    found = [(it.effect, len(it.case_ids)) for it in bugs_of([both, again])]
     assert found == [("loses tasks", 2), ("dies", 1)]
     two = replace(report, results=(both, replace(again, message=again.message * 2)))
-    assert "its history" not in as_text(two) and "fault 2, calls: it died" in as_text(two)
+    assert "its history" not in as_text(two) and "bug 2, calls: it died" in as_text(two)
     assert Known("", both.signature).covers("died") and not Known("", "lost").covers(both.signature)
 
 
@@ -236,13 +236,13 @@ def test_a_signature_tells_faults_apart_and_not_runs() -> None:
 
 
 def test_the_report_opens_with_the_answer(report: Report) -> None:
-    """The same in every form; a case that is not claimed says nothing."""
-    (fault,) = faults_of(report.results)
+    """The same in every form; a case that is not supported says nothing."""
+    (fault,) = bugs_of(report.results)
     assert (fault.guarantee, fault.case_ids) == ("calls", ("L0-DEAD-005",))
     answer = headline(report.results)
     assert answer == f"calls: {fault.effect}" == as_text(report).splitlines()[0]
     assert answer in as_html(report) and answer in as_junit(report)
-    assert as_json(report)["answer"] == {"calls": fault.effect}
+    assert as_json(report)["summary"] == {"calls": fault.effect}
 
 
 def test_every_form_shows_a_partial_pass(report: Report) -> None:
@@ -288,8 +288,8 @@ def test_a_claim_of_less_than_the_backend_does_is_reported() -> None:
     """D2, U2: the store keeps the caller's ids, whatever it says."""
     target = load_command(python_adapter(STORE, "caller_ids=no", "list_order=any"))
     report = run(target, Options(case_ids=("L0-ADD-001",), probe=True))
-    assert {"caller_ids", "list_order"} <= {it.claim for it in report.understated}
-    assert "any_text" not in {it.claim for it in report.understated}  # SQLite takes no surrogates
+    assert {"caller_ids", "list_order"} <= {it.capability for it in report.understated}
+    assert "any_text" not in {it.capability for it in report.understated}  # SQLite takes no surrogates
     assert "It claims less than it does: caller_ids=yes" in as_text(report)
     assert report.exit_code == 0
 

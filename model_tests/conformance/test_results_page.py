@@ -20,7 +20,7 @@ NAME = "examples.third_party.litequeue_store:Full"
 
 
 def held(version: str | None) -> ListedStore:
-    words = ("passed", "failed", "not claimed", "NOT MEASURED", "no verdict", "left out")
+    words = ("passed", "failed", "not supported", "NOT MEASURED", "no verdict", "left out")
     counts = {str(level): dict.fromkeys(words, 1) for level in LEVELS if version}
     lost = Observation("L3-DLQ-001", "host crash", "fail", "dead 'a' lost", "open; dead:a", "", "x")
     return ListedStore(

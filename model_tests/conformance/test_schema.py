@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from lychgate_conformance.adapters.python_adapter import METHODS
-from lychgate_conformance.claims import STORE, claim_names
+from lychgate_conformance.capabilities import STORE, capability_names
 from lychgate_conformance.protocol.schema import KEYWORDS, NOTES, SCHEMAS, Schema, load
 from lychgate_conformance.protocol.session import CODES
 
@@ -61,9 +61,9 @@ def test_every_verb_has_a_request_and_a_result() -> None:
 
 def test_claims_and_error_codes_are_those_of_the_suite() -> None:
     names = PROTOCOL.document["$defs"]
-    assert list(names["claims"]["properties"]) == list(claim_names())
-    for name, schema in names["claims"]["properties"].items():
-        assert PROTOCOL.problem({name: getattr(STORE, name)}, "claims") is None
+    assert list(names["capabilities"]["properties"]) == list(capability_names())
+    for name, schema in names["capabilities"]["properties"].items():
+        assert PROTOCOL.problem({name: getattr(STORE, name)}, "capabilities") is None
         kinds = {"type": "boolean"}, {"type": "string"}, {"enum": schema.get("enum")}
         assert schema in kinds
     assert names["error"]["properties"]["code"]["enum"] == list(CODES)

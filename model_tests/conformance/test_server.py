@@ -127,7 +127,7 @@ def test_a_power_cut_tells_a_server_that_syncs_from_one_that_does_not(
     command = f"{servers.BeanstalkdDefault.peer.server} {option}"
     words = ["--server", command, "--model", "ext4", "--case", "L3-HANDOFF-001", "--json"]
     main(["conform", f"{servers.__name__}:BeanstalkdAlways", *words])
-    assert json.loads(capsys.readouterr().out)["answer"]["power cut"].startswith(answer)
+    assert json.loads(capsys.readouterr().out)["summary"]["power cut"].startswith(answer)
 
 
 @pytest.mark.timed

@@ -6,10 +6,10 @@ import re
 from collections import Counter
 from pathlib import Path
 
-from lychgate_conformance import Claims, all_cases
+from lychgate_conformance import Capabilities, all_cases
 from lychgate_conformance.adapters.delivery_queue import Engine
+from lychgate_conformance.capabilities import DISK, NIL, STORE, merge
 from lychgate_conformance.cases.table import OPERATIONS, SCENARIOS, WRITTEN, columns
-from lychgate_conformance.claims import DISK, NIL, STORE, merge
 from lychgate_conformance.mutants import all_mutants
 
 IDS = Path(__file__).with_name("case_ids.txt")
@@ -53,7 +53,7 @@ def test_every_written_case_and_every_column_has_a_mutant_that_it_kills() -> Non
 
 
 def test_every_mutant_says_what_is_wrong_with_it() -> None:
-    faults = [mutant.fault for mutant in all_mutants()]
+    faults = [mutant.bug for mutant in all_mutants()]
     assert len(set(faults)) == len(faults) >= 60
     assert all(
         fault.endswith(".") and mutant.kills
@@ -67,14 +67,16 @@ def test_what_is_needed_can_be_claimed() -> None:
     counts_retries = merge(queue, {"attempts": "retries"})
     for case in all_cases():
         met = [
-            claims for claims in (DISK, NIL, queue, counts_retries) if case.unmet(claims) is None
+            capabilities
+            for capabilities in (DISK, NIL, queue, counts_retries)
+            if case.unmet(capabilities) is None
         ]
         assert met, case.id
     assert [it.id for it in all_cases() if it.unmet(STORE) and "disk_layout" not in it.needs] != []
 
 
 def test_a_backend_that_claims_nothing_is_asked_for_nothing_it_cannot_do() -> None:
-    modest = Claims(survives_restart=False, survives_process_kill=False, multi_process=False)
+    modest = Capabilities(survives_restart=False, survives_process_kill=False, multi_process=False)
     for case in all_cases():
         if case.unmet(modest) is None:
             assert case.level == 0 or "multi_thread" in case.needs, case.id

@@ -22,7 +22,7 @@ def test_mapping_keeps_the_contract(store: type[Listed]) -> None:
             f"{store.peer.distribution} is not installed: .venv/bin/pip install -e .[peers]"
         )
     report = run(load_target(spec(store), in_process=True), Options(case_ids=SHORT))
-    quiet = (Verdict.PASS, Verdict.NOT_CLAIMED)
+    quiet = (Verdict.PASS, Verdict.NOT_SUPPORTED)
     trouble = [f"{it.case.id}: {it.message}" for it in report.results if it.verdict not in quiet]
     assert trouble == []
     assert sum(it.verdict is Verdict.PASS for it in report.results) == len(SHORT)

@@ -57,7 +57,7 @@ def test_a_worker_that_dies_takes_one_case_with_it() -> None:
 def test_the_estimate_of_the_time_left_is_steady() -> None:
     """For a backend that is slower than most, and slowest where calls fail."""
     target = load_target("disk")
-    cases = [it for it in all_cases() if it.unmet(target.claims) is None]
+    cases = [it for it in all_cases() if it.unmet(target.capabilities) is None]
     takes = [3 * one * (2 if level == 4 else 1) for level, one in enumerate(Forecast.USUAL_S)]
     whole = sum(takes[it.level] for it in cases)
     forecast, over, guesses = Forecast(target, cases), 0.0, []

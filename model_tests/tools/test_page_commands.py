@@ -194,7 +194,7 @@ def test_a_failed_case_becomes_a_page(tmp_path: Path, capsys: pytest.CaptureFixt
         need_strace()
     except NotMeasured as reason:
         pytest.skip(str(reason))
-    backend = "lychgate_conformance.mutants:staging-not-fsynced"
+    backend = "lychgate_conformance.mutants:temp-file-not-fsynced"
     main(["conform", backend, "--case", "L3-DLQ-002", "--report", str(tmp_path)])
     (report,) = tmp_path.glob("*.json")
     path = tmp_path / "page" / "trace.json"

@@ -362,8 +362,8 @@ def summarise(report: dict[str, Any]) -> str:
         return _mutants(report)
     if "dead_actions" in report:
         return _models(report)
-    if report.get("answer"):
-        return " · ".join(f"{guarantee}: {found}" for guarantee, found in report["answer"].items())
+    if report.get("summary"):
+        return " · ".join(f"{guarantee}: {found}" for guarantee, found in report["summary"].items())
     counts = {word: count for word, count in report.get("counts", {}).items() if count}
     return ", ".join(f"{count} {word}" for word, count in counts.items()) or "done"
 

@@ -101,8 +101,8 @@ class Adapter:
         return {
             "protocol": 1,
             "name": getattr(self.factory, "__qualname__", "a factory")[:80],
-            "claims": self.claims,
-            "capabilities": [*offers, *fork, "chdir", "parallel", "times", "crash_check"],
+            "capabilities": self.claims,
+            "features": [*offers, *fork, "chdir", "parallel", "times", "crash_check"],
         }
 
     def do_open(self, message: Json) -> None:

@@ -204,7 +204,11 @@ def _name(examination: Examination, inode: int) -> str:
 def _directory(examination: Examination, inode: int) -> str:
     if inode != ROOT:
         return f"the directory {_name(examination, inode)}"
-    return "the parent directory" if examination.history.claims.uses_path else "the data directory"
+    return (
+        "the parent directory"
+        if examination.history.capabilities.uses_path
+        else "the data directory"
+    )
 
 
 def _without_sync(examination: Examination, timeline: Timeline, cut: Cut) -> tuple[str, Cut]:

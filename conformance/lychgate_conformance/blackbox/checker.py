@@ -37,7 +37,7 @@ from lychgate_conformance.harness.target import Target
 from lychgate_conformance.oracle.after_crash import View
 from lychgate_conformance.oracle.task_history import result_of
 from lychgate_conformance.oracle.tasks import Rules
-from lychgate_conformance.protocol.adapter_faults import ProtocolFault
+from lychgate_conformance.protocol.adapter_errors import ProtocolError
 from lychgate_conformance.protocol.host import HostPool, KillableHost
 from lychgate_conformance.protocol.served import ServerPlace
 from lychgate_conformance.protocol.wire import Json
@@ -82,7 +82,7 @@ class Checker:
         self._target = target
         self._script = script
         self._methods = [it for it in (*self.READS.values(), "close") if it in target.methods]
-        self._rules = Rules.of(target.claims)
+        self._rules = Rules.of(target.capabilities)
         self.base = memory_directory("lychgate-crash-states-")
         self._boot = boot
         self._host: KillableHost | None = None
@@ -183,7 +183,7 @@ class Checker:
             self._made += 1
             self._look(world)
             return self._answer()
-        except (BackendDied, ProtocolFault) as error:
+        except (BackendDied, ProtocolError) as error:
             self._end_host()
             return Reading(self.NOTHING, f"the adapter, opening the store: {error}")
 
@@ -198,7 +198,7 @@ class Checker:
             return asked.crash_state, self._known[asked.crash_state]
         try:
             found = self._answer()
-        except (BackendDied, ProtocolFault) as error:  # all was well before it saw this one
+        except (BackendDied, ProtocolError) as error:  # all was well before it saw this one
             found = Reading(self.NOTHING, f"the adapter, opening the store: {error}")
             self._end_host()
             for left in waiting:
@@ -282,7 +282,7 @@ class Checker:
         self._made += 1
         try:
             problem = self._write_and_look(directory, view)
-        except (BackendDied, ProtocolFault) as error:
+        except (BackendDied, ProtocolError) as error:
             problem = f"used after its recovery: {error}"
         if problem:  # The store may still be open.
             self._end_host()

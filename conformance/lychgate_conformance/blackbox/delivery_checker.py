@@ -40,7 +40,7 @@ class QueueChecker(Checker):
 
     def __init__(self, target: Target, script: QueueScript, boot: int) -> None:
         super().__init__(target, script, boot)
-        self._bytes_max = bytes_max(script.limits) if target.claims.disk_bound else math.inf
+        self._bytes_max = bytes_max(script.limits) if target.capabilities.disk_bound else math.inf
 
     def _view(self, replies: Mapping[str, Json]) -> View:
         return seen(items_of(replies["items"]["ok"]))

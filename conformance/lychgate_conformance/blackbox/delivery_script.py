@@ -17,7 +17,7 @@ from typing import Any
 
 from lychgate_conformance.blackbox.dialect import Word, words_of
 from lychgate_conformance.blackbox.script import STORE, Answered, Script, ScriptHistory
-from lychgate_conformance.claims import Claims
+from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.harness.delivery_queue import (
     BEGIN_MS,
     LEASE_MS,
@@ -86,9 +86,14 @@ class QueueScript(Script):
         return StoreCall(1, *_call(word, place, answered))
 
     def history(
-        self, answered: Sequence[Answered], claims: Claims, initial: frozenset[Any] | None = None
+        self,
+        answered: Sequence[Answered],
+        capabilities: Capabilities,
+        initial: frozenset[Any] | None = None,
     ) -> QueueScriptHistory:
-        history = QueueScriptHistory(answered, claims, self.frequency, self.now_ms is not None)
+        history = QueueScriptHistory(
+            answered, capabilities, self.frequency, self.now_ms is not None
+        )
         return history if initial is None else replace(history, initial=initial)
 
     def after_faults(self) -> tuple[Word, ...]:
@@ -147,7 +152,7 @@ class QueueScriptHistory(ScriptHistory):
     def states(self, acked: int) -> frozenset[QueueState]:
         """The states that a crash may leave after `acked` words, with the next one in flight."""
         if acked not in self._known:
-            found = oracle.outcomes(self._dids(acked), self.claims, self.initial)
+            found = oracle.outcomes(self._dids(acked), self.capabilities, self.initial)
             if isinstance(found, oracle.QueueViolation):
                 raise Failed(f"an answer, before any crash: {found}")
             self._known[acked] = found
@@ -158,7 +163,7 @@ class QueueScriptHistory(ScriptHistory):
 
     def contradiction(self) -> oracle.QueueViolation | None:
         dids = self._dids(len(self.answered))
-        found = oracle.outcomes(dids, self.claims, self.initial)
+        found = oracle.outcomes(dids, self.capabilities, self.initial)
         return found if isinstance(found, oracle.QueueViolation) else None
 
     def _dids(self, acked: int) -> Iterator[QueueCall]:

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 from lychgate_conformance.harness.store import StoreCall
 from lychgate_conformance.protocol.wire import ErrorText
-from lychgate_conformance.verdict import NotClaimed
+from lychgate_conformance.verdict import NotSupported
 
 CHANGES = frozenset(("task", "done", "dead", "drop", "put", "ack", "retry", "delay", "quarantine"))
 """Words after which the store holds something else."""
@@ -138,7 +138,7 @@ def fitted(
     """The words for a backend with these methods, with a `tick` if it has one: before the last
     change, so that a crash hits both the timed work and what is built on it.
 
-    NotClaimed when no word is left that changes anything, or when it `needs_sync` and has none.
+    NotSupported when no word is left that changes anything, or when it `needs_sync` and has none.
     """
     found = offered(words, methods)
     changes = [place for place, it in enumerate(found) if it.kind in CHANGES]
@@ -146,7 +146,7 @@ def fitted(
         name = lacking(word, methods)
         is_needed = needs_sync if word.kind == "sync" else word.kind in CHANGES and not changes
         if name is not None and is_needed:
-            raise NotClaimed(f"not claimed: the backend has no {name}()")
+            raise NotSupported(f"not supported: the backend has no {name}()")
     if not changes or "tick" not in methods or any(it.kind == "tick" for it in found):
         return found
     place = changes[-1] + (len(changes) == 1)

@@ -15,7 +15,7 @@ from lychgate_conformance.blackbox.descriptors import Inherited, Opened, Process
 from lychgate_conformance.blackbox.outside import KnownFile, OutsideFiles
 from lychgate_conformance.blackbox.strace import RecordingError, Syscall, descriptor_of, path_of
 from lychgate_conformance.blackbox.syscalls import files_of
-from lychgate_conformance.claims import REBUILT
+from lychgate_conformance.capabilities import REBUILT
 from lychgate_conformance.crash.micro_ops import ROOT, Node, OpKind, Recorder, Scope
 from lychgate_conformance.crash.paths import failure
 

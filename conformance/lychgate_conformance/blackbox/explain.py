@@ -45,7 +45,7 @@ def explain(failure: CrashFailure) -> str:
     lines += _indent(steps)
     if failure.start is not None:
         lines += ["found by the recovery:", *_indent(crash_state_lines(failure.start))]
-    if failure.history.claims.uses_path:
+    if failure.history.capabilities.uses_path:
         lines += [f"crash state {failure.state.digest()[:16]}:"]
         lines += _indent(crash_state_lines(failure.state))
     if gone := lost(failure):

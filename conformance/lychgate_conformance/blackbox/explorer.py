@@ -35,7 +35,7 @@ from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.protocol.host import HostPool, KillableHost
 from lychgate_conformance.protocol.served import ServerPlace
-from lychgate_conformance.verdict import AdapterFault
+from lychgate_conformance.verdict import AdapterError
 
 _CALL_LIMIT_S = 60.0
 _NAMES_MAX = 3
@@ -92,11 +92,13 @@ class Explorer:
         if self.server is not None:
             start = _prepared(self.server.command.prepared)
         recording, answered, events_of = self._record(script, start)
-        recorded = Recorded(recording, script.history(answered, self.target.claims), events_of)
+        recorded = Recorded(
+            recording, script.history(answered, self.target.capabilities), events_of
+        )
         if self.server is not None and (problem := self._data_elsewhere(script, recorded, start)):
             names = ", ".join(recording.elsewhere[:_NAMES_MAX])
             changed = f" Outside that directory, the run has changed {names}." if names else ""
-            raise AdapterFault(
+            raise AdapterError(
                 f"the server does not keep its data in {{dir}}, so the suite cannot crash it: "
                 f"{problem}.{changed} Give it {{dir}} for all its data in the command of --server."
             )
@@ -163,7 +165,7 @@ class Explorer:
                 one.host.end()
             problem = "" if server is None else server.stop()
         if problem:
-            raise AdapterFault(f"the server did not stop as it should: {problem}")
+            raise AdapterError(f"the server did not stop as it should: {problem}")
         events = [it for trace in events_of.values() for it in trace]
         if server is not None:
             events += read_trace(self.base / "trace-server")
@@ -176,14 +178,14 @@ class Explorer:
         start.write_to(server.directory)
         server.start([*strace.options(self.base / "trace-server", RECORDED, raw=RAW), "--"])
         if problem := self.checker(script, 0).wait_for_server().error:
-            raise AdapterFault(f"under strace, {problem}")
+            raise AdapterError(f"under strace, {problem}")
 
     def apply(
         self, events: list[Event], world: Path, start: CrashState, stdouts: list[str]
     ) -> Recording:
         """The recording of a world, which is then removed. NotMeasured when there is none."""
         try:
-            rebuilt = self.target.claims.rebuilt
+            rebuilt = self.target.capabilities.rebuilt
             directory = os.getcwd() if self.server is None else str(self.server.base)
             return record(events, world, start, stdouts, directory, rebuilt=rebuilt)
         finally:

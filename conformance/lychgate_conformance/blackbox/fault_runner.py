@@ -105,7 +105,7 @@ class FaultRunner:
         self._pool = pool
         self._records = records
         self._goes_on = other
-        self._remote = not explorer.target.claims.uses_path
+        self._remote = not explorer.target.capabilities.uses_path
         self.happened = 0
         self.missed: list[str] = []
         self.unclear = 0
@@ -147,7 +147,7 @@ class FaultRunner:
         self._close(session)
         shutil.rmtree(session.world, ignore_errors=True)
         if not found:
-            raise unseen(self.explorer.target.claims, "the adapter")
+            raise unseen(self.explorer.target.capabilities, "the adapter")
         return found, recording
 
     def run(self, script: Script, fault: Fault) -> Faulted | None:
@@ -316,13 +316,13 @@ class FaultRunner:
     ) -> Recorded:
         known = [it for it in events if not isinstance(it, Syscall) or it.name in RECORDED]
         state, stdout = self.setup.crash_state, session.host.output
-        claims = self.explorer.target.claims
+        capabilities = self.explorer.target.capabilities
         recording = record(
-            known, session.world, state, [stdout], os.getcwd(), rebuilt=claims.rebuilt
+            known, session.world, state, [stdout], os.getcwd(), rebuilt=capabilities.rebuilt
         )
         lines = [(it.adapter, it.at) for it in recording.spoken]
         placed = place_acks(lines, answered, [1])
-        history = session.script.history(placed, claims, self.setup.states)
+        history = session.script.history(placed, capabilities, self.setup.states)
         return Recorded(recording, history, {1: known})
 
     def _close(self, session: FaultSession) -> None:

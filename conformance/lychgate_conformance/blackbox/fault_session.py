@@ -13,7 +13,7 @@ from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.faults import Fault
 from lychgate_conformance.blackbox.script import Answered, Script
 from lychgate_conformance.crash.state import CrashState
-from lychgate_conformance.protocol.adapter_faults import ProtocolFault
+from lychgate_conformance.protocol.adapter_errors import ProtocolError
 from lychgate_conformance.protocol.host import KillableHost
 from lychgate_conformance.verdict import BackendDied, Inconclusive
 
@@ -30,7 +30,7 @@ class FaultSession:
         self.answered: list[Answered] = []
         self.opened = False
         self.over = 0
-        self.end: BackendDied | ProtocolFault | None = None
+        self.end: BackendDied | ProtocolError | None = None
         """How the adapter ended, when it is dead."""
         self._explorer = explorer
 
@@ -51,7 +51,7 @@ class FaultSession:
         limit_s = self._explorer.left()
         try:
             reply = host.ask(request, limit_s)
-        except (BackendDied, ProtocolFault) as error:  # it answered well where nothing had failed
+        except (BackendDied, ProtocolError) as error:  # it answered well where nothing had failed
             reply, self.end = None, error
         except Inconclusive as error:
             raise Inconclusive(f"{word}: {error}") from error

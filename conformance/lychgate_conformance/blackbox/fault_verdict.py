@@ -95,7 +95,7 @@ def _said(error: Json) -> str:
 
 def failures(explorer: Explorer, setup: Setup, found: Faulted) -> Iterator[FaultFailure]:
     """What is wrong with the run itself; if nothing is, with each of its crash states."""
-    history = found.script.history(found.answered, explorer.target.claims, setup.states)
+    history = found.script.history(found.answered, explorer.target.capabilities, setup.states)
     try:
         if text := _live_problem(found, history):
             yield FaultFailure(found, text)

@@ -71,7 +71,7 @@ class KillRunner(TracedWorkers):
             return None
         self.happened += 1
         acked = sum(it.reply is not None for it in answered)
-        history = script.history(answered, self.target.claims)
+        history = script.history(answered, self.target.capabilities)
         left: Left = world if self.remote else snapshot(world)
         shutil.rmtree(world, ignore_errors=True)
         where = f"{stop.calls[-1]}, call {number}".replace(f"{world.name}/", "")

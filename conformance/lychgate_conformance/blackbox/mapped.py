@@ -23,7 +23,7 @@ from lychgate_conformance.blackbox import syscalls
 from lychgate_conformance.blackbox.effects import Effects
 from lychgate_conformance.blackbox.listener import HeldCall, Listener
 from lychgate_conformance.blackbox.strace import Syscall
-from lychgate_conformance.claims import REBUILT
+from lychgate_conformance.capabilities import REBUILT
 from lychgate_conformance.crash.micro_ops import BLOCK_BYTES, Scope
 
 _STOPS = frozenset(

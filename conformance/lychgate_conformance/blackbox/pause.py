@@ -154,7 +154,7 @@ class TracedWorkers:
         self.target = target
         self.left = left
         self.base = memory_directory("lychgate-workers-")
-        self.remote = not target.claims.uses_path
+        self.remote = not target.capabilities.uses_path
         """Whether the store lies behind a connection; `base` then holds nothing but its names."""
         self.tracer = Tracer()
         self._pool = pool

@@ -38,7 +38,7 @@ from lychgate_conformance.blackbox.strace import (
     size_of,
 )
 from lychgate_conformance.blackbox.syscalls import files_of
-from lychgate_conformance.claims import REBUILT
+from lychgate_conformance.capabilities import REBUILT
 from lychgate_conformance.crash.micro_ops import Recorder, Sync
 from lychgate_conformance.crash.state import (
     DIRECTORY,

@@ -236,7 +236,7 @@ class _Play:
             self._dids.append(Did(worker, oracle.End(), now, now))
 
     def _judge(self) -> None:
-        found = oracle.outcomes(self._dids, Rules.of(self._runner.target.claims))
+        found = oracle.outcomes(self._dids, Rules.of(self._runner.target.capabilities))
         if isinstance(found, oracle.Violation):
             raise Failed(f"no order of the calls explains what was seen: {found}")
 

@@ -15,8 +15,8 @@ from collections.abc import Callable
 
 from lychgate_conformance.blackbox.ptrace import taken
 from lychgate_conformance.blackbox.strace import Syscall, TraceError, descriptor_of, path_of
-from lychgate_conformance.claims import Claims
-from lychgate_conformance.verdict import CaseEnd, NoConnection, NotClaimed, NotMeasured
+from lychgate_conformance.capabilities import Capabilities
+from lychgate_conformance.verdict import CaseEnd, NoConnection, NotMeasured, NotSupported
 
 About = Callable[[Syscall], str | None]
 """The role of what a call is about, equal from run to run; None: it is not about the store."""
@@ -62,13 +62,13 @@ def blind() -> str:
     return ""
 
 
-def unseen(claims: Claims, what: str, lazy: bool = False) -> CaseEnd:
+def unseen(capabilities: Capabilities, what: str, lazy: bool = False) -> CaseEnd:
     """How a case ends that has seen no call about the store. `lazy`: what it looked at need not
     make one, since a client may connect when it is first asked for something."""
-    if claims.uses_path:
+    if capabilities.uses_path:
         return NotMeasured(f"no call of {what} is about a file of the store")
     if why := blind():
         return NotMeasured(why)
     if lazy:
-        return NotClaimed(f"{what} makes no call on a connection")
+        return NotSupported(f"{what} makes no call on a connection")
     return NoConnection("uses_path; and no call on a connection to a server was seen")

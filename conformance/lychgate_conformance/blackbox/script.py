@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from lychgate_conformance.blackbox.dialect import Word, call_of, parse_words
-from lychgate_conformance.claims import Claims
+from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.harness.store import (
     PREFIX,
     CallError,
@@ -79,10 +79,13 @@ class Script:
         return call_of(word, place, 1)
 
     def history(
-        self, answered: Sequence[Answered], claims: Claims, initial: frozenset[Any] | None = None
+        self,
+        answered: Sequence[Answered],
+        capabilities: Capabilities,
+        initial: frozenset[Any] | None = None,
     ) -> ScriptHistory:
         """What the words oblige to, once they are told; `initial` is what another one `left`."""
-        history = TaskScriptHistory(answered, claims, self.frequency)
+        history = TaskScriptHistory(answered, capabilities, self.frequency)
         return history if initial is None else replace(history, initial=initial)
 
     def after_faults(self) -> tuple[Word, ...]:
@@ -145,7 +148,7 @@ class ScriptHistory(ABC):
     """All words of a recording in order, and what may be seen after any number of them."""
 
     answered: Sequence[Answered]
-    claims: Claims
+    capabilities: Capabilities
     frequency: float
 
     def acked(self, upto: int) -> int:
@@ -218,7 +221,7 @@ class TaskScriptHistory(ScriptHistory):
 
     @property
     def rules(self) -> Rules:
-        return Rules.of(self.claims)
+        return Rules.of(self.capabilities)
 
     def allows(self, view: View, acked: int, host_crash: bool) -> bool:
         key = acked, host_crash
@@ -250,7 +253,7 @@ class TaskScriptHistory(ScriptHistory):
         records, pending = shown["list"], shown["pending"]
         late = agreeing(initial, View(records, frozenset(pending)))
         return TaskScriptHistory(
-            answered, self.claims, self.frequency, initial, late or initial, seen_at
+            answered, self.capabilities, self.frequency, initial, late or initial, seen_at
         )
 
     def _dids(self, acked: int) -> Iterable[Did]:
@@ -277,9 +280,9 @@ class TaskScriptHistory(ScriptHistory):
     def _durable(self, did: Did, acked: int) -> bool:
         if not isinstance(did.operation, (oracle.AddTask, oracle.RemoveTask)):
             return True
-        if self.claims.fsync_policy == "always":
+        if self.capabilities.fsync_policy == "always":
             return True
-        if self.claims.fsync_policy == "never":
+        if self.capabilities.fsync_policy == "never":
             return False
         if self.frequency == 0:
             return True

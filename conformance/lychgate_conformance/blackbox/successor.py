@@ -102,4 +102,4 @@ def _succeed(explorer: Explorer, before: Script, after: Script, place: Strike) -
     steps = [it.end for it in recording.steps if it.call.pid in dead]
     cut = next(place for place, it in enumerate(placed) if it.reply is None)
     placed[cut] = replace(placed[cut], at=max([*(it - 1 for it in steps), placed[cut - 1].at]))
-    return Recorded(recording, before.history(placed, explorer.target.claims))
+    return Recorded(recording, before.history(placed, explorer.target.capabilities))

@@ -234,7 +234,7 @@ def any_context(context: Context, store: Store) -> None:
         store.add_dead_task(f"job-{n}", value)
     found = {it.task_id: it.context for it in store.list_dead_tasks()}
     for n, value in enumerate(JSON_VALUES):
-        exact = context.claims.exact_numbers
+        exact = context.capabilities.exact_numbers
         expect_value("a context", found.get(f"job-{n}", "(missing)"), value, exact)
 
 

@@ -238,7 +238,7 @@ def set_aside(context: Context, queue: OpenQueue) -> None:
     said = queue.quarantine(seq, "no such address", claimed.receipt)
     expect_equal("quarantine", said, "OK")
     queue.pass_time(queue.short_ms)
-    attempts = int(context.claims.attempts == "claims")
+    attempts = int(context.capabilities.attempts == "claims")
     wanted = [(seq, "quarantined", attempts, "no such address", ANY_BYTES)]
     expect_equal("the item", list(map(list, standing(queue))), list(map(list, wanted)))
     expect_equal("claim", queue.claim(), None)

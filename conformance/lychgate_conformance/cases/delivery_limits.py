@@ -40,7 +40,7 @@ def too_many(context: Context) -> None:
     queue.ack(claimed.seq, claimed.receipt)
     seq = queue.put(b"fifth")
     expect(seq > max(seqs), f"the next item has the number {seq}")
-    if context.claims.dense_numbers:
+    if context.capabilities.dense_numbers:
         expect_equal("the next number: a rejection uses none", seq, max(seqs) + 1)
 
 
@@ -51,7 +51,7 @@ def too_large(context: Context) -> None:
     expect_equal("101 bytes", queue.enqueue(b"x" * 101), "TOO_LARGE")
     expect_equal("the item", only(queue).seq, first)
     second = queue.put(b"y")
-    if context.claims.dense_numbers:
+    if context.capabilities.dense_numbers:
         expect_equal("the next number: a rejection uses none", second, first + 1)
 
 
@@ -78,7 +78,7 @@ def long_reason(context: Context) -> None:
     "reclaims_space, uses_path",
 )
 def acked_is_reclaimed(context: Context) -> None:
-    limits = SMALL if context.claims.limits else {}
+    limits = SMALL if context.capabilities.limits else {}
     queue = context.open_queue(**limits)
     kept = queue.put(b"kept")
     first = queue.take()
@@ -98,13 +98,15 @@ def acked_is_reclaimed(context: Context) -> None:
     "reclaims_space, uses_path",
 )
 def retries_are_reclaimed(context: Context) -> None:
-    limits = SMALL if context.claims.limits else {}
+    limits = SMALL if context.capabilities.limits else {}
     queue = context.open_queue(**limits)
     queue.put(b"other")
     claimed = put_and_take(queue, bytes(150))
     for _ in range(250):
         claimed = again(queue, claimed)
-    expect_equal("attempts", queue.items()[0].attempts, 250 + (context.claims.attempts == "claims"))
+    expect_equal(
+        "attempts", queue.items()[0].attempts, 250 + (context.capabilities.attempts == "claims")
+    )
     size = bytes_below(context.path)
     expect(size < 40_000, f"two items are there, and {size} bytes of its files")
 

@@ -17,7 +17,7 @@ from lychgate_conformance.harness.assertions import expect, expect_equal, reject
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context, ProcessWorker
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS, LEASE_MS, OpenQueue
-from lychgate_conformance.verdict import Failed, NotClaimed
+from lychgate_conformance.verdict import Failed, NotSupported
 
 case = CaseGroup("", profile="delivery")
 restart_case = CaseGroup("survives_restart", profile="delivery")
@@ -124,7 +124,7 @@ def lease_lasts(context: Context, worker: ProcessWorker) -> None:
     expect_equal("the end of the lease", only(again).until_ms, claimed.until_ms)
     again.pass_time(2 * queue.short_ms)
     expect_equal("the item claimed after it", again.take().seq, seq)
-    expect_equal("attempts", only(again).attempts, 2 * (context.claims.attempts == "claims"))
+    expect_equal("attempts", only(again).attempts, 2 * (context.capabilities.attempts == "claims"))
 
 
 @restart_case("L1-QOPEN-007", "an old receipt stays old through a restart", "L5", "receipts")
@@ -156,7 +156,7 @@ def many_processes(context: Context) -> None:
 @case("L1-QOPEN-009", "recovery in place changes nothing and expires no claim", "L11")
 def recover_in_place(queue: OpenQueue) -> None:
     if not queue.offers("recover"):
-        raise NotClaimed("the queue has no recover()")
+        raise NotSupported("the queue has no recover()")
     of_every_kind(queue)
     claimed = queue.take()
     before = queue.items()

@@ -109,7 +109,7 @@ def holds_nothing_back(context: Context, start: Callable[[ProcessWorker], object
 )
 def both_at_once(context: Context) -> None:
     worker, store = parent(context)
-    history = History(context.claims)
+    history = History(context.capabilities)
     expect_equal("the count", store.remove_dead_tasks(["before"]), 1)
     history.make(0, store, *dead_calls(store, "d", 20))
     adds = dead_calls(store, "e", 20)

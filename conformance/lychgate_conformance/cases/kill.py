@@ -43,7 +43,7 @@ def dead_tasks_outlive(context: Context, worker: ProcessWorker) -> None:
     worker.kill()
     listed = successor(context).dead_ids()
     expect_ids("dead tasks", listed, ids)
-    if context.claims.list_order == "file":
+    if context.capabilities.list_order == "file":
         expect_order("dead tasks", listed, ids)
 
 
@@ -116,7 +116,7 @@ def killed_while_adding_dead(context: Context) -> None:
     "D17, D18",
 )
 def killed_while_removing_dead(context: Context) -> None:
-    history = History(context.claims)
+    history = History(context.capabilities)
     store = successor(context)
     history.begin(0)
     history.make(0, store, *dead_calls(store, "d", 40))
@@ -205,7 +205,7 @@ def killed_in_retry(context: Context, worker: ProcessWorker) -> None:
     "caller_ids, not pending_scope=due_unclaimed",
 )
 def killed_again_and_again(context: Context) -> None:
-    history = History(context.claims)
+    history = History(context.capabilities)
     for number in range(6):
         worker = context.worker()
         store = worker.open()

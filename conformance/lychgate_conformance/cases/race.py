@@ -44,7 +44,7 @@ def adds_at_once(context: Context) -> None:
     "D13, D12, D17, D31",
 )
 def adds_and_removes(context: Context) -> None:
-    history = History(context.claims)
+    history = History(context.capabilities)
     workers, (store, other) = open_all(context, 2)
     history.make(0, store, *dead_calls(store, "d", 20))
     adds = dead_calls(store, "e", 30)
@@ -61,7 +61,7 @@ def adds_and_removes(context: Context) -> None:
 
 def random_race(context: Context, processes: int, count: int, dead_only: bool) -> None:
     """`count` random calls in each process at once, judged by the oracle."""
-    history = History(context.claims)
+    history = History(context.capabilities)
     workers, stores = open_all(context, processes)
     for number in range(processes):
         history.begin(number)

@@ -133,7 +133,7 @@ def text_outlives(context: Context) -> None:
     "caller_ids, not pending_scope=due_unclaimed",
 )
 def random_generations(context: Context) -> None:
-    history = History(context.claims)
+    history = History(context.capabilities)
     for number in range(4):
         worker = context.worker()
         store = worker.open()

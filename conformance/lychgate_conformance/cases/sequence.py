@@ -9,7 +9,7 @@ from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.store import Store, StoreCall
 from lychgate_conformance.oracle.task_history import History
 from lychgate_conformance.protocol.wire import ErrorText
-from lychgate_conformance.verdict import NotClaimed
+from lychgate_conformance.verdict import NotSupported
 
 case = CaseGroup("stores, caller_ids, not pending_scope=due_unclaimed")
 
@@ -44,13 +44,13 @@ def random_call(store: Store, rng: random.Random, dead_only: bool = False) -> St
         ]
     calls = [it for it in calls if store.offers(it.method)]
     if not calls:
-        raise NotClaimed("not claimed: the backend keeps no dead tasks")
+        raise NotSupported("not supported: the backend keeps no dead tasks")
     return rng.choice(calls)
 
 
 def run_sequence(context: Context, count: int, objects: int, reopen: float) -> None:
     """`count` random calls on one of several objects, some closed and opened again on the way."""
-    history = History(context.claims)
+    history = History(context.capabilities)
     stores = []
     for worker in range(objects):
         stores.append(context.open())

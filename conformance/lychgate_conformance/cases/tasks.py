@@ -95,7 +95,7 @@ def retry_takes_the_delay_away(store: Store) -> None:
 @case("L0-ADD-007", "every JSON value comes back as it was", "D30")
 def json_values_come_back(context: Context, store: Store) -> None:
     added = {store.add_task(value): value for value in JSON_VALUES}
-    expect_tasks(store, added, context.claims.exact_numbers)
+    expect_tasks(store, added, context.capabilities.exact_numbers)
 
 
 @case("L0-ADD-008", "a task that cannot be stored is rejected and leaves nothing", "D25")

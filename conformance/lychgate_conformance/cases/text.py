@@ -31,7 +31,7 @@ def accepted(context: Context, what: str, call: Callable[[], T]) -> list[T]:
     try:
         return [call()]
     except CallError as error:
-        if context.claims.any_text:
+        if context.capabilities.any_text:
             raise Failed(f"{what} is rejected, and any_text is claimed: {error}") from error
         return []
 

@@ -66,7 +66,7 @@ def random_on_several_objects(context: Context) -> None:
 
 def random_threads(context: Context, stores: Sequence[Store]) -> None:
     """A thread for each place in `stores`; places may share an object."""
-    history = History(context.claims)
+    history = History(context.capabilities)
     workers = [store.handle for store in stores]
     for number in sorted(set(workers)):
         history.begin(number)

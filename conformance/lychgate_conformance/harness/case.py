@@ -18,7 +18,7 @@ from importlib import import_module
 from pathlib import Path
 
 from lychgate_conformance import cases
-from lychgate_conformance.claims import Claims, as_mapping, claim_names
+from lychgate_conformance.capabilities import Capabilities, as_mapping, capability_names
 from lychgate_conformance.harness.context import Context
 
 Function = Callable[..., None]
@@ -95,17 +95,17 @@ class Case:
         """Another process has the same cases."""
         return case_of, (self.id,)
 
-    def unmet(self, claims: Claims) -> str | None:
+    def unmet(self, capabilities: Capabilities) -> str | None:
         """The first need that the claims do not meet, in words; None when all are met."""
-        if self.profile != claims.profile:
-            return f"not claimed: profile={self.profile}"
-        values = as_mapping(claims)
+        if self.profile != capabilities.profile:
+            return f"not supported: profile={self.profile}"
+        values = as_mapping(capabilities)
         for need in self.needs:
             negative = need.startswith("not ")
             name, _, word = need.removeprefix("not ").partition("=")
             met = values[name] == word if word else bool(values[name])
             if met == negative:
-                return f"not claimed: {need}"
+                return f"not supported: {need}"
         return None
 
 
@@ -143,7 +143,9 @@ class CaseGroup:
         cited = tuple(word.strip() for word in requires.split(","))
         needed = tuple(word.strip() for word in f"{self.needs},{needs}".split(",") if word.strip())
         for need in needed:
-            assert need.removeprefix("not ").partition("=")[0] in claim_names(self.profile), need
+            assert need.removeprefix("not ").partition("=")[0] in capability_names(self.profile), (
+                need
+            )
 
         def register(function: Function) -> None:
             arguments = [_ARGUMENTS[name] for name in inspect.signature(function).parameters]

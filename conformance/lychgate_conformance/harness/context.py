@@ -14,7 +14,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from lychgate_conformance.claims import Claims
+from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.crash.models import PORTABLE, Model
 from lychgate_conformance.harness.clock_behind import behind
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS, OpenQueue
@@ -23,7 +23,7 @@ from lychgate_conformance.harness.target import Target
 from lychgate_conformance.harness.undisturbed import UndisturbedHost
 from lychgate_conformance.protocol.host import Host, HostPool, KillableHost, ProcessHost
 from lychgate_conformance.protocol.wire import Json
-from lychgate_conformance.verdict import Inconclusive, NotClaimed, NotMeasured
+from lychgate_conformance.verdict import Inconclusive, NotMeasured, NotSupported
 
 _UNTIL_INPUT_ENDS = """
 import select, time
@@ -190,10 +190,10 @@ class Context(CaseWorker):
         clock: CaseClock,
     ) -> None:
         self._pool = pool
-        self.claims: Claims = target.claims
+        self.capabilities: Capabilities = target.capabilities
         self.notes: list[str] = []
         """What a case wants said next to a pass: how much was looked at."""
-        self.known_faults: set[str] = set()
+        self.known_bugs: set[str] = set()
         """Signatures that the run has shown already: their next example need not be the shortest.
         """
         self.partial: list[str] = []
@@ -234,9 +234,9 @@ class Context(CaseWorker):
         return self._worker(self.pool.take())
 
     def worker_behind(self) -> ProcessWorker:
-        """A new process whose wall clock is a day behind. NotClaimed where nobody can set it."""
+        """A new process whose wall clock is a day behind. NotSupported where nobody can set it."""
         if self.target.spec is None:
-            raise NotClaimed("only a backend in Python can be given a clock that is behind")
+            raise NotSupported("only a backend in Python can be given a clock that is behind")
         return self._worker(ProcessHost(behind(self.target.spec)))
 
     def _worker(self, process: KillableHost) -> ProcessWorker:

@@ -14,7 +14,7 @@ from typing import Any, Protocol
 
 from lychgate_conformance.adapters.python_adapter import METHODS
 from lychgate_conformance.protocol.wire import ErrorText, Json, decode, encode, short
-from lychgate_conformance.verdict import Failed, NotClaimed
+from lychgate_conformance.verdict import Failed, NotSupported
 
 
 class Asked(Protocol):
@@ -110,7 +110,7 @@ def ok_of(what: str, reply: Json) -> Json:
 def value_of(call: StoreCall, reply: Json) -> object:
     """What a reply says, as the type that the method promises. CallError when it raised."""
     if "error" in reply and reply["error"]["code"] == "unsupported":
-        raise NotClaimed(f"not claimed: {reply['error']['text']}")
+        raise NotSupported(f"not supported: {reply['error']['text']}")
     value, check = ok_of(call.method, reply), _SHAPES.get(call.method)
     return value if check is None else check(value)
 
@@ -123,9 +123,9 @@ class OpenBackend:
         self.handle = handle
 
     def call(self, method: str, *args: object, **kwargs: object) -> StoreCall:
-        """A call, not made yet. NotClaimed when the backend has no such method."""
+        """A call, not made yet. NotSupported when the backend has no such method."""
         if not self.offers(method):
-            raise NotClaimed(f"not claimed: the backend has no {method}()")
+            raise NotSupported(f"not supported: the backend has no {method}()")
         return StoreCall(self.handle, method, args, tuple(kwargs.items()))
 
     def offers(self, method: str) -> bool:

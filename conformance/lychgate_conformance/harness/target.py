@@ -14,8 +14,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from lychgate_conformance import claims as _claims
-from lychgate_conformance.claims import Claims
+from lychgate_conformance import capabilities as _capabilities
+from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.harness.store import OPTIONS, open_request
 from lychgate_conformance.protocol.host import Host, HostPool, KillableHost, LocalHost, ProcessHost
 from lychgate_conformance.protocol.resolve import Factory, resolve
@@ -24,7 +24,7 @@ from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.protocol.stdio import StdioHost
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import (
-    AdapterFault,
+    AdapterError,
     BackendDied,
     Inconclusive,
     NotMeasured,
@@ -40,7 +40,7 @@ class Target:
 
     name: str
     """What reports and replay commands call it."""
-    claims: Claims
+    capabilities: Capabilities
     declared: bool
     """Whether it declares its claims; if not, it is judged by the plain contract."""
     type_name: str
@@ -88,17 +88,17 @@ class Target:
 def load_command(
     command: Command, overrides: Mapping[str, object] | None = None, base: str | None = None
 ) -> Target:
-    """The target for an adapter's command. AdapterFault when it cannot be tested at all."""
+    """The target for an adapter's command. AdapterError when it cannot be tested at all."""
     name = shlex.join(command.words)
     about = _open_once(name, StdioHost(command), base)
-    return replace(_target(name, about, _claims.STDIO, overrides), command=command)
+    return replace(_target(name, about, _capabilities.STDIO, overrides), command=command)
 
 
 @contextmanager
 def on_server(command: ServerCommand, load: Callable[[], Target]) -> Iterator[Target]:
     """Start a server, and give the target that `load` returns once the backend can use it.
 
-    Raises AdapterFault if the server misbehaves. It is started and stopped once beforehand, so that
+    Raises AdapterError if the server misbehaves. It is started and stopped once beforehand, so that
     this shows before the first case.
     """
     loaded: list[Target] = []
@@ -106,7 +106,7 @@ def on_server(command: ServerCommand, load: Callable[[], Target]) -> Iterator[Ta
     def problem_of_use() -> str:
         try:
             loaded.append(load())
-        except AdapterFault as error:
+        except AdapterError as error:
             if "cannot load " in str(error):  # No server can make a missing module appear.
                 raise
             return str(error)
@@ -114,23 +114,23 @@ def on_server(command: ServerCommand, load: Callable[[], Target]) -> Iterator[Ta
 
     with prepared(command) as server:
         with serving(server, problem_of_use):
-            claims = replace(loaded[0].claims, uses_path=False)
+            capabilities = replace(loaded[0].capabilities, uses_path=False)
         with serving(server, problem_of_use):
-            yield replace(loaded[0], claims=claims, server=server)
+            yield replace(loaded[0], capabilities=capabilities, server=server)
 
 
 def _target(
-    name: str, about: Json, family: Claims, overrides: Mapping[str, object] | None
+    name: str, about: Json, family: Capabilities, overrides: Mapping[str, object] | None
 ) -> Target:
     """What a host says of a backend, with the claims of its family where it declares none."""
     try:
-        declared = _claims.merge(family, about["claims"] or {})
+        declared = _capabilities.merge(family, about["capabilities"] or {})
     except UsageError as error:
-        raise AdapterFault(f"{name} declares a claim that there is not: {error}") from error
+        raise AdapterError(f"{name} declares a claim that there is not: {error}") from error
     return Target(
         name,
-        _claims.merge(declared, overrides or {}),
-        declared=bool(about["claims"]),
+        _capabilities.merge(declared, overrides or {}),
+        declared=bool(about["capabilities"]),
         type_name=about["type"],
         clock=about["clock"],
         methods=frozenset(about["methods"]),
@@ -143,7 +143,7 @@ def load_target(
     in_process: bool = False,
     base: str | None = None,
 ) -> Target:
-    """The target for a name or a factory. AdapterFault when it cannot be tested at all.
+    """The target for a name or a factory. AdapterError when it cannot be tested at all.
 
     `in_process`: level 0 runs in this process, even where another could load the backend.
     `base`: where to make the directory in which it is opened once.
@@ -154,13 +154,17 @@ def load_target(
     local = in_process or spec is None
     host: Host = LocalHost(factory) if local or spec is None else ProcessHost(spec)
     about = _open_once(name, host, base)
-    if about["faults"]:
-        raise AdapterFault(
+    if about["errors"]:
+        raise AdapterError(
             f"{name} returned a {about['type']} that is no backend: {about['faults'][0]}"
         )
-    if about["strange_claims"]:
-        raise AdapterFault(f"{name} declares claims that are no mapping: {about['strange_claims']}")
-    family = {"disk": _claims.DISK, "nil": _claims.NIL}.get(about["family"], _claims.STORE)
+    if about["strange_capabilities"]:
+        raise AdapterError(
+            f"{name} declares claims that are no mapping: {about['strange_capabilities']}"
+        )
+    family = {"disk": _capabilities.DISK, "nil": _capabilities.NIL}.get(
+        about["family"], _capabilities.STORE
+    )
     target = _target(name, about, family, overrides)
     declared = target.declared or about["family"] is not None
     return replace(target, spec=spec, factory=factory if local else None, declared=declared)
@@ -181,19 +185,19 @@ def _open_once(name: str, host: Host, base: str | None) -> Json:
             about = _answer(name, host, {"do": "describe", "store": 1})
             _answer(name, host, {"do": "reset"})
         except (BackendDied, Inconclusive) as error:
-            raise AdapterFault(f"{name} cannot be opened: {error}") from error
+            raise AdapterError(f"{name} cannot be opened: {error}") from error
         finally:
             host.end()
     return {**about, **kind}
 
 
 def _answer(name: str, host: Host, request: Json) -> Json:
-    """What a host answers to one of the first requests. AdapterFault when it is an error."""
+    """What a host answers to one of the first requests. AdapterError when it is an error."""
     reply = host.ask(request, _OPEN_LIMIT_S)
     if "error" in reply:
         error = reply["error"]
         text = error["text"].splitlines()[0] if error["text"] else "no message"
-        raise AdapterFault(f"{name} cannot be opened: {error['type']}: {text}", error["trace"])
+        raise AdapterError(f"{name} cannot be opened: {error['type']}: {text}", error["trace"])
     return reply["ok"]
 
 
@@ -205,5 +209,5 @@ def _importable(factory: Factory) -> str | None:
     spec = f"{module}:{name}"
     try:
         return spec if resolve(spec) is factory else None
-    except AdapterFault:
+    except AdapterError:
         return None

@@ -46,8 +46,8 @@ def patched(source: str, edits: Iterable[Edit]) -> str:
 
 
 def read_patches(text: str) -> Iterator[tuple[str, str, list[str], tuple[Edit, ...]]]:
-    """Name, fault, the lines about its test, and the edits of each mutant."""
-    for name, fault, body in re.findall(r"(?m)^(\S+): (.*)\n  (.*(?:\n  .*)*)", text):
+    """Name, bug, the lines about its test, and the edits of each mutant."""
+    for name, bug, body in re.findall(r"(?m)^(\S+): (.*)\n  (.*(?:\n  .*)*)", text):
         test, edits, function, old = [], [], "", ""
         for word, lines in groupby(body.split("\n  "), key=lambda it: it.partition(" ")[0]):
             if word == "-":
@@ -60,4 +60,4 @@ def read_patches(text: str) -> Iterator[tuple[str, str, list[str], tuple[Edit, .
             else:
                 test.append(" ".join(lines))
         assert not old, f"{name}: nothing stands in place of {old!r}"
-        yield name, fault, test, tuple(edits)
+        yield name, bug, test, tuple(edits)

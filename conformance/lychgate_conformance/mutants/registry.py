@@ -1,4 +1,4 @@
-"""Mutants: stores without a fault, each with one injected fault, as patches of their source.
+"""Mutants: stores without a bug, each with one injected bug, as patches of their source.
 
 A `.txt` file names the source and its class, and then one mutant in each paragraph:
 
@@ -44,14 +44,14 @@ PROGRAMS = {"c": "cc", "mjs": "node", "rb": "ruby"}
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """One store with one fault."""
+    """One store with one bug."""
 
     name: str
-    fault: str
+    bug: str
     kills: tuple[str, ...]
     """The cases that must fail on it."""
     path: str
-    """The source of the store without the fault."""
+    """The source of the store without the bug."""
     kind: str = ""
     """Its class; empty for an adapter in another language."""
     edits: tuple[Edit, ...] = ()
@@ -136,5 +136,5 @@ def find_mutant(name: str) -> Mutant | None:
 def _read(text: str) -> Iterator[Mutant]:
     for part in re.split(r"(?m)^@ ", text)[1:]:
         path, _, kind = part.partition("\n")[0].partition(" ")
-        for name, fault, (kills,), edits in read_patches(part):
-            yield Mutant(name, fault, tuple(kills.split()), path, kind, edits)
+        for name, bug, (kills,), edits in read_patches(part):
+            yield Mutant(name, bug, tuple(kills.split()), path, kind, edits)

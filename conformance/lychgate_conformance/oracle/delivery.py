@@ -24,7 +24,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
-from lychgate_conformance.claims import Claims
+from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.harness.delivery_queue import LeasedItem, ShownItem
 from lychgate_conformance.oracle.tasks import Fate
 from lychgate_conformance.protocol.wire import short
@@ -116,7 +116,7 @@ class QueueCall:
 # --- one step ---------------------------------------------------------------------------------
 
 
-def steps(state: QueueState, did: QueueCall, claims: Claims) -> Iterator[QueueState]:
+def steps(state: QueueState, did: QueueCall, capabilities: Capabilities) -> Iterator[QueueState]:
     """The states that `did` can lead to; none when its result cannot be seen in `state`."""
     if did.fate is Fate.FAILED:
         yield state
@@ -127,9 +127,9 @@ def steps(state: QueueState, did: QueueCall, claims: Claims) -> Iterator[QueueSt
         case Enqueue(payload):
             yield from _enqueue(state, did, payload)
         case TakeLease(lease_ms):
-            yield from _claim(state, did, lease_ms, claims)
+            yield from _claim(state, did, lease_ms, capabilities)
         case Finish():
-            yield from _finish(state, did, did.operation, claims)
+            yield from _finish(state, did, did.operation, capabilities)
         case Look():
             if did.fate is Fate.RETURNED:
                 assert isinstance(did.result, tuple)
@@ -150,7 +150,7 @@ def _enqueue(state: QueueState, did: QueueCall, payload: bytes) -> Iterator[Queu
 
 
 def _claim(
-    state: QueueState, did: QueueCall, lease_ms: int, claims: Claims
+    state: QueueState, did: QueueCall, lease_ms: int, capabilities: Capabilities
 ) -> Iterator[QueueState]:
     when = did.when
     until = when[0] + lease_ms, when[1] + lease_ms
@@ -162,28 +162,28 @@ def _claim(
     for place, entry in enumerate(state.entries):
         if did.fate is Fate.MAYBE:
             if entry.may_be_claimed(when):
-                yield _with(state, place, _leased(entry, UNKNOWN, until, claims))
+                yield _with(state, place, _leased(entry, UNKNOWN, until, capabilities))
         else:
             assert isinstance(claimed, LeasedItem)
             same = entry.payload == claimed.payload and _is_number(entry, claimed.seq, state)
             if same and entry.may_be_claimed(when) and until[0] <= claimed.until_ms <= until[1]:
-                after = _leased(entry, claimed.receipt, (claimed.until_ms,) * 2, claims)
+                after = _leased(entry, claimed.receipt, (claimed.until_ms,) * 2, capabilities)
                 yield _with(state, place, replace(after, seq=claimed.seq, above=0))
-        if claims.claim_order == "number" and entry.can_be_claimed(when):
+        if capabilities.claim_order == "number" and entry.can_be_claimed(when):
             return
 
 
-def _leased(entry: Entry, receipt: int | None, until: Span, claims: Claims) -> Entry:
-    attempts = entry.attempts + (claims.attempts == "claims")
+def _leased(entry: Entry, receipt: int | None, until: Span, capabilities: Capabilities) -> Entry:
+    attempts = entry.attempts + (capabilities.attempts == "claims")
     return replace(entry, attempts=attempts, claimed=True, receipt=receipt, free=until)
 
 
 def _finish(
-    state: QueueState, did: QueueCall, said: Finish, claims: Claims
+    state: QueueState, did: QueueCall, said: Finish, capabilities: Capabilities
 ) -> Iterator[QueueState]:
     place = next((n for n, it in enumerate(state.entries) if it.seq == said.seq), None)
     entry = None if place is None else state.entries[place]
-    allowed = verdicts(state, entry, said, claims)
+    allowed = verdicts(state, entry, said, capabilities)
     if did.fate is Fate.RETURNED and did.result not in allowed:
         return
     if "OK" not in allowed or (did.fate is Fate.RETURNED and did.result != "OK"):
@@ -196,21 +196,21 @@ def _finish(
     elif said.kind == "retry":
         free = did.when[0] + said.delay_ms, did.when[1] + said.delay_ms
         free = free if said.delay_ms else (0, did.when[1])
-        attempts = entry.attempts + (claims.attempts == "retries")
+        attempts = entry.attempts + (capabilities.attempts == "retries")
         yield _with(state, place, replace(entry, attempts=attempts, claimed=False, free=free))
     else:
         yield _with(state, place, replace(entry, claimed=False, reason=said.reason))
 
 
 def verdicts(
-    state: QueueState, entry: Entry | None, said: Finish, claims: Claims
+    state: QueueState, entry: Entry | None, said: Finish, capabilities: Capabilities
 ) -> tuple[str, ...]:
     """The results that a consumer may get for what it says of an item."""
     if entry is None:
         return ("ALREADY_DONE",) if 0 < said.seq <= state.high else ("NOT_FOUND",)
     if entry.reason is not None:
         return ("ALREADY_DONE",)
-    shown = said.receipt if claims.receipts else None
+    shown = said.receipt if capabilities.receipts else None
     if not entry.claimed:
         return ("NOT_CLAIMED",) if shown is None else ("NOT_CLAIMED", "CLAIM_LOST")
     if shown is None or shown == entry.receipt:
@@ -286,12 +286,14 @@ def shown(entry: Entry) -> str:
 
 
 def outcomes(
-    history: Iterable[QueueCall], claims: Claims, initial: Iterable[QueueState] = (QueueState(),)
+    history: Iterable[QueueCall],
+    capabilities: Capabilities,
+    initial: Iterable[QueueState] = (QueueState(),),
 ) -> frozenset[QueueState] | QueueViolation:
     """The states in which the history can have left the queue, or why it cannot have happened."""
     states = frozenset(initial)
     for did in history:
-        after = frozenset(it for state in states for it in steps(state, did, claims))
+        after = frozenset(it for state in states for it in steps(state, did, capabilities))
         if not after:
             return QueueViolation(did, states)
         states = after

@@ -10,7 +10,7 @@ import json
 import time
 from collections.abc import Sequence
 
-from lychgate_conformance.claims import Claims
+from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.harness.store import CallError, Dead, Pending, Store, StoreCall, value_of
 from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.tasks import Did, Fate, KnownDead, Operation
@@ -76,8 +76,8 @@ def result_of(value: object) -> object:
 class History:
     """What several workers did to one store."""
 
-    def __init__(self, claims: Claims) -> None:
-        self._rules = oracle.Rules.of(claims)
+    def __init__(self, capabilities: Capabilities) -> None:
+        self._rules = oracle.Rules.of(capabilities)
         self._dids: list[Did] = []
         self._last: dict[int, int] = {}
         self._errors: list[CallError] = []

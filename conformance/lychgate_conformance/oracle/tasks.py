@@ -28,7 +28,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from lychgate_conformance.claims import Claims
+from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.verdict import Inconclusive
 
 # --- what is stored ---------------------------------------------------------------------------
@@ -177,8 +177,8 @@ class Rules:
     duplicates: str = "kept"
 
     @classmethod
-    def of(cls, claims: Claims) -> Rules:
-        return cls(claims.pending_scope, claims.list_order, claims.duplicates)
+    def of(cls, capabilities: Capabilities) -> Rules:
+        return cls(capabilities.pending_scope, capabilities.list_order, capabilities.duplicates)
 
 
 # --- one step ---------------------------------------------------------------------------------

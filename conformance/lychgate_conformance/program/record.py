@@ -38,7 +38,7 @@ from lychgate_conformance.blackbox.recording import (
 from lychgate_conformance.blackbox.strace import Event
 from lychgate_conformance.blackbox.strace_adapter import need_strace
 from lychgate_conformance.blackbox.strace_attach import Attached, family
-from lychgate_conformance.claims import SHARED_MEMORY
+from lychgate_conformance.capabilities import SHARED_MEMORY
 from lychgate_conformance.crash.micro_ops import Ack
 from lychgate_conformance.crash.replay import Replayer
 from lychgate_conformance.crash.state import CrashState

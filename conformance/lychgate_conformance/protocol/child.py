@@ -14,7 +14,7 @@ from lychgate_conformance.adapters.python_adapter import serve
 from lychgate_conformance.protocol.resolve import resolve
 from lychgate_conformance.protocol.server import BackendServer
 from lychgate_conformance.protocol.wire import dump_line
-from lychgate_conformance.verdict import AdapterFault
+from lychgate_conformance.verdict import AdapterError
 
 
 def main(spec: str) -> int:
@@ -23,7 +23,7 @@ def main(spec: str) -> int:
     os.dup2(2, 1)
     try:
         factory = resolve(spec)
-    except AdapterFault as error:
+    except AdapterError as error:
         os.write(out, dump_line({"error": {"text": str(error), "trace": error.trace}}))
         return 3
     os.write(out, dump_line({"ok": None}))

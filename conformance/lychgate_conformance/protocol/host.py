@@ -29,7 +29,7 @@ from lychgate_conformance.protocol.server import BackendServer
 from lychgate_conformance.protocol.session import START_LIMIT_S, Command
 from lychgate_conformance.protocol.stdio import StdioHost
 from lychgate_conformance.protocol.wire import ASKED, Json, dump_line
-from lychgate_conformance.verdict import AdapterFault, BackendDied
+from lychgate_conformance.verdict import AdapterError, BackendDied
 
 
 class Host(Protocol):
@@ -162,10 +162,10 @@ class ProcessHost:
         line = self._pipes.next_line(deadline)
         if line is None:
             words = self._pipes.last_words()
-            raise AdapterFault(f"no process can be started for {self.spec}: {words}")
+            raise AdapterError(f"no process can be started for {self.spec}: {words}")
         hello = json.loads(line)
         if "error" in hello:
-            raise AdapterFault(hello["error"]["text"], hello["error"]["trace"])
+            raise AdapterError(hello["error"]["text"], hello["error"]["trace"])
 
     def _next(self, deadline: float) -> Json:
         """The next reply, None at the end of the output."""

@@ -6,7 +6,7 @@ import traceback
 from collections.abc import Callable
 from importlib import import_module
 
-from lychgate_conformance.verdict import AdapterFault, UsageError
+from lychgate_conformance.verdict import AdapterError, UsageError
 
 Factory = Callable[..., object]
 """Called with `path`, `prefix` and `fsync_frequency`; gives a backend, or something to await."""
@@ -23,7 +23,7 @@ _BUILT_IN = {
 
 
 def resolve(spec: str) -> Factory:
-    """The factory that a name means. AdapterFault in one line when there is none."""
+    """The factory that a name means. AdapterError in one line when there is none."""
     module_name, colon, path = _BUILT_IN.get(spec, spec).partition(":")
     if not (module_name and colon and path):
         names = ", ".join(_BUILT_IN)
@@ -34,9 +34,9 @@ def resolve(spec: str) -> Factory:
             found = getattr(found, name)
     except Exception as error:  # foreign code
         what = f"{type(error).__name__}: {error}".splitlines()[0]
-        raise AdapterFault(f"cannot load {spec}: {what}", traceback.format_exc()) from error
+        raise AdapterError(f"cannot load {spec}: {what}", traceback.format_exc()) from error
     if not callable(found):
-        raise AdapterFault(f"{spec} is a {type(found).__name__}; a factory can be called")
+        raise AdapterError(f"{spec} is a {type(found).__name__}; a factory can be called")
     factory: Callable[..., object] = found
     if isinstance(found, type) and not hasattr(found, "add_task"):
         from lychgate_conformance.adapters.plain_store import mapped  # few backends need it

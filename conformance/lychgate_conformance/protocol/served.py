@@ -25,7 +25,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from lychgate_conformance.protocol.session import START_LIMIT_S
-from lychgate_conformance.verdict import AdapterFault, UsageError
+from lychgate_conformance.verdict import AdapterError, UsageError
 
 _WARDEN = Path(__file__).with_name("warden.py")
 _STOP_LIMIT_S = 20.0
@@ -212,18 +212,18 @@ def _set_up(place: ServerPlace) -> None:
                     os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
         except (OSError, subprocess.TimeoutExpired) as error:
-            raise AdapterFault(f"the set-up of the server failed: {error}") from error
+            raise AdapterError(f"the set-up of the server failed: {error}") from error
         if code:
             output.seek(0)
             said = output.read().decode(errors="replace").strip()[-300:]
-            raise AdapterFault(f"the set-up of the server ended with code {code}: {said!a}")
+            raise AdapterError(f"the set-up of the server ended with code {code}: {said!a}")
 
 
 @contextmanager
 def serving(command: ServerCommand, problem_of_use: Callable[[], str]) -> Iterator[None]:
     """Run a prepared server for this process and its children.
 
-    Raises AdapterFault if the server does not start, ends by itself, does not stop, or leaves
+    Raises AdapterError if the server does not start, ends by itself, does not stop, or leaves
     processes behind.
     """
     assert command.prepared is not None, "the set-up comes first"
@@ -234,10 +234,10 @@ def serving(command: ServerCommand, problem_of_use: Callable[[], str]) -> Iterat
         shutil.copytree(command.prepared, place.directory, symlinks=True)
         place.start()
         if problem := place.wait_until(problem_of_use):
-            raise AdapterFault(f"the server did not start: {problem}")
+            raise AdapterError(f"the server did not start: {problem}")
         yield
         if problem := place.stop():
-            raise AdapterFault(f"the server did not stop as it should: {problem}")
+            raise AdapterError(f"the server did not stop as it should: {problem}")
     finally:
         place.end()
         for name in place.environment:

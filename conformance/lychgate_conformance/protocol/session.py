@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from lychgate_conformance.protocol import process_group
-from lychgate_conformance.protocol.adapter_faults import ProtocolFault
+from lychgate_conformance.protocol.adapter_errors import ProtocolError
 from lychgate_conformance.protocol.pipes import LineTooLong, Pipes
 from lychgate_conformance.protocol.schema import load
 from lychgate_conformance.protocol.wire import Json, dump_line, short
@@ -53,8 +53,8 @@ class Hello:
 
     name: str
     version: str
-    claims: dict[str, object]
-    capabilities: frozenset[str]
+    capabilities: dict[str, object]
+    features: frozenset[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +94,7 @@ class Session:
             self.pipes = Pipes(partial(self._start, umask))
         except OSError as error:
             what = f"{short(command.words[0])} cannot be started: {error.strerror or error}"
-            raise ProtocolFault("does-not-start", what) from error
+            raise ProtocolError("does-not-start", what) from error
         self.pipes.on_wait = self._watch
         self.next_id = 0
         self.line = 0
@@ -119,22 +119,22 @@ class Session:
             try:
                 said = self.take(self.command.start_limit_s)
             except BackendDied as error:
-                raise ProtocolFault(
+                raise ProtocolError(
                     "does-not-start", str(error), trace=self.pipes.errors()
                 ) from error
             except Inconclusive as error:
                 limit = f"{self.command.start_limit_s:g} s"
                 what = f"no greeting within {limit}"
-                raise ProtocolFault("no-greeting", what, trace=self.pipes.errors()) from error
+                raise ProtocolError("no-greeting", what, trace=self.pipes.errors()) from error
             if said.error is not None:
                 what = f"the greeting is an error: {short(said.error['message'])}"
-                raise ProtocolFault("no-greeting", what, self.line)
+                raise ProtocolError("no-greeting", what, self.line)
             found = said.ok
             self._hello = Hello(
                 found["name"],
                 found.get("version", ""),
-                found["claims"],
-                frozenset(found["capabilities"]),
+                found["capabilities"],
+                frozenset(found["features"]),
             )
         return self._hello
 
@@ -149,10 +149,10 @@ class Session:
         return message
 
     def send(self, verb: str, **fields: Json) -> None:
-        """Queue a request. Without the capability `times` each waits for the reply before it."""
-        capabilities = self.hello().capabilities
+        """Queue a request. Without the feature `times` each waits for the reply before it."""
+        features = self.hello().features
         self._waiting.append(self.request(verb, **fields))
-        if "times" in capabilities or not self._open:
+        if "times" in features or not self._open:
             self._send_now(self._waiting.popleft())
 
     def _send_now(self, message: Json) -> None:
@@ -174,7 +174,7 @@ class Session:
         return self.take(limit_s)
 
     def take(self, limit_s: float) -> Reply:
-        """The next reply. BackendDied, Inconclusive or ProtocolFault when there is none."""
+        """The next reply. BackendDied, Inconclusive or ProtocolError when there is none."""
         line = self._line(time.monotonic() + limit_s)
         if line is None:
             rest = self.pipes.unfinished_line()
@@ -187,7 +187,7 @@ class Session:
             line = self.pipes.next_line(deadline)
         except LineTooLong:
             self.pipes.kill()
-            raise ProtocolFault("endless-line", "a line of over 256 MiB", self.line + 1) from None
+            raise ProtocolError("endless-line", "a line of over 256 MiB", self.line + 1) from None
         self._watch()
         self.line += line is not None
         return line
@@ -301,10 +301,10 @@ class Session:
                 if (problem := load("protocol-1").problem(item, tag)) is not None:
                     raise self._finding("not-by-schema", f"a value of kind {tag}: {problem}")
 
-    def _finding(self, name: str, what: str) -> ProtocolFault:
+    def _finding(self, name: str, what: str) -> ProtocolError:
         """A finding ends the process: nothing that it says later can be trusted."""
         self.pipes.kill()
-        return ProtocolFault(name, what, self.line, self.pipes.errors())
+        return ProtocolError(name, what, self.line, self.pipes.errors())
 
     def _watch(self) -> None:
         """Now and then: does the store fill the disk?"""

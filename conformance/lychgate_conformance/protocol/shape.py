@@ -1,6 +1,6 @@
 """The shape of a backend: its methods, and a declaration of claims (D2).
 
-A backend has at least the methods of `ESSENTIAL`. What else it lacks is not claimed: the cases that
+A backend has at least the methods of `ESSENTIAL`. Other ones may be not supported: the cases that
 need it are listed as such, and the other scripts go without it.
 """
 
@@ -31,7 +31,7 @@ def parameters_of(method: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
     return names[:count], names[count:]
 
 
-def shape_faults(backend: object, required: tuple[str, ...]) -> list[str]:
+def shape_errors(backend: object, required: tuple[str, ...]) -> list[str]:
     """What keeps an object from being a backend at all; nothing when it is one."""
     faults = []
     for name in required:
@@ -65,10 +65,10 @@ def describe_backend(factory: object, backend: object, profile: str) -> dict[str
     methods = {it for it in (*required, *OPTIONAL) if callable(getattr(backend, it, None))}
     return {
         "type": type(backend).__qualname__,
-        "faults": shape_faults(backend, required),
+        "errors": shape_errors(backend, required),
         "methods": sorted(methods | {"crash_check"}),  # the suite makes that of the others
-        "claims": dict(declared) if isinstance(declared, Mapping) else None,
-        "strange_claims": strange,
+        "capabilities": dict(declared) if isinstance(declared, Mapping) else None,
+        "strange_capabilities": strange,
         "family": _family(backend),
     }
 

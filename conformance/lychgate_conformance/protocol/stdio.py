@@ -1,6 +1,6 @@
 """A host whose server is an adapter: sends the suite's requests over standard input and output.
 
-What an adapter cannot be told to do (it lacks the capability) makes a case NOT MEASURED where it is
+What an adapter cannot be told to do (it lacks the feature) makes a case NOT MEASURED where it is
 claimed. `spoil` has no meaning here, since whatever crosses a pipe is a copy.
 """
 
@@ -14,7 +14,7 @@ from pathlib import Path
 
 from lychgate_conformance.protocol.session import Command, Reply, Session
 from lychgate_conformance.protocol.wire import ASKED, Json
-from lychgate_conformance.verdict import AdapterFault, BackendDied, CaseEnd, NotMeasured
+from lychgate_conformance.verdict import AdapterError, BackendDied, CaseEnd, NotMeasured
 
 _NOBODY = "asked-once-by-the-suite"
 _PROBES: dict[str, dict[str, dict[str, Json]]] = {
@@ -115,26 +115,26 @@ class StdioHost:
 
     def _do_about(self, request: Json, limit_s: float) -> Json:
         hello = self.session.hello()
-        profile = hello.claims.get("profile", "tasks")
-        return {"profile": profile, "clock": "clock" in hello.capabilities}
+        profile = hello.capabilities.get("profile", "tasks")
+        return {"profile": profile, "clock": "clock" in hello.features}
 
     def _do_describe(self, request: Json, limit_s: float) -> Json:
         hello = self.session.hello()
         return {
             "type": f"{hello.name} {hello.version}".strip(),
             "methods": sorted(self._methods(request["store"], limit_s)),
-            "claims": hello.claims,
+            "capabilities": hello.capabilities,
         }
 
     def _methods(self, store: int, limit_s: float) -> set[str]:
-        """The capabilities, and the methods to which the adapter does not answer `unsupported`."""
+        """The features, and the methods to which the adapter does not answer `unsupported`."""
         hello = self.session.hello()
-        profile = str(hello.claims.get("profile", "tasks"))
-        found = {*hello.capabilities, *_ALWAYS.get(profile, ())}
+        profile = str(hello.capabilities.get("profile", "tasks"))
+        found = {*hello.features, *_ALWAYS.get(profile, ())}
         for method, fields in _PROBES.get(profile, {}).items():
             try:
                 error = self.session.ask(method, limit_s, store=store, **fields).error
-            except (AdapterFault, CaseEnd):  # the cases judge that
+            except (AdapterError, CaseEnd):  # the cases judge that
                 self.end()
                 return found | {*_PROBES[profile], "add_dead_task"}
             if error is None or error["code"] != "unsupported":
@@ -156,11 +156,11 @@ class StdioHost:
         self._moved, self._umask = False, -1
         return None
 
-    def _offered(self, capability: str, request: Json, limit_s: float) -> Reply:
-        """The reply to a request that needs a capability. NotMeasured when it cannot be done."""
+    def _offered(self, feature: str, request: Json, limit_s: float) -> Reply:
+        """The reply to a request that needs a feature. NotMeasured when it cannot be done."""
         verb = request["do"]
-        if capability not in self.session.hello().capabilities:
-            raise NotMeasured(f"the adapter lacks the capability {capability}, which {verb} needs")
+        if feature not in self.session.hello().features:
+            raise NotMeasured(f"the adapter lacks the feature {feature}, which {verb} needs")
         reply = self.session.ask(verb, limit_s, **_fields(request))
         if reply.error is not None:
             raise NotMeasured(f"{verb} is offered and fails: {reply.error['message']}")

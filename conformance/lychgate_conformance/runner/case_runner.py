@@ -23,7 +23,7 @@ from lychgate_conformance.protocol.wire import ASKED
 from lychgate_conformance.runner.options import Options
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.verdict import (
-    AdapterFault,
+    AdapterError,
     BackendDied,
     CaseEnd,
     Inconclusive,
@@ -38,7 +38,7 @@ _SERVER_SLOWDOWN = 4
 """A case gets this many times its time if it may have to start a server again and again."""
 _DISTURBED = r"L1-(Q?KILL|OWN|RACE|THR)-"
 """The cases of level 1 that can also be run without their kills and races."""
-_ELSEWHERE = "not claimed: uses_path"
+_ELSEWHERE = "not supported: uses_path"
 _CAPABILITIES = frozenset(
     ("tick", "sync", "stats", "clock", "recover", "chdir", "parallel", "fork")
 )
@@ -51,7 +51,7 @@ def _out_of_reach(case: Case) -> str:
     what = "the host that would crash is its server's" if crash else "it has no files here"
     return (
         f"its store lies behind a connection, and {what}; let the suite start the server with "
-        "--server, or leave this out with --claim survives_host_crash=no"
+        "--server, or leave this out with --capability survives_host_crash=no"
     )
 
 
@@ -64,7 +64,7 @@ class CaseRunner:
         self._host: Host | None = None
         self._pool = target.new_pool()
         self._base: tempfile.TemporaryDirectory[str] | None = None
-        self.known_faults: set[str] = set()
+        self.known_bugs: set[str] = set()
         self._no_connection = ""  # what a case has said that saw none
 
     def run_case(self, case: Case, share_s: float | None = None) -> Result:
@@ -74,24 +74,24 @@ class CaseRunner:
         """
         if case.id in self.options.skip:
             return self.result(case, Verdict.SKIPPED, self.options.skip[case.id])
-        claims, has_server = self.target.claims, self.target.server is not None
+        capabilities, has_server = self.target.capabilities, self.target.server is not None
         if has_server and case.crashes_servers:
-            claims = replace(claims, uses_path=True)
-        if (unmet := case.unmet(claims)) is not None:
-            is_claimed = case.level >= 2 and claims.survives_host_crash
+            capabilities = replace(capabilities, uses_path=True)
+        if (unmet := case.unmet(capabilities)) is not None:
+            is_claimed = case.level >= 2 and capabilities.survives_host_crash
             if unmet == _ELSEWHERE and is_claimed and not has_server:
                 return self.result(case, Verdict.NOT_MEASURED, _out_of_reach(case))
             if unmet == _ELSEWHERE and has_server:
                 unmet = "not tried on a server: the case needs the files of the client"
-            return self.result(case, Verdict.NOT_CLAIMED, unmet)
-        if self._no_connection and case.level >= 2 and not claims.uses_path:
-            return self.result(case, Verdict.NOT_CLAIMED, self._no_connection)
+            return self.result(case, Verdict.NOT_SUPPORTED, unmet)
+        if self._no_connection and case.level >= 2 and not capabilities.uses_path:
+            return self.result(case, Verdict.NOT_SUPPORTED, self._no_connection)
         begun = time.monotonic()
         ASKED.clear()
         result = self._try(case, share_s)
         if result.verdict is Verdict.FAIL and re.match(_DISTURBED, case.id):
             result = self._after_control(case, result)
-        self.known_faults.update(result.signature.splitlines())
+        self.known_bugs.update(result.signature.splitlines())
         unused = tuple(it for it in result.unused if it not in ASKED)
         return replace(result, seconds=time.monotonic() - begun, unused=unused)
 
@@ -119,7 +119,7 @@ class CaseRunner:
         context.undisturbed = undisturbed
         context.model = VERDICT_MODELS[self.options.model]
         context.schedule = self.options.schedule
-        context.known_faults = self.known_faults
+        context.known_bugs = self.known_bugs
         verdict, message, trace, fault = Verdict.HARNESS_ERROR, "", "", ""
         try:
             case.function(context)
@@ -129,7 +129,7 @@ class CaseRunner:
         except CaseEnd as error:
             verdict, message, fault = error.verdict, str(error), error.signature
             self._no_connection = message if isinstance(error, NoConnection) else ""
-        except AdapterFault as error:
+        except AdapterError as error:
             verdict, message, trace = Verdict.HARNESS_ERROR, str(error), error.trace
         except Exception as error:  # a defect of the case itself
             verdict, message = Verdict.HARNESS_ERROR, f"{type(error).__name__}: {error}"

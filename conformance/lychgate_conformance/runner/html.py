@@ -11,12 +11,12 @@ import json
 from collections.abc import Mapping
 
 from lychgate_conformance import frame
-from lychgate_conformance.claims import as_mapping, as_word
+from lychgate_conformance.capabilities import as_mapping, as_word
 from lychgate_conformance.frame import text as _text
 from lychgate_conformance.harness.case import LEVELS
-from lychgate_conformance.runner.answer import opening_lines
 from lychgate_conformance.runner.report import as_json, replay
 from lychgate_conformance.runner.result import Report, Result
+from lychgate_conformance.runner.summary import opening_lines
 from lychgate_conformance.verdict import Verdict
 
 _MARKS = {
@@ -26,7 +26,7 @@ _MARKS = {
     Verdict.INCONCLUSIVE: ("?", "note"),
     Verdict.NOT_MEASURED: ("∅", "note"),
     Verdict.SKIPPED: ("–", "quiet"),
-    Verdict.NOT_CLAIMED: ("·", "quiet"),
+    Verdict.NOT_SUPPORTED: ("·", "quiet"),
 }
 
 _STYLE = """
@@ -75,7 +75,9 @@ def as_html(report: Report) -> str:
         *_notes(report),
         *_levels(report),
         *_cases(report),
-        *_pairs("Claims", {name: as_word(it) for name, it in as_mapping(report.claims).items()}),
+        *_pairs(
+            "Claims", {name: as_word(it) for name, it in as_mapping(report.capabilities).items()}
+        ),
         *_environment(report),
         f'<script type="application/json" id="report">{data}</script>',
         f"<script>{_SCRIPT}</script>",
@@ -94,7 +96,7 @@ def _notes(report: Report) -> list[str]:
         for case_id, how in report.stale.items()
     ]
     notes += [
-        f"It claims less than it does: <code>{_text(it.claim)}</code> could be "
+        f"It claims less than it does: <code>{_text(it.capability)}</code> could be "
         f"<code>{_text(as_word(it.value))}</code>"
         for it in report.understated
     ]
@@ -117,7 +119,7 @@ def _levels(report: Report) -> list[str]:
 
 def _cases(report: Report) -> list[str]:
     seen = [it for it in Verdict if report.counts()[it]]
-    quiet = (Verdict.PASS, Verdict.NOT_CLAIMED)
+    quiet = (Verdict.PASS, Verdict.NOT_SUPPORTED)
     trouble = any(it not in quiet for it in seen)
     boxes = "".join(
         f'<label><input type="checkbox" name="verdict" value="{it.value}"'
@@ -147,7 +149,7 @@ def _row(result: Result) -> str:
     if result.stderr:
         tail = _text(result.stderr[-2000:])
         found.append(f"<details><summary>standard error</summary><pre>{tail}</pre></details>")
-    if result.verdict not in (Verdict.PASS, Verdict.NOT_CLAIMED, Verdict.SKIPPED):
+    if result.verdict not in (Verdict.PASS, Verdict.NOT_SUPPORTED, Verdict.SKIPPED):
         found.append(f"<code>{_text(replay(result))}</code>")
     case = result.case
     return (

@@ -9,9 +9,9 @@ from __future__ import annotations
 from xml.etree import ElementTree as Tree
 
 from lychgate_conformance.harness.case import LEVELS
-from lychgate_conformance.runner.answer import opening_lines
 from lychgate_conformance.runner.report import replay
 from lychgate_conformance.runner.result import Report, Result
+from lychgate_conformance.runner.summary import opening_lines
 
 
 def as_junit(report: Report) -> str:
@@ -47,7 +47,7 @@ def _suite(name: str, results: list[Result], report: Report) -> Tree.Element:
     properties = Tree.SubElement(suite, "properties")
     Tree.SubElement(properties, "property", name="seed", value=str(report.seed))
     for number, line in enumerate(opening_lines(report.results)):
-        key = f"answer-{number}" if number else "answer"
+        key = f"summary-{number}" if number else "summary"
         Tree.SubElement(properties, "property", name=key, value=_clean(line))
     for result, kind in zip(results, kinds, strict=True):
         case = Tree.SubElement(

@@ -46,7 +46,7 @@ def expected_of(
     no reason.
     """
     failed = {it["id"]: it["signature"] for it in report["results"] if it["verdict"] == "fail"}
-    settled = {it["id"] for it in report["results"] if it["verdict"] in ("pass", "not claimed")}
+    settled = {it["id"] for it in report["results"] if it["verdict"] in ("pass", "not supported")}
     new = [it for it, found in failed.items() if it not in old or not old[it].covers(found)]
     if new and not (reason or "").strip():
         raise UsageError(f"{len(new)} failures are new, {new[0]} …: give --reason for them")

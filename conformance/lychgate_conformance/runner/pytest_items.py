@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_conformance.claims import parse as parse_claim
+from lychgate_conformance.capabilities import parse as parse_capability
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.harness import case as harness_case
 from lychgate_conformance.harness.target import Target, load_command, load_target, on_server
@@ -20,12 +20,12 @@ from lychgate_conformance.protocol.resolve import Factory
 from lychgate_conformance.protocol.served import ServerCommand, server_command
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.runner import report
-from lychgate_conformance.runner.answer import opening_lines
 from lychgate_conformance.runner.case_runner import CaseRunner
 from lychgate_conformance.runner.known_failures import read_expected
 from lychgate_conformance.runner.options import Options, select
 from lychgate_conformance.runner.result import Result, stale
-from lychgate_conformance.verdict import AdapterFault, UsageError, Verdict
+from lychgate_conformance.runner.summary import opening_lines
+from lychgate_conformance.verdict import AdapterError, UsageError, Verdict
 
 _NODE = "lychgate"
 
@@ -38,12 +38,12 @@ def lychgate_backend(pytestconfig: pytest.Config) -> str | Factory:
     return backend
 
 
-def target_of(backend: str | Factory, claims: dict[str, object]) -> Target:
-    """The backend, opened once. AdapterFault or UsageError when that is not possible."""
+def target_of(backend: str | Factory, capabilities: dict[str, object]) -> Target:
+    """The backend, opened once. AdapterError or UsageError when that is not possible."""
     if isinstance(backend, str) and backend.startswith("-- "):
         words = tuple(shlex.split(backend.removeprefix("-- ")))
-        return load_command(Command(words), claims)
-    return load_target(backend, claims, in_process=True)
+        return load_command(Command(words), capabilities)
+    return load_target(backend, capabilities, in_process=True)
 
 
 class Items:
@@ -51,7 +51,7 @@ class Items:
 
     def __init__(self) -> None:
         self._runners: dict[object, CaseRunner] = {}
-        self._claims: dict[str, object] = {}
+        self._capabilities: dict[str, object] = {}
         self._server: ServerCommand | None = None
         self._running = ExitStack()
 
@@ -61,9 +61,9 @@ class Items:
     ) -> None:
         parent = CaseCollector.from_parent(session, name=_NODE, nodeid=_NODE)
         expected = config.getoption("--lychgate-expect")
-        claims = config.getoption("--lychgate-claim")
+        capabilities = config.getoption("--lychgate-capability")
         model = config.getoption("--lychgate-model")
-        replay_options = [word for it in claims for word in ("--claim", it)]
+        replay_options = [word for it in capabilities for word in ("--capability", it)]
         if model != PORTABLE.name:
             replay_options += ["--model", model]
         try:
@@ -82,8 +82,8 @@ class Items:
                 replay_options=tuple(replay_options),
             )
             cases = select(options)
-            for claim in claims:
-                self._claims |= parse_claim(claim)
+            for claim in capabilities:
+                self._capabilities |= parse_capability(claim)
         except UsageError as error:
             raise pytest.UsageError(str(error)) from error
         for case in cases:
@@ -110,13 +110,13 @@ class Items:
         if not isinstance(backend, str) and not callable(backend):
             pytest.fail(f"lychgate_backend is {backend!r}: neither a name nor a factory", False)
         if backend not in self._runners:
-            load = partial(target_of, backend, self._claims)
+            load = partial(target_of, backend, self._capabilities)
             try:
                 if self._server is None:
                     target = load()
                 else:
                     target = self._running.enter_context(on_server(self._server, load))
-            except (AdapterFault, UsageError) as error:
+            except (AdapterError, UsageError) as error:
                 pytest.exit(f"lychgate: {error}", returncode=3)
             self._runners[backend] = CaseRunner(target, options)
             self._running.callback(self._runners[backend].end)
@@ -140,7 +140,7 @@ class Items:
     def pytest_sessionfinish(self) -> None:
         try:
             self._running.close()
-        except AdapterFault as error:  # The server has not stopped as it should.
+        except AdapterError as error:  # The server has not stopped as it should.
             pytest.exit(f"lychgate: {error}", returncode=3)
 
 

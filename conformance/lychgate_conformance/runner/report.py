@@ -16,10 +16,10 @@ from dataclasses import replace
 from importlib import metadata
 from typing import Any
 
-from lychgate_conformance.claims import as_mapping, as_word
+from lychgate_conformance.capabilities import as_mapping, as_word
 from lychgate_conformance.harness.case import LEVELS, all_cases, case_of, suite_digest
-from lychgate_conformance.runner.answer import answers, faults_of, opening_lines, unexercised
 from lychgate_conformance.runner.result import Report, Result, verdict_word
+from lychgate_conformance.runner.summary import bugs_of, opening_lines, summary_of, unexercised
 from lychgate_conformance.verdict import Verdict
 
 SCHEMA = "lychgate-conformance/1"
@@ -40,12 +40,12 @@ def as_json(report: Report) -> dict[str, Any]:
         "backend": {
             "name": report.backend,
             "type": report.type_name,
-            "claims_declared": report.declared,
+            "capabilities_declared": report.declared,
             "command": list(report.command),
             "server": list(report.server),
-            "claims": as_mapping(report.claims),
+            "capabilities": as_mapping(report.capabilities),
             "understated": [
-                {"claim": it.claim, "value": it.value, "cases": list(it.case_ids)}
+                {"capability": it.capability, "value": it.value, "cases": list(it.case_ids)}
                 for it in report.understated
             ],
         },
@@ -60,7 +60,7 @@ def as_json(report: Report) -> dict[str, Any]:
         "complete": report.complete,
         "exit_code": int(report.exit_code),
         "verdict": verdict_word(report.exit_code),
-        **answer_json(report.results),
+        **summary_json(report.results),
         "counts": {verdict.value: count for verdict, count in report.counts().items()},
         "executed": [it.case.id for it in report.results if it.verdict in EXECUTED],
         "results": [result_json(it) for it in report.results],
@@ -68,7 +68,7 @@ def as_json(report: Report) -> dict[str, Any]:
     }
 
 
-def answer_json(results: Sequence[Result]) -> dict[str, Any]:
+def summary_json(results: Sequence[Result]) -> dict[str, Any]:
     """What `opening_lines` says, as plain values."""
     faults = [
         {
@@ -78,9 +78,9 @@ def answer_json(results: Sequence[Result]) -> dict[str, Any]:
             "cases": list(it.case_ids),
             "file_systems": list(it.file_systems),
         }
-        for it in faults_of(results)
+        for it in bugs_of(results)
     ]
-    return {"answer": answers(results), "faults": faults, "unexercised": unexercised(results)}
+    return {"summary": summary_of(results), "bugs": faults, "unexercised": unexercised(results)}
 
 
 EXECUTED = (Verdict.PASS, Verdict.FAIL, Verdict.INCONCLUSIVE, Verdict.HARNESS_ERROR)
@@ -131,7 +131,7 @@ def as_text(report: Report, debug: bool = False) -> str:
     """The report for a person: the answer, the distinct faults, one example of each, the rest in a
     table, the verdict last."""
     lines = [*opening_lines(report.results), "", *_untried(report)]
-    examples = {it.case_ids[0] for it in faults_of(report.results)}
+    examples = {it.case_ids[0] for it in bugs_of(report.results)}
     for result in report.results:
         if result.counts_as is Verdict.FAIL and result.case.id not in examples:
             lines += _trouble(replace(result, message=result.message.partition("\n")[0]), debug)
@@ -147,7 +147,9 @@ def as_text(report: Report, debug: bool = False) -> str:
     lines += _table(report)
     for it in report.understated:
         value = as_word(it.value)
-        lines.append(f"It claims less than it does: {it.claim}={value} ({', '.join(it.case_ids)})")
+        lines.append(
+            f"It claims less than it does: {it.capability}={value} ({', '.join(it.case_ids)})"
+        )
     if not report.declared:
         lines.append("The backend declares no claims, so the plain contract applied.")
     if report.server:
@@ -196,7 +198,7 @@ def _untried(report: Report) -> list[str]:
 def _not_claimed(report: Report) -> list[str]:
     by_reason: dict[str, list[str]] = {}
     for result in report.results:
-        if result.verdict is Verdict.NOT_CLAIMED:
+        if result.verdict is Verdict.NOT_SUPPORTED:
             by_reason.setdefault(result.message, []).append(result.case.id)
     lines = [f"{reason}: {_some(ids)}" for reason, ids in by_reason.items()]
     return [*lines, ""] if lines else []

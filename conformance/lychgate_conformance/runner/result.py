@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from lychgate_conformance.claims import Claims
+from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.harness.case import Case
 from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import ExitCode, Verdict, counts_as, exit_code
@@ -29,7 +29,7 @@ class Known:
 
 _ENDINGS = {
     Verdict.PASS: "passed",
-    Verdict.NOT_CLAIMED: "skipped",
+    Verdict.NOT_SUPPORTED: "skipped",
     Verdict.SKIPPED: "skipped",
     Verdict.FAIL: "failed",
     Verdict.NOT_MEASURED: "failed",
@@ -90,7 +90,7 @@ class Result:
 class Understated:
     """A claim that is lower than what the backend does, and the cases that say so."""
 
-    claim: str
+    capability: str
     value: object
     case_ids: tuple[str, ...]
 
@@ -103,7 +103,7 @@ class Report:
     type_name: str
     command: tuple[str, ...]
     """An adapter's; empty for a backend in Python."""
-    claims: Claims
+    capabilities: Capabilities
     declared: bool
     seed: int
     levels: tuple[int, ...]
@@ -157,7 +157,7 @@ class Report:
                 also = f", {known} of them expected" if known else ""
                 total = len(self.results)
                 return f"{self.backend} violates a guarantee in {failed} of {total} cases{also}"
-            case ExitCode.FAULT:
+            case ExitCode.TOOL_ERROR:
                 return f"{self.backend}: the adapter or the suite failed; see the harness errors"
             case _:
                 return f"{self.backend}: not everything that is claimed could be tried"
@@ -185,7 +185,7 @@ def verdict_word(code: ExitCode) -> str:
 
 def stale(verdicts: Sequence[tuple[str, Verdict]], expected: Container[str]) -> dict[str, str]:
     """Expectations of failure whose case passed, or is not even claimed any more."""
-    over = (Verdict.PASS, Verdict.NOT_CLAIMED)
+    over = (Verdict.PASS, Verdict.NOT_SUPPORTED)
     return {
         case_id: verdict.value
         for case_id, verdict in verdicts

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from math import ceil
 
-from lychgate_conformance.claims import as_mapping, merge
+from lychgate_conformance.capabilities import as_mapping, merge
 from lychgate_conformance.harness.case import LEVELS, Case, case_of, suite_digest
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.runner.case_runner import CaseRunner
@@ -38,7 +38,7 @@ class StopRule:
     def saw(self, result: Result) -> None:
         self._failed |= result.counts_as is Verdict.FAIL
         verdict = result.verdict
-        if verdict not in (Verdict.NOT_CLAIMED, Verdict.SKIPPED, Verdict.NOT_MEASURED):
+        if verdict not in (Verdict.NOT_SUPPORTED, Verdict.SKIPPED, Verdict.NOT_MEASURED):
             self._streak = [*self._streak[1 - STREAK :], verdict]
 
     def share_s(self, cases: int) -> float | None:
@@ -80,12 +80,12 @@ class Forecast:
     def __init__(self, target: Target, cases: Sequence[Case]) -> None:
         self._left = [0] * len(LEVELS)
         self._taken: list[list[float]] = [[] for _ in LEVELS]
-        self._claims = target.claims
+        self._capabilities = target.capabilities
         for case in cases:
             self._left[case.level] += self._counts(case)
 
     def _counts(self, case: Case) -> bool:
-        return case.unmet(self._claims) is None
+        return case.unmet(self._capabilities) is None
 
     def saw(self, case: Case, seconds: float) -> None:
         """A case is done."""
@@ -110,7 +110,7 @@ class Forecast:
 def run(target: Target, options: Options, progress: Progress | None = None) -> Report:
     """Run and report. On Ctrl-C the report holds what was done, and says that it is not whole."""
     suite_digest()  # kept from now on: the report names the suite as it was when it began
-    options = replace(options, profile=target.claims.profile)
+    options = replace(options, profile=target.capabilities.profile)
     cases = select(options)
     if options.quick:  # the report names them
         options = replace(options, case_ids=tuple(it.id for it in cases))
@@ -135,7 +135,7 @@ def run(target: Target, options: Options, progress: Progress | None = None) -> R
         backend=target.name,
         type_name=target.type_name,
         command=target.command.words if target.command is not None else (),
-        claims=target.claims,
+        capabilities=target.capabilities,
         declared=target.declared,
         seed=options.seed,
         levels=options.levels,
@@ -212,14 +212,14 @@ _PROBES = {"tasks": _TASK_PROBES, "delivery": _QUEUE_PROBES}
 
 def probe(target: Target, options: Options) -> tuple[Understated, ...]:
     """Claims that are lower than what the backend was seen to do."""
-    if not target.claims.stores:
+    if not target.capabilities.stores:
         return ()
     found = []
-    claimed = as_mapping(target.claims)
-    for name, (value, ids) in _PROBES[target.claims.profile].items():
+    claimed = as_mapping(target.capabilities)
+    for name, (value, ids) in _PROBES[target.capabilities.profile].items():
         if claimed[name] == value:
             continue
-        higher = replace(target, claims=merge(target.claims, {name: value}))
+        higher = replace(target, capabilities=merge(target.capabilities, {name: value}))
         runner = CaseRunner(higher, replace(options, skip={}, expected={}))
         try:
             passed = all(runner.run_case(case_of(it)).verdict is Verdict.PASS for it in ids)

@@ -1,7 +1,7 @@
 """Smoke: is it the adapter that is at fault, or the backend?
 
 A dozen checks of the protocol on one adapter, in a second. A check that fails says which of the two
-it is: what an adapter may do wrong has a name in `protocol/adapter_faults.py`; anything else is the
+it is: what an adapter may do wrong has a name in `protocol/adapter_errors.py`; anything else is the
 backend's. After a fault of the adapter nothing more is tried, since nothing that it says can be
 trusted.
 """
@@ -17,7 +17,7 @@ from tempfile import TemporaryDirectory
 from lychgate_conformance.harness.assertions import expect, expect_equal
 from lychgate_conformance.harness.context import CALL_LIMIT_S
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS
-from lychgate_conformance.protocol.adapter_faults import ProtocolFault
+from lychgate_conformance.protocol.adapter_errors import ProtocolError
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.protocol.wire import Json, short
 from lychgate_conformance.runner import smoke_delivery
@@ -53,7 +53,7 @@ class Smoke:
     def exit_code(self) -> ExitCode:
         verdicts = {it.verdict for it in self.outcomes}
         if ADAPTER in verdicts:
-            return ExitCode.FAULT
+            return ExitCode.TOOL_ERROR
         return ExitCode.NOT_CONFORMANT if BACKEND in verdicts else ExitCode.CONFORMANT
 
 
@@ -69,7 +69,7 @@ def _unknown(adapter: AdapterUnderTest) -> None:
         if reply.error is None or not reply.error["definite"]:
             said = "ok" if reply.error is None else "an error that is not definite"
             what = f"{verb} of nothing was answered with {said}"
-            raise ProtocolFault("not-by-schema", what, adapter.session.line)
+            raise ProtocolError("not-by-schema", what, adapter.session.line)
 
 
 def _opens(adapter: AdapterUnderTest) -> None:
@@ -118,7 +118,7 @@ def _values(adapter: AdapterUnderTest) -> None:
         reply = adapter.add(value)
         if reply.error is not None:
             may = reply.error["code"] == "refused" and not (
-                isinstance(value, str) and adapter.claims.any_text
+                isinstance(value, str) and adapter.capabilities.any_text
             )
             expect(may, f"{short(value)} was rejected: {reply.error['message']}")
             continue
@@ -132,21 +132,21 @@ def _refusals(adapter: AdapterUnderTest) -> None:
     adapter.stores()
     before = adapter.pending()
     for task, task_id in (({"$": "opaque"}, None), ("t", "\ud83d"), ("t", "x" * 100_000)):
-        reply = adapter.add(task, task_id if adapter.claims.caller_ids else None)
+        reply = adapter.add(task, task_id if adapter.capabilities.caller_ids else None)
         after = adapter.pending()
         if reply.error is None:
             adapter.ask("remove_task", store=1, task_id=reply.ok)
         elif reply.error["definite"] and after != before:
             what = f"add_task says {reply.error['code']}, and the task waits"
-            raise ProtocolFault("lies-about-error", what, adapter.session.line)
+            raise ProtocolError("lies-about-error", what, adapter.session.line)
         before = adapter.pending()
 
 
 def _optional(adapter: AdapterUnderTest) -> None:
     """What is offered is answered; what the backend does not claim is not tried."""
-    claims = adapter.claims
-    unclaimed = {"parallel": not claims.multi_thread, "fork": not claims.fork_safe}
-    offered = {it for it in adapter.session.hello().capabilities if not unclaimed.get(it)}
+    capabilities = adapter.capabilities
+    unclaimed = {"parallel": not capabilities.multi_thread, "fork": not capabilities.fork_safe}
+    offered = {it for it in adapter.session.hello().features if not unclaimed.get(it)}
     calls: dict[str, Json] = {"tick": {"now": time.time()}, "sync": {}, "stats": {}}
     if adapter.queue:
         calls = {"clock": {"now_ms": BEGIN_MS}, "stats": {}, "recover": {}}
@@ -184,7 +184,7 @@ def _crash_check(adapter: AdapterUnderTest) -> None:
 
 
 CHECKS: dict[str, tuple[str, Check]] = {
-    "greets": ("the command starts and greets", lambda adapter: adapter.claims),
+    "greets": ("the command starts and greets", lambda adapter: adapter.capabilities),
     "opens": ("a new store opens and is empty", _opens),
     "errors": ("what does not exist is answered with an error", _unknown),
     "tasks": ("a task is added, listed and removed", _tasks),
@@ -220,7 +220,7 @@ def smoke(command: Command, limit_s: float = CALL_LIMIT_S, base: str | None = No
     with TemporaryDirectory(prefix="lychgate-smoke-", dir=base) as directory:
         try:
             adapter = AdapterUnderTest(command, Path(directory) / "store", limit_s)
-        except ProtocolFault as finding:
+        except ProtocolError as finding:
             result.outcomes.append(_fault("starts", "the command starts", finding))
             result.outcomes += [_untried(name, title) for name, (title, _) in CHECKS.items()]
         else:
@@ -233,13 +233,13 @@ def _check_all(adapter: AdapterUnderTest, result: Smoke) -> None:
     """The greeting, and then the checks of the profile that it names. Ends the adapter."""
     try:
         result.outcomes.append(_outcome("greets", *CHECKS["greets"], adapter))
-        is_queue = result.exit_code is not ExitCode.FAULT and adapter.queue
+        is_queue = result.exit_code is not ExitCode.TOOL_ERROR and adapter.queue
         for name, (title, check) in list((QUEUE_CHECKS if is_queue else CHECKS).items())[1:]:
-            if result.exit_code is ExitCode.FAULT:
+            if result.exit_code is ExitCode.TOOL_ERROR:
                 result.outcomes.append(_untried(name, title))
             else:
                 result.outcomes.append(_outcome(name, title, check, adapter))
-        if result.exit_code is not ExitCode.FAULT:
+        if result.exit_code is not ExitCode.TOOL_ERROR:
             result.name = adapter.session.hello().name
     finally:
         adapter.session.end()
@@ -253,12 +253,12 @@ def _outcome(name: str, title: str, check: Check, adapter: AdapterUnderTest) -> 
     try:
         check(adapter)
         return SmokeResult(name, title, OK)
-    except ProtocolFault as error:
+    except ProtocolError as error:
         finding = error
     except BackendDied as error:
-        finding = ProtocolFault("dies", str(error))
+        finding = ProtocolError("dies", str(error))
     except Inconclusive:
-        finding = ProtocolFault(
+        finding = ProtocolError(
             "hangs", f"no reply to request {adapter.session.next_id - 1} in time"
         )
     except NotMeasured as error:
@@ -268,5 +268,5 @@ def _outcome(name: str, title: str, check: Check, adapter: AdapterUnderTest) -> 
     return _fault(name, title, finding, adapter.session.pipes.errors())
 
 
-def _fault(name: str, title: str, finding: ProtocolFault, stderr: str = "") -> SmokeResult:
+def _fault(name: str, title: str, finding: ProtocolError, stderr: str = "") -> SmokeResult:
     return SmokeResult(name, title, ADAPTER, str(finding), finding.name, finding.trace or stderr)

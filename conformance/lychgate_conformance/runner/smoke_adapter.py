@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from lychgate_conformance.claims import STDIO, Claims, merge
+from lychgate_conformance.capabilities import STDIO, Capabilities, merge
 from lychgate_conformance.harness.store import OPTIONS
-from lychgate_conformance.protocol.adapter_faults import ProtocolFault
+from lychgate_conformance.protocol.adapter_errors import ProtocolError
 from lychgate_conformance.protocol.session import Command, Reply, Session
 from lychgate_conformance.protocol.shape import ESSENTIAL
 from lychgate_conformance.protocol.wire import Json, short
@@ -24,22 +24,24 @@ class AdapterUnderTest:
     @property
     def queue(self) -> bool:
         """Whether the adapter is that of a delivery queue."""
-        return self.claims.profile == "delivery"
+        return self.capabilities.profile == "delivery"
 
     @property
-    def claims(self) -> Claims:
+    def capabilities(self) -> Capabilities:
         try:
-            return merge(STDIO, self.session.hello().claims)
+            return merge(STDIO, self.session.hello().capabilities)
         except UsageError as error:
-            what = f"reply to hello: ok.claims: {error}"
-            raise ProtocolFault("not-by-schema", what, self.session.line) from error
+            what = f"reply to hello: ok.capabilities: {error}"
+            raise ProtocolError("not-by-schema", what, self.session.line) from error
 
     def crash_check(self) -> Json:
         """Closes the store, and asks `crash_check` about it. NotMeasured without that verb."""
-        if "crash_check" not in self.session.hello().capabilities:
+        if "crash_check" not in self.session.hello().features:
             raise NotMeasured("the adapter does not offer crash_check")
         self.ask("close", store=1)
-        return self.ask("crash_check", path=str(self.path), options=OPTIONS[self.claims.profile])
+        return self.ask(
+            "crash_check", path=str(self.path), options=OPTIONS[self.capabilities.profile]
+        )
 
     def ask(self, verb: str, **fields: Json) -> Json:
         """A request's result; Failed when it is rejected, NotMeasured for a method that a backend
@@ -54,19 +56,19 @@ class AdapterUnderTest:
 
     def stores(self) -> None:
         """NotMeasured for a backend that stores nothing."""
-        if not self.claims.stores:
+        if not self.capabilities.stores:
             raise NotMeasured("the backend claims to store nothing")
 
     def persists(self) -> None:
         """NotMeasured for a backend that need not keep anything in a restart."""
-        if not self.claims.survives_restart:
-            raise NotMeasured("not claimed: survives_restart")
+        if not self.capabilities.survives_restart:
+            raise NotMeasured("not supported: survives_restart")
 
     def reply(self, verb: str, **fields: Json) -> Reply:
         return self.session.ask(verb, self.limit_s, **fields)
 
     def open(self) -> None:
-        self.ask("open", store=1, path=str(self.path), options=OPTIONS[self.claims.profile])
+        self.ask("open", store=1, path=str(self.path), options=OPTIONS[self.capabilities.profile])
 
     def pending(self) -> dict[str, Json]:
         return {it["task_id"]: it["task"] for it in self.ask("pending_tasks", store=1)}

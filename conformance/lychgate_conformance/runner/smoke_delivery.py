@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from lychgate_conformance.harness.assertions import expect, expect_equal
 from lychgate_conformance.harness.delivery_queue import LEASE_MS
-from lychgate_conformance.protocol.adapter_faults import ProtocolFault
+from lychgate_conformance.protocol.adapter_errors import ProtocolError
 from lychgate_conformance.protocol.wire import Json, encode
 from lychgate_conformance.runner.smoke_adapter import AdapterUnderTest
 
@@ -44,7 +44,7 @@ def refusals(adapter: AdapterUnderTest) -> None:
         expect(refused, f"{verb} of an item that there is not: {reply.ok or reply.error}")
     if adapter.ask("items", store=1) != before:
         what = "a call was answered with NOT_FOUND, and an item has changed"
-        raise ProtocolFault("lies-about-error", what, adapter.session.line)
+        raise ProtocolError("lies-about-error", what, adapter.session.line)
 
 
 def restarts(adapter: AdapterUnderTest) -> None:

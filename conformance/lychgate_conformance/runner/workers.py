@@ -36,7 +36,7 @@ class Parallel:
         self._runner = runner
         self._idle: list[RunnerProcess] = []
         self._busy: dict[Connection, RunnerProcess] = {}
-        self._known_faults: set[str] = set()
+        self._known_bugs: set[str] = set()
 
     @property
     def running(self) -> int:
@@ -47,7 +47,7 @@ class Parallel:
         worker = self._idle.pop() if self._idle else RunnerProcess(self._runner)
         self._busy[worker.connection] = worker
         worker.case = case
-        worker.connection.send((case, share_s, self._known_faults))
+        worker.connection.send((case, share_s, self._known_bugs))
 
     def take(self) -> Result:
         """The result of the case that ends first."""
@@ -62,7 +62,7 @@ class Parallel:
             text = f"the worker process ended with status {worker.end()}"
             return self._runner.result(worker.case, Verdict.HARNESS_ERROR, text)
         self._idle.append(self._busy.pop(ready))
-        self._known_faults.update(result.signature.splitlines())
+        self._known_bugs.update(result.signature.splitlines())
         return result
 
     def end(self) -> None:
@@ -102,8 +102,8 @@ def work(fd: int) -> None:
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         runner = CaseRunner(*connection.recv())
         while True:
-            case, share_s, known_faults = connection.recv()
-            runner.known_faults |= known_faults
+            case, share_s, known_bugs = connection.recv()
+            runner.known_bugs |= known_bugs
             connection.send(runner.run_case(case, share_s))
     except (EOFError, ConnectionError, KeyboardInterrupt):
         pass

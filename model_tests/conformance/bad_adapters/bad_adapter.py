@@ -36,8 +36,13 @@ class Bad:
         verb = message["do"]
         if verb == "hello":
             version = 2 if self.fault == "version" else 1
-            claims = {**CLAIMS, "flies": True} if self.fault == "claim" else CLAIMS
-            return {"protocol": version, "name": "bad", "claims": claims, "capabilities": []}
+            capabilities = {**CLAIMS, "flies": True} if self.fault == "claim" else CLAIMS
+            return {
+                "protocol": version,
+                "name": "bad",
+                "capabilities": capabilities,
+                "features": [],
+            }
         if verb == "open":
             return self.open(message)
         path, tasks = self.stores[message["store"]]

@@ -164,7 +164,7 @@ def as_json(score: Score) -> dict[str, Any]:
         "schema": SCHEMA,
         "exit_code": int(score.exit_code),
         "levels": [dict(zip(HEADERS, row, strict=True)) for row in score.rows()],
-        "mutants": [{**asdict(it), "fault": mutants[it.name].fault} for it in score.trials],
+        "mutants": [{**asdict(it), "bug": mutants[it.name].bug} for it in score.trials],
         "controls": [asdict(it) for it in score.controls],
         "cases_without_mutant": score.idle,
         "false_alarms": score.false_alarms,
@@ -176,14 +176,14 @@ def as_json(score: Score) -> dict[str, Any]:
 def _tell(score: Score) -> None:
     mutants = {it.name: it for it in every_mutant()}
     rows = [_row(it, mutants[it.name]) for it in score.trials]
-    print(table(("mutant", "killed by", "fault"), rows))
+    print(table(("mutant", "killed by", "bug"), rows))
     print()
     if score.controls:
         print(table(("control", "passed", "failed", "time"), control_rows(score)))
         print()
     for it in score.survivors:
         what = ", ".join(it.survived) or "; ".join(it.odd)
-        print(colour(f"SURVIVES: {it.name}: {what}: {mutants[it.name].fault}", "bad"))
+        print(colour(f"SURVIVES: {it.name}: {what}: {mutants[it.name].bug}", "bad"))
     for text in score.false_alarms:
         print(colour(f"FALSE ALARM: {text}", "bad"))
     for case_id in score.idle:
@@ -199,7 +199,7 @@ def _tell(score: Score) -> None:
 
 
 def _row(trial: Trial, mutant: Mutant) -> tuple[object, ...]:
-    return (trial.name, " ".join(trial.killed) or "-", mutant.fault)
+    return (trial.name, " ".join(trial.killed) or "-", mutant.bug)
 
 
 def control_rows(score: Score) -> list[tuple[object, ...]]:

@@ -250,7 +250,7 @@ def _fate(held: ListedStore, question: str) -> str:
         return "not tried" if level == "4" else "safe (not promised)"
     if _peer(held).like:
         return "as with the other setting"
-    return "not promised" if held.counts[level]["not claimed"] else "not tried"
+    return "not promised" if held.counts[level]["not supported"] else "not tried"
 
 
 def _findings(held: ListedStore) -> Iterator[str]:

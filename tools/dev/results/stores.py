@@ -18,12 +18,12 @@ from dataclasses import dataclass, replace
 from examples.third_party import Listed, all_stores, spec
 from examples.third_party.mapping_adapter import DURABLE
 from lychgate_conformance import Options, Report, Target, Verdict, load_target, run
-from lychgate_conformance.claims import STORE, as_mapping, merge
+from lychgate_conformance.capabilities import STORE, as_mapping, merge
 from lychgate_conformance.harness.case import LEVELS, all_cases
 from lychgate_conformance.harness.target import on_server
 from lychgate_conformance.protocol.served import ServerCommand
 from lychgate_conformance.runner.result import Result
-from lychgate_conformance.verdict import ANOTHER_FAULT, THROUGH, file_systems_in
+from lychgate_conformance.verdict import ANOTHER_BUG, THROUGH, file_systems_in
 
 SEED = 0
 CASES = (
@@ -41,7 +41,7 @@ ON_SERVERS = ("L0-ADD-001", "L0-DEAD-001", "L2-CUT-004", "L3-HANDOFF-001")
 COUNTED = {
     "passed": (Verdict.PASS,),
     "failed": (Verdict.FAIL,),
-    "not claimed": (Verdict.NOT_CLAIMED,),
+    "not supported": (Verdict.NOT_SUPPORTED,),
     "NOT MEASURED": (Verdict.NOT_MEASURED,),
     "no verdict": (Verdict.INCONCLUSIVE, Verdict.HARNESS_ERROR),
     "left out": (Verdict.SKIPPED,),
@@ -71,7 +71,7 @@ class ListedStore:
 
     spec: str
     version: str | None
-    claims: str
+    capabilities: str
     counts: dict[str, dict[str, int]]
     """Level: how many cases ended how; empty when the store is not installed."""
     observations: tuple[Observation, ...]
@@ -99,11 +99,13 @@ def hold(name: str) -> ListedStore:
         else:
             target = load_target(name)
         report = _run(target, options)
-        beyond = None if target.claims.survives_host_crash else _beyond(target, store, options)
+        beyond = (
+            None if target.capabilities.survives_host_crash else _beyond(target, store, options)
+        )
     return ListedStore(
         name,
         store.peer.version,
-        _claims(report),
+        _capabilities(report),
         _counts(report, store),
         _observations(report),
         () if beyond is None else _observations(beyond),
@@ -127,14 +129,16 @@ def _beyond(target: Target, store: type[Listed], options: Options) -> Report:
     """Try power cuts on a store that promises nothing for them, and kills likewise."""
     more = dict(DURABLE)
     case_ids = [it for it in BEYOND if not store.peer.server or it in ON_SERVERS]
-    if not target.claims.survives_process_kill:
+    if not target.capabilities.survives_process_kill:
         more["survives_process_kill"] = True
         case_ids.append("L2-CUT-004")
-    words = [word for key, value in more.items() for word in ("--claim", f"{key}={_word(value)}")]
+    words = [
+        word for key, value in more.items() for word in ("--capability", f"{key}={_word(value)}")
+    ]
     options = replace(
         options, case_ids=tuple(case_ids), skip={}, replay_options=(*options.replay_options, *words)
     )
-    return _run(replace(target, claims=merge(target.claims, more)), options)
+    return _run(replace(target, capabilities=merge(target.capabilities, more)), options)
 
 
 def _is_chosen(case_id: str, store: type[Listed]) -> bool:
@@ -161,9 +165,9 @@ def _counts(report: Report, store: type[Listed]) -> dict[str, dict[str, int]]:
     return found
 
 
-def _claims(report: Report) -> str:
+def _capabilities(report: Report) -> str:
     """The claims that differ from those of the plain contract."""
-    plain, mine = as_mapping(STORE), as_mapping(report.claims)
+    plain, mine = as_mapping(STORE), as_mapping(report.capabilities)
     differ = [f"{name}={_word(value)}" for name, value in mine.items() if value != plain[name]]
     return ", ".join(differ) or "those of the plain contract"
 
@@ -173,14 +177,14 @@ def _word(value: object) -> str:
 
 
 def _observations(report: Report) -> tuple[Observation, ...]:
-    quiet = (Verdict.PASS, Verdict.NOT_CLAIMED, Verdict.SKIPPED)
+    quiet = (Verdict.PASS, Verdict.NOT_SUPPORTED, Verdict.SKIPPED)
     tried = (it for it in report.results if not it.untried)
     return tuple(_observation(it) for it in tried if it.verdict not in quiet)
 
 
 def _observation(result: Result) -> Observation:
     """Describe the fault of a result that hits the most real file systems."""
-    faults = result.message.split(ANOTHER_FAULT)
+    faults = result.message.split(ANOTHER_BUG)
     shown = max(range(len(faults)), key=lambda it: len(file_systems_in(faults[it])))
     fix = [it for it in faults[-1].splitlines() if it.startswith("suggested fix: ")]
     cause = result.signature.split("\n")[shown].partition(THROUGH)[2]

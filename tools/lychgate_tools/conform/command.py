@@ -14,13 +14,13 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
-from lychgate_conformance import AdapterFault, Options, Report, Target, UsageError
+from lychgate_conformance import AdapterError, Options, Report, Target, UsageError
 from lychgate_conformance import run as run_cases
 from lychgate_conformance.blackbox.schedule import Schedule
-from lychgate_conformance.claims import PROFILES
+from lychgate_conformance.capabilities import PROFILES
 from lychgate_conformance.crash.models import PORTABLE, VERDICT_MODELS
 from lychgate_conformance.harness.target import on_server
-from lychgate_conformance.protocol.adapter_faults import PAGE
+from lychgate_conformance.protocol.adapter_errors import PAGE
 from lychgate_conformance.protocol.served import server_command
 from lychgate_conformance.runner.html import as_html
 from lychgate_conformance.runner.junit import as_junit
@@ -33,8 +33,8 @@ from lychgate_tools.conform.target import (
     CODES,
     adapter_command,
     add_target_arguments,
-    claims_of,
-    faults_in_words,
+    capabilities_of,
+    errors_in_words,
     known_case,
     load,
     replay_words,
@@ -72,7 +72,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--skip", metavar="ID=REASON", action="append", default=[], help="do not run this case"
     )
     parser.add_argument(
-        "--claim", metavar="NAME=VALUE", action="append", default=[], help="set a claim"
+        "--capability", metavar="NAME=VALUE", action="append", default=[], help="set a claim"
     )
     parser.add_argument(
         "--seed", type=int, default=0, help="seed of all random choices (default: 0)"
@@ -147,28 +147,28 @@ def run(args: argparse.Namespace) -> int:
         return listing.run(args)
     if args.profile:
         raise UserError("--profile needs --list; a backend names its own profile", ExitCode.USAGE)
-    with faults_in_words(args.debug):
+    with errors_in_words(args.debug):
         spec = "" if args.adapter is not None else spec_of(args)
         with surroundings(spec):
             return _conform(args)
 
 
 def _conform(args: argparse.Namespace) -> int:
-    claims, options = claims_of(args.claim), _options(args)
+    capabilities, options = capabilities_of(args.capability), _options(args)
     select(options)  # what does not exist is said before anything is started
     server = server_command(args.server, args.server_setup, args.server_user, args.start_limit)
     if server is None:
         if not args.case:
             _smoke(args, options)
-        return _report(args, load(args, claims), options)
-    with on_server(server, lambda: load(args, claims)) as target:
+        return _report(args, load(args, capabilities), options)
+    with on_server(server, lambda: load(args, capabilities)) as target:
         if not args.case:
             _smoke(args, options)
         return _report(args, target, options)
 
 
 def _report(args: argparse.Namespace, target: Target, options: Options) -> int:
-    total = len(select(replace(options, profile=target.claims.profile)))
+    total = len(select(replace(options, profile=target.capabilities.profile)))
     with Progress("conform", total, "cases") as progress:
         report = run_cases(target, options, shown_by(progress))
     if args.report:
@@ -189,7 +189,7 @@ def _smoke(args: argparse.Namespace, options: Options) -> None:
         return
     for it in smoke(command, options.call_limit_s, options.path).outcomes:
         if it.verdict == ADAPTER:
-            raise AdapterFault(f"the adapter is at fault: {it.message}", it.stderr)
+            raise AdapterError(f"the adapter is at fault: {it.message}", it.stderr)
 
 
 def _options(args: argparse.Namespace) -> Options:

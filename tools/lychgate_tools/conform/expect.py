@@ -7,7 +7,7 @@ from pathlib import Path
 
 from lychgate_conformance.runner.known_failures import expected_of, read_expected, write_expected
 from lychgate_conformance.runner.saved import read_report
-from lychgate_tools.conform.target import faults_in_words
+from lychgate_tools.conform.target import errors_in_words
 from lychgate_tools.ui import ExitCode, UserError, print_json
 
 EXAMPLE = """lychgate expect reports/conform-disk.json --write known.json --reason issue-12
@@ -31,7 +31,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    with faults_in_words(debug=False):
+    with errors_in_words(debug=False):
         report = read_report(Path(args.report))
         source = args.old or args.write
         old = read_expected(Path(source)) if source and Path(source).exists() else {}

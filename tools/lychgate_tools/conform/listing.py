@@ -6,16 +6,16 @@ import argparse
 from typing import Any
 
 from lychgate_conformance import Options
-from lychgate_conformance.claims import PROFILES, as_mapping
+from lychgate_conformance.capabilities import PROFILES, as_mapping
 from lychgate_conformance.harness.case import LEVELS, suite_digest
 from lychgate_conformance.mutants import all_mutants
 from lychgate_conformance.runner.options import select
-from lychgate_tools.conform.target import faults_in_words
+from lychgate_tools.conform.target import errors_in_words
 from lychgate_tools.ui import ExitCode, print_json, table
 
 
 def run(args: argparse.Namespace) -> int:
-    with faults_in_words(debug=False):
+    with errors_in_words(debug=False):
         listed = as_json(Options(tuple(args.level), tuple(args.case), args.profile))
     if args.json:
         print_json(listed)
@@ -26,7 +26,7 @@ def run(args: argparse.Namespace) -> int:
     ]
     print(table(("case", "weight", "promise", "requires"), rows))
     print()
-    print(table(("mutant", "fault"), [(it["name"], it["fault"]) for it in listed["mutants"]]))
+    print(table(("mutant", "bug"), [(it["name"], it["fault"]) for it in listed["mutants"]]))
     return ExitCode.OK
 
 
@@ -38,7 +38,7 @@ def as_json(options: Options) -> dict[str, Any]:
     return {
         "suite": {"digest": suite_digest()},
         "levels": [{"level": level, "name": name} for level, name in LEVELS.items()],
-        "claims": as_mapping(PROFILES[options.profile or "tasks"]),
+        "capabilities": as_mapping(PROFILES[options.profile or "tasks"]),
         "cases": [
             {
                 **it.as_json(),
@@ -47,7 +47,5 @@ def as_json(options: Options) -> dict[str, Any]:
             }
             for it in cases
         ],
-        "mutants": [
-            {"name": it.name, "fault": it.fault, "kills": list(it.kills)} for it in mutants
-        ],
+        "mutants": [{"name": it.name, "bug": it.bug, "kills": list(it.kills)} for it in mutants],
     }

@@ -24,7 +24,7 @@ from lychgate_conformance.runner.report import as_text
 from lychgate_conformance.runner.result import Known
 from lychgate_conformance.runner.saved import read_report, same_suite
 from lychgate_tools.conform import replay_state
-from lychgate_tools.conform.target import faults_in_words, known_case, shown_by, surroundings
+from lychgate_tools.conform.target import errors_in_words, known_case, shown_by, surroundings
 from lychgate_tools.simulator import replay_command
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json
 
@@ -80,7 +80,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     if args.report is None or args.mutant is not None or replay_command.is_plan(args.report):
         return replay_command.run(args.report, args.mutant, args.json, args.page)
-    with faults_in_words(args.debug):
+    with errors_in_words(args.debug):
         said = read_report(Path(args.report))
         if args.image is not None:
             return replay_state.run(said, args.image, args.write, _target, args.json)
@@ -169,7 +169,7 @@ def _target(said: Any) -> Target:
     if backend.get("server"):
         raise UsageError("this report needs its server: run the `replay` line of the case instead")
     if backend["command"]:
-        return load_command(Command(tuple(backend["command"])), backend["claims"])
+        return load_command(Command(tuple(backend["command"])), backend["capabilities"])
     if os.getcwd() not in sys.path:
         sys.path.insert(0, os.getcwd())
-    return load_target(str(backend["name"]), backend["claims"])
+    return load_target(str(backend["name"]), backend["capabilities"])

@@ -11,14 +11,14 @@ from typing import Any
 from lychgate_conformance import UsageError
 from lychgate_conformance.adapters import HOME
 from lychgate_conformance.adapters.delivery_queue import Engine
-from lychgate_conformance.claims import DISK, NIL, QUEUE, as_mapping, as_word, merge
-from lychgate_conformance.protocol.adapter_faults import FINDINGS, PAGE
+from lychgate_conformance.capabilities import DISK, NIL, QUEUE, as_mapping, as_word, merge
+from lychgate_conformance.protocol.adapter_errors import FINDINGS, PAGE
 from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.runner.smoke import ADAPTER, BACKEND, LEFT_OUT, OK, Smoke, smoke
 from lychgate_tools.conform.target import (
     adapter_command,
     add_target_arguments,
-    faults_in_words,
+    errors_in_words,
     spec_of,
     writable_path,
 )
@@ -36,7 +36,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    with faults_in_words(args.debug):
+    with errors_in_words(args.debug):
         if args.call_limit <= 0:
             raise UsageError("a limit is more than 0")
         command = adapter_command(args) or _wrapped(spec_of(args))
@@ -53,11 +53,11 @@ def run(args: argparse.Namespace) -> int:
 
 def _wrapped(spec: str) -> Command:
     """A Python backend behind the adapter that is shipped."""
-    claims: tuple[str, ...] = ()
+    capabilities: tuple[str, ...] = ()
     if spec in _OWN:
         spec, said = _OWN[spec]
-        claims = tuple(f"{name}={as_word(value)}" for name, value in as_mapping(said).items())
-    return Command((sys.executable, str(HOME / "python_adapter.py"), spec, *claims))
+        capabilities = tuple(f"{name}={as_word(value)}" for name, value in as_mapping(said).items())
+    return Command((sys.executable, str(HOME / "python_adapter.py"), spec, *capabilities))
 
 
 _QUEUE = "lychgate_conformance.adapters.delivery_queue:Engine"

@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
-from lychgate_conformance import AdapterFault, Target, UsageError, all_cases, load_target
-from lychgate_conformance.claims import parse as parse_claim
+from lychgate_conformance import AdapterError, Target, UsageError, all_cases, load_target
+from lychgate_conformance.capabilities import parse as parse_capability
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.harness.case import Case
 from lychgate_conformance.harness.context import CALL_LIMIT_S
@@ -68,13 +68,13 @@ def add_target_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 @contextmanager
-def faults_in_words(debug: bool) -> Iterator[None]:
+def errors_in_words(debug: bool) -> Iterator[None]:
     """What the suite raises before a case runs, as one line and an exit code."""
     try:
         yield
     except UsageError as error:
         raise UserError(str(error), ExitCode.USAGE) from error
-    except AdapterFault as error:
+    except AdapterError as error:
         if debug and error.trace:
             print(error.trace, file=sys.stderr)
         raise UserError(str(error), ExitCode.FAULT) from error
@@ -93,16 +93,16 @@ def adapter_command(args: argparse.Namespace) -> Command | None:
     return Command(tuple(args.adapter), args.disk_limit * 1024**2, args.start_limit)
 
 
-def load(args: argparse.Namespace, claims: dict[str, object]) -> Target:
+def load(args: argparse.Namespace, capabilities: dict[str, object]) -> Target:
     """The backend that the command line names, opened once."""
     base = writable_path(args.path)
     command = adapter_command(args)
     if command is not None:
-        return load_command(command, claims, base)
+        return load_command(command, capabilities, base)
     spec = spec_of(args)
     if os.getcwd() not in sys.path:
         sys.path.insert(0, os.getcwd())  # where `package.module` of the user is
-    return load_target(spec, claims, base=base)
+    return load_target(spec, capabilities, base=base)
 
 
 def surroundings(spec: str) -> AbstractContextManager[object]:
@@ -131,9 +131,9 @@ def spec_of(args: argparse.Namespace) -> str:
     return mutant.spec
 
 
-def claims_of(words: list[str]) -> dict[str, object]:
-    """`--claim NAME=VALUE`, any number of them."""
-    return {name: value for text in words for name, value in parse_claim(text).items()}
+def capabilities_of(words: list[str]) -> dict[str, object]:
+    """`--capability NAME=VALUE`, any number of them."""
+    return {name: value for text in words for name, value in parse_capability(text).items()}
 
 
 def shown_by(progress: Progress) -> Callable[[int, float, Case], None]:
@@ -166,7 +166,7 @@ def writable_path(path: str | None) -> str | None:
 
 def replay_words(args: argparse.Namespace) -> tuple[str, ...]:
     """What a replay needs besides case and seed."""
-    words = [word for text in args.claim for word in ("--claim", text)]
+    words = [word for text in args.capability for word in ("--capability", text)]
     if args.path is not None:
         words += ["--path", os.path.abspath(args.path)]
     if args.disk_limit != DISK_BYTES_MAX // 1024**2:

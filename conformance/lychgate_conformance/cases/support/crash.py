@@ -145,7 +145,7 @@ def real_kills(context: Context, scenario: Scenario) -> None:
         control(context, explorer, script)
         calls = killer.points(script)
         if len(calls) <= len(script.words):  # answers only
-            raise unseen(context.claims, "the adapter")
+            raise unseen(context.capabilities, "the adapter")
         places = evenly(range(1, len(calls) + 1), KILLS_MAX, context.rng)
         chosen = sample(context, places, KILLS_MAX, "calls to kill at")
         checker = explorer.checker(script, 0)
@@ -184,6 +184,6 @@ def _judge(
 
 def _keep(context: Context, checker: Checker, failure: CrashFailure) -> None:
     """Keeps its crash state for the report, if the store has files."""
-    if context.claims.uses_path:
+    if context.capabilities.uses_path:
         state = failure.state
         context.crash_state = evidence(state, checker, failure.script.frequency, failure.boot)

@@ -62,7 +62,7 @@ class Consumer:
     """Makes random calls, and keeps their history; knows of the queue what a consumer would."""
 
     def __init__(self, context: Context) -> None:
-        self._claimed = context.claims
+        self._claimed = context.capabilities
         self._history: list[QueueCall | None] = []
         self._choose = context.rng.randrange
         self._made = 0

@@ -22,7 +22,7 @@ from lychgate_conformance.cases.support.findings import findings
 from lychgate_conformance.cases.support.sampling import sample
 from lychgate_conformance.cases.support.scenario import Scenario, control, script_of
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.verdict import Failed, Inconclusive, NotClaimed, NotMeasured, charged_to
+from lychgate_conformance.verdict import Failed, Inconclusive, NotMeasured, NotSupported, charged_to
 
 FAULTS_MAX = 32
 """The number of faults that one case tries without --budget. If its script makes more kinds of
@@ -58,10 +58,12 @@ def faults(
         faulter = FaultRunner(explorer, context.pool, setup, records=power_cut, other=other)
         stack.callback(faulter.end)
         planned = ordered(choose(*faulter.study(script)), context.rng.randrange(1 << 30))
-        if not planned and not context.claims.uses_path:
-            raise unseen(context.claims, ", ".join(sorted(scenario.interrupted)), lazy=True)
+        if not planned and not context.capabilities.uses_path:
+            raise unseen(context.capabilities, ", ".join(sorted(scenario.interrupted)), lazy=True)
         if not planned:
-            raise NotClaimed("nothing to try: it makes no call that can be interrupted in this way")
+            raise NotSupported(
+                "nothing to try: it makes no call that can be interrupted in this way"
+            )
         kinds_of_calls = len({it.kind[:3] for it in planned})
         needed = max(FAULTS_MAX, min(kinds_of_calls, 2 * FAULTS_MAX))
         needed = POWER_CUT_FAULTS_MAX if power_cut else needed
@@ -84,7 +86,7 @@ def _chosen(
 
     A queue that offers `recover` gets each fault twice: with and without a call of that method.
     """
-    spared = () if context.claims.passive_reads else READS
+    spared = () if context.capabilities.passive_reads else READS
     can_recover = scenario.profile == "delivery" and "recover" in context.methods
     wanted = scenario.interrupted
     if len(wanted) > 1:
@@ -112,7 +114,7 @@ def _try_each(
             if anyway is not None and _explains(anyway, broken):
                 found.setdefault(charged_to(anyway.guarantee, anyway.problem), str(anyway))
                 continue
-            if broken.signature not in context.known_faults:
+            if broken.signature not in context.known_bugs:
                 broken = smallest(faulter, script, choose, broken)
             found[broken.signature] = str(with_file_systems(faulter.explorer, broken))
 
@@ -185,7 +187,7 @@ def _left_by(context: Context, explorer: Explorer, script: Script) -> Setup:
     script = replace(script, words=tuple(replace(it, worker=_EARLIER) for it in script.words))
     world = explorer.world()
     answered = leave(explorer, context.pool.take(), world, script)
-    states = script.history(answered, context.claims).left()
-    if context.claims.uses_path:
+    states = script.history(answered, context.capabilities).left()
+    if context.capabilities.uses_path:
         return Setup(snapshot(world), states)
     return Setup(states=states, before=script)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.verdict import ANOTHER_FAULT, CaseEnd, Failed, signature_of
+from lychgate_conformance.verdict import ANOTHER_BUG, CaseEnd, Failed, signature_of
 
 
 @contextmanager
@@ -23,4 +23,4 @@ def findings(context: Context) -> Iterator[dict[str, str]]:
         if isinstance(error, Failed):
             found.setdefault(error.signature or signature_of(str(error), exact=False), str(error))
     if found:
-        raise Failed(ANOTHER_FAULT.join(found.values()), "\n".join(found))
+        raise Failed(ANOTHER_BUG.join(found.values()), "\n".join(found))

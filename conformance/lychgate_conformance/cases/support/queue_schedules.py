@@ -73,7 +73,7 @@ class _QueueRun:
             for worker in self._overlap(word, place):
                 self._do(self._words("put:later close", worker))
             self._do(self._words("open items claim close", 3))
-            history = self._script.history(self._answered, self._workers.target.claims)
+            history = self._script.history(self._answered, self._workers.target.capabilities)
             if (violation := history.contradiction()) is not None:
                 raise Failed(f"its results cannot be explained: {violation}")
         except Failed as error:

@@ -19,7 +19,7 @@ from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.protocol.host import KillableHost
-from lychgate_conformance.verdict import Failed, NotClaimed, charged_to
+from lychgate_conformance.verdict import Failed, NotSupported, charged_to
 
 LIMITS = {"items_max": 8, "payload_bytes_max": 50, "segment_bytes": 400, "segments_max": 2}
 """Limits under which a few retries make a queue compact."""
@@ -73,11 +73,11 @@ class Scenario:
     def script_for(self, target: Target, text: str) -> Script:
         """Return a text as a script that the backend can do.
 
-        Raises NotClaimed if the backend lacks the methods that the scenario is about.
+        Raises NotSupported if the backend lacks the methods that the scenario is about.
         """
         names = [lacking(Word(1, kind), target.methods) for kind in sorted(self.interrupted)]
         if all(names):
-            raise NotClaimed(f"not claimed: the backend has no {names[0]}()")
+            raise NotSupported(f"not supported: the backend has no {names[0]}()")
         script = script_of(target, text, self.frequency, self.small)
         words = fitted(script.words, target.methods, needs_sync="sync" in self.interrupted)
         return replace(script, words=words)
@@ -89,9 +89,9 @@ def words_in(profile: str, text: str) -> tuple[Word, ...]:
 
 def script_of(target: Target, text: str, frequency: float = 0.0, small: bool = False) -> Script:
     """Return the script of a text, in the words of the backend's profile."""
-    if target.claims.profile != "delivery":
+    if target.capabilities.profile != "delivery":
         return Script.of(text, frequency)
-    limits = LIMITS if small and target.claims.limits else {}
+    limits = LIMITS if small and target.capabilities.limits else {}
     now_ms = BEGIN_MS if target.clock else None
     return QueueScript(words_of(text, KINDS), limits=limits, now_ms=now_ms)
 
@@ -124,10 +124,10 @@ def _problem(context: Context, explorer: Explorer, script: Script) -> str:
     finally:
         for host in hosts.values():
             host.end()
-    history = script.history(answered, context.claims)
+    history = script.history(answered, context.capabilities)
     if (violation := history.contradiction()) is not None:
         return f"its results cannot be explained: {violation}"
-    left = snapshot(world) if context.claims.uses_path else world
+    left = snapshot(world) if context.capabilities.uses_path else world
     checker = explorer.checker(script, 0)
     seen = checker.outcome(left)
     if not seen.error and not history.allows(seen.view, len(answered), host_crash=False):

@@ -28,8 +28,8 @@ from lychgate_conformance.verdict import (
     THROUGH,
     Failed,
     Inconclusive,
-    NotClaimed,
     NotMeasured,
+    NotSupported,
     charged_to,
     effect_of,
 )
@@ -78,7 +78,7 @@ def paused(context: Context, scenario: Scenario, killed: bool = False) -> None:
             methods = context.target.methods
             (stands,) = parse_words(scenario.word)
             if (name := lacking(stands, methods)) is not None:
-                raise NotClaimed(f"not claimed: the backend has no {name}()")
+                raise NotSupported(f"not supported: the backend has no {name}()")
             earlier = offered(parse_words(scenario.script), methods)
             first = Schedule(earlier, stands, (ANSWER,), ((),), killed, BATCH_S)
             _play(runner, _plans(runner, first, scenario.others, context), tally, context)
@@ -99,15 +99,15 @@ def _plans(
     if not counted.stops:
         raise NotMeasured(f"the answer to {first.word} was not seen to be written")
     places = counted.stops[0].number
-    may_buffer = context.claims.uses_path and context.claims.fsync_policy != "always"
+    may_buffer = context.capabilities.uses_path and context.capabilities.fsync_policy != "always"
     may_do_nothing = (*_MAY_DO_NOTHING, *(("task", "done") if may_buffer else ()))
     if places == 1 and first.word.kind not in may_do_nothing:
-        raise unseen(context.claims, str(first.word), lazy=first.word.kind == "open")
+        raise unseen(context.capabilities, str(first.word), lazy=first.word.kind == "open")
     methods = context.target.methods
     texts = [[offered(parse_words(it), methods) for it in text.split("|")] for text in others]
     groups = [tuple(it) for it in texts if all(it)]
     if not groups:
-        raise NotClaimed("not claimed: the backend lacks what others were to do meanwhile")
+        raise NotSupported("not supported: the backend lacks what others were to do meanwhile")
     depth = len(groups[0])
     stops = list(itertools.combinations(range(1, places + 1), depth))
     most = KILLS_MAX if first.killed else PLACES_MAX if depth == 1 else PAIRS_MAX
@@ -131,7 +131,7 @@ def _play(
             if not hangs and (anyway := _without_overlap(runner, plan)) is not None:
                 found.setdefault(*anyway)
                 continue
-            if not hangs and signature not in context.known_faults:
+            if not hangs and signature not in context.known_bugs:
                 played = smallest(runner, played)
             context.replay = context.replay or ("--schedule", str(_without_answer(played.schedule)))
             found[signature] = explanation(played)

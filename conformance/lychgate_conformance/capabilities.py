@@ -1,9 +1,9 @@
 """Claims: what a backend says of itself, and so what the suite expects of it.
 
 A backend declares them as an attribute `claims` of the factory or of its objects: a mapping of the
-names below, or a `Claims`. What is not named keeps the value of `STORE`, the plain contract: a
+names below, or a `Capabilities`. The others keep the value of `STORE`, the plain contract: a
 store that keeps what it acknowledged, for several processes, without a promise about its files.
-A case names the claims that it needs; where they do not match, its verdict is "not claimed".
+A case names the claims that it needs; where they do not match, its verdict is "not supported".
 
 The first claim is the profile: `tasks`, the facade of seven calls, or `delivery`, the leased
 delivery queue. Each profile has its own cases and its own part of the other claims.
@@ -22,7 +22,7 @@ REBUILT = (SHARED_MEMORY,)
 
 
 @dataclass(frozen=True, slots=True)
-class Claims:
+class Capabilities:
     """One field, one promise. Values other than yes and no are listed in `_WORDS`."""
 
     profile: str = "tasks"
@@ -127,11 +127,11 @@ _WORDS = {
 
 _TEXTS = frozenset(("rebuilds",))
 
-STORE = Claims()
-DISK = Claims(survives_host_crash=True, uses_path=True, disk_layout=True)
-STDIO = Claims(multi_thread=False, fork_safe=False)
+STORE = Capabilities()
+DISK = Capabilities(survives_host_crash=True, uses_path=True, disk_layout=True)
+STDIO = Capabilities(multi_thread=False, fork_safe=False)
 """An adapter's: what its protocol cannot try is not taken for granted."""
-NIL = Claims(
+NIL = Capabilities(
     stores=False,
     survives_restart=False,
     survives_process_kill=False,
@@ -145,11 +145,11 @@ NIL = Claims(
     reclaims_space=False,
 )
 
-QUEUE = Claims(profile="delivery")
+QUEUE = Capabilities(profile="delivery")
 """A delivery queue that says no more than that it is one."""
 PROFILES = {"tasks": STORE, "delivery": QUEUE}
 
-_NAMES = tuple(field.name for field in fields(Claims))
+_NAMES = tuple(field.name for field in fields(Capabilities))
 _OF_QUEUES = frozenset(
     ("exclusive", "claim_order", "receipts", "dense_numbers", "attempts", "limits", "disk_bound")
 )
@@ -166,7 +166,7 @@ _OF_BOTH = frozenset(
 )
 
 
-def claim_names(profile: str | None = None) -> tuple[str, ...]:
+def capability_names(profile: str | None = None) -> tuple[str, ...]:
     """Every claim of a profile, or of all, in the order of the class."""
     if profile is None:
         return _NAMES
@@ -174,10 +174,10 @@ def claim_names(profile: str | None = None) -> tuple[str, ...]:
     return tuple(it for it in _NAMES if it in _OF_BOTH or (it in _OF_QUEUES) == queue)
 
 
-def as_mapping(claims: Claims) -> dict[str, bool | str]:
+def as_mapping(capabilities: Capabilities) -> dict[str, bool | str]:
     """The claims of its profile as plain values, for reports."""
-    values = asdict(claims)
-    return {name: values[name] for name in claim_names(claims.profile)}
+    values = asdict(capabilities)
+    return {name: values[name] for name in capability_names(capabilities.profile)}
 
 
 def as_word(value: object) -> str:
@@ -185,12 +185,12 @@ def as_word(value: object) -> str:
     return ("yes" if value else "no") if isinstance(value, bool) else str(value)
 
 
-def merge(base: Claims, declared: Mapping[str, object]) -> Claims:
+def merge(base: Capabilities, declared: Mapping[str, object]) -> Capabilities:
     """`base` with the declared values over it. UsageError names what is not a claim."""
     profile = str(_value("profile", declared.get("profile", base.profile)))
     if profile != base.profile:
         base = PROFILES[profile]
-    names = claim_names(profile)
+    names = capability_names(profile)
     values: dict[str, bool | str] = {}
     for name, value in declared.items():
         if name not in names:

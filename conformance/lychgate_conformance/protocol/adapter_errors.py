@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from lychgate_conformance.verdict import AdapterFault
+from lychgate_conformance.verdict import AdapterError
 
 _PACKAGE = Path(__file__).parents[1]
 _IN_WHEEL = _PACKAGE / "docs" / "protocol.md"
@@ -38,7 +38,7 @@ FINDINGS: dict[str, tuple[str, str]] = {
 """Name: what it means, and the heading of the page."""
 
 
-class ProtocolFault(AdapterFault):
+class ProtocolError(AdapterError):
     """One finding, with the line of the adapter's output where there is one."""
 
     def __init__(self, name: str, what: str, line: int = 0, trace: str = "") -> None:

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from lychgate_conformance.crash.models import VERDICT_MODELS
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.verdict import (
-    ANOTHER_FAULT,
+    ANOTHER_BUG,
     CHARGED,
     EFFECTS,
     THROUGH,
@@ -37,7 +37,7 @@ GUARANTEES = {
 
 
 @dataclass(frozen=True, slots=True)
-class DistinctFault:
+class Bug:
     """One fault, the cases in which it shows, and its shortest example."""
 
     guarantee: str
@@ -59,7 +59,7 @@ class DistinctFault:
         """Whether a case of another guarantee has seen it, before its own interruption."""
         return CHARGED in self.signature
 
-    def explains(self, other: DistinctFault) -> bool:
+    def explains(self, other: Bug) -> bool:
         """Tell whether another failure has the same cause as this one.
 
         A proven cause is the same in every case and at every level, and may have several effects.
@@ -86,27 +86,27 @@ def guarantee_of(case_id: str) -> str:
     return next(name for name, pattern in GUARANTEES.items() if re.match(pattern, case_id))
 
 
-def _examples(results: Sequence[Result]) -> Iterator[DistinctFault]:
+def _examples(results: Sequence[Result]) -> Iterator[Bug]:
     """Yield each fault of each failure that counts, those with short messages first."""
     for result in sorted(results, key=lambda it: (len(it.message), it.case.id)):
         if result.counts_as is not Verdict.FAIL:
             continue
-        texts = result.message.split(ANOTHER_FAULT)
+        texts = result.message.split(ANOTHER_BUG)
         for signature, text in zip(result.signature.split("\n"), texts, strict=False):
             guarantee = signature.partition(CHARGED)[2] or guarantee_of(result.case.id)
             first, named = text.partition("\n")[0], file_systems_in(text)
             effect = effect_of(signature)
-            yield DistinctFault(guarantee, effect, signature, first, (result.case.id,), named)
+            yield Bug(guarantee, effect, signature, first, (result.case.id,), named)
 
 
-def faults_of(results: Sequence[Result]) -> list[DistinctFault]:
+def bugs_of(results: Sequence[Result]) -> list[Bug]:
     """Return the distinct faults behind the failures that count."""
 
-    def precedence(it: DistinctFault) -> tuple[bool, bool, int, int]:
+    def precedence(it: Bug) -> tuple[bool, bool, int, int]:
         mildest = [*GUARANTEES].index(it.guarantee)
         return not it.cause, it.is_charged, mildest, [*EFFECTS].index(it.effect)
 
-    groups: list[list[DistinctFault]] = []
+    groups: list[list[Bug]] = []
     for it in sorted(_examples(results), key=precedence):
         fitting = [group for group in groups if any(one.explains(it) for one in group)]
         if not fitting and not it.cause and (it.is_charged or it.guarantee == "process kill"):
@@ -123,11 +123,11 @@ def faults_of(results: Sequence[Result]) -> list[DistinctFault]:
     return sorted(found, key=lambda it: ([*GUARANTEES].index(it.guarantee), min(it.case_ids)))
 
 
-def _guarantees(group: Sequence[DistinctFault]) -> set[str]:
+def _guarantees(group: Sequence[Bug]) -> set[str]:
     return {it.guarantee for it in group}
 
 
-def _merged(group: Sequence[DistinctFault]) -> DistinctFault:
+def _merged(group: Sequence[Bug]) -> Bug:
     """Return the first example of a fault, with the cases and file systems of all of them."""
     case_ids = tuple(dict.fromkeys(it.case_ids[0] for it in group))
     named = {
@@ -139,7 +139,7 @@ def _merged(group: Sequence[DistinctFault]) -> DistinctFault:
     return replace(group[0], case_ids=case_ids, file_systems=file_systems)
 
 
-def answers(found: Sequence[Result]) -> dict[str, str]:
+def summary_of(found: Sequence[Result]) -> dict[str, str]:
     """Say what holds and what does not, for each guarantee of which there is something to say."""
     examples = list(_examples(found))
     words = {}
@@ -147,7 +147,7 @@ def answers(found: Sequence[Result]) -> dict[str, str]:
         results = [it for it in found if guarantee_of(it.case.id) == name]
         if effects := {it.effect for it in examples if it.guarantee == name}:
             words[name] = min(effects, key=[*EFFECTS].index)
-        elif any(it.verdict not in (Verdict.NOT_CLAIMED, Verdict.SKIPPED) for it in results):
+        elif any(it.verdict not in (Verdict.NOT_SUPPORTED, Verdict.SKIPPED) for it in results):
             words[name] = _word(results)
     return words
 
@@ -155,7 +155,7 @@ def answers(found: Sequence[Result]) -> dict[str, str]:
 def _word(results: Sequence[Result]) -> str:
     """Sum up the cases of a guarantee to which no failure is charged."""
     if any(it.counts_as is Verdict.FAIL for it in results):
-        return "not judged: another fault comes first"
+        return "not judged: another bug comes first"
     if any(it.known for it in results):
         return "known failures only"
     for verdict, word in (
@@ -171,7 +171,7 @@ def _word(results: Sequence[Result]) -> str:
 
 def headline(results: Sequence[Result]) -> str:
     """The answer in one line; empty when nothing was tried."""
-    return " · ".join(f"{name}: {word}" for name, word in answers(results).items())
+    return " · ".join(f"{name}: {word}" for name, word in summary_of(results).items())
 
 
 def unexercised(results: Sequence[Result]) -> list[str]:
@@ -183,7 +183,7 @@ def unexercised(results: Sequence[Result]) -> list[str]:
 def opening_lines(results: Sequence[Result]) -> list[str]:
     """The first lines of each form of the report: the answer, the faults, what was not tried."""
     lines = [headline(results)]
-    lines += [f"fault {number}, {it}" for number, it in enumerate(faults_of(results), 1)]
+    lines += [f"bug {number}, {it}" for number, it in enumerate(bugs_of(results), 1)]
     if names := unexercised(results):
         lines.append(f"offered and not exercised: {', '.join(names)}")
     return lines
