@@ -289,7 +289,9 @@ def test_a_claim_of_less_than_the_backend_does_is_reported() -> None:
     target = load_command(python_adapter(STORE, "caller_ids=no", "list_order=any"))
     report = run(target, Options(case_ids=("L0-ADD-001",), probe=True))
     assert {"caller_ids", "list_order"} <= {it.capability for it in report.understated}
-    assert "any_text" not in {it.capability for it in report.understated}  # SQLite takes no surrogates
+    assert "any_text" not in {
+        it.capability for it in report.understated
+    }  # SQLite takes no surrogates
     assert "It claims less than it does: caller_ids=yes" in as_text(report)
     assert report.exit_code == 0
 

@@ -156,7 +156,7 @@ def load_target(
     about = _open_once(name, host, base)
     if about["errors"]:
         raise AdapterError(
-            f"{name} returned a {about['type']} that is no backend: {about['faults'][0]}"
+            f"{name} returned a {about['type']} that is no backend: {about['errors'][0]}"
         )
     if about["strange_capabilities"]:
         raise AdapterError(

@@ -26,7 +26,7 @@ def run(args: argparse.Namespace) -> int:
     ]
     print(table(("case", "weight", "promise", "requires"), rows))
     print()
-    print(table(("mutant", "bug"), [(it["name"], it["fault"]) for it in listed["mutants"]]))
+    print(table(("mutant", "bug"), [(it["name"], it["bug"]) for it in listed["mutants"]]))
     return ExitCode.OK
 
 
