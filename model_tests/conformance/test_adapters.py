@@ -63,7 +63,7 @@ FAULTS = ("L4-DEAD-001", "L4-LOCK-001", "L4-SHORT-003", "L4-STAY-002")
 
 
 def test_example_bears_failing_calls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """F2: level 4, in C, which nothing of Python's helps; but for the syncs (decision 27)."""
+    """F2: level 4, in C, which nothing of Python's helps; but for the syncs (decision 58)."""
     monkeypatch.setattr(faults, "FAULTS_MAX", 6)
     report = run(load_command(adapter("c", tmp_path)), Options(case_ids=FAULTS))
     assert trouble(report) == []

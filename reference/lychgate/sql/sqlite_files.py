@@ -1,7 +1,7 @@
 """The names of a SQLite database's files, and that a crash keeps them (D9, D22, F2).
 
 SQLite syncs the directory itself when it begins a write-ahead log, and does not look at what that
-answers (decision 33): a commit could be acknowledged that lies in a file without a durable name.
+answers (decision 31): a commit could be acknowledged that lies in a file without a durable name.
 So the names are made here, and synced, before anything is written under them:
 
     the database     in a file of its own, synced, then renamed into place; then the directory

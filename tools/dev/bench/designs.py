@@ -1,10 +1,10 @@
 """Compares the cost of rejected designs with the chosen ones, as bare system calls (bench
 `designs`).
 
-    compaction   journal and overwrite in place, next to copy and rename      (D21, decision 10)
-    add          a second fsync, between truncation and append, next to one   (D29, decision 9)
+    compaction   journal and overwrite in place, next to copy and rename      (D21, decision 6)
+    add          a second fsync, between truncation and append, next to one   (D29, decision 4)
     add          an fsync of the directory as well                           (D32, decision 1)
-    add          eight writers with a second lock for the fsync              (decision 46)
+    add          eight writers with a second lock for the fsync              (decision 14)
 
 Only the calls that reach the disk are made: what the designs share is left out.
 """

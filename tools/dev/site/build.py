@@ -65,7 +65,6 @@ _ORDER = (
             "protocol",
             "steps",
             "glossary",
-            "CHANGELOG",
         ),
     ),
     (
@@ -79,7 +78,7 @@ _ORDER = (
 LEFT_OUT = {"requirements.md"}
 """These pages are for maintainers, and a test checks them."""
 
-_SEARCHED = {"results": 2, "litmus": 1, "diagrams": 1, "CHANGELOG": 1}
+_SEARCHED = {"results": 2, "litmus": 1, "diagrams": 1}
 """How many sections the search knows of long lists: it would find little else."""
 
 
