@@ -56,12 +56,12 @@ class Delivery(Twin):
     # OPENING AND RECOVERY.
 
     @action
-    def read_mark(self) -> None:
+    def read_flag(self) -> None:
         self.system.begin(self.system.open)
         self._step("read", LOCK)
 
     @action
-    def set_mark(self) -> None:
+    def set_flag(self) -> None:
         self._step("overwrite", LOCK)
 
     @action
@@ -147,7 +147,7 @@ class Delivery(Twin):
         self._step("rename", self._temporary(), out)
 
     @action
-    def clear_mark(self) -> None:
+    def clear_flag(self) -> None:
         self._begin(lambda: self.queue.close())
         self._step("overwrite", LOCK)
         self.last_clean_flag = files_in(self.system.machine)[LOCK]
@@ -193,7 +193,7 @@ class Delivery(Twin):
     def files_match(self) -> None:
         files = files_in(self.system.machine)
         is_clean = files.pop(LOCK, None) == clean_flag(self.system.machine.boot)
-        assert is_clean == (self.state["mark"] == "clean"), "the dirty flag differs"
+        assert is_clean == (self.state["flag"] == "clean"), "the dirty flag differs"
         assert files == self._specified_files(), f"the files are {files}"
 
     @invariant()

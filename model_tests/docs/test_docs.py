@@ -27,7 +27,7 @@ from tools.programs import PROGRAM_OF, PROGRAMS, executable, parse
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md"))]
-FIRST = ("README", "quickstart", "first-counter-example")  # of the newcomer; `--all` runs the rest
+FIRST = ("README", "quickstart", "first-counterexample")  # of the newcomer; `--all` runs the rest
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 NOT_RUN = re.compile(r"<!-- not run by the tests: [^>]{5,} -->\s*\Z")
 NOT_RUN_LINE = re.compile(r"# not run by the tests: .{5,}")

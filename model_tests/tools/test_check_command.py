@@ -29,7 +29,7 @@ def _lychgate(capsys: pytest.CaptureFixture[str], *words: str) -> tuple[int, str
 
 
 def test_everything_as_expected(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Verdict, property, counter-example and counts agree. What a negative model takes, Barge, is
+    """Verdict, property, counterexample and counts agree. What a negative model takes, Barge, is
     not counted: it would hide that no model that holds takes it. A space is in the name."""
     spec = tiny.write(tmp_path / "a spec")
     code, out, _ = _lychgate(

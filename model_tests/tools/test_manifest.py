@@ -98,7 +98,7 @@ def test_every_drift_is_named(model: TlcModel, verdict: TlcVerdict, says: str) -
     assert any(says in problem for problem in compare(model, verdict))
 
 
-def test_length_of_a_counter_example() -> None:
+def test_length_of_a_counterexample() -> None:
     trace = tuple(TraceState("A", "M", {}) for _ in range(5))
     verdict = TlcVerdict("violates", violated="Mutex", distinct=99, trace=trace)
     assert measurements(BROKEN, verdict) == {"trace_length": 5}

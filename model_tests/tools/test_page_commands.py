@@ -163,7 +163,7 @@ def test_the_full_text_has_calls_places_and_every_outcome(
     assert short.count("×100") < full.count("×100")
 
 
-def test_a_counter_example_without_files_becomes_a_page(
+def test_a_counterexample_without_files_becomes_a_page(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """U3: of a module without files the page shows what changes in its variables."""

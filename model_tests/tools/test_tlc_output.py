@@ -89,7 +89,7 @@ def test_invariant_by_name_with_its_trace() -> None:
 
 
 def test_violation_in_an_initial_state() -> None:
-    """The state stands inside the message; the counter-example has one state."""
+    """The state stands inside the message; the counterexample has one state."""
     text = said(2107, "Invariant Low is violated by the initial state:\n/\\ n = 9\n", 1)
     got = verdict(text, 12)
     assert got.said == "violates Low"

@@ -14,35 +14,35 @@ VARIABLES
   fs,    \* the file system of FileSystem.tla
   pc,    \* per fiber: its next step
   lock,  \* per worker: its descriptor of the lock file, or None
-  flag   \* per worker: whether one of its fibers holds the lock
+  busy   \* per worker: whether one of its fibers holds the lock
 
-vars == <<fs, pc, lock, flag>>
+vars == <<fs, pc, lock, busy>>
 
 AllNames == {"lock"}
 AllFds == {Id(<<w, "k">>) : w \in Workers}
 OneInode == 1..1
 
 Init == /\ fs = FsEmpty /\ pc = [w \in Workers |-> [f \in Fibers |-> "OpenLock"]]
-        /\ lock = [w \in Workers |-> None] /\ flag = [w \in Workers |-> FALSE]
+        /\ lock = [w \in Workers |-> None] /\ busy = [w \in Workers |-> FALSE]
 
 Begins(w, d) == /\ lock[w] = None /\ lock' = [lock EXCEPT ![w] = d]
-                /\ pc' = [pc EXCEPT ![w] = [f \in Fibers |-> "Lock"]] /\ UNCHANGED flag
+                /\ pc' = [pc EXCEPT ![w] = [f \in Fibers |-> "Lock"]] /\ UNCHANGED busy
 
 OpenLock(w) ==
   /\ Begins(w, Id(<<w, "k">>))
   /\ fs' = FsCreate(fs, Id(<<w, "k">>), "lock")
 
 \* A fiber tries until this holds.  flock succeeds on a descriptor that has the lock already.
-MayLock(w) == ~flag[w] /\ FsLockFree(fs, lock[w])
+MayLock(w) == ~busy[w] /\ FsLockFree(fs, lock[w])
 
 Lock(w, f) ==
   /\ pc[w][f] = "Lock" /\ MayLock(w)
-  /\ fs' = FsLock(fs, lock[w]) /\ flag' = [flag EXCEPT ![w] = TRUE]
+  /\ fs' = FsLock(fs, lock[w]) /\ busy' = [busy EXCEPT ![w] = TRUE]
   /\ pc' = [pc EXCEPT ![w][f] = "Unlock"] /\ UNCHANGED lock
 
 Unlock(w, f) ==
   /\ pc[w][f] = "Unlock"
-  /\ fs' = FsUnlock(fs, lock[w]) /\ flag' = [flag EXCEPT ![w] = FALSE]
+  /\ fs' = FsUnlock(fs, lock[w]) /\ busy' = [busy EXCEPT ![w] = FALSE]
   /\ pc' = [pc EXCEPT ![w][f] = "Lock"] /\ UNCHANGED lock
 
 Next == \E w \in Workers : OpenLock(w) \/ \E f \in Fibers : Lock(w, f) \/ Unlock(w, f)
@@ -60,6 +60,6 @@ MayLockWithoutFlag(w) == FsLockFree(fs, lock[w])
 
 \* A forked child that goes on with its parent's descriptor has a flag of its own, and so both
 \* hold the lock (D23, the model LockForkShares).
-ForkSharing(w, v) == lock[w] # None /\ ~flag[w] /\ Begins(v, lock[w]) /\ UNCHANGED fs
+ForkSharing(w, v) == lock[w] # None /\ ~busy[w] /\ Begins(v, lock[w]) /\ UNCHANGED fs
 NextWithFork == Next \/ \E w, v \in Workers : ForkSharing(w, v)
 =============================================================================

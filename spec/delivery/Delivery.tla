@@ -22,7 +22,7 @@
 (* an earlier one failed, so the manifest is put in place again.  A torn   *)
 (* tail cannot simply be cut off: behind a failed fsync the cache shows    *)
 (* records that the disk will never get (W9), and behind a crash old bytes *)
-(* may lie beyond the end (D29).  So a process that does not find the mark *)
+(* may lie beyond the end (D29).  So a process that does not find the flag *)
 (* of a clean end copies all that is live into new inodes, as the dead-    *)
 (* task store does (D32), and drops the torn record with it.               *)
 (*                                                                         *)
@@ -49,7 +49,7 @@ CONSTANTS
 VARIABLES
   fs,    \* the file system
   pc,    \* program and next step
-  mark,  \* the lock file: "clean" (in this boot), or anything else
+  flag,  \* the lock file: "clean" (in this boot), or anything else
   me,    \* the instance's memory
   left,  \* what is left of the numbers above
   \* the observer:
@@ -57,7 +57,7 @@ VARIABLES
   given, \* sequence numbers that were accepted, or seen
   hurt   \* what somebody did to the files
 
-vars == <<fs, pc, mark, me, left, may, given, hurt>>
+vars == <<fs, pc, flag, me, left, may, given, hurt>>
 
 Seqs == 1..SeqMax
 GenMax == OpenMax + CompactMax
@@ -164,7 +164,7 @@ Found(f) ==
 (***************************************************************************)
 (* The instance's memory: the selected generation with its segments and    *)
 (* the records in the last one, the items, the high-water mark; trusted,   *)
-(* the mark said clean; new, the generation being made, and n, the segment *)
+(* the flag said clean; new, the generation being made, and n, the segment *)
 (* of it that comes next; why, what the publication or the manifest is     *)
 (* for; man, the manifest that is confirmed; ev, the event being written.  *)
 (***************************************************************************)
@@ -181,8 +181,8 @@ Load(v, m) == [m EXCEPT !.gen = v.gen, !.segs = v.segs, !.last = v.last, !.st = 
 (***************************************************************************)
 Program(step) ==
     \* open: after a clean close in this boot, and with no torn record, it only reads
-  CASE step = "ReadMark"             -> [ok |-> "SetMark"]
-    [] step = "SetMark"              -> [ok |-> "ListQueue"]
+  CASE step = "ReadFlag"             -> [ok |-> "SetFlag"]
+    [] step = "SetFlag"              -> [ok |-> "ListQueue"]
     [] step = "ListQueue"            -> [ok |-> "ReadMeta", new |-> "man.CreateMeta",
                                          corrupt |-> "corrupt"]
     [] step = "ReadMeta"             -> [ok |-> "ReadSegment", corrupt |-> "corrupt"]
@@ -191,12 +191,12 @@ Program(step) ==
                                          corrupt |-> "corrupt"]
     \* publish, for an open in doubt and for a compaction.  "clean" is UnlinkSegment of all but
     \* the selected generation, and then FsyncQueueDir
-    [] step = "clean"                -> [ok |-> "stage.CreateSegment", more |-> "clean",
+    [] step = "clean"                -> [ok |-> "copy.CreateSegment", more |-> "clean",
                                          empty |-> "man.CreateMeta", fail |-> "poisoned"]
-    [] step = "stage.CreateSegment"  -> [ok |-> "CopyItems"]
-    [] step = "CopyItems"            -> [ok |-> "stage.FsyncSegment"]
-    [] step = "stage.FsyncSegment"   -> [ok |-> "names.FsyncQueueDir",
-                                         more |-> "stage.CreateSegment"]
+    [] step = "copy.CreateSegment"  -> [ok |-> "CopyItems"]
+    [] step = "CopyItems"            -> [ok |-> "copy.FsyncSegment"]
+    [] step = "copy.FsyncSegment"   -> [ok |-> "names.FsyncQueueDir",
+                                         more |-> "copy.CreateSegment"]
     [] step = "names.FsyncQueueDir"  -> [ok |-> "man.CreateMeta"]
     \* the manifest; UnlinkMeta comes first if a staging file is left over
     [] step = "man.CreateMeta"       -> [ok |-> "man.WriteMeta"]
@@ -205,7 +205,7 @@ Program(step) ==
     [] step = "man.RenameMeta"       -> [ok |-> "man.FsyncQueueDir"]
     [] step = "man.FsyncQueueDir"    -> [ok |-> "idle", old |-> "retire.UnlinkSegment",
                                          open |-> "fmt.CreateMeta", confirm |-> "clean",
-                                         end |-> "ClearMark", grow |-> "idle"]
+                                         end |-> "ClearFlag", grow |-> "idle"]
     \* the format marker, in the same way
     [] step = "fmt.CreateMeta"       -> [ok |-> "fmt.WriteMeta"]
     [] step = "fmt.WriteMeta"        -> [ok |-> "fmt.FsyncMeta"]
@@ -222,7 +222,7 @@ Program(step) ==
     [] step = "AppendEvent"          -> [ok |-> "FsyncSegment"]
     [] step = "FsyncSegment"         -> [ok |-> "idle", first |-> "man.CreateMeta"]
     \* close, after a manifest that says where the log ends
-    [] step = "ClearMark"            -> [ok |-> "down"]
+    [] step = "ClearFlag"            -> [ok |-> "down"]
 
 Goto(where) == pc' = where
 From(step, how) == Goto(Program(step)[how])  \* a call enters a program at this step
@@ -277,7 +277,7 @@ Settle(st, high) ==
 Init ==
   /\ fs = FsEmpty
   /\ pc = "down"
-  /\ mark = "new"
+  /\ flag = "new"
   /\ me = NoMemory
   /\ left = [opens |-> OpenMax, compactions |-> CompactMax, closes |-> CloseMax, kills |-> KillMax,
              crashes |-> CrashMax, fails |-> FailMax, hurts |-> HurtMax]
@@ -289,15 +289,15 @@ Init ==
 (***************************************************************************)
 (* Opening, and recovery of a poisoned instance.                           *)
 (***************************************************************************)
-ReadMark ==
+ReadFlag ==
   /\ pc = "down"
   /\ Spend("opens")
-  /\ me' = [NoMemory EXCEPT !.trusted = mark = "clean", !.why = "open"]
-  /\ From("ReadMark", "ok") /\ UNCHANGED <<fs, mark, History>>
+  /\ me' = [NoMemory EXCEPT !.trusted = flag = "clean", !.why = "open"]
+  /\ From("ReadFlag", "ok") /\ UNCHANGED <<fs, flag, History>>
 
-SetMark ==
-  /\ pc = "SetMark"
-  /\ mark' = "unfinished" /\ Ends("ok") /\ UNCHANGED <<fs, me, left, History>>
+SetFlag ==
+  /\ pc = "SetFlag"
+  /\ flag' = "unfinished" /\ Ends("ok") /\ UNCHANGED <<fs, me, left, History>>
 
 \* The names decide first: nothing there yet, or a queue, or the remains of one.  Where an instance
 \* ended cleanly, there was a queue (L16).
@@ -309,13 +309,13 @@ ListQueue ==
   /\ From("ListQueue", IF fs.dir[FormatFile] # 0 THEN "ok"
                        ELSE IF Present(fs) = {} /\ ~(pc = "ListQueue" /\ me.trusted) THEN "new"
                        ELSE "corrupt")
-  /\ UNCHANGED <<mark, History>>
+  /\ UNCHANGED <<flag, History>>
 
 \* The marker says that a manifest must be there (L10).
 ReadMeta ==
   /\ pc = "ReadMeta"
   /\ Ends(IF Content(fs, FormatFile) # Line(Marker) \/ ManifestOf(fs) = {} THEN "corrupt" ELSE "ok")
-  /\ UNCHANGED <<fs, mark, me, left, History>>
+  /\ UNCHANGED <<fs, flag, me, left, History>>
 
 \* All of the selected generation is validated before anything is cleaned.
 NewNumber(m) == [m EXCEPT !.new = 1 + Top({m.gen} \cup {p[1] : p \in Present(fs)})]
@@ -333,7 +333,7 @@ ReadSegment ==
               ELSE IF confirms THEN Ends("confirm") /\ UNCHANGED History
               ELSE IF ~sound THEN Ends("doubt") /\ UNCHANGED History
               ELSE Ends(OkOrOld(fs, v.gen)) /\ Settle(v.st, v.high)
-           /\ UNCHANGED <<mark, left>>
+           /\ UNCHANGED <<flag, left>>
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
@@ -353,10 +353,10 @@ UnlinkSegment(out) ==
      IN  /\ fs' = IF out = "ok" THEN f ELSE fs
          /\ IF pc = "retire.UnlinkSegment" THEN Ends(IF out = "ok" THEN OkOrOld(f, me.gen) ELSE out)
             ELSE From("clean", IF out = "ok" THEN "more" ELSE out)
-  /\ UNCHANGED <<mark, History>>
+  /\ UNCHANGED <<flag, History>>
 
 CreateSegment(out) ==
-  /\ \/ pc = "stage.CreateSegment"
+  /\ \/ pc = "copy.CreateSegment"
      \/ pc = "idle" /\ me.segs < SegMax /\ (me.segs = 0 \/ me.last = Room)
   /\ IF out # "ok" THEN UNCHANGED fs /\ Poisons
      ELSE IF pc = "idle"
@@ -367,7 +367,7 @@ CreateSegment(out) ==
                /\ me' = [me EXCEPT !.segs = @ + 1, !.last = 0, !.ev = <<s, t>>]
      ELSE /\ fs' = FsCreate(fs, "new", SegName(me.new, me.n))
           /\ Ends("ok") /\ UNCHANGED me
-  /\ Outcome(out) /\ UNCHANGED <<mark, History>>
+  /\ Outcome(out) /\ UNCHANGED <<flag, History>>
 
 CopyItems(out) ==
   /\ pc = "CopyItems"
@@ -375,7 +375,7 @@ CopyItems(out) ==
      THEN /\ fs' = FsAppend(fs, "new", LinesOf(Part(me.st, me.n)))
           /\ Ends("ok") /\ UNCHANGED me
      ELSE UNCHANGED fs /\ Poisons
-  /\ Outcome(out) /\ UNCHANGED <<mark, History>>
+  /\ Outcome(out) /\ UNCHANGED <<flag, History>>
 
 \* Whether the manifest says where the log ends; if not, a clean close begins with that (L16).
 LogLength == IF me.segs = 0 THEN 0 ELSE (me.segs - 1) * Room + me.last
@@ -391,7 +391,7 @@ UnlinkMeta(out) ==
   /\ pc \in {"man.CreateMeta", "fmt.CreateMeta"} /\ FsExists(fs, Tmp(Making))
   /\ IF out = "ok" THEN fs' = FsUnlink(fs, Tmp(Making)) /\ UNCHANGED <<pc, me>>
      ELSE UNCHANGED fs /\ Poisons
-  /\ Outcome(out) /\ UNCHANGED <<mark, History>>
+  /\ Outcome(out) /\ UNCHANGED <<flag, History>>
 
 CreateMeta(out) ==
   /\ \/ pc \in {"man.CreateMeta", "fmt.CreateMeta"} /\ Outcome(out)
@@ -401,7 +401,7 @@ CreateMeta(out) ==
                         /\ From(IF pc = "idle" THEN "man.CreateMeta" ELSE pc, "ok")
                         /\ me' = IF pc = "idle" THEN [me EXCEPT !.why = "end"] ELSE me
      ELSE UNCHANGED fs /\ IF pc = "idle" THEN GivesUp ELSE Poisons
-  /\ UNCHANGED <<mark, History>>
+  /\ UNCHANGED <<flag, History>>
 
 MetaRecord ==
   IF Making = FormatFile THEN Marker ELSE IF me.why = "confirm" THEN me.man
@@ -412,19 +412,19 @@ WriteMeta(out) ==
   /\ pc \in {"man.WriteMeta", "fmt.WriteMeta"}
   /\ IF out = "ok" THEN fs' = FsAppend(fs, "meta", Line(MetaRecord)) /\ Then
      ELSE UNCHANGED fs /\ Poisons
-  /\ Outcome(out) /\ UNCHANGED <<mark, History>>
+  /\ Outcome(out) /\ UNCHANGED <<flag, History>>
 
 FsyncMeta(out) ==
   /\ pc \in {"man.FsyncMeta", "fmt.FsyncMeta"}
   /\ IF out = "ok" THEN fs' = FsClose(FsSync(fs, "meta"), "meta") /\ Then
      ELSE fs' \in FsSyncFails(fs, "meta") /\ Poisons
-  /\ Outcome(out) /\ UNCHANGED <<mark, History>>
+  /\ Outcome(out) /\ UNCHANGED <<flag, History>>
 
 RenameMeta(out) ==
   /\ pc \in {"man.RenameMeta", "fmt.RenameMeta"}
   /\ IF out = "ok" THEN fs' = FsRename(fs, Tmp(Making), Making) /\ Then
      ELSE UNCHANGED fs /\ Poisons
-  /\ Outcome(out) /\ UNCHANGED <<mark, History>>
+  /\ Outcome(out) /\ UNCHANGED <<flag, History>>
 
 \* The new generation is the one that changes go to.
 Selected ==
@@ -460,7 +460,7 @@ SyncsDir(out) ==
                      /\ fs' = f /\ Ends(OkOrOld(f, me.gen)) /\ UNCHANGED me
                      /\ Settle(me.st, me.high)
 
-FsyncQueueDir(out) == SyncsDir(out) /\ UNCHANGED mark
+FsyncQueueDir(out) == SyncsDir(out) /\ UNCHANGED flag
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
@@ -481,7 +481,7 @@ AppendEvent(s, t, out) ==
   /\ fs' = CASE out = "ok" -> FsAppend(fs, "seg", Line(RecordFor(s, t)))
              [] out = "part" -> FsAppend(fs, "seg", <<Front[RecordFor(s, t)]>>)
              [] out = "fail" -> fs
-  /\ ChangeShows(s, t) /\ UNCHANGED mark
+  /\ ChangeShows(s, t) /\ UNCHANGED flag
 
 Applied == [me EXCEPT !.st[me.ev[1]] = me.ev[2], !.last = @ + 1, !.high = Max(@, me.ev[1])]
 IsFirstOfSegment == me.last = 0
@@ -490,50 +490,50 @@ IsFirstOfSegment == me.last = 0
 Noted == me' = Applied /\ ChangeStays(me.ev[1], me.ev[2])
 
 SyncsSegment(out) ==
-  LET fd == IF pc = "stage.FsyncSegment" THEN "new" ELSE "seg"
+  LET fd == IF pc = "copy.FsyncSegment" THEN "new" ELSE "seg"
       f == FsSync(fs, fd)
-  IN  /\ pc \in {"FsyncSegment", "stage.FsyncSegment"}
+  IN  /\ pc \in {"FsyncSegment", "copy.FsyncSegment"}
       /\ IF out # "ok" THEN fs' \in FsSyncFails(fs, fd) /\ Poisons /\ UNCHANGED History
          ELSE CASE pc = "FsyncSegment" /\ ~IsFirstOfSegment -> fs' = f /\ Noted /\ Ends("ok")
                 [] pc = "FsyncSegment" /\ IsFirstOfSegment ->
                      /\ fs' = f /\ me' = [Applied EXCEPT !.why = "grow"]
                      /\ Ends("first") /\ UNCHANGED History
-                [] pc = "stage.FsyncSegment" ->
+                [] pc = "copy.FsyncSegment" ->
                      /\ fs' = FsClose(f, "new") /\ UNCHANGED History
                      /\ me' = [me EXCEPT !.n = @ + 1]
                      /\ Ends(IF me.n < SegsFor(me.st) THEN "more" ELSE "ok")
       /\ Outcome(out)
 
-FsyncSegment(out) == SyncsSegment(out) /\ UNCHANGED mark
+FsyncSegment(out) == SyncsSegment(out) /\ UNCHANGED flag
 
 \* Only an instance that is sound says that all is well.
-ClearMark ==
-  /\ \/ pc = "ClearMark" /\ UNCHANGED left
+ClearFlag ==
+  /\ \/ pc = "ClearFlag" /\ UNCHANGED left
      \/ pc = "idle" /\ IsEndKnown /\ Spend("closes")
-  /\ mark' = "clean" /\ fs' = FsCloseAll(fs, AllFds) /\ me' = NoMemory /\ From("ClearMark", "ok")
+  /\ flag' = "clean" /\ fs' = FsCloseAll(fs, AllFds) /\ me' = NoMemory /\ From("ClearFlag", "ok")
   /\ UNCHANGED History
 
 -----------------------------------------------------------------------------
 Kill ==
   /\ pc # "down"
   /\ Spend("kills")
-  /\ fs' = FsCloseAll(fs, AllFds) /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED <<mark, History>>
+  /\ fs' = FsCloseAll(fs, AllFds) /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED <<flag, History>>
 
 KillInWrite(s, t) ==
   /\ Appends(s, t)
   /\ Spend("kills")
   /\ fs' = FsCloseAll(FsAppend(fs, "seg", <<Front[RecordFor(s, t)]>>), AllFds)
-  /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED <<mark, History>>
+  /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED <<flag, History>>
 
 HostCrash ==
   /\ Spend("crashes")
   /\ fs' \in FsHostCrashes(fs)
-  /\ mark' = "lost" /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED History
+  /\ flag' = "lost" /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED History
 
 \* Somebody else, while the queue is closed: garbage behind the last record, a damaged record in an
 \* earlier segment, a manifest that is gone, a last record that is gone, all files but the lock.
 Foreign(h) ==
-  /\ pc = "down" /\ mark = "clean" /\ hurt = "no" /\ h # "segment"
+  /\ pc = "down" /\ flag = "clean" /\ hurt = "no" /\ h # "segment"
   /\ \E v \in {Found(fs)} :
        LET i == fs.dir[SegName(v.gen, IF h = "middle" THEN 1 ELSE v.segs)]
            c == IF h = "tail" THEN Append(fs.ino[i].mem, Front[ItemRec(1, "p")])
@@ -548,14 +548,14 @@ Foreign(h) ==
                     ELSE IF h = "all" THEN FsEmpty
                     ELSE [fs EXCEPT !.ino[i] =
                             [mem |-> c, want |-> <<c, << >> >>, disk |-> {<<c, << >> >>}]]
-           /\ hurt' = h /\ UNCHANGED <<pc, mark, me, may, given>>
+           /\ hurt' = h /\ UNCHANGED <<pc, flag, me, may, given>>
 
 \* Somebody deletes any segment, after any kind of end.
 DeleteSegment(name) ==
   /\ pc = "down" /\ hurt = "no" /\ "segment" \in Hurts /\ FsExists(fs, name)
   /\ Spend("hurts")
   /\ fs' = FsSyncDir(FsUnlink(fs, name))
-  /\ hurt' = "segment" /\ UNCHANGED <<pc, mark, me, may, given>>
+  /\ hurt' = "segment" /\ UNCHANGED <<pc, flag, me, may, given>>
 
 \* Nothing to do; keeps deadlock checking on.
 Done == pc \in {"idle", "down", "corrupt", "poisoned"} /\ UNCHANGED vars
@@ -564,7 +564,7 @@ Outcomes == {"ok", "fail"}
 Writes == {"ok", "part", "fail"}
 
 Next ==
-  \/ ReadMark \/ SetMark \/ ListQueue \/ ReadMeta \/ ReadSegment \/ ClearMark
+  \/ ReadFlag \/ SetFlag \/ ListQueue \/ ReadMeta \/ ReadSegment \/ ClearFlag
   \/ \E out \in Outcomes : \/ UnlinkSegment(out) \/ CreateSegment(out) \/ CopyItems(out)
                            \/ UnlinkMeta(out) \/ CreateMeta(out) \/ WriteMeta(out)
                            \/ FsyncMeta(out) \/ RenameMeta(out) \/ FsyncQueueDir(out)
@@ -582,7 +582,7 @@ DeliverySystem == Init /\ [][Next]_vars
 -----------------------------------------------------------------------------
 TypeOK ==
   /\ FsTypeOK(fs)
-  /\ mark \in {"new", "unfinished", "clean", "lost"}
+  /\ flag \in {"new", "unfinished", "clean", "lost"}
   /\ DOMAIN me = DOMAIN NoMemory
   /\ \A what \in DOMAIN left : left[what] >= 0
   /\ may \in [Seqs -> SUBSET States \ {{}}]
@@ -599,7 +599,7 @@ IsHarmless ==
   /\ \E v \in {Found(fs)} : \A s \in Seqs : v.st[s] \in may[s] /\ (s \in given => s <= v.high)
 DamageIsTold ==
   hurt \notin {"no", "tail"} =>
-    pc \in {"down", "SetMark", "ListQueue", "ReadMeta", "ReadSegment", "corrupt"} \/ IsHarmless
+    pc \in {"down", "SetFlag", "ListQueue", "ReadMeta", "ReadSegment", "corrupt"} \/ IsHarmless
 
 \* The next number was never given before, an empty snapshot or not (L7).
 FreshNumbers == pc = "idle" => \A s \in given : s <= me.high
@@ -638,7 +638,7 @@ IdleIsExact ==
 
 \* A file is durable before a caller, a manifest or a clean-up relies on it (L2, L10).
 DurableInTime ==
-  /\ pc \in {"idle", "ClearMark"} =>
+  /\ pc \in {"idle", "ClearFlag"} =>
        \A n \in {ManifestFile, FormatFile} \cup SegmentsOf(me.gen) : IsDurable(n)
   /\ pc = "man.RenameMeta" /\ me.why \in {"open", "compact"} =>
        \A n \in SegmentsOf(me.new) : IsDurable(n)
@@ -662,12 +662,12 @@ NothingStaysBehind ==
 WritingStep ==
   \/ UnlinkSegment("ok") \/ CreateSegment("ok") \/ CopyItems("ok") \/ FsyncSegment("ok")
   \/ UnlinkMeta("ok") \/ CreateMeta("ok") \/ WriteMeta("ok") \/ FsyncMeta("ok")
-  \/ RenameMeta("ok") \/ FsyncQueueDir("ok") \/ ClearMark
+  \/ RenameMeta("ok") \/ FsyncQueueDir("ok") \/ ClearFlag
   \/ pc = "AppendEvent" /\ AppendEvent(me.ev[1], me.ev[2], "ok")
 \* SELF-CHECK.
 CanGoOn ==
   CASE pc \in {"down", "poisoned"} ->
-         left.opens > 0 => ENABLED ((ReadMark \/ ListQueue) /\ pc' # pc)
+         left.opens > 0 => ENABLED ((ReadFlag \/ ListQueue) /\ pc' # pc)
     [] pc = "idle" ->
          /\ \A what \in {"compactions", "closes"} :
               left[what] > 0 => ENABLED (WritingStep /\ Spent(what))
@@ -678,11 +678,11 @@ CanGoOn ==
               /\ me.segs > 0 /\ me.last < Room
               /\ me.st[s] = "c" \/ <<me.st[s], t>> = <<"p", "c">>
               => ENABLED AppendEvent(s, t, "ok")
-    [] OTHER -> pc \notin {"SetMark", "ListQueue", "ReadMeta", "ReadSegment", "corrupt"} =>
+    [] OTHER -> pc \notin {"SetFlag", "ListQueue", "ReadMeta", "ReadSegment", "corrupt"} =>
                   ENABLED (WritingStep /\ (pc' # pc \/ fs'.dir # fs.dir))
 
 \* The open of a poisoned queue ends well, if nothing else goes wrong (Reopen in DeliverySpec.tla).
-OpeningStep == ReadMark \/ SetMark \/ ListQueue \/ ReadMeta \/ ReadSegment \/ WritingStep
+OpeningStep == ReadFlag \/ SetFlag \/ ListQueue \/ ReadMeta \/ ReadSegment \/ WritingStep
 FairDelivery == DeliverySystem /\ WF_vars(OpeningStep)
 OpensAgain ==
   (pc = "poisoned" /\ left.opens > 0 /\ left.fails + left.kills + left.crashes = 0) ~> pc = "idle"
@@ -696,15 +696,15 @@ FailuresPoison ==
                    ELSE IF pc = "retire.UnlinkSegment" THEN "idle" ELSE "poisoned"
      ELSE pc' # "poisoned"]_vars
 
-\* The mark is clean from the end of a close until the next open or host crash, and only then.
+\* The flag is clean from the end of a close until the next open or host crash, and only then.
 \* SELF-CHECK.
-MarkTellsTheEnd ==
-  [][/\ pc' \notin {"down", "SetMark"} \/ Spent("crashes") => mark' # "clean"
+FlagTellsTheEnd ==
+  [][/\ pc' \notin {"down", "SetFlag"} \/ Spent("crashes") => flag' # "clean"
      /\ Spent("kills") => pc # "down"
-     /\ pc' = "SetMark" \/ Spent("opens") => pc \in {"down", "poisoned"}
+     /\ pc' = "SetFlag" \/ Spent("opens") => pc \in {"down", "poisoned"}
      /\ pc # "down" /\ pc' = "down" /\ ~Spent("kills") /\ ~Spent("crashes") /\ ~Spent("fails") =>
-          /\ mark' = "clean"
-          /\ IF pc = "idle" THEN Spent("closes") ELSE pc = "ClearMark" /\ me.why = "end"
+          /\ flag' = "clean"
+          /\ IF pc = "idle" THEN Spent("closes") ELSE pc = "ClearFlag" /\ me.why = "end"
           /\ \E m \in ManifestOf(fs) : m[2] + 1 >= 2 * ((me.segs - 1) * Room + me.last)]_vars
 
 \* SELF-CHECK.  An open copies the items, unless the last instance ended cleanly and no record is
@@ -720,7 +720,7 @@ PublishesInOrder ==
   [][/\ fs.fd["meta"] = 0 /\ fs'.fd["meta"] # 0 => Named(fs.dir) \subseteq Named(fs'.dir) \cup {0}
      /\ pc' \in {"man.CreateMeta", "fmt.CreateMeta"} /\ pc' # pc => fs'.dir = fs.dir
      /\ pc = "fmt.CreateMeta" => pc' \in {pc, "fmt.WriteMeta", "poisoned", "down"}
-     /\ pc = "clean" /\ UNCHANGED left => pc' \in {pc, "stage.CreateSegment", "man.CreateMeta"}
+     /\ pc = "clean" /\ UNCHANGED left => pc' \in {pc, "copy.CreateSegment", "man.CreateMeta"}
      /\ pc' = "clean" /\ pc = "man.FsyncQueueDir" => me.why = "confirm"
      /\ Spent("compactions") /\ ~Spent("fails") => me'.why = "compact"
      /\ pc' = "fmt.CreateMeta" => me.why = "open" /\ pc \in {pc', "man.FsyncQueueDir"}
@@ -738,6 +738,6 @@ THEOREM Assumed /\ DeliverySystem => []MemoryIsBacked /\ (FailMax = 0 => []DiskB
 THEOREM Assumed /\ DeliverySystem => [](CorruptionHasCause /\ IdleIsExact /\ DurableInTime)
 THEOREM Assumed /\ DeliverySystem => [](NothingStaysBehind /\ CanGoOn /\ ClaimComesFirst)
 THEOREM Assumed /\ DeliverySystem =>
-          FailuresPoison /\ MarkTellsTheEnd /\ CopiesIfInDoubt /\ PublishesInOrder
+          FailuresPoison /\ FlagTellsTheEnd /\ CopiesIfInDoubt /\ PublishesInOrder
 THEOREM Assumed /\ FairDelivery => OpensAgain
 =============================================================================

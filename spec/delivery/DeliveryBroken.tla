@@ -8,58 +8,58 @@
 EXTENDS Delivery
 
 \* The manifest is renamed before the segments are synced (L10).
-FsyncSegmentNotStaged(out) ==
-  /\ pc = "stage.FsyncSegment" /\ out = "ok"
+FsyncSegmentButNotCopy(out) ==
+  /\ pc = "copy.FsyncSegment" /\ out = "ok"
   /\ fs' = FsClose(fs, "new")
   /\ me' = [me EXCEPT !.n = @ + 1]
-  /\ Goto(IF me.n < SegsFor(me.st) THEN "stage.CreateSegment" ELSE "names.FsyncQueueDir")
-  /\ UNCHANGED <<mark, left, History>>
+  /\ Goto(IF me.n < SegsFor(me.st) THEN "copy.CreateSegment" ELSE "names.FsyncQueueDir")
+  /\ UNCHANGED <<flag, left, History>>
 FsyncSegmentEarlyRename(out) ==
-  \/ FsyncSegmentNotStaged(out)
+  \/ FsyncSegmentButNotCopy(out)
   \/ pc = "FsyncSegment" /\ out = "ok" /\ fs' = FsSync(fs, "seg") /\ Noted /\ Goto("idle")
-     /\ UNCHANGED <<left, mark>>
+     /\ UNCHANGED <<left, flag>>
 
 \* The directory is synced after the rename only: the letter of L10.
-SkipNames(next) == fs' = fs /\ Goto(next) /\ UNCHANGED <<me, mark, left, History>>
+SkipNames(next) == fs' = fs /\ Goto(next) /\ UNCHANGED <<me, flag, left, History>>
 FsyncQueueDirLetter(out) ==
   \/ pc = "names.FsyncQueueDir" /\ out = "ok" /\ SkipNames("man.CreateMeta")
-  \/ pc # "names.FsyncQueueDir" /\ SyncsDir(out) /\ UNCHANGED mark
+  \/ pc # "names.FsyncQueueDir" /\ SyncsDir(out) /\ UNCHANGED flag
 
 \* ... or before it only.
 FsyncQueueDirNotAfter(out) ==
   \/ pc = "man.FsyncQueueDir" /\ me.why \in {"open", "compact"} /\ out = "ok"
-     /\ me' = Selected /\ fs' = OpenLast(fs, Selected) /\ UNCHANGED <<mark, left, History>>
+     /\ me' = Selected /\ fs' = OpenLast(fs, Selected) /\ UNCHANGED <<flag, left, History>>
      /\ Ends(IF me.why = "open" THEN "open" ELSE OkOrOld(fs, me.new))
   \/ (pc # "man.FsyncQueueDir" \/ me.why \notin {"open", "compact"})
-     /\ SyncsDir(out) /\ UNCHANGED mark
+     /\ SyncsDir(out) /\ UNCHANGED flag
 
 \* ... or not when a segment is added to the generation in use.
 FsyncQueueDirNotGrown(out) ==
   \/ pc = "grow.FsyncQueueDir" /\ out = "ok" /\ SkipNames("AppendEvent")
-  \/ pc # "grow.FsyncQueueDir" /\ SyncsDir(out) /\ UNCHANGED mark
+  \/ pc # "grow.FsyncQueueDir" /\ SyncsDir(out) /\ UNCHANGED flag
 
 \* ... or not before new bytes: what was unlinked may come back beside them (L12).
 FsyncQueueDirNotCleaned(out) ==
   \/ pc \in {"clean", "idle"} /\ Inactive(fs, me.gen) = {} /\ out = "ok"
-     /\ fs' = fs /\ From("clean", OkOrEmpty) /\ UNCHANGED <<mark, History>>
+     /\ fs' = fs /\ From("clean", OkOrEmpty) /\ UNCHANGED <<flag, History>>
      /\ me' = [IF pc = "idle" THEN Compacting ELSE me EXCEPT !.n = 1]
      /\ IF pc = "idle" THEN CallerCompacts(out) ELSE UNCHANGED left
-  \/ pc \notin {"clean", "idle"} /\ SyncsDir(out) /\ UNCHANGED mark
+  \/ pc \notin {"clean", "idle"} /\ SyncsDir(out) /\ UNCHANGED flag
 
 \* The old generation goes before the new one is selected.
 FsyncQueueDirDeletesFirst(out) ==
   \/ pc = "names.FsyncQueueDir" /\ out = "ok"
      /\ LET old == {SegName(p[1], p[2]) : p \in {q \in Present(fs) : q[1] = me.gen}}
         IN  fs' = FsSyncDir(FsUnlink(fs, CHOOSE n \in old : TRUE))
-     /\ Goto("man.CreateMeta") /\ UNCHANGED <<me, mark, left, History>>
-  \/ pc # "names.FsyncQueueDir" /\ SyncsDir(out) /\ UNCHANGED mark
+     /\ Goto("man.CreateMeta") /\ UNCHANGED <<me, flag, left, History>>
+  \/ pc # "names.FsyncQueueDir" /\ SyncsDir(out) /\ UNCHANGED flag
 
 \* No marker is asked for: without a manifest the directory is taken for an empty queue (L10).
 ReadMetaNoMarker ==
   /\ pc = "ReadMeta"
   /\ IF ManifestOf(fs) = {} THEN Goto("man.CreateMeta") /\ me' = [me EXCEPT !.new = 0]
      ELSE Goto("ReadSegment") /\ UNCHANGED me
-  /\ UNCHANGED <<fs, mark, left, History>>
+  /\ UNCHANGED <<fs, flag, left, History>>
 
 \* The answer comes before the fsync (L2).
 AppendEventUnsynced(s, t, out) ==
@@ -68,9 +68,9 @@ AppendEventUnsynced(s, t, out) ==
   /\ me' = [me EXCEPT !.st[s] = t, !.last = @ + 1, !.high = Max(@, s)]
   /\ may' = [may EXCEPT ![s] = {t}]
   /\ given' = given \cup {s}
-  /\ Goto("idle") /\ UNCHANGED <<mark, left, hurt>>
+  /\ Goto("idle") /\ UNCHANGED <<flag, left, hurt>>
 
-\* The next number follows the highest one left in the log; the manifest's mark is not looked at.
+\* The next number follows the highest one left in the log; the manifest's flag is not looked at.
 ManRecZero(g, b, h) == Id(<<"m", g, b, 0>>)
 NumbersZero == (0..GenMax) \X (0..(2 * Room * SegMax)) \X {0}
 
@@ -92,8 +92,8 @@ FsyncSegmentGoesOn(out) ==
   \/ pc = "FsyncSegment" /\ out = "fail" /\ Outcome(out)
      /\ fs' \in FsSyncFails(fs, "seg")
      /\ me' = [me EXCEPT !.st[me.ev[1]] = me.ev[2], !.last = @ + 1, !.high = Max(@, me.ev[1])]
-     /\ Goto("idle") /\ UNCHANGED <<mark, History>>
-  \/ out = "ok" /\ SyncsSegment(out) /\ UNCHANGED mark
+     /\ Goto("idle") /\ UNCHANGED <<flag, History>>
+  \/ out = "ok" /\ SyncsSegment(out) /\ UNCHANGED flag
 
 \* A recovery trusts what it reads, repairs the tail in place and goes on: the letter of L4.
 ReadSegmentInPlace ==
@@ -105,7 +105,7 @@ ReadSegmentInPlace ==
                    ELSE FsSync(FsTruncate(FsOpen(fs, "seg", n), "seg", 2 * v.last), "seg")
       /\ IF v.kind = "corrupt" THEN Goto("corrupt") /\ UNCHANGED History
          ELSE Goto("idle") /\ Settle(v.st, v.high)
-      /\ UNCHANGED <<mark, left>>
+      /\ UNCHANGED <<flag, left>>
 
 \* A recovery cleans at once, and the manifest that it saw may be in the cache only.
 ReadSegmentUnconfirmed ==
@@ -113,7 +113,7 @@ ReadSegmentUnconfirmed ==
   IN  /\ pc = "ReadSegment" /\ v.kind = "ok"
       /\ me' = NewNumber(Load(v, me))
       /\ fs' = IF v.segs = 0 THEN fs ELSE FsOpen(fs, "seg", SegName(v.gen, v.segs))
-      /\ Goto("clean") /\ UNCHANGED <<mark, left, History>>
+      /\ Goto("clean") /\ UNCHANGED <<flag, left, History>>
 
 \* ... or syncs the directory first, which does not repeat what a failed sync has dropped.
 ReadSegmentSynced ==
@@ -122,7 +122,7 @@ ReadSegmentSynced ==
   IN  /\ pc = "ReadSegment" /\ v.kind = "ok"
       /\ me' = NewNumber(Load(v, me))
       /\ fs' = IF v.segs = 0 THEN f ELSE FsOpen(f, "seg", SegName(v.gen, v.segs))
-      /\ Goto("clean") /\ UNCHANGED <<mark, left, History>>
+      /\ Goto("clean") /\ UNCHANGED <<flag, left, History>>
 
 \* A clean close says nothing of where the log ended: a log that was cut passes for whole (L16).
 IsEndKnownAlways == TRUE
@@ -137,5 +137,5 @@ InactiveNever(f, g) == {}
 ListQueueRejects ==
   /\ \/ pc = "ListQueue" /\ From("ListQueue", "new") /\ UNCHANGED left
      \/ pc = "poisoned" /\ Spend("opens") /\ UNCHANGED pc
-  /\ UNCHANGED <<fs, mark, me, History>>
+  /\ UNCHANGED <<fs, flag, me, History>>
 =============================================================================

@@ -37,7 +37,7 @@ _ORDER = (
         (
             "lessons",
             "json-store",
-            "first-counter-example",
+            "first-counterexample",
             "crash",
             "crash-handbook",
             "lecture",

@@ -1,7 +1,7 @@
 """`lychgate check`: run TLC on the models of the manifest and compare everything.
 
 Compared: the verdict by the full rule of `tlc.output`, the violated property by name, the length of
-the counter-example, distinct states, depth; and over all quick models, that every action is taken
+the counterexample, distinct states, depth; and over all quick models, that every action is taken
 in one of them. A model must also reach the condition of each of its properties (`conditions`).
 Any drift is exit code 1, so that a spec that quietly shrinks is caught.
 """
@@ -57,7 +57,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--list", action="store_true", help="list the models and run nothing")
     parser.add_argument(
-        "--trace", metavar="MODEL", help="print the counter-example of one model, step by step"
+        "--trace", metavar="MODEL", help="print the counterexample of one model, step by step"
     )
     parser.add_argument(
         "--page", metavar="FILE", help="with --trace: write it as one HTML file (or as *.json)"

@@ -12,7 +12,7 @@
     deadlock = false               # a deadlock is no error; default true
     coverage = false               # its actions do not count in the search for dead ones
     distinct = 162                 # measured: distinct states, depth of the graph,
-    depth = 19                     # states of the counter-example
+    depth = 19                     # states of the counterexample
     trace_length = 7
     about = "…"
 

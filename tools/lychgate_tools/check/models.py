@@ -243,7 +243,7 @@ def compare(model: TlcModel, verdict: TlcVerdict) -> list[str]:
 
 def measurements(model: TlcModel, verdict: TlcVerdict) -> dict[str, int]:
     """The numbers that the manifest keeps of such a model: the size of a graph that was searched
-    to its end, the length of a counter-example."""
+    to its end, the length of a counterexample."""
     if verdict.outcome == "ok":
         pairs = {"distinct": verdict.distinct, "depth": verdict.depth}
     else:

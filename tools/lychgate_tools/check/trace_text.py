@@ -1,4 +1,4 @@
-"""A counter-example for a person: each step's action, and what it changed."""
+"""A counterexample for a person: each step's action, and what it changed."""
 
 from __future__ import annotations
 

@@ -187,7 +187,7 @@ def _plan(source: lessons.FromMutant | lessons.FromEngine) -> RunPlan:
 
 
 def _from_tlc(source: lessons.FromModel) -> tuple[Builder, RealFiles]:
-    """TLC's counter-example of the model, with the lesson's own definitions on top."""
+    """TLC's counterexample of the model, with the lesson's own definitions on top."""
     spec = own_spec()
     (model,) = manifests.load(spec).chosen([source.name], "quick")
     modules = in_words(spec.modules())

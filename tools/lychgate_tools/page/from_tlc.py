@@ -1,4 +1,4 @@
-"""A counter-example of TLC as a document.
+"""A counterexample of TLC as a document.
 
 Modules over `FileSystem.tla` have files: their variable `fs` says what the cache shows and what a
 crash may leave, so that lanes are read off it, and outcomes (`tlc_crashes`). Modules without files
@@ -38,7 +38,7 @@ _DIRECTORY = "dir"
 
 
 def document(spec: Spec, model: TlcModel, verdict: TlcVerdict) -> Document:
-    """The document of a model's counter-example."""
+    """The document of a model's counterexample."""
     return builder(spec, model, verdict).document()
 
 
@@ -46,7 +46,7 @@ def builder(spec: Spec, model: TlcModel, verdict: TlcVerdict, config: str = "") 
     """The builder with all steps in it, for callers that add a lesson. `config` is the model file
     where it is not the model's own."""
     config = config or spec.config(model.config)
-    assert verdict.trace, "a counter-example has states"
+    assert verdict.trace, "a counterexample has states"
     words = f"{verdict.violated} is broken after {len(verdict.trace) - 1} steps."
     if verdict.loop_to is not None:
         rest = f"goes on from step {verdict.loop_to - 1} again" if verdict.loop_to else "stays so"

@@ -320,7 +320,7 @@ function strip() {
 }
 
 function still() {
-  const words = { tlc: "counter-example of TLC", lab: "run of the simulator",
+  const words = { tlc: "counterexample of TLC", lab: "run of the simulator",
     litmus: "litmus program", conformance: "conformance failure", engine: "trace of the engine" };
   const model = meta.model ? `, ${meta.model} model` : "";
   $("kicker").textContent = `${lesson ? `Lesson: ${lesson.name} · ` : ""}${words[meta.source]}${model}`;

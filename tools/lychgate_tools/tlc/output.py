@@ -44,7 +44,7 @@ class Message:
 
 @dataclass(frozen=True)
 class TraceState:
-    """One state of a counter-example and the action that led to it."""
+    """One state of a counterexample and the action that led to it."""
 
     action: str  # "Initial predicate" for the first
     module: str
@@ -151,7 +151,7 @@ def judge(
         if code != expected:
             return _error(measured, "verdict", f"exit code {code} contradicts: {told}")
         if output.first(2217) is None and failed.code not in (2107, 2108):
-            return _error(measured, "verdict", f"no counter-example was given: {told}")
+            return _error(measured, "verdict", f"no counterexample was given: {told}")
         violated = _violated_name(kind, failed.text, temporal)
         return _with(measured, outcome="violates", violated=violated, detail=told)
     trouble = _trouble(output, code, stderr, errors)
