@@ -32,7 +32,12 @@ def pytest_addoption(parser: Any) -> None:
         " '-- COMMAND' of an adapter in any language",
     )
     group.addoption(
-        "--lychgate-level", type=int, action="append", default=[], help="only cases of this level"
+        "--lychgate-level",
+        metavar="N",
+        type=int,
+        action="append",
+        default=[],
+        help="only cases of this level",
     )
     group.addoption(
         "--lychgate-capability",
@@ -49,7 +54,7 @@ def pytest_addoption(parser: Any) -> None:
     )
     group.addoption(
         "--lychgate-model",
-        metavar="NAME",
+        choices=["portable", "ext4", "xfs", "btrfs"],
         default="portable",
         help="try only what a power cut may do on ext4, xfs or btrfs (default: portable)",
     )
@@ -73,7 +78,11 @@ def pytest_addoption(parser: Any) -> None:
         "--lychgate-expect", metavar="FILE", help="known failures, as `lychgate expect` writes them"
     )
     group.addoption(
-        "--lychgate-seed", type=int, default=0, help="for everything random in the cases"
+        "--lychgate-seed",
+        metavar="N",
+        type=int,
+        default=0,
+        help="for everything random in the cases",
     )
 
 

@@ -42,7 +42,7 @@ def test_the_crash_state_is_put_before_the_adapter_again(
     digest = result["image"]["digest"]
     assert f"crash state {digest}:" in result["message"]
     place = tmp_path / "image"
-    words = ["replay", str(report), "--image", digest[:6], "--write", str(place), "--json"]
+    words = ["replay", str(report), "--image", digest[:6], "--keep", str(place), "--json"]
     assert main(words) == 0
     said = json.loads(capsys.readouterr().out)
     assert said["same"] and said["digest"] == digest and said["case"] == "L3-DLQ-001"

@@ -150,7 +150,7 @@ def test_sqlite_raises_no_false_alarm(place: Path, capfd: pytest.CaptureFixture[
         (["crash"], 4, "name the program after `--`"),
         (["crash", "--", "no-such-program"], 4, "there is no program"),
         (["crash", "--files", "nowhere", "--", "true"], 4, "no directory"),
-        (["crash", "--reports", "(", "--", "true"], 4, "no regular expression"),
+        (["crash", "--success", "(", "--", "true"], 4, "no regular expression"),
         (["crash", "--check", "no-such-checker", "--", "true"], 4, "there is no checker"),
     ],
 )
@@ -176,7 +176,7 @@ GOOD_SAVE = "echo new > t; sync t; mv t f; sync .; "
         (GOOD_SAVE + "mkdir logs; echo x > logs/a", [], 1, "logs/a may be"),
         (GOOD_SAVE + "mkdir logs; echo x > logs/a", ["--ignore", "logs"], 0, "were ignored"),
         ("echo new > t; sync t; mv t f; echo nearly; sync .", [], 1, "'nearly'"),
-        ("echo new > t; sync t; mv t f; echo nearly; sync .", ["--reports", "^ok"], 0, "No damage"),
+        ("echo new > t; sync t; mv t f; echo nearly; sync .", ["--success", "^ok"], 0, "No damage"),
         ("echo new > ../t; sync ../t; mv ../t f; sync .", [], 0, "No damage"),
         ("echo new > ../t; mv ../t f; sync .", [], 1, "f may be EMPTY"),
         ("echo new > t; sync t; mv t f; (while kill -0 $$; do :; done; sync .) &", [], 1, "OLD"),

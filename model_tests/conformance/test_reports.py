@@ -174,7 +174,7 @@ def test_replay_of_an_adapter_uses_its_command(
     assert main(["conform", *case, "--report", str(report), "--", *words]) == 1
     (path,) = report.glob("*.json")
     capsys.readouterr()
-    assert main(["replay", str(path), "--show"]) == 0
+    assert main(["replay", str(path), "--dry-run"]) == 0
     assert shlex.split(capsys.readouterr().out)[0] == sys.executable
     assert main(["replay", str(path), "--json"]) == 0
     assert json.loads(capsys.readouterr().out) == {"same": True, "cases": {"L0-DEAD-005": "fail"}}

@@ -29,9 +29,9 @@ def held(version: str | None) -> ListedStore:
 
 
 def test_the_page_lists_every_store_and_every_level() -> None:
-    """D17, F1: `./dev results --check` finds nothing missing; the page is made of the data."""
+    """D17, F1: `./dev results --verify` finds nothing missing; the page is made of the data."""
     assert results_page.problems(PAGE) == []
-    assert dev(["results", "--check", str(PAGE)]) == 0
+    assert dev(["results", "--verify", str(PAGE)]) == 0
 
 
 def test_what_is_missing_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -50,7 +50,7 @@ def test_what_is_missing_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[
         f"{shorter['spec']}: no level 3",
         "mutants: no level 3",
     ]
-    assert dev(["results", "--check", str(tmp_path / "none.md")]) == 1
+    assert dev(["results", "--verify", str(tmp_path / "none.md")]) == 1
     assert "no part stores" in capsys.readouterr().out
 
 

@@ -114,7 +114,7 @@ def test_pytest_starts_a_server_and_takes_a_file_system_model(
     assert "1 passed" in run_pytest(tmp_path, *words, "--lychgate-model=ext4").stdout
     portable = run_pytest(tmp_path, *words).stdout
     assert "a missing fsync of the data directory" in portable and "--server " in portable
-    assert "no file-system model" in run_pytest(tmp_path, *words, "--lychgate-model=fat").stderr
+    assert "invalid choice: 'fat'" in run_pytest(tmp_path, *words, "--lychgate-model=fat").stderr
     assert processes_below(tmp_path) == []
 
 

@@ -22,7 +22,7 @@ def test_every_action(
     worker.add_dead_task("raw", Undecodable("pickle", b"\0\xff"), "no", "T", 1)
     before = worker.list_dead_tasks()
     exported = str(tmp_path / "x.jsonl")
-    assert main(["dead", "export", url, "--output", exported]) == 0
+    assert main(["dead", "export", url, "--write", exported]) == 0
     assert main(["dead", "import", url, exported]) == 0
     assert worker.list_dead_tasks() == before
     assert main(["dead", "purge", url, "--all"]) == 0

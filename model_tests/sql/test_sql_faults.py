@@ -76,7 +76,7 @@ def test_the_command(
     assert capsys.readouterr().out == "".join(f"{it};\n" for it in statements(engine))
     do(bare_url, "UPDATE lychgate_schema SET version = 99")
     assert main(["sql", "status"]) == 1 and main(["sql", "apply"]) == 1
-    assert main(["sql", "print", "--since", "7"]) == 4
+    assert main(["sql", "print", "--after-version", "7"]) == 4
     assert main(["sql", "status", "mysql://x"]) == 4
     monkeypatch.delenv("LYCHGATE_SQL_URL")
     assert main(["sql", "apply"]) == 4

@@ -33,7 +33,7 @@ def test_the_specification_allows_a_history_with_every_fault(url: str, tmp_path:
 @pytest.mark.slow
 @pytest.mark.timed
 def test_the_command_reports_a_verdict(capsys: pytest.CaptureFixture[str], sqlite_url: str) -> None:
-    words = ["--rounds", "1", "--tasks", "5", "--workers", "1", "--faults", "0", "--json"]
+    words = ["--rounds", "1", "--tasks", "5", "--workers", "1", "--disruptions", "0", "--json"]
     assert main(["soak", sqlite_url, *words]) == 0
     said = json.loads(capsys.readouterr().out)
     assert said["rejection"] is None and said["events"]["Enqueuing"] == 5

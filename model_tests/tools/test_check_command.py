@@ -33,7 +33,7 @@ def test_everything_as_expected(tmp_path: Path, capsys: pytest.CaptureFixture[st
     not counted: it would hide that no model that holds takes it. A space is in the name."""
     spec = tiny.write(tmp_path / "a spec")
     code, out, _ = _lychgate(
-        capsys, "check", "--spec", str(spec), "--json", "--reports", str(tmp_path / "reports")
+        capsys, "check", "--spec", str(spec), "--json", "--report", str(tmp_path / "reports")
     )
     report = json.loads(out)
     assert report["exit_code"] == code == ExitCode.OK
@@ -92,7 +92,8 @@ def test_the_verdict_names_its_subject_and_what_was_left_out(
     assert summary.startswith("1 model, ")
     assert re.search(rf"TLC \d.* in {re.escape(str(spec))}\.", subject)
     assert left_out == (
-        "Left out: 3 quick models (lychgate check), 1 large model (lychgate check --class full), "
+        "Left out: 3 quick models (lychgate check), "
+        "1 large model (lychgate check --time-class full), "
         "the search for actions and clauses that no model reaches."
     )
 
@@ -174,9 +175,9 @@ def test_liveness_with_a_constraint_is_refused(
     ("words", "hint"),
     [
         (["Goood"], "did you mean Good?"),
-        (["--class", "full"], "has no full model"),
-        (["--class", "fast"], "invalid choice"),
-        (["--jobs", "0"], "no number from 1 up"),
+        (["--time-class", "full"], "has no full model"),
+        (["--time-class", "fast"], "invalid choice"),
+        (["--jobs", "0"], "not a whole number of at least 1"),
         (["--timeout", "soon"], "no time such as"),
         (["--memory", "lots"], "no size such as"),
     ],
@@ -206,7 +207,7 @@ def test_list_needs_no_tlc(
     assert code == ExitCode.OK
     assert "Barged" in out
     assert "violates Mutex" in out
-    for choice in (["Good"], ["--class", "full"]):
+    for choice in (["Good"], ["--time-class", "full"]):
         assert "Barged" not in _lychgate(capsys, "check", "--spec", str(spec), "--list", *choice)[1]
 
 
@@ -225,7 +226,7 @@ def test_an_interrupt_keeps_the_results_so_far(
         return run(runner, task)
 
     monkeypatch.setattr(Runner, "run", interrupt_second)
-    options = "--spec", str(tiny.write(tmp_path / "spec")), "--reports", str(tmp_path)
+    options = "--spec", str(tiny.write(tmp_path / "spec")), "--report", str(tmp_path)
     handler = signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell may ignore it
     try:
         code, out, _ = _lychgate(capsys, "check", *options, "--jobs", "1")

@@ -160,7 +160,7 @@ def test_export_and_import_lose_nothing(
         worker.add_dead_task("bad", Undecodable("json", b"{broken"), "no", "T", 2**40)
         before = worker.list_dead_tasks()
     exported = tmp_path / "dead.jsonl"
-    assert main(["dead", "export", target, "--output", str(exported)]) == ExitCode.OK
+    assert main(["dead", "export", target, "--write", str(exported)]) == ExitCode.OK
     for kind in dead_stores.KINDS:
         other = make(kind, tmp_path, "other")
         assert run("import", other, str(exported), "--dry-run")[1][0]["added"] == 3
@@ -195,7 +195,7 @@ def test_export_and_import_lose_nothing(
 def test_import_of_a_wrong_line(target: str, run: Run, tmp_path: Path, change: object) -> None:
     """F3: it is named and left out, the others are stored, and the exit code is 1."""
     add_dead(target, "a")
-    assert main(["dead", "export", target, "--output", str(tmp_path / "x")]) == ExitCode.OK
+    assert main(["dead", "export", target, "--write", str(tmp_path / "x")]) == ExitCode.OK
     good = (tmp_path / "x").read_text()
     if isinstance(change, dict):
         fields = {**json.loads(good), **change}
@@ -256,7 +256,7 @@ def test_a_lock_that_stays_taken(
         (["retry", "s", "a", "--all"], "exclude each other"),
         (["retry", "s", "--all", "--rate", "0"], "more than 0"),
         (["import", "s", "nowhere"], "cannot read nowhere"),
-        (["export", "s", "--output", "no/where"], "name another --output"),
+        (["export", "s", "--write", "no/where"], "name another --write"),
         (["add_dead", "s"], "invalid choice"),
     ],
 )

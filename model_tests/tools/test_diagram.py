@@ -82,7 +82,7 @@ def test_mistakes_are_told(
     assert dev(["diagram", "lok"]) == 4
     assert "did you mean lock?" in capsys.readouterr().err
     (tmp_path / "file").touch()
-    assert dev(["diagram", "lock", "--output", str(tmp_path / "file")]) == 4
+    assert dev(["diagram", "lock", "--write", str(tmp_path / "file")]) == 4
     assert "cannot write" in capsys.readouterr().err
     monkeypatch.setattr(shutil, "which", lambda _name: None)
     assert dev(["diagram", "lock", "--format", "svg"]) == 2

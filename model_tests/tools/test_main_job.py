@@ -86,7 +86,7 @@ def test_the_last_line_says_what_a_machine_without_strace_left_out() -> None:
 
 def test_the_directory_must_be_writable(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "file").write_text("")
-    code = dev(["run", "--reports", str(tmp_path / "r"), str(tmp_path / "file")])
+    code = dev(["run", "--report", str(tmp_path / "r"), str(tmp_path / "file")])
     assert code == ExitCode.FAULT
     assert "name another directory" in capsys.readouterr().err
 
@@ -123,7 +123,7 @@ def test_ctrl_c_ends_the_run_and_all_that_it_has_started(tmp_path: Path) -> None
     """No process is left, whatever sessions the children have made."""
     reports = tmp_path / "reports"
     job = subprocess.Popen(
-        [sys.executable, "-m", "dev.cli", "run", "--reports", str(reports)],
+        [sys.executable, "-m", "dev.cli", "run", "--report", str(reports)],
         env={**os.environ, "MARK": str(tmp_path), "PYTHONPATH": os.pathsep.join(sys.path)},
         stdout=subprocess.DEVNULL,
         stderr=subprocess.PIPE,

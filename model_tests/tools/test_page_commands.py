@@ -38,8 +38,8 @@ def test_the_scenarios_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
     [
         (["explain", "gost-inode"], ExitCode.USAGE, "did you mean ghost-inode?"),
         (["explain"], ExitCode.USAGE, "name a scenario"),
-        (["explain", QUICK, "--open"], ExitCode.USAGE, "--output"),
-        (["explain", QUICK, "--output", "/proc/page.html"], ExitCode.FAULT, "name another file"),
+        (["explain", QUICK, "--open"], ExitCode.USAGE, "--page"),
+        (["explain", QUICK, "--page", "/proc/page.html"], ExitCode.FAULT, "name another file"),
         (["explain", QUICK, "--run", "/proc/files"], ExitCode.FAULT, "cannot use"),
         (["page", "missing.json"], ExitCode.USAGE, "cannot read missing.json"),
         (["check", "Lock", "--page", "x.html"], ExitCode.USAGE, "--trace"),
@@ -79,9 +79,9 @@ def test_a_trace_file_becomes_the_same_page(
 ) -> None:
     """explain → trace file → page is what explain → page is; the text is the same, too."""
     trace, first, second = (str(tmp_path / it) for it in ("t.json", "a.html", "b.html"))
-    assert main(["explain", QUICK, "--output", trace]) == ExitCode.OK
-    assert main(["explain", QUICK, "--output", first]) == ExitCode.OK
-    assert main(["page", trace, "--output", second]) == ExitCode.OK
+    assert main(["explain", QUICK, "--page", trace]) == ExitCode.OK
+    assert main(["explain", QUICK, "--page", first]) == ExitCode.OK
+    assert main(["page", trace, "--page", second]) == ExitCode.OK
     assert Path(first).read_bytes() == Path(second).read_bytes()
     assert json.loads(Path(trace).read_bytes())["version"] == VERSION
     capsys.readouterr()
@@ -102,7 +102,7 @@ def test_every_kind_has_a_look() -> None:
 
 def test_a_trace_that_refers_to_nothing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "t.json"
-    assert main(["explain", QUICK, "--output", str(path)]) == ExitCode.OK
+    assert main(["explain", QUICK, "--page", str(path)]) == ExitCode.OK
     document = json.loads(path.read_bytes())
     document["steps"][1]["worker"] = "nobody"
     path.write_text(json.dumps(document))
@@ -113,11 +113,11 @@ def test_a_trace_that_refers_to_nothing(tmp_path: Path, capsys: pytest.CaptureFi
 def test_a_page_is_safe_whatever_a_trace_says(tmp_path: Path) -> None:
     """Text of a trace cannot end its element, and loads nothing."""
     path = tmp_path / "t.json"
-    assert main(["explain", QUICK, "--output", str(path)]) == ExitCode.OK
+    assert main(["explain", QUICK, "--page", str(path)]) == ExitCode.OK
     document = json.loads(path.read_bytes())
     document["meta"]["title"] = "</script><script>alert(1)</script>{{data}}\ud800"
     path.write_text(json.dumps(document))
-    assert main(["page", str(path), "--output", str(tmp_path / "p.html")]) == ExitCode.OK
+    assert main(["page", str(path), "--page", str(tmp_path / "p.html")]) == ExitCode.OK
     page = (tmp_path / "p.html").read_text(encoding="utf-8")
     assert "<script>alert" not in page and "</script><script>" not in page
     assert "http:" not in page and "https:" not in page and "src=" not in page
@@ -148,7 +148,7 @@ def test_without_a_browser_the_page_is_there(
 
     monkeypatch.setattr(webbrowser, "open", opened)
     path = tmp_path / "p.html"
-    code, out, err = said(["explain", QUICK, "--output", str(path), "--open"], capsys)
+    code, out, err = said(["explain", QUICK, "--page", str(path), "--open"], capsys)
     assert code == ExitCode.OK and not out and path.is_file()
     assert f"no browser here; open {path} yourself" in err
 

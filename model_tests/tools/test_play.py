@@ -107,19 +107,19 @@ def test_taking_back_gives_the_same_state_again() -> None:
 @pytest.mark.slow
 def test_a_level_is_won_by_the_cut_that_it_describes(capsys: pytest.CaptureFixture[str]) -> None:
     """D17: the fault of the first level loses a record that was acknowledged."""
-    assert main(["play", "--level", "1", "--moves", "c,1"]) == 0
+    assert main(["play", "--puzzle", "1", "--moves", "c,1"]) == 0
     said = capsys.readouterr().out
     assert "You have one power cut" in said and "This would have worked" in said
     assert "after add:a returns" in said and "Level 2 of" in said
-    assert main(["play", "--level", "1", "--moves", ",,,,c,2"]) == 0
+    assert main(["play", "--puzzle", "1", "--moves", ",,,,c,2"]) == 0
     assert "You win: an acknowledged record is lost: a." in capsys.readouterr().out
 
 
 def test_nobody_wins_the_last_level(capsys: pytest.CaptureFixture[str]) -> None:
     """D12, D17: no power cut does damage to the store as it is."""
-    assert main(["play", "--level", str(len(LEVELS)), "--moves", "c,1"]) == 0
+    assert main(["play", "--puzzle", str(len(LEVELS)), "--moves", "c,1"]) == 0
     assert "no other power cut would have done better" in capsys.readouterr().out
-    assert main(["play", "--level", "9"]) == 4
+    assert main(["play", "--puzzle", "9"]) == 4
 
 
 # --- the command --------------------------------------------------------------------------------
@@ -162,7 +162,7 @@ def test_it_fits_a_narrow_terminal(
     ("words", "text"),
     [
         (["--mutant", "no-fsync-dat"], "did you mean no-fsync-data?"),
-        (["--model", "ext5"], "ext4-ordered"),
+        (["--model", "ext5"], "ext4"),
         (["nonsense"], "start;frequency;steps"),
         (["--moves", "99"], "no choice"),
         (["--moves", "jump"], "no move is called"),

@@ -43,7 +43,7 @@ def test_a_violation_ends_with_the_command_that_shows_it(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     """F1: under a lying flush something is lost; the plan alone replays it."""
-    arguments = ["explore", "--workload", "new;0;task:t,sync", "--model", "xfs+lying"]
+    arguments = ["explore", "--workload", "new;0;task:t,sync", "--custom-model", "xfs+lying"]
     assert main([*arguments, "--json"]) == ExitCode.SHORT
     (part,) = as_json(capsys)["parts"]
     finding = part["findings"][0]
@@ -76,12 +76,12 @@ def test_an_interrupt_leaves_a_whole_summary(
     "arguments, text",
     [
         (["explore", "--part", "kils"], "unknown part 'kils'"),
-        (["explore", "--model", "ext5"], "unknown persistence model 'ext5'"),
-        (["explore", "--model", "xfs+7"], "unknown knob '7'"),
+        (["explore", "--custom-model", "ext5"], "unknown persistence model 'ext5'"),
+        (["explore", "--custom-model", "xfs+7"], "unknown knob '7'"),
         (["explore", "--workload", "new"], "a workload is"),
         (["explore", "--workload", "nowhere;0;list"], "unknown start 'nowhere'"),
         (["explore", "--workload", "new;0;fly"], "unknown step 'fly'"),
-        (["explore", "--budget", "0"], "above 0"),
+        (["explore", "--budget", "0"], "more than 0"),
         (["explore", "--mutant", "nobody"], "no mutant named 'nobody'"),
         (["mutants", "engine", "no-tail-repar"], "did you mean no-tail-repair?"),
         (["mutants", "engine", "--jobs", "0"], "at least 1"),
@@ -117,7 +117,7 @@ def test_mutants_are_told_in_a_table(capsys: pytest.CaptureFixture[str]) -> None
 
 def test_mutants_not_tried_and_survivors_fall_short(capsys: pytest.CaptureFixture[str]) -> None:
     """A budget that is over, or a search too short to find anything, is no success."""
-    assert main(["mutants", "engine", "shared-descriptor", "--budget", "-1"]) == ExitCode.SHORT
+    assert main(["mutants", "engine", "shared-descriptor", "--budget", "1e-9"]) == ExitCode.SHORT
     assert "1 were not tried" in capsys.readouterr().out
     assert main(["mutants", "engine", "shared-descriptor", "--search", "1e-9"]) == ExitCode.SHORT
     assert "SURVIVES: shared-descriptor" in capsys.readouterr().out

@@ -30,6 +30,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lychgate_tools.check.spec_dir import checkout
+from lychgate_tools.options import duration
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, named, print_json, table
 
 EXAMPLE = "./dev contracts lychgate.queue.policy.backoff"
@@ -70,9 +71,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("functions", nargs="*", metavar="FUNCTION", help="only these")
     parser.add_argument(
         "--per-condition",
-        type=float,
+        type=duration,
         default=60.0,
-        metavar="SECONDS",
+        metavar="DURATION",
         help="most processor time for one condition (default: 60)",
     )
 

@@ -283,7 +283,7 @@ FORMATS: dict[str, Callable[[Drawn], str]] = {
 
 EXAMPLE = """./dev diagram lock
   ./dev diagram sql-task --format mermaid
-  ./dev diagram --format svg --output docs/diagrams
+  ./dev diagram --format svg --write docs/diagrams
 
 exit codes:
   0 drawn   2 Graphviz or Java is missing   4 usage   130 interrupted"""
@@ -293,7 +293,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     names = ", ".join(DIAGRAMS)
     parser.add_argument("names", nargs="*", metavar="NAME", help=f"only these: {names}")
     parser.add_argument("--format", choices=tuple(FORMATS), default="text", help="(default: text)")
-    parser.add_argument("--output", metavar="DIR", type=Path, help="write one file for each to DIR")
+    parser.add_argument("--write", metavar="DIR", type=Path, help="write one file for each to DIR")
     parser.add_argument("--spec", metavar="DIR", help="the spec (default: the one of this package)")
 
 
@@ -312,8 +312,8 @@ def run(args: argparse.Namespace) -> int:
         print_json([_fields(drawn) for drawn in found])
     for drawn in found:
         text = FORMATS[args.format](drawn)
-        if args.output is not None:
-            _keep(args.output / f"{drawn.name}.{_ENDS[args.format]}", text)
+        if args.write is not None:
+            _keep(args.write / f"{drawn.name}.{_ENDS[args.format]}", text)
         elif not args.json:
             print(text)
     return ExitCode.OK

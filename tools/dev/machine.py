@@ -11,8 +11,8 @@ import traceback
 
 from dev.walk import bindings
 from lychgate_tools.check import manifest
-from lychgate_tools.check.options import positive
 from lychgate_tools.check.spec_dir import own_spec
+from lychgate_tools.options import positive
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json
 
 EXAMPLE = """./dev machine

@@ -27,7 +27,7 @@ from lychgate_tools.check.spec_dir import locate, reports_dir
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, seconds, wrapped
 
-EXAMPLE = "./dev run --reports reports /mnt/disk-under-test"
+EXAMPLE = "./dev run --report reports /mnt/disk-under-test"
 _WORST_FIRST = (
     ExitCode.INTERRUPTED,
     ExitCode.SHORT,
@@ -76,11 +76,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "directory", nargs="?", metavar="DIR", help="where the backends keep their files"
     )
     parser.add_argument("--all", action="store_true", help="check everything, which takes hours")
-    parser.add_argument("--reports", metavar="DIR", help="where the reports go")
+    parser.add_argument("--report", metavar="DIR", help="where the reports go")
 
 
 def run(args: argparse.Namespace) -> int:
-    reports = reports_dir(args.reports)
+    reports = reports_dir(args.report)
     has_strace = shutil.which("strace") is not None
     with tempfile.TemporaryDirectory(prefix="lychgate-run-") as temporary:
         directory = _writable(Path(args.directory) if args.directory else Path(temporary))
@@ -155,7 +155,7 @@ def all_parts(directory: Path) -> list[JobPart]:
     """Return every check. The longest come first, so that no core is idle at the end."""
     modules = locate().paths()
     backends = ("disk", "delivery", "sqlite", "postgres", "mariadb")
-    large = ("lychgate", "check", "--class", "full")
+    large = ("lychgate", "check", "--time-class", "full")
     return [
         JobPart("TLC on the large models", large, "check-full.json", 7200),
         JobPart("TLC on the small models", ("lychgate", "check"), "check.json", 1200),

@@ -8,10 +8,10 @@ from pathlib import Path
 from lychgate_tools.page import output
 from lychgate_tools.page.document import read
 
-EXAMPLE = """./dev page ghost.json --output ghost.html
+EXAMPLE = """./dev page ghost.json --page ghost.html
   ./dev page ghost.json --text
 
-`lychgate explain NAME --output FILE.json` makes such a file.
+`lychgate explain NAME --page FILE.json` makes such a file.
 
 exit codes:
   0 done   3 the page cannot be written   4 the file is no trace, or of another version"""

@@ -21,11 +21,12 @@ from lychgate_conformance.program.judge import judge
 from lychgate_conformance.program.kept import keep, load
 from lychgate_conformance.program.record import ProgramRun, run_command
 from lychgate_conformance.verdict import NotMeasured
+from lychgate_tools.options import positive
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, plain, print_json
 
 EXAMPLE = """lychgate crash -- ./save-settings
   lychgate crash --files ~/.config/shop --ignore '*.log' -- shop set colour blue
-  lychgate crash --check 'python3 check.py' --reports '^committed' -- ./fill-the-database
+  lychgate crash --check 'python3 check.py' --success '^committed' -- ./fill-the-database
 
 The program runs once and changes its real files, as always. Its calls are recorded with strace.
 Every line that it prints, and its exit code 0, count as reports of success: what it has reported
@@ -55,7 +56,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="leave out the files and directories that match this shell pattern (may be repeated)",
     )
     parser.add_argument(
-        "--reports",
+        "--success",
         metavar="REGEX",
         type=_pattern,
         default=r"\S",
@@ -78,7 +79,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--states",
         metavar="N",
-        type=int,
+        type=positive,
         help="show the checker at most N crash states "
         f"(default: those of every moment, and {STATES:,} more)",
     )
@@ -137,8 +138,8 @@ def _mistake(args: argparse.Namespace) -> str:
     """Say what is wrong with the command line, before the program changes anything."""
     if args.keep and Path(args.keep).exists():
         return f"{args.keep} exists: --keep names a new directory"
-    if (args.states is not None and args.states < 1) or args.recoveries < 0:
-        return "--states must be at least 1, and --recoveries at least 0"
+    if args.recoveries < 0:
+        return "--recoveries must be at least 0"
     if args.check is not None:
         try:
             words = shlex.split(args.check)
@@ -163,7 +164,7 @@ def _measure(args: argparse.Namespace) -> int:
     files, model = Path(args.files).expanduser().resolve(), VERDICT_MODELS[args.model]
     print(f"The program now runs once, and changes the real files in {files}.", file=sys.stderr)
     sys.stderr.flush()
-    done = run_command(args.adapter, files, _echo, args.ignore, args.reports)
+    done = run_command(args.adapter, files, _echo, args.ignore, args.success)
     with ExitStack() as stack:
         with Progress("crash states") as progress:
             if args.check:

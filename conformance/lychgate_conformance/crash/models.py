@@ -150,9 +150,10 @@ KNOBS: dict[str, dict[str, Any]] = {
 def find_model(name: str) -> Model:
     """The model of this name, knobs behind a `+` each; ValueError if one of them is unknown."""
     plain, *knobs = name.split("+")
-    if plain not in MODELS:
-        raise ValueError(f"unknown persistence model {plain!r}; known: {', '.join(MODELS)}")
-    model = MODELS[plain]
+    known = MODELS | VERDICT_MODELS
+    if plain not in known:
+        raise ValueError(f"unknown persistence model {plain!r}; known: {', '.join(known)}")
+    model = known[plain]
     for knob in knobs:
         if knob not in KNOBS:
             raise ValueError(f"unknown knob {knob!r} of a model; known: {', '.join(KNOBS)}")

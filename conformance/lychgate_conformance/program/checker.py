@@ -151,7 +151,7 @@ class CommandChecker:
                 raise NotMeasured(f"the checker cannot be started: {error}") from error
             raise NotMeasured(
                 "the program has printed more than LYCHGATE_REPORTED can hold: choose fewer lines "
-                "with --reports, or use a checker that --stays"
+                "with --success, or use a checker that --stays"
             ) from error
         self._running.add(process)
         if self._is_ending:

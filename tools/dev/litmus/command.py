@@ -19,6 +19,7 @@ from dev.litmus.judge import Judge, LitmusVerdict
 from dev.litmus.real import variants
 from lychgate_tools.litmus.program import Litmus
 from lychgate_tools.litmus.programs import BY_NAME
+from lychgate_tools.options import duration
 from lychgate_tools.ui import ExitCode, Progress, UserError, named, print_json, table
 
 EXAMPLE = """./dev litmus append-in-block replace-no-fsync --fs ext4
@@ -35,14 +36,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--budget",
-        type=float,
+        type=duration,
         default=60.0,
-        metavar="SECONDS",
+        metavar="DURATION",
         help="time for all of it (default: 60); what it does not reach is counted",
     )
     parser.add_argument("--seed", type=int, default=1, metavar="N", help="seed of random choices")
     parser.add_argument("--list", action="store_true", help="list the programs")
-    parser.add_argument("--details", action="store_true", help="also print the states")
+    parser.add_argument("--full", action="store_true", help="also print the states")
     parser.add_argument("--write", metavar="FILE", help="write a page, and its data as JSON")
     parser.add_argument(
         "--handbook",
@@ -62,8 +63,6 @@ def run(args: argparse.Namespace) -> int:
         return _handbook(args.handbook)
     chosen = [named("file system", it, FILE_SYSTEMS) for it in args.fs or () if it != "all"]
     systems = [it for it in FILE_SYSTEMS.values() if it in chosen or "all" in (args.fs or ["all"])]
-    if args.budget <= 0:
-        raise UserError("--budget must be more than 0 seconds", ExitCode.USAGE)
     lacking = {system.name: jobs.missing(system) for system in systems}
     bounds = WriteBounds(seed=args.seed)
     runs: list[report.SystemRun] = []
@@ -113,7 +112,7 @@ def _print(
     if args.json:
         print_json({**report.to_json(runs, bounds, code), "not_measured": absent})
         return
-    if args.details:
+    if args.full:
         for one in runs:
             for verdict in one.verdicts:
                 print(report.details(verdict))

@@ -35,7 +35,7 @@ a power cut may leave were built from that record, mounted and read.
 - A state that nobody has seen may still occur, because the search is bounded.
 - This page has the programs of the [crash handbook](crash-handbook.md).
   [litmus.json](litmus.json) has all of them. To run one on your kernel, use
-  `./dev litmus replace-no-fsync --details`.
+  `./dev litmus replace-no-fsync --full`.
 """
 
 

@@ -13,10 +13,11 @@ from dev.parallel import each
 from dev.results import mutants, page
 from dev.results.stores import ListedStore, hold
 from examples.third_party import all_stores, spec
+from lychgate_tools.options import positive
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, unknown
 
 PARTS = ("stores", "mutants")
-EXAMPLE = """./dev results --check docs/results.md
+EXAMPLE = """./dev results --verify docs/results.md
   ./dev results --write docs/results.md
   ./dev results --part stores --store litequeue_store:Full
   ./dev results --part mutants --write docs/results.md --jobs 2
@@ -30,19 +31,19 @@ exit codes:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--write", metavar="FILE", help="update this page and its data")
-    parser.add_argument("--check", metavar="FILE", help="only check that this page is complete")
+    parser.add_argument("--verify", metavar="FILE", help="only check that this page is complete")
     parser.add_argument("--part", choices=PARTS, action="append", default=[], help="only this part")
     parser.add_argument(
         "--store", metavar="MODULE:CLASS", action="append", default=[], help="test only this store"
     )
-    parser.add_argument("--jobs", type=int, default=1, metavar="N", help="processes (default: 1)")
+    parser.add_argument(
+        "--jobs", type=positive, default=1, metavar="N", help="processes (default: 1)"
+    )
 
 
 def run(args: argparse.Namespace) -> int:
-    if args.check is not None:
-        return _check(Path(args.check), args.json)
-    if args.jobs < 1:
-        raise UserError("--jobs is a number of processes, at least 1", ExitCode.USAGE)
+    if args.verify is not None:
+        return _check(Path(args.verify), args.json)
     names = _names(args.store)
     parts = args.part or (["stores"] if args.store else PARTS)
     made: page.Data = {}

@@ -11,7 +11,8 @@ import time
 from dataclasses import replace
 
 from dev.simulator.throughput import measure
-from lychgate_conformance.crash.models import KNOBS, MODELS, find_model
+from lychgate_conformance.crash.models import KNOBS, MODELS, VERDICT_MODELS, find_model
+from lychgate_tools.options import duration
 from lychgate_tools.simulator.campaign import (
     PARTS,
     CampaignPart,
@@ -29,10 +30,10 @@ from lychgate_tools.simulator.workload import Workload, parse_workload, steps_of
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json
 
 EXAMPLE = """./dev explore --budget 600
-  ./dev explore --part kills --part rotation --model ext4-ordered --json
+  ./dev explore --part kills --part rotation --model ext4 --json
   ./dev explore --workload two;0;add:a/remove:p --preemptions 2
   ./dev explore --workload new;0;add:a --mutant no-fsync-data
-  ./dev explore --rate
+  ./dev explore --throughput
 
 exit codes:
   0 nothing found   1 a guarantee is violated   4 usage   130 interrupted (the summary is whole)"""
@@ -57,26 +58,38 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--model",
+        choices=VERDICT_MODELS,
         default="portable",
-        metavar="NAME",
-        help=f"one of {', '.join(MODELS)}; knobs behind it: {', '.join(f'+{k}' for k in KNOBS)}",
+        help="try only what a power cut may do on this file system (default: portable)",
+    )
+    parser.add_argument(
+        "--custom-model",
+        metavar="NAME[+VARIANT]",
+        help=f"use this file-system model instead of --model: {', '.join(MODELS)}; "
+        f"the variants are {', '.join(f'+{knob}' for knob in KNOBS)}",
     )
     parser.add_argument(
         "--budget",
-        type=float,
+        type=duration,
         default=60.0,
-        metavar="SECONDS",
-        help="seconds for everything (default: 60)",
+        metavar="DURATION",
+        help="time for everything (default: 60)",
     )
-    parser.add_argument("--seed", type=int, default=1, help="seed of the order of workloads")
+    parser.add_argument(
+        "--seed", metavar="N", type=int, default=1, help="seed of the order of workloads"
+    )
     parser.add_argument(
         "--distinct", action="store_true", help="count distinct crash states; needs memory"
     )
     only = "with --workload only: "
     parser.add_argument("--preemptions", type=int, default=2, help=f"{only}at most (default: 2)")
-    parser.add_argument("--kills", type=int, default=0, help=f"{only}processes killed, at most")
+    parser.add_argument(
+        "--kills", metavar="N", type=int, default=0, help=f"{only}processes killed, at most"
+    )
     parser.add_argument("--depth", type=int, default=1, help=f"{only}crashes in a row")
-    parser.add_argument("--faults", action="store_true", help=f"{only}every fault of every call")
+    parser.add_argument(
+        "--inject-errors", action="store_true", help=f"{only}every fault of every call"
+    )
     parser.add_argument(
         "--revive", default="", metavar="STEPS", help=f"{only}what a new process does after a kill"
     )
@@ -88,20 +101,18 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--mutant", metavar="NAME", help="explore this mutant of the engine")
     parser.add_argument(
-        "--rate", action="store_true", help="only measure how many crash states a core checks"
+        "--throughput", action="store_true", help="only measure how many crash states a core checks"
     )
 
 
 def run(args: argparse.Namespace) -> int:
-    if args.rate:
+    if args.throughput:
         return _rate()
     try:
         parts = _parts(args)
-        model = find_model(args.model)
+        model = find_model(args.custom_model or args.model)
     except ValueError as error:
         raise UserError(str(error), ExitCode.USAGE) from error
-    if args.budget <= 0:
-        raise UserError("--budget is a number of seconds above 0", ExitCode.USAGE)
     results: list[PartResult] = []
     began = time.monotonic()
     with Progress("exploring", 0, "crash states") as progress:
@@ -146,7 +157,7 @@ def _part(workload: Workload, args: argparse.Namespace) -> CampaignPart:
         bounds=ExplorerBounds(
             args.preemptions, args.kills, args.depth, revival=steps_of(args.revive)
         ),
-        faults=None if args.faults else (),
+        faults=None if args.inject_errors else (),
         rotate_bytes=args.rotate_bytes,
         length_max=1,
         lock_attempts=args.lock_attempts,
@@ -176,7 +187,7 @@ def _report(
     if args.json:
         print_json(
             {
-                "model": args.model,
+                "model": args.custom_model or args.model,
                 "seed": args.seed,
                 "budget": args.budget,
                 "interrupted": interrupted,

@@ -16,11 +16,12 @@ from typing import Any
 
 from dev.parallel import each
 from dev.results import mutants
+from lychgate_tools.options import duration, positive
 from lychgate_tools.simulator.mutant import MUTANTS, find_mutant
 from lychgate_tools.simulator.mutant_search import control, free, led, shrunk
 from lychgate_tools.simulator.plan import RunPlan
 from lychgate_tools.simulator.replay import command
-from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, table
+from lychgate_tools.ui import ExitCode, Progress, colour, print_json, table
 
 EXAMPLE = """./dev mutants engine
   ./dev mutants engine no-tail-repair ghost-inode --json
@@ -45,20 +46,22 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("names", nargs="*", metavar="NAME", help="only these mutants")
     parser.add_argument(
-        "--budget", type=float, metavar="SECONDS", help="start no mutant after this time"
+        "--budget", type=duration, metavar="DURATION", help="start no mutant after this time"
     )
     parser.add_argument(
         "--search",
-        type=float,
+        type=duration,
         default=0.0,
-        metavar="SECONDS",
+        metavar="DURATION",
         help="engine: no hints, search all parts for so long per mutant",
     )
-    parser.add_argument("--seed", type=int, default=1, help="seed of a search")
+    parser.add_argument("--seed", metavar="N", type=int, default=1, help="seed of a search")
     parser.add_argument(
-        "--level", type=int, action="append", default=[], help="suite: only this level"
+        "--level", metavar="N", type=int, action="append", default=[], help="suite: only this level"
     )
-    parser.add_argument("--jobs", type=int, default=1, metavar="N", help="processes (default: 1)")
+    parser.add_argument(
+        "--jobs", type=positive, default=1, metavar="N", help="processes (default: 1)"
+    )
     parser.add_argument(
         "--quick",
         action="store_true",
@@ -67,8 +70,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    if args.jobs < 1:
-        raise UserError("--jobs is a number of processes, at least 1", ExitCode.USAGE)
     if args.what == "suite":
         return mutants.run(args)
     names = [find_mutant(name).name for name in args.names] or [it.name for it in MUTANTS]

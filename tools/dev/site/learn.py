@@ -100,7 +100,7 @@ def _lesson(lesson: Lesson, after: str) -> Page:
 <p>{escape(lesson.question)}</p>
 {render.as_html(data)}
 <p>Step by step, with everything that is in memory and on the disk:
-<code>lychgate explain {lesson.name} --output lesson.html</code></p>
+<code>lychgate explain {lesson.name} --page lesson.html</code></p>
 <nav class="around"><a href="{LESSONS}">← All lessons</a>{following}</nav>
 <script>{render.script()}</script>"""
     text = [lesson.question, lesson.rule, *(it.why for it in small.lines())]

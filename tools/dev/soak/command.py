@@ -219,7 +219,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    if min(args.rounds, args.tasks, args.workers) < 1 or args.faults < 0:
+    if min(args.rounds, args.tasks, args.workers) < 1 or args.disruptions < 0:
         raise UserError("a soak needs at least a round, a task and a worker", ExitCode.USAGE)
     counts: Counter[str] = Counter()
     rejection = None
@@ -231,7 +231,7 @@ def run(args: argparse.Namespace) -> int:
         ):
             for number in range(args.rounds):
                 progress.update(number, "")
-                plan = Plan(args.tasks, args.workers, args.faults, args.seed + number)
+                plan = Plan(args.tasks, args.workers, args.disruptions, args.seed + number)
                 history = soak(url, plan, Path(directory, f"journal-{number}"))
                 counts.update(type(event).__name__ for event in history)
                 judge(history, RULES)

@@ -22,6 +22,7 @@ from lychgate_tools.check import manifest as manifests
 from lychgate_tools.check.manifest import TlcModel
 from lychgate_tools.check.models import default_jobs
 from lychgate_tools.check.spec_dir import Spec, locate
+from lychgate_tools.options import positive
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, seconds, table
 
@@ -34,19 +35,21 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("models", nargs="*", metavar="MODEL", help="only these models")
     parser.add_argument("--spec", metavar="DIR", help="the directory with manifest.toml")
     parser.add_argument(
-        "--states-max", type=int, default=0, metavar="N", help="only models of at most N states"
+        "--states", type=positive, default=0, metavar="N", help="only models of at most N states"
     )
     parser.add_argument(
         "--each-module",
         action="store_true",
         help="also test the smallest model of each module, however many states it has",
     )
-    parser.add_argument("--jobs", type=int, default=0, metavar="N", help="models at the same time")
+    parser.add_argument(
+        "--jobs", type=positive, default=0, metavar="N", help="models at the same time"
+    )
 
 
 def run(args: argparse.Namespace) -> int:
     spec = locate(args.spec)
-    models, left_out = _chosen(spec, args.models, args.states_max, args.each_module)
+    models, left_out = _chosen(spec, args.models, args.states, args.each_module)
     tools = toolchain.find()  # fetched once, before several processes would
     by_size = sorted(models, key=lambda model: -(model.distinct or 0))
     found = {}

@@ -30,8 +30,8 @@ from lychgate_tools.check.models import (
     merged_coverage,
     run_models,
 )
-from lychgate_tools.check.options import duration, memory, positive
 from lychgate_tools.check.spec_dir import Spec, in_words, locate, reports_dir
+from lychgate_tools.options import duration, memory, positive
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner
 from lychgate_tools.tlc.toolchain import Toolchain
@@ -45,7 +45,7 @@ _TIMEOUT_S = {"quick": 900.0, "full": 7200.0}
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("models", nargs="*", metavar="MODEL", help="only these models")
     parser.add_argument(
-        "--class",
+        "--time-class",
         dest="time_class",
         choices=manifests.CLASSES,
         help="all models of a time class (default: quick)",
@@ -68,7 +68,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--spec", metavar="DIR", help="the specification (default: the one in this directory)"
     )
-    parser.add_argument("--reports", metavar="DIR", help="where to write the report")
+    parser.add_argument("--report", metavar="DIR", help="where to write the report")
     parser.add_argument(
         "--jobs",
         type=positive,
@@ -79,7 +79,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--memory", type=memory, metavar="SIZE", help="Java heap of each model, e.g. 2g"
     )
     parser.add_argument(
-        "--timeout", type=duration, metavar="TIME", help="longest time for one model"
+        "--timeout", type=duration, metavar="DURATION", help="longest time for one model"
     )
 
 
@@ -159,7 +159,8 @@ class _Scope:
         if counts["quick"]:
             parts.append(f"{_models(counts['quick'], 'quick model')} (lychgate check)")
         if counts["full"]:
-            parts.append(f"{_models(counts['full'], 'large model')} (lychgate check --class full)")
+            large = _models(counts["full"], "large model")
+            parts.append(f"{large} (lychgate check --time-class full)")
         if not self.finds_dead_actions:
             parts.append("the search for actions and clauses that no model reaches")
         return f"Left out: {', '.join(parts) or 'nothing'}."
@@ -194,12 +195,12 @@ def _show(
     code: int,
 ) -> None:
     report = _report(scope, results, dead, code)
-    if args.reports:
-        _write(reports_dir(args.reports) / "check.json", report)
+    if args.report:
+        _write(reports_dir(args.report) / "check.json", report)
     if args.json:
         print_json(report)
         return
-    _print(results, dead, args.reports)
+    _print(results, dead, args.report)
     print(scope.subject_line)
     if names := report["not_checked"]:
         print(f"not checked before the interrupt: {' '.join(names)}")

@@ -29,9 +29,9 @@ from lychgate_tools.check import control, survivors, switches
 from lychgate_tools.check.control import ControlRun
 from lychgate_tools.check.models import TlcLimits, default_jobs, in_parallel
 from lychgate_tools.check.mutants import Mutation, mutants, text_at
-from lychgate_tools.check.options import duration, memory, positive
 from lychgate_tools.check.spec_dir import read, read_modules
 from lychgate_tools.check.survivors import Review, SurvivorsFile
+from lychgate_tools.options import duration, memory, positive
 from lychgate_tools.tlc import cfg, helper, sany, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, seconds, table
@@ -163,7 +163,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--no-deadlock", action="store_true", help="a deadlock is no error")
     parser.add_argument(
-        "--budget", type=duration, default=900.0, metavar="TIME", help="default: 15m"
+        "--budget", type=duration, default=900.0, metavar="DURATION", help="default: 15m"
     )
     parser.add_argument("--jobs", type=positive, metavar="N", help="Java processes at once")
     parser.add_argument("--memory", type=memory, default="1g", metavar="SIZE", help="of each")

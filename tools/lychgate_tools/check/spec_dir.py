@@ -129,7 +129,7 @@ def reports_dir(named: str | None = None) -> Path:
         root.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         raise UserError(
-            f"cannot make {root} ({error.strerror}): name another place with --reports DIR"
+            f"cannot make {root} ({error.strerror}): name another place with --report DIR"
         ) from error
     return root
 

@@ -43,6 +43,7 @@ from lychgate_tools.conform.target import (
     surroundings,
     writable_path,
 )
+from lychgate_tools.options import duration, positive
 from lychgate_tools.ui import ExitCode, Progress, UserError, print_json
 
 EXAMPLE = f"""lychgate conform disk
@@ -66,7 +67,9 @@ language that speaks the adapter protocol; try `lychgate smoke` on it first. The
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_target_arguments(parser)
-    parser.add_argument("--level", type=int, action="append", default=[], help="only this level")
+    parser.add_argument(
+        "--level", metavar="N", type=int, action="append", default=[], help="only this level"
+    )
     parser.add_argument("--case", metavar="ID", action="append", default=[], help="only this case")
     parser.add_argument(
         "--skip", metavar="ID=REASON", action="append", default=[], help="do not run this case"
@@ -75,13 +78,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--capability", metavar="NAME=VALUE", action="append", default=[], help="set a claim"
     )
     parser.add_argument(
-        "--seed", type=int, default=0, help="seed of all random choices (default: 0)"
+        "--seed", metavar="N", type=int, default=0, help="seed of all random choices (default: 0)"
     )
     parser.add_argument(
         "--budget",
-        metavar="S",
-        type=float,
-        help="take larger samples while time is left, and start no case after this many seconds",
+        metavar="DURATION",
+        type=duration,
+        help="take larger samples while time is left, and start no case after this time",
     )
     parser.add_argument(
         "--expect", metavar="FILE", help="list of known failures, written by `lychgate expect`"
@@ -97,7 +100,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--jobs",
         metavar="N",
-        type=int,
+        type=positive,
         default=_processors(),
         help="run so many cases at a time (default: one for each processor, here %(default)s)",
     )
@@ -199,10 +202,6 @@ def _options(args: argparse.Namespace) -> Options:
         if not reason.strip():
             raise UsageError(f"--skip takes a case and the reason: --skip {case_id}=REASON")
         skip[known_case(case_id)] = reason.strip()
-    if not args.call_limit > 0 or (args.budget is not None and not args.budget > 0):
-        raise UsageError("a limit is more than 0")
-    if args.jobs < 1:
-        raise UsageError("--jobs is a number of cases, at least 1")
     if args.schedule:
         _check_schedule(args)
     expected = {} if args.expect is None else read_expected(Path(args.expect))

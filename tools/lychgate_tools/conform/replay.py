@@ -34,7 +34,7 @@ EXAMPLE = """lychgate replay reports/conform-disk.json
   lychgate replay --mutant no-tail-repair
 
 It runs the command that the report names, in the current directory: read it first where the report
-is not your own (`--show` prints it).
+is not your own (`--dry-run` prints it).
 
 exit codes:
   0 every case ends as in the report   1 one ends otherwise   3 fault of the adapter   4 usage"""
@@ -71,9 +71,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="check this failed crash state again (the first digits are enough)",
     )
     parser.add_argument(
-        "--write", metavar="DIR", help="with --image: also write its files to this directory"
+        "--keep", metavar="DIR", help="with --image: also write its files to this directory"
     )
-    parser.add_argument("--show", action="store_true", help="print the command, and do not run it")
+    parser.add_argument(
+        "--dry-run", action="store_true", help="print the command, and do not run it"
+    )
     parser.add_argument("--debug", action="store_true", help="show tracebacks")
 
 
@@ -83,13 +85,13 @@ def run(args: argparse.Namespace) -> int:
     with errors_in_words(args.debug):
         said = read_report(Path(args.report))
         if args.image is not None:
-            return replay_state.run(said, args.image, args.write, _target, args.json)
+            return replay_state.run(said, args.image, args.keep, _target, args.json)
         ended = {it["id"]: it["verdict"] for it in said["results"]}
         ids = tuple(args.case) or tuple(it for it, how in ended.items() if how in _TROUBLE)
         for case_id in ids:
             if known_case(case_id) not in ended:
                 raise UsageError(f"{case_id} is not in the report")
-        if args.show:
+        if args.dry_run:
             print(_words(said))
             return ExitCode.OK
         if not ids:

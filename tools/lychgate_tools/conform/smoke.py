@@ -8,7 +8,6 @@ import sys
 from dataclasses import asdict
 from typing import Any
 
-from lychgate_conformance import UsageError
 from lychgate_conformance.adapters import HOME
 from lychgate_conformance.adapters.delivery_queue import Engine
 from lychgate_conformance.capabilities import DISK, NIL, QUEUE, as_mapping, as_word, merge
@@ -37,8 +36,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     with errors_in_words(args.debug):
-        if args.call_limit <= 0:
-            raise UsageError("a limit is more than 0")
         command = adapter_command(args) or _wrapped(spec_of(args))
         result = smoke(command, args.call_limit, writable_path(args.path))
     if args.json:

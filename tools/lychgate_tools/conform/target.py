@@ -24,6 +24,7 @@ from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.mutants import all_mutants, find_mutant
 from lychgate_conformance.protocol.process_group import DISK_BYTES_MAX
 from lychgate_conformance.protocol.session import START_LIMIT_S, Command
+from lychgate_tools.options import duration
 from lychgate_tools.sql_server import server_for
 from lychgate_tools.ui import ExitCode, Progress, UserError, nearest, unknown
 
@@ -51,15 +52,15 @@ def add_target_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--start-limit",
-        metavar="S",
-        type=float,
+        metavar="DURATION",
+        type=duration,
         default=START_LIMIT_S,
         help="seconds for an adapter's greeting (default: %(default)g)",
     )
     parser.add_argument(
         "--call-limit",
-        metavar="S",
-        type=float,
+        metavar="DURATION",
+        type=duration,
         default=CALL_LIMIT_S,
         help="seconds for one call (default: %(default)g)",
     )
@@ -88,8 +89,8 @@ def adapter_command(args: argparse.Namespace) -> Command | None:
         raise UsageError("name a backend or an adapter's command, not both")
     if not args.adapter:
         raise UsageError("after -- comes the command of an adapter")
-    if args.disk_limit <= 0 or args.start_limit <= 0:
-        raise UsageError("a limit is more than 0")
+    if args.disk_limit <= 0:
+        raise UsageError("--disk-limit must be more than 0")
     return Command(tuple(args.adapter), args.disk_limit * 1024**2, args.start_limit)
 
 

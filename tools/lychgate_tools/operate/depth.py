@@ -19,6 +19,7 @@ from lychgate.disk.os_fs import OsFs
 from lychgate.disk.tasks import Role, Tasks
 from lychgate.stats import Stats
 from lychgate.threads import OsThreads
+from lychgate_tools.options import duration_or_zero
 from lychgate_tools.ui import ExitCode, UserError, plain, print_json
 
 EXAMPLE = "lychgate depth storage --late 60"
@@ -31,8 +32,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--late",
-        type=float,
-        metavar="SECONDS",
+        type=duration_or_zero,
+        metavar="DURATION",
         help="exit with 1 if a due task has waited longer",
     )
 

@@ -20,7 +20,7 @@ from lychgate_tools.ui import ExitCode, UserError, print_json
 
 EXAMPLE = """lychgate sql apply sqlite:///tasks.db
   lychgate sql status postgresql://admin@db.example/shop
-  lychgate sql print --engine postgres --since 0
+  lychgate sql print --engine postgres --after-version 0
   lychgate sql status 'mariadb://db.example/shop?read_default_file=/home/ada/.my.cnf'
 
 Leave passwords out of URLs: PostgreSQL reads PGPASSWORD and ~/.pgpass, MariaDB the file that its
@@ -32,7 +32,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("url", nargs="?", help="the database (default: LYCHGATE_SQL_URL)")
     parser.add_argument("--engine", choices=ENGINES, help="with print: database engine")
     parser.add_argument(
-        "--since",
+        "--after-version",
         type=int,
         default=0,
         metavar="VERSION",
@@ -59,11 +59,13 @@ def run(args: argparse.Namespace) -> int:
 
 def _print(args: argparse.Namespace, url: str | None) -> int:
     engine = args.engine or (driver_of(url, os.path.abspath).name if url else "sqlite")
-    if not 0 <= args.since <= VERSION:
-        raise UserError(f"--since is a version from 0 to {VERSION}", ExitCode.USAGE)
-    found = statements(engine, args.since)
+    if not 0 <= args.after_version <= VERSION:
+        raise UserError(f"--after-version is a version from 0 to {VERSION}", ExitCode.USAGE)
+    found = statements(engine, args.after_version)
     if args.json:
-        print_json({"engine": engine, "since": args.since, "version": VERSION, "sql": found})
+        print_json(
+            {"engine": engine, "since": args.after_version, "version": VERSION, "sql": found}
+        )
     else:
         print("".join(f"{statement};\n" for statement in found), end="")
     return ExitCode.OK

@@ -1,6 +1,6 @@
 """`lychgate explain`: a scenario as a lesson, found by TLC or by the simulator while you wait.
 
-Question, trace, rule, guards: as text, as one HTML file (`--output`), or as a trace file
+Question, trace, rule, guards: as text, as one HTML file (`--page`), or as a trace file
 (`--json`). `--run DIR` does the broken thing on real files.
 """
 
@@ -35,7 +35,7 @@ from lychgate_tools.tlc.runner import Runner
 from lychgate_tools.ui import ExitCode, Progress, UserError, named, print_json, table
 
 EXAMPLE = """lychgate explain --list
-  lychgate explain ghost-inode --output ghost.html
+  lychgate explain ghost-inode --page ghost.html
   lychgate explain torn-append --run /tmp/torn
 
 exit codes:
@@ -83,8 +83,8 @@ def run(args: argparse.Namespace) -> int:
     with _working(args.name):
         made = make(lesson)
     if where is not None:
-        if args.output:
-            output.write(made.document, Path(args.output))
+        if args.page:
+            output.write(made.document, Path(args.page))
         return _run(made, where, args.json)
     return output.give(args, made.document)
 

@@ -19,34 +19,32 @@ _WIDTH_MAX = 100
 def add_options(parser: argparse.ArgumentParser) -> None:
     """The options that every command with a document has, besides `--json`."""
     parser.add_argument(
-        "--output", metavar="FILE", help="write the page (one HTML file); *.json: the trace file"
+        "--page", metavar="FILE", help="write the page (one HTML file); *.json: the trace file"
     )
-    parser.add_argument("--text", action="store_true", help="print the text, also with --output")
+    parser.add_argument("--text", action="store_true", help="print the text, also with --page")
     parser.add_argument(
         "--full",
         action="store_true",
         help="in the text: calls, places in spec and engine, and every outcome as well",
     )
-    parser.add_argument(
-        "--open", action="store_true", help="show the page of --output in a browser"
-    )
+    parser.add_argument("--open", action="store_true", help="show the page of --page in a browser")
 
 
 def give(args: argparse.Namespace, document: Document) -> int:
     """The page, the text, or the document as JSON, as the options say."""
-    if args.open and not args.output:
-        raise UserError("--open shows the page of --output FILE: name one", ExitCode.USAGE)
-    if args.output:
-        write(document, Path(args.output))
+    if args.open and not args.page:
+        raise UserError("--open shows the page of --page FILE: name one", ExitCode.USAGE)
+    if args.page:
+        write(document, Path(args.page))
     if args.json:
         print_json(document)
-    elif args.text or args.full or not args.output:
+    elif args.text or args.full or not args.page:
         for line in lines(document, min(width(), _WIDTH_MAX), args.full):
             say(_toned(line))
-    if args.output:
-        print(f"written: {args.output}", file=sys.stderr)
-        if args.open and not _shown(Path(args.output)):
-            print(f"lychgate: no browser here; open {args.output} yourself", file=sys.stderr)
+    if args.page:
+        print(f"written: {args.page}", file=sys.stderr)
+        if args.open and not _shown(Path(args.page)):
+            print(f"lychgate: no browser here; open {args.page} yourself", file=sys.stderr)
     return ExitCode.OK
 
 

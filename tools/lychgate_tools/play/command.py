@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing
 
-from lychgate_conformance.crash.models import MODELS
+from lychgate_conformance.crash.models import VERDICT_MODELS
 from lychgate_tools.play import levels
 from lychgate_tools.play.game import END, Game
 from lychgate_tools.play.levels import LEVELS
@@ -25,9 +25,9 @@ _DEFAULT = "two;0;add:a/remove:p"
 
 EXAMPLE = (
     """lychgate play
-  lychgate play --level 3
+  lychgate play --puzzle 3
   lychgate play --mutant no-fsync-data
-  lychgate play 'two;0;add:a|list/remove:p' --model ext4-ordered
+  lychgate play 'two;0;add:a|list/remove:p' --model ext4
   lychgate play --moves 'n n c 1' --json
 
 moves in a store of your own choice:
@@ -37,7 +37,9 @@ moves in a store of your own choice:
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--level", type=int, metavar="N", help=f"start at level 1 to {len(LEVELS)}")
+    parser.add_argument(
+        "--puzzle", type=int, metavar="N", help=f"start at level 1 to {len(LEVELS)}"
+    )
     parser.add_argument(
         "workload",
         nargs="?",
@@ -46,9 +48,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--mutant", metavar="NAME", help="a store with this injected fault")
     parser.add_argument(
-        "--model", default="portable", metavar="NAME", help=f"one of {', '.join(MODELS)}"
+        "--model", default="portable", choices=VERDICT_MODELS, help="the file-system model"
     )
-    parser.add_argument("--kills", type=int, default=1, help="processes killed, at most (1)")
+    parser.add_argument(
+        "--kills", metavar="N", type=int, default=1, help="processes killed, at most (1)"
+    )
     parser.add_argument("--moves", metavar="MOVES", help="play these moves, then stop")
     parser.add_argument(
         "--hints", action="store_true", help="show which outcomes break a guarantee"
@@ -57,7 +61,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     own = args.workload or args.mutant or args.json or args.hints or args.model != "portable"
-    if args.level is not None or not (own or args.moves):
+    if args.puzzle is not None or not (own or args.moves):
         return _levels(args)
     game = _game(args)
     talk = _Talk(game, hints=args.hints, silent=args.json)
@@ -78,7 +82,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _levels(args: argparse.Namespace) -> int:
-    first = args.level or 1
+    first = args.puzzle or 1
     if not 1 <= first <= len(LEVELS):
         raise UserError(f"there are levels 1 to {len(LEVELS)}", ExitCode.USAGE)
     words = iter(args.moves.split(",")) if args.moves is not None else _typed(lambda: "> ")

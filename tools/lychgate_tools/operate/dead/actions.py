@@ -196,7 +196,7 @@ def _would(what: str, ids: list[str], args: argparse.Namespace) -> int:
 def export(store: DeadLetters, args: argparse.Namespace) -> int:
     """All that the filters name, in the order of the store."""
     number = 0
-    with _output(args.output) as out:
+    with _output(args.write) as out:
         for record in _seen(store, "exporting"):
             if args.filter(record.dead):
                 print(json.dumps(to_export(record.dead)), file=out)
@@ -226,7 +226,7 @@ def _output(name: str | None) -> Iterator[TextIO]:
     except LychgateError:
         raise  # of the store, and an OSError as well
     except OSError as error:
-        raise UserError(f"cannot write {name}: {error.strerror}; name another --output") from error
+        raise UserError(f"cannot write {name}: {error.strerror}; name another --write") from error
 
 
 def import_(store: DeadLetters, args: argparse.Namespace) -> int:

@@ -27,7 +27,7 @@ from lychgate_tools.ui import ExitCode, UserError, add_command
 EXAMPLE = """lychgate dead list storage --class 'shop.*' --since 7d
   lychgate dead show storage 00001764500000000000-0123456789abcdef
   lychgate dead retry sqlite:///tasks.db --all --rate 20 --dry-run
-  lychgate dead export storage --output dead.jsonl
+  lychgate dead export storage --write dead.jsonl
 
 Times are ages (90m, 36h, 7d), dates (2026-11-30T12:00, UTC unless it says otherwise) or seconds
 since the epoch. --class and --error are patterns (*, ?), and may be given several times."""
@@ -40,7 +40,7 @@ _ACTIONS: dict[str, tuple[Callable[[DeadLetters, argparse.Namespace], int], str,
     "retry": (actions.retry, "requeue dead tasks with new ids", "retry storage --all"),
     "remove": (actions.remove, "remove dead tasks by id", "remove storage ID"),
     "purge": (actions.purge, "remove dead tasks by filter", "purge storage --until 90d"),
-    "export": (actions.export, "write dead tasks as JSON lines", "export storage --output F"),
+    "export": (actions.export, "write dead tasks as JSON lines", "export storage --write F"),
     "import": (actions.import_, "store exported tasks that are missing", "import storage F"),
     "verify": (actions.verify, "check every record; changes nothing", "verify storage"),
 }
@@ -90,9 +90,7 @@ def _add_own(action: argparse.ArgumentParser, name: str) -> None:
             "--by", choices=("class", "error"), help="count by task class or by error"
         )
     if name == "export":
-        action.add_argument(
-            "--output", metavar="FILE", help="write to FILE, not to standard output"
-        )
+        action.add_argument("--write", metavar="FILE", help="write to FILE, not to standard output")
     if name == "import":
         action.add_argument("file", metavar="FILE", help="exported file; - for standard input")
 
