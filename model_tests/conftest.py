@@ -1,4 +1,4 @@
-"""For all tests, so that they do not depend on who starts them, and in which order they run."""
+"""These settings make every test independent of who starts it, and of the order of the tests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, settings
 
 AREAS = [path.name for path in Path(__file__).parent.iterdir() if path.is_dir()]
 
-# Helpers of an area show the values of a failed assertion, as tests do.
+# A failed assertion in a helper module then shows its values, as one in a test does.
 pytest.register_assert_rewrite(*AREAS)
 
 # By default, Hypothesis fails a test if an example takes more than 200 ms, or is slow to generate.
@@ -21,7 +21,8 @@ settings.register_profile(
 )
 settings.load_profile("untimed")
 
-# A shell that starts `./test &` has us ignore Ctrl-C, and every child would inherit that.
+# A shell that starts `./test &` makes this process ignore Ctrl-C. Every child would inherit that,
+# and the tests that send SIGINT would fail.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
@@ -32,7 +33,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     seed = config.getoption("--shuffle")
-    if seed is not None:  # modules stay together, for they share what is dear to set up
+    if seed is not None:  # The tests of a module stay together, because they share slow fixtures.
         chance = random.Random(seed)
         places = {item.path: chance.random() for item in sorted(items, key=lambda it: it.nodeid)}
         items.sort(key=lambda item: (places[item.path], chance.random()))

@@ -1,8 +1,11 @@
-"""A process with a `DeliveryQueue` on a simulated disk, which stops before each step of the model.
+"""Run a `DeliveryQueue` on a simulated disk, and stop it before each step of Delivery.tla.
 
-A record of Delivery.tla has two cells: its last eight bytes are the second one. `i1p` is item 1 as
-a record of its own, which is pending, and `e1c` is an event, here a claim of item 1. `m102` is the
-manifest of generation 1 that counts 0 cells and has given number 2, and `F` is the format marker.
+The specification divides each record into two *cells*, so that a torn write can leave one of them.
+Here, the second cell is the last eight bytes of the record. Records have these names:
+* `i1p` stores item 1 with its payload, in the state "pending".
+* `e1c` is an event that changes an item. This one claims item 1.
+* `m102` is the manifest of generation 1. It counts 0 cells, and the highest item number is 2.
+* `F` is the format marker.
 """
 
 from __future__ import annotations
@@ -27,8 +30,10 @@ _EVENTS = {fmt.Kind.RETRY: "p", fmt.Kind.CLAIM: "c", fmt.Kind.ACK: "-"}
 
 
 class UnlimitedQueue(DeliveryQueue):
-    """It admits every item and compacts on request, as Delivery.tla does. DeliverySpace.tla says
-    when a queue does either, and its twin checks that."""
+    """This queue admits every item and compacts on request, as Delivery.tla does.
+
+    DeliverySpace.tla says when the real queue does either, and test_delivery_space.py checks that.
+    """
 
     def compact(self) -> None:
         def change() -> None:
@@ -46,7 +51,10 @@ class UnlimitedQueue(DeliveryQueue):
 
 
 class System:
-    """`call` is the call that is under way. `queue` is None until an open has returned."""
+    """A simulated host with one process.
+
+    `call` is the call in progress, and `queue` is None until the process has opened the queue.
+    """
 
     def __init__(self, room: int, segments_max: int) -> None:
         self._segment_bytes = 66 * room + 1  # One or two records of any kind fit, and no more.
@@ -79,15 +87,19 @@ class System:
         self.fs, self.queue, self.call = SimFs(self.machine), None, None
 
     def mount(self, files: Mapping[str, bytes], boot: str) -> None:
-        """End the process, and replace the disk by one that has these files."""
+        """End the process, and replace the disk with one that contains these files."""
         self.kill()
         state = crash_state_of({f"{PATH[1:]}/{name}": data for name, data in files.items()})
         self.machine = Machine(state, boot=boot)
         self.fs = SimFs(self.machine)
 
     def _is_step(self, call: SystemCall) -> bool:
-        """The model has no step for the lock, for parent directories, for closing a file, and for
-        a creation that finds a file in its way. It reads the queue in one go, after `list_dir`."""
+        """Return True if this system call begins a step of the specification.
+
+        The specification has no step for locking, for parent directories, for closing a file, or
+        for a creation that fails because the file exists. All reads of the queue's files belong to
+        the step that begins with `list_dir`.
+        """
         if call.name == "open":
             return call.arguments[1] is OpenMode.CREATE_NEW and not self.machine.look_up(call.path)
         if call.name == "read":
@@ -111,7 +123,7 @@ class System:
 
 
 def file_name(name: str) -> str:
-    """Return the file for a name of the model, such as g1s2 or manifest.tmp."""
+    """Return the real file name for a name in the specification, such as g1s2 or manifest.tmp."""
     return segment_name(int(name[1]), int(name[3])) if name[0] == "g" else f"queue.{name}"
 
 

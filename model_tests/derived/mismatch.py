@@ -1,4 +1,4 @@
-"""What a test of a deliberate bug may accept as the result of a state-graph test."""
+"""Tell a real difference between engine and model from any other failure of a state-graph test."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from dev.walk.tour import TourResult
 def mismatch_of(done: TourResult) -> str:
     """Return how the engine differed from the model, or "" if it took every edge.
 
-    Any other exception is raised again. A stub with a wrong signature also ends a walk, but that
-    does not show that the walk would notice the bug for which the stub stands.
+    Any other exception is raised again. A deliberate bug with a wrong signature also ends a walk,
+    but that does not show that the walk would notice the bug itself.
     """
     if done.error is None:
         assert done.complete, f"only {done.walked} of {done.edges} edges were taken"

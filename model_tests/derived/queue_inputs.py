@@ -1,4 +1,4 @@
-"""What the simulated application gives to the queue: retry policies, errors and bad values."""
+"""These are the inputs of the simulated queue: retry policies, errors of tasks, and bad values."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ RETRY_IN: dict[type[BaseException], Interval] = {
 }
 
 ERRORS: dict[str, type[BaseException]] = {
-    "fail": UnicodeError,  # The entry of its base class applies.
+    "fail": UnicodeError,  # `RETRY_IN` has no entry for this class, so that of ValueError applies.
     "fail for good": IndexError,
     "fail with a growing delay": KeyError,
     "fail with a broken interval": ZeroDivisionError,
@@ -38,11 +38,11 @@ ERRORS: dict[str, type[BaseException]] = {
     "exit": SystemExit,
     "cancel": asyncio.CancelledError,
 }
-"""Each of these steps of a task raises an error."""
+"""A task whose script contains one of these steps raises the given error."""
 
 
 def delay_after(error: BaseException, attempt: int) -> Delay | None:
-    """Return the delay that `RETRY_IN` means, or None if it forbids a retry (U2)."""
+    """Return the range of delays that `RETRY_IN` allows, or None if it forbids a retry (U2)."""
     if isinstance(error, ValueError | OSError | SystemExit | asyncio.CancelledError):
         return Delay(RETRY_S, RETRY_S)
     if isinstance(error, KeyError):
@@ -68,10 +68,10 @@ _ENDLESS: list[object] = []
 _ENDLESS.append(_ENDLESS)
 
 REFUSED: dict[str, object] = {"an object": object(), "a number as key": {1: 1}, "a cycle": _ENDLESS}
-"""An enqueue must refuse each of these arguments."""
+"""An enqueue must refuse each of these arguments, because JSON cannot represent it."""
 
 WRITE_ONCE = "write once"
-"""`Codec` turns this argument into one that it cannot write again (D39)."""
+"""`Codec` reads this argument back as a value that it cannot write again (D39)."""
 
 
 class Codec:

@@ -1,7 +1,9 @@
-"""The promises of the queue that need a clock or a count, which the specification does not have.
+"""Check those guarantees of the queue that need a clock or a count.
 
-`WatchedStore` stands between each queue and its store, and tells `Promises` what happens. Most
-promises are checked whenever every thread waits, unless a fault has struck a short time ago.
+The specification cannot express them, so the judge of histories does not check them. `WatchedStore`
+wraps the store of each queue, and reports each call to `Promises`. Most guarantees are checked
+whenever all threads wait. They are suspended for a short time after a fault, because the queue
+needs that time to recover.
 """
 
 from __future__ import annotations
@@ -44,7 +46,7 @@ from lychgate.records import DeadTask
 if TYPE_CHECKING:
     from derived.queue_world import Node, World
 
-# The documented times are repeated here, so that a change of the engine's constants shows.
+# These documented times are not imported, so that a test fails if the engine's constants change.
 HAND_OVER_S = 0.5
 LEAVE_S = 5.0
 CLEAN_UP_S = 1.0
@@ -55,7 +57,7 @@ ROUNDING_S = 0.01
 
 @dataclass(eq=False)
 class Shift:
-    """One call of `run`."""
+    """A shift is one call of `Queue.run`, from its start to its return."""
 
     name: str
     node: Node
@@ -69,15 +71,16 @@ class Shift:
     has_claimed: bool = False
     has_overrun: bool = False
     frozen_s: float = 0.0
-    free_since: float = math.inf  # A thread has been idle since then.
-    woken: tuple[float, int] = (-math.inf, 0)  # This is the time and step of the last `wake`.
+    free_since: float = math.inf  # The worker has had an idle thread since this time.
+    woken: tuple[float, int] = (-math.inf, 0)  # These are the time and step of the last `wake`.
     heartbeat_due_at: float = math.inf
     idle_polls: int = 0
     reasons_to_poll: int = 0
     claims: dict[int, Claim] = field(default_factory=dict)  # The keys are the slots' numbers.
-    ending: dict[int, Claim] = field(default_factory=dict)  # The worker awaits these answers.
+    ending: dict[int, Claim] = field(default_factory=dict)  # A `finish` is in progress for these.
     runs: list[RunUnderWay] = field(default_factory=list)
-    unstored: set[int] = field(default_factory=set)  # These slots have tried to store an outcome.
+    # These slots have not yet stored their outcome.
+    unstored: set[int] = field(default_factory=set)
 
     def is_stopping(self) -> bool:
         return self.worker is not None and bool(self.worker._is_stopping())
@@ -97,12 +100,12 @@ class RunUnderWay:
 
 @dataclass(eq=False)
 class Waiting:
-    """A task that waits. It has its times once the call that stores it has returned."""
+    """A task that waits in the store. Its times are set when the call that stores it returns."""
 
     due_at: float = math.inf
     publish_at: float = math.inf  # This is `due_at` on the wall clock.
     step: int = 0
-    owner: Shift | None = None  # Unless the store is shared, only this worker has the task.
+    owner: Shift | None = None  # Unless the store is shared, only this worker can claim it.
 
 
 class Promises:
@@ -110,21 +113,21 @@ class Promises:
         self._world = world
         self._scheduler = world.scheduler
         self.waiting: dict[str, Waiting] = {}
-        self.stored: set[str] = set()  # The store may have these tasks, and has no others.
+        self.stored: set[str] = set()  # The store may contain these tasks, but no others.
         self.successors: dict[str, str] = {}
-        self.damaged: dict[str, object] = {}  # Each id has the value that the store has got.
-        self.may_be_dead: set[str] = set()  # A claim that was not lost has tried to end so.
+        self.damaged: dict[str, object] = {}  # This maps ids to the damaged values in the store.
+        self.may_be_dead: set[str] = set()  # A valid claim has tried to dead-letter these tasks.
         self.last_work_at = self.last_retry_due_at = 0.0
-        self._most_stored = 0  # This is the largest size of `stored` at this moment.
-        self.has_doubts = False  # `stored` may be too large.
+        self._most_stored = 0  # This is the largest size of `stored` since the last `check`.
+        self.has_doubts = False  # If this is set, `stored` may name tasks that the store lacks.
         self._first_claimed_at: dict[str, float] = {}
         self._runs: dict[int, RunUnderWay] = {}  # The keys are the ids of the claims.
         self._tokens: Counter[str] = Counter()
         self._stalled: Counter[Node] = Counter()
-        self._handed_over_at = 0.0  # A worker has last left its tasks to others at this time.
+        self._handed_over_at = 0.0  # At this time, a worker last left its tasks to other workers.
 
     def check(self) -> None:
-        """Check a moment at which every thread waits."""
+        """Check the guarantees at a moment when all threads wait."""
         world, now = self._world, self._scheduler.now
         self._most_stored = len(self.stored)
         for shift in world.shifts:
@@ -175,7 +178,8 @@ class Promises:
             shift.free_since = math.inf
             return
         shift.free_since = min(shift.free_since, now)
-        polls_s = POLL_S * (1 + self._stalled[shift.node])  # A poll that stalls finds nothing.
+        # Each stalled call may be a poll that finds nothing, so it allows one more interval.
+        polls_s = POLL_S * (1 + self._stalled[shift.node])
         for task_id, task in self.waiting.items():
             since, label = self._available_since(task, shift), self._world.labels[task_id]
             is_late = now > max(since, shift.free_since) + polls_s + ROUNDING_S
@@ -205,13 +209,13 @@ class Promises:
             max(filter(None, crashes), default=0) >= max(1, self._world.limits.crashes_max - 1)
         )
 
-    # The application calls the following methods.
+    # The simulated application calls the following methods.
 
     def is_undisturbed(self) -> bool:
         return self._world.trouble_ends_at < 0 and not self.has_doubts
 
     def returned(self, shift: Shift, error: BaseException | None) -> None:
-        """Check that `run` has ended for a reason."""
+        """Check that `run` had a valid reason to return or to raise this error."""
         world, now = self._world, self._scheduler.now
         had_trouble = world.trouble_ends_at > shift.began_at
         if isinstance(error, TimeLimitExceeded):
@@ -232,7 +236,7 @@ class Promises:
         self._handed_over_at = max(now, world.trouble_ends_at)
 
     def refused(self, began_at: float) -> None:
-        """Check an enqueue that has raised QueueFull."""
+        """Check that an enqueue which has raised QueueFull waited long enough for a full queue."""
         limits = self._world.limits
         assert current() is None, "a task has waited for room"
         waited = self._scheduler.now - began_at
@@ -331,7 +335,7 @@ class Promises:
         self._first_claimed_at.setdefault(claim.task_id, self._scheduler.now)
 
     def is_superseded(self, claim: Claim) -> bool:
-        """Return True if the store has given the task to somebody else since this claim."""
+        """Return True if the store has granted a newer claim on the same task."""
         return self._world.storage.has_leases and claim.token < self._tokens[claim.task_id]
 
     def finishing(self, shift: Shift, claim: Claim, outcome: Outcome) -> None:
@@ -348,7 +352,8 @@ class Promises:
         if run is not None and run.error is not None and now < run.hangs_at:
             self._a_failure_follows_the_policy(run, run.error, outcome)
         if run is not None and now >= run.hangs_at and isinstance(outcome, Retry | DeadLetter):
-            self._world.let_fail(run.number)  # It may have returned just after it was taken away.
+            # The task may have returned just after the worker gave up on it.
+            self._world.let_fail(run.number)
         if run is not None and run in shift.runs:
             if isinstance(outcome, GiveBack):
                 assert shift.stopped_at is not None, "a worker gives back a task that it runs"
@@ -372,7 +377,10 @@ class Promises:
 
 
 class WatchedStore:
-    """Puts a seam before and after each call of a store, and notes what the call has done."""
+    """This wrapper reports each call of a store to `Promises`.
+
+    It also puts a seam before and after the call. queue_storages.py explains seams.
+    """
 
     poll_interval = POLL_S
 
@@ -394,7 +402,8 @@ class WatchedStore:
             try:
                 receipts: list[Receipt] = self._store.put([self._damaged(task) for task in tasks])
             except (ConfigError, ClosedError, Refused) as error:
-                self._promises.has_doubts |= isinstance(error, Refused)  # The adapter keeps a hint.
+                # After a refused add, the adapter may still count the task.
+                self._promises.has_doubts |= isinstance(error, Refused)
                 for task in tasks:
                     self._promises.has_not_stored(task.task_id)
                 raise
@@ -490,7 +499,8 @@ class WatchedStore:
                 promises.may_be_dead.add(claim.task_id)
             try:
                 was_held, following = call()
-            except Refused:  # The worker must now choose another outcome (D39).
+            except Refused:
+                # The store cannot write the value, so the worker must choose another outcome (D39).
                 with self._world.checking():
                     assert self._world.work_of(claim.task_id).value == WRITE_ONCE
                 del self._outcomes[id(claim)]

@@ -1,9 +1,12 @@
-"""The four kinds of store under the simulated queue, and the places where faults can strike them.
+"""These are the four kinds of store under the simulated queue, with the places where they fail.
 
-A *seam* is a place where the running thread may lose its turn, and where a fault may strike. Each
-call of `Store` has one before and one after it. Disk has another one at each system call, SQLite
-around each transaction, and the plain backend around each of its methods. `read_tasks` of Disk
-needs no system call, but that of another backend might, so it has a seam of its own.
+A *fault* is something that the simulation does to a process: an injected error, a stalled call, a
+freeze, a stop, a kill, an outage of the store, or a power cut.
+
+A *seam* is a place where the scheduler may switch threads, and where a fault may occur. There is a
+seam before and after each call of `Store`. `Disk` has another one at each system call, SQLite
+around each transaction, and the plain backend around each of its methods. `Disk.read_tasks` makes
+no system call, but the same method of another backend might, so it gets a seam of its own.
 """
 
 from __future__ import annotations
@@ -41,7 +44,7 @@ STORE = "/store"
 
 
 class Injected(OSError):
-    """The simulation has made a call fail."""
+    """The simulation raises this error to make a call fail."""
 
 
 class Surroundings(Protocol):
@@ -49,20 +52,23 @@ class Surroundings(Protocol):
     history: list[Event]
 
     def seam(self, name: str) -> None:
-        """Let other threads run, and let a fault strike. Raise Injected if the call must fail."""
+        """Let other threads run, and apply any fault. Raise Injected if the call must fail."""
 
     def record(self, event: Event) -> None: ...
 
 
 class Storage:
-    """What outlasts the processes. This one is `Memory`, which never fails."""
+    """A storage holds the data that outlives the processes.
+
+    This one is `Memory`, and never fails.
+    """
 
     can_fail = False
     has_keys = True
     has_leases = False
     is_shared = True  # Any worker can claim any task, and each call is atomic.
     is_for_one_process = False
-    seams_in_a_call = 4  # Few calls have more.
+    seams_in_a_call = 4  # Few calls of this store pass more seams than this.
 
     def __init__(self, world: Surroundings, fsync_frequency: float) -> None:
         self._world = world
@@ -73,36 +79,43 @@ class Storage:
         return self._memory
 
     def for_asyncio(self, backend: Any, process: Process) -> Any:
-        """Return an open backend in one of the forms that `aio.Queue` takes."""
+        """Return an open backend in one of the forms that `aio.Queue` accepts."""
         return backend
 
     def inherit(self, backend: Any, parents_backend: Any) -> None:
-        """Give a backend what a forked child has in its memory from the backend of its parent."""
+        """Copy into a backend the memory that a forked child inherits from its parent."""
 
     def kill(self, process: Process) -> None:
-        """Do what the system does when a process ends."""
+        """Release what the operating system releases when a process ends."""
 
     def cut_power(self) -> int | None:
-        """Lose what was not durable. Return how long the history was at the first such write."""
+        """Discard what was not durable.
+
+        Return the length of the history at the first acknowledged write that may be lost, or None
+        if there is no such write.
+        """
         return None
 
     def unsynced_since(self, process: Process) -> float | None:
-        """Return the time of the oldest write of a process that is not durable."""
+        """Return the time of this process's oldest write that is not yet durable, or None."""
         return None
 
     def dead_tasks(self) -> list[DeadTask]:
         return self._memory.list_dead_tasks()
 
     def ids(self) -> list[str]:
-        """Return the ids of the tasks that wait or are claimed, after all processes ended."""
+        """Return the ids of the waiting and claimed tasks. All processes must have ended."""
         return [task_id for task_id, _, _ in self._memory.pending_tasks()]
 
     def close(self) -> None:
-        """Remove what the simulation has left outside of its memory."""
+        """Remove the real files that this storage has created."""
 
 
 class Coroutines:
-    """A third party's backend under asyncio. Each method calls a blocking one in a thread."""
+    """This imitates a third party's asyncio backend.
+
+    Each method runs a blocking one in a thread.
+    """
 
     def __init__(self, backend: Any, process: Process) -> None:
         self._backend = backend
@@ -114,11 +127,11 @@ class Coroutines:
 
     async def _call(self, name: str, *arguments: object, **options: object) -> object:
         call = self._process.call(partial(getattr(self._backend, name), *arguments, **options))
-        return await to_its_end(call)  # So no call takes effect after it has returned.
+        return await to_its_end(call)  # No call may take effect after it has returned.
 
 
 class PlainStorage(Storage):
-    """A backend that has only the seven methods."""
+    """This backend has only the seven required methods."""
 
     can_fail = is_for_one_process = True
     has_keys = is_shared = False
@@ -138,8 +151,10 @@ class PlainStorage(Storage):
         self._world.seam("backend")
         result = getattr(self._memory, name)(*arguments)
         self._world.seam("backend")
-        if name == "add_dead_task":  # A call that has failed may be repeated, but this one has not.
-            record = arguments[0], arguments[2]  # Each death has an error of its own.
+        # The queue may repeat a call that has failed, but this call has succeeded.
+        if name == "add_dead_task":
+            # The error object identifies one failure of the task.
+            record = arguments[0], arguments[2]
             if record in self._added:
                 self._world.scheduler.failures.append(AssertionError("a task has two dead records"))
             self._added.append(record)
@@ -153,7 +168,7 @@ class Write(NamedTuple):
 
 
 class DiskStorage(Storage):
-    """The real `Disk` on a simulated file system."""
+    """This is the real `Disk` on a simulated file system."""
 
     can_fail = True
     has_keys = is_shared = False
@@ -164,7 +179,8 @@ class DiskStorage(Storage):
         self._fsync_frequency = fsync_frequency
         self._machine = Machine(crash_state_of({"store": DIRECTORY}))
         self._fs: dict[Process, SimFs] = {}
-        self._unsynced: dict[str, Write] = {}  # Each log has its oldest such write.
+        # This maps each log to its oldest write that is not durable.
+        self._unsynced: dict[str, Write] = {}
 
     def open(self, process: Process) -> Any:
         self._fs[process] = SimFs(self._machine)
@@ -194,7 +210,7 @@ class DiskStorage(Storage):
         self._fs[process].kill()
 
     def cut_power(self) -> int | None:
-        """Leave the durable or the latest names, and of each file the durable or latest bytes."""
+        """Keep either the durable or the latest names, and do the same for each file's bytes."""
         disk, choose = self._machine.disk, self._world.scheduler.random.choice
         durable, directory = (
             read_free(disk, len(disk.log), PORTABLE),
@@ -247,13 +263,13 @@ class DiskStorage(Storage):
         return [path for path in paths if path.startswith(f"{STORE}/{PREFIX}0-")]
 
     def _note_copies(self, process: Process) -> None:
-        """Tell the judge if a fault strikes while the process moves tasks between two logs."""
+        """Tell the judge that tasks may run twice, if the process is copying them between logs."""
         if len(self._open_logs(process)) > 1:
             self._world.record(MayRepeat())
 
 
 class _Port:
-    """The port `Fs` of one process. It has the clocks and the random numbers of that process."""
+    """This is the port `Fs` of one process, with that process's clocks and random numbers."""
 
     def __init__(self, storage: DiskStorage, process: Process) -> None:
         self._system_call = partial(storage.system_call, process)
@@ -267,13 +283,17 @@ class _Port:
 
 
 class SqliteStorage(Storage):
-    """The real `Sql` on a real file. A power cut is only a kill, as SQLite syncs each commit."""
+    """This is the real `Sql` on a real file.
+
+    A power cut only kills the processes, because SQLite makes each commit durable.
+    """
 
     can_fail = has_leases = True
 
     def __init__(self, world: Surroundings, fsync_frequency: float) -> None:
         self._world = world
-        in_memory = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None  # It needs no fsync.
+        # A file in memory makes SQLite's fsyncs fast.
+        in_memory = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
         self._directory = tempfile.TemporaryDirectory(dir=in_memory)
         self.path = f"{self._directory.name}/tasks.db"
         self._url = f"sqlite:///{self.path}"

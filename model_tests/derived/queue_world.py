@@ -1,8 +1,10 @@
-"""Processes that use the public `Queue` or `aio.Queue`, their tasks, and the faults that hit them.
+"""Simulate processes that use the public `Queue` or `aio.Queue`, with their tasks and faults.
 
-The world writes down the history that the specification judges. It also tells `Promises` about each
-call of the store, for the checks that need time. The application's code is written once, as
-coroutines. On a blocking queue these never suspend, and each runs in a thread of its own.
+`World` records the history that the specification judges. It also reports each call of the store to
+`Promises`, which checks the guarantees about time. queue_storages.py defines faults and seams.
+
+The application's code is written once, as coroutines. With a blocking queue these coroutines never
+suspend, and each runs in a thread of its own.
 """
 
 from __future__ import annotations
@@ -53,25 +55,27 @@ from lychgate.queue.task import Current, Registry, Task, current
 DURATIONS = {"short": 0.25, "long": 3.0, "hang": 20.0}
 STORE_ERRORS = (Injected, StorageError, DeadTasksLockTimeout)
 
-# The thread that ticks has the name "heartbeat", because no heartbeat reaches such a backend.
+# This names the call of the store that a thread is in. The thread that calls `tick` gets the
+# default name, which is unambiguous because a backend with `tick` receives no heartbeats.
 _store_call = ContextVar("store_call", default="heartbeat")
 _own_shift: ContextVar[list[Shift]] = ContextVar("own_shift")
 
 RECOVERY_S = 2.5
-"""This long after a fault, each failed call has been repeated, and each worker has been heard."""
+"""Within this time after a fault, workers repeat their failed calls and send a heartbeat."""
 
 
 class Work(NamedTuple):
-    """A task. Each run does the next step of the script, and the last step is repeated."""
+    """A task with a script. Each run takes the next step, and later runs repeat the last step."""
 
     script: tuple[str, ...] = ("succeed",)
-    name: str = "coroutine"  # Only `aio.Queue` has a coroutine, and an old release lacks "new".
-    value: str = "sound"  # The others are WRITE_ONCE, and the keys of DAMAGE and of REFUSED.
+    # Only `aio.Queue` runs this task as a coroutine. An old release does not know the name "new".
+    name: str = "coroutine"
+    value: str = "sound"  # The other values are WRITE_ONCE and the keys of DAMAGE and REFUSED.
 
 
 @dataclass
 class Trap:
-    """A fault that strikes the process that passes a seam, after `skip` others have passed it."""
+    """A trap applies a fault to the thread that passes a seam, after `skip` earlier passages."""
 
     seam: str
     skip: int
@@ -81,7 +85,7 @@ class Trap:
 
 @dataclass(eq=False)
 class RetryCall:
-    """A call under way that may retry these dead tasks."""
+    """A call in progress that may retry the dead tasks with these labels."""
 
     node: Node
     labels: list[str]
@@ -97,18 +101,19 @@ class World:
         self.limits, self.fsync_frequency = limits, fsync_frequency
         self.storage = STORAGES[storage](self, fsync_frequency)
         self.promises = Promises(self)
-        self.nodes: list[Node] = []  # These are the processes that live.
+        self.nodes: list[Node] = []  # These are the live processes.
         self.shifts: list[Shift] = []  # These are the calls of `run` that have not ended.
         self.retries: list[RetryCall] = []
         self.seams_passed: list[str] = []
         self.loops: list[Loop] = []
         self.traps: list[Trap] = []
-        self.labels: dict[str, str] = {}  # Each id has the label of its task.
-        self.tasks: dict[str, int] = {}  # Each label has the number of its runs.
+        self.labels: dict[str, str] = {}  # This maps each task id to the label of its task.
+        self.tasks: dict[str, int] = {}  # This maps each label to the number of runs so far.
         self.works: dict[str, Work] = {}
         self.numbers = count(1)
-        self.calm_at = 0.0  # From this time on, the promises about time hold again.
-        self.trouble_ends_at = -math.inf  # Unlike `calm_at`, this includes single stalled calls.
+        self.calm_at = 0.0  # From this time on, the guarantees about time apply again.
+        # Unlike `calm_at`, this also covers a stalled call that blocks no other thread.
+        self.trouble_ends_at = -math.inf
         self._silence_ends_at = self._outage_ends_at = 0.0
         self.highest_clock_error = 0.0
         self._jumps_ahead = 0.0
@@ -141,7 +146,7 @@ class World:
 
     @contextmanager
     def checking(self) -> Iterator[None]:
-        """Report a failed check that the worker would take for an error of a task or the store."""
+        """Record a failed assertion, because the worker would catch it like an error of a task."""
         try:
             yield
         except AssertionError as failure:
@@ -153,10 +158,13 @@ class World:
         self.record_states()
         self.promises.check()
 
-    # The following methods write the history.
+    # The following methods record the history.
 
     def time(self) -> float:
-        """Return a time that follows the wall clock ahead but not back, as due times may."""
+        """Return a time that follows forward jumps of the wall clock, but not backward jumps.
+
+        A task may become due by this time, because the queue treats jumps in the same way.
+        """
         return self.scheduler.now + self._jumps_ahead
 
     def record(self, event: events.Event) -> None:
@@ -165,7 +173,7 @@ class World:
             self.history.append(event)
 
     def record_states(self) -> None:
-        """Record the time, which workers have begun to stop, and which may be taken for dead."""
+        """Record the time, the workers that began to stop, and those whose leases may expire."""
         if self.time() != self._recorded_time:
             self._recorded_time = self.time()
             self.history.append(events.Time(self.time()))
@@ -184,7 +192,7 @@ class World:
                 self.history.append((events.Silent if is_silent else events.Heard)(shift.name))
 
     def let_fail(self, run: int) -> None:
-        """Say that a run has failed by its time limit, whatever it has returned."""
+        """Record that a run has failed because of its time limit, whatever it has returned."""
         for position, event in enumerate(self.history):
             if isinstance(event, events.Ended) and event.run == run:
                 self.history[position] = replace(event, failed=True, retry_in=RETRY_S - ROUNDING_S)
@@ -221,10 +229,10 @@ class World:
         return next(iter(self.labels), None)
 
     def has_callers(self) -> bool:
-        """Return True if a call other than `run` is under way."""
+        """Return True if the application is in a call other than `run`."""
         return sum(node.calls_under_way for node in self.nodes) > len(self.shifts)
 
-    # The following methods are the faults.
+    # The following methods inject the faults.
 
     def seam(self, name: str) -> None:
         scheduler = self.scheduler
@@ -310,7 +318,7 @@ class World:
         node.process.freeze(math.inf)
 
     def await_sweep(self) -> None:
-        """Allow for the time in which the store finds the claims of a worker that is gone."""
+        """Suspend the checks of time until the store can have freed a dead worker's claims."""
         if self.storage.has_leases:
             gone_at = max(self.scheduler.now, self.trouble_ends_at)
             self.calm_at = max(self.calm_at, gone_at + 2 * LEASE_S)
@@ -320,13 +328,13 @@ class World:
             self.kill(node)
         self.promises.lost_power()
         if (first := self.storage.cut_power()) is not None:
-            # An enqueue that was not yet synced promises as little as one that has not returned.
+            # An enqueue that was not yet durable may be lost, like one that has not returned.
             later = self.history[first:]
             self.history[first:] = [it for it in later if not isinstance(it, events.Enqueued)]
 
 
 class Node:
-    """One process with one queue."""
+    """A node is one simulated process with one queue."""
 
     def __init__(
         self, world: World, is_async: bool, is_old_release: bool, parent: Node | None
@@ -338,8 +346,8 @@ class Node:
         self.may_cancel = self.stop_has_returned = False
         self._cancelled_at: dict[object, float] = {}
         self._raised: list[Current | None] = []
-        self.coroutines = 0  # This many tasks run on the loop.
-        self.coroutines_ignoring = 0  # This many of them were cancelled, but go on.
+        self.coroutines = 0  # This many tasks are running on the event loop.
+        self.coroutines_ignoring = 0  # This many of them were cancelled, but keep running.
         self.calls_under_way = 0
         self.counts: Counter[str] = Counter()  # The queue's own counters must agree with these.
         self.loop = Loop(world.scheduler) if is_async else None
@@ -357,7 +365,8 @@ class Node:
             clock=self.process,
             threads=self.process,
         )
-        if parent is not None:  # A forked child has only what its parent kept under its own pid.
+        # A forked child inherits its parent's state, under the parent's pid.
+        if parent is not None:
             world.storage.inherit(self.backend, parent.backend)
             self.queue._processes._by_pid = dict(parent.queue._processes._by_pid)
         self.inside: Any = self.queue._processes.mine()
@@ -376,7 +385,7 @@ class Node:
         return work.value == "sound" and self.knows(work.name)
 
     def spawn(self, call: Callable[..., Coroutine[Any, Any, object]], *arguments: object) -> None:
-        """Let the application begin a call of the queue, unless a trap has just killed it."""
+        """Let the application begin a call of the queue, unless a trap has killed the process."""
         if self not in self.world.nodes:
             return
 
@@ -401,7 +410,10 @@ class Node:
             self.loop.call_soon_threadsafe(begin)
 
     def cancel(self, index: int | None) -> None:
-        """Cancel one call of the application, or every task, as a loop does when it ends."""
+        """Cancel one call of the application.
+
+        If `index` is None, cancel every asyncio task, as `asyncio.run` does when it ends.
+        """
 
         def cancel() -> None:
             calls = [task for task in self._calls if not task.done()]
@@ -417,18 +429,18 @@ class Node:
         assert self.loop is not None
         self.may_cancel = True
         if index is None and isinstance(self.queue._setup.backend, Bridge):
-            self.world.disturb(
-                0
-            )  # A call of the backend is a task too, and fails if it is cancelled.
+            # A call of the backend is an asyncio task too, and fails if it is cancelled.
+            self.world.disturb(0)
         for shift in self.world.shifts:
             if shift.node is self and shift.stopped_at is not None:
-                self.world.record(events.Stopping(shift.name))  # The grace may end at once.
+                # A cancellation may end the grace period at once.
+                self.world.record(events.Stopping(shift.name))
         self.loop.call_soon_threadsafe(cancel)
 
     def _run_loop(self, loop: Loop) -> None:
         try:
             loop.run_forever()
-        finally:  # The simulation has ended, and each call that the tasks now make raises Shutdown.
+        finally:  # The simulation has ended, so each further call of a task raises Shutdown.
             for task in asyncio.all_tasks(loop):
                 with suppress(BaseException):
                     task.get_coro().throw(Shutdown())
@@ -440,11 +452,12 @@ class Node:
     ) -> bool:
         """Enqueue one task or a batch. Return False if the queue has rejected it."""
         if any(work.value in REFUSED for work in works):
-            works = [work for work in works if work.value in REFUSED][:1]  # Others might be stored.
+            # Enqueue only the bad value, because the rest of a refused batch might be stored.
+            works = [work for work in works if work.value in REFUSED][:1]
         world, began = self.world, self.process.elapsed()
         calls = [self._announce(work, delay, key) for work in works]
         options: dict[str, object] = {}
-        if delay is not None:  # The three ways to give a delay take turns.
+        if delay is not None:  # Choose one of the three ways to specify a delay.
             until = datetime.fromtimestamp(self.process.now() + delay, UTC)
             forms = [("delay", delay), ("delay", timedelta(seconds=delay)), ("delay_until", until)]
             options = dict([world.scheduler.random.choice(forms)])
@@ -471,7 +484,7 @@ class Node:
         return True
 
     async def enqueue_in_transaction(self, work: Work, key: str | None, commits: bool) -> None:
-        """Enqueue through the application's connection. No other thread runs meanwhile."""
+        """Enqueue in the application's own transaction, while no other thread runs."""
         world, call = self.world, self._announce(work._replace(value="sound"), None, key)
         assert isinstance(world.storage, SqliteStorage)
         with closing(sqlite3.connect(world.storage.path)) as db:
@@ -490,7 +503,7 @@ class Node:
         self._acknowledge(call, task_id)
 
     async def fill(self) -> None:
-        """Check that a lone producer is stopped at the high-water mark, if no worker makes room."""
+        """Check that the queue stops a lone producer at the high-water mark."""
         world, first = self.world, len(self.world.history)
         accepted = [await self.enqueue([Work()]) for _ in range(world.limits.high_water + 1)]
         has_worker = any(isinstance(it, events.Started) for it in world.history[first:])
@@ -503,11 +516,11 @@ class Node:
         due = None if delay is None else world.time() + delay - 0.01
         is_unloadable = name == "new" or work.value != "sound"
         world.record(events.Enqueuing(label, due, key, MAX_RETRIES[name], is_unloadable))
-        if work.value == WRITE_ONCE:  # The store can keep no count for this task.
+        if work.value == WRITE_ONCE:  # The store cannot update this task's count of attempts.
             world.record(events.MayRepeat({label}))
         world.tasks[label], world.works[label] = 0, work._replace(name=name)
         for retry in world.retries:
-            # The new task may be dead before that call reads the list.
+            # The new task may already be dead when that call lists the dead tasks.
             if retry.is_for_all and retry.node.can_revive(label):
                 retry.labels.append(label)
                 world.record(events.Retrying(label))
@@ -521,7 +534,7 @@ class Node:
         self.world.record(events.Enqueued(label, None if was_added else stored))
 
     async def retry(self, dead_id: str | None) -> None:
-        """Retry one dead task, or all of them."""
+        """Retry the dead task with this id, or all dead tasks if the id is None."""
         world = self.world
         labels = list(world.tasks) if dead_id is None else [world.labels[dead_id]]
         labels = [label for label in labels if self.can_revive(label)]
@@ -535,7 +548,8 @@ class Node:
                 old_ids = {dead_id: await _result(self.queue.retry_dead(dead_id))}
         except NotRetriable:
             old_ids = {}
-        except Exception:  # A call that is only cancelled goes on in its thread.
+        except Exception:
+            # This excludes a cancellation, because a cancelled call continues in its thread.
             world.end_retry(retry, None)
             raise
         retried = {world.labels[old_id] for old_id in old_ids}
@@ -560,7 +574,8 @@ class Node:
             mine[0].was_asked_to_stop = self.has_stopped = True
             await self._outlast(mine[0])
         assert not had_stopped, "a queue that had stopped has run again"
-        self.has_stopped |= is_overtaken  # One run may follow a stop, and must end at once.
+        # One call of `run` may follow `stop`, and it must return at once.
+        self.has_stopped |= is_overtaken
         is_clean = self.shift is not mine[0] or self.coroutines == self.coroutines_ignoring
         assert is_clean or self.may_cancel, "a coroutine outlives its worker"
         world.promises.returned(mine[0], error)
@@ -574,7 +589,7 @@ class Node:
         world.shifts.remove(mine[0])
 
     async def _outlast(self, shift: Shift) -> None:
-        """Wait for the worker's threads. A second cancellation ends `run` while they go on."""
+        """Wait for the worker's threads, which outlive `run` if it is cancelled a second time."""
 
         def has_ended() -> bool:
             return self.inside._worker is not shift.worker
@@ -585,7 +600,7 @@ class Node:
             await to_its_end(self.process.call(partial(self.world.scheduler.wait, has_ended)))
 
     def _new_worker(self, new_worker: Any, until_idle: bool, run_coroutine: object) -> Any:
-        """Note the moment at which a call of `run` is accepted."""
+        """Record the moment at which the queue accepts a call of `run`."""
         world, worker = self.world, new_worker(until_idle, run_coroutine)
         name = f"worker-{next(world.numbers)}"
         shift = self.shifts[worker._id] = Shift(name, self, until_idle, world.scheduler.now, worker)
@@ -611,7 +626,9 @@ class Node:
             shift.was_asked_to_stop = True
 
     async def inspect(self) -> None:
-        """Check `depth` and `stats`, while no other thread of the world can run."""
+        """Check `depth` and `stats`, unless another event or a recent fault makes
+        them uncertain.
+        """
         world, steps = self.world, len(self.world.history)
         depth, stats = await _result(self.queue.depth()), await _result(self.queue.stats())
         if len(world.history) == steps and world.scheduler.now >= world.trouble_ends_at:
@@ -674,7 +691,8 @@ class Node:
         assert self.world.tasks[label] < 50, "the work never ends"
         script[:] = ["changed"]
         assert step != "changed", "a run sees what an earlier one did to its arguments"
-        has_counts = self.world.works[label].value != WRITE_ONCE  # Or it would kill for ever.
+        # A task whose crashes cannot be counted would kill its workers forever.
+        has_counts = self.world.works[label].value != WRITE_ONCE
         if step in DURATIONS:
             await sleep(DURATIONS[step])
         elif step == "ignore cancellation":
@@ -692,7 +710,8 @@ class Node:
         elif step == "enqueue" and can_enqueue:
             await self.enqueue([Work()])
         elif step == "kill" and self.world.storage.can_fail and has_counts:
-            await sleep(DURATIONS["short"])  # Neighbours get the time to begin.
+            # This gives the other tasks of the worker time to begin.
+            await sleep(DURATIONS["short"])
             self.world.kill(self)
             self.world.scheduler.pause()
 

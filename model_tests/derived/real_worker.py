@@ -1,7 +1,7 @@
-"""A process that runs the core on real files, one step for each line that it reads.
+"""This process runs the core on real files, and takes one step for each line of its input.
 
-test_real_processes.py starts it with the directory of the store. After each line, it prints its
-next step, whether the lock has timed out, and the tasks in its log.
+test_real_processes.py starts it with the directory of the store. After each step, it prints the
+name of its next step, whether the lock has timed out, and the tasks in its log.
 """
 
 from __future__ import annotations
@@ -19,7 +19,8 @@ from lychgate_tools.simulator.stepping import SteppingFs
 
 
 def main(directory: str) -> None:
-    lock.WAIT_SECONDS = 0  # The holder stands still while we run, so waiting would not help.
+    # The holder of the lock is paused while we run, so waiting would not help.
+    lock.WAIT_SECONDS = 0
     fs = OsFs()
     worker = Worker(cast(Fs, SteppingFs(fs)), directory)
     for line in sys.stdin:

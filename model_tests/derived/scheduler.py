@@ -1,9 +1,9 @@
-"""Real threads of which only one runs at a time, under a virtual clock.
+"""Run real threads one at a time, in a reproducible order and under a virtual clock.
 
-A thread may lose its turn whenever it takes a lock, and it loses it when it waits. A
-seeded generator picks the next thread, so one seed always gives the same history. Time moves only
-when every thread waits. `Process` offers the engine's ports for time and for threads, and an event
-loop is one more thread.
+The scheduler may switch threads whenever one takes a lock, and it switches whenever one waits. A
+seeded random generator picks the next thread, so a seed always gives the same history. Time
+advances only when all threads wait. `Process` implements the engine's ports for time and for
+threads. An event loop is scheduled like any other thread.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _STEPS_AT_ONE_TIME_MAX = 100_000
 
 
 class Shutdown(BaseException):
-    """Unwinds a thread after the simulation has ended."""
+    """This exception unwinds a thread after the simulation has ended."""
 
 
 def never() -> bool:
@@ -34,7 +34,7 @@ def never() -> bool:
 
 
 async def to_its_end(future: asyncio.Future[R]) -> R:
-    """Wait for a future, and ignore every cancellation meanwhile."""
+    """Wait for a future, and ignore every cancellation until it is done."""
     while not future.done():
         with suppress(asyncio.CancelledError):
             await asyncio.wait([future])
@@ -46,7 +46,7 @@ class Thread:
         self.process, self.name = process, name
         self.is_ready: Callable[[], bool] = never
         self.deadline = 0.0
-        self.goes_last = False  # Some races need one thread to stand still for many steps.
+        self.goes_last = False  # Some races appear only if one thread is paused for many steps.
         self.baton = threading.Lock()  # The thread runs when it has acquired this lock.
         self.baton.acquire()
 
@@ -56,10 +56,12 @@ class Thread:
 
 
 class Scheduler:
-    """The thread that creates a scheduler is its *driver*, which goes first whenever it can.
+    """The scheduler decides which thread runs.
 
-    `switching` is the chance that a thread loses its turn where it could go on. `before_time_moves`
-    is called when every thread waits. What it raises, or what ends a thread, goes to `failures`.
+    The thread that creates it is the *driver*, which runs first whenever it is ready. `switching`
+    is the probability of a switch at a point where the current thread could continue. The scheduler
+    calls `before_time_moves` when all threads wait. If that function or any thread raises an
+    exception, the exception is appended to `failures`.
     """
 
     def __init__(self, seed: int, switching: float, before_time_moves: Callable[[], None]) -> None:
@@ -85,7 +87,7 @@ class Scheduler:
         return threading.get_ident() == self._driver_id
 
     def is_settled(self) -> bool:
-        """Return True if no thread but the driver can run before time moves."""
+        """Return True if only the driver can run before time advances."""
         return all(thread.can_run_at(self.now) > self.now for thread in self.threads[1:])
 
     def wait(self, is_ready: Callable[[], bool], seconds: float = math.inf) -> None:
@@ -102,18 +104,18 @@ class Scheduler:
             raise Shutdown
 
     def take_steps(self, steps: int) -> None:
-        """Let the driver wait for some steps, and return in the midst of the others' work."""
+        """Let the other threads take this many steps, and return in the middle of their work."""
         self._last_step = self.steps + steps
         self.wait(lambda: self.steps >= self._last_step or self.is_settled())
         self._last_step = math.inf
 
     def sleep(self, seconds: float) -> None:
-        """Let seconds pass. For the driver none do, because it looks at a single moment."""
+        """Let time pass. The driver does not sleep, because it inspects a single moment."""
         if not self.is_driving():
             self.wait(never, seconds)
 
     def pause(self) -> None:
-        """Let the calling thread lose its turn by chance, or because its process is frozen."""
+        """Switch to another thread by chance, or because the caller's process is frozen."""
         if self.is_driving():
             return
         if self.has_ended:
@@ -180,7 +182,8 @@ class Scheduler:
 class Condition:
     """A reentrant lock with a condition variable.
 
-    Only `notify_all` or its time-out wakes a waiter, so a missing notification shows.
+    A waiter wakes only on `notify_all` or on its time-out, so a test notices a missing
+    notification.
     """
 
     def __init__(self, scheduler: Scheduler) -> None:
@@ -192,7 +195,8 @@ class Condition:
     def acquire(self, *, timeout: float = -1) -> bool:
         scheduler = self._scheduler
         scheduler.pause()
-        if scheduler.has_ended:  # The driver cleans up.
+        # The simulation has ended, and the driver needs the lock to clean up.
+        if scheduler.has_ended:
             self._holder = None
         if self._holder not in (None, scheduler.current):
             scheduler.wait(lambda: self._holder is None, math.inf if timeout == -1 else timeout)
@@ -242,7 +246,10 @@ class Condition:
 
 
 class Process:
-    """Threads that freeze and die together. It is the engine's `Clock` and its `LoopThreads`."""
+    """A group of threads that freeze and die together.
+
+    It implements the engine's ports `Clock` and `LoopThreads`.
+    """
 
     def __init__(self, scheduler: Scheduler, pid: int) -> None:
         self._scheduler = scheduler
@@ -250,7 +257,7 @@ class Process:
         self.frozen_until = 0.0
 
     def freeze(self, seconds: float) -> None:
-        """Let no thread run for these seconds. A killed process is frozen for ever."""
+        """Pause all threads for this many seconds. A killed process is paused forever."""
         self.frozen_until = max(self.frozen_until, self._scheduler.now + seconds)
         if seconds == math.inf:
             self._scheduler.forget(self)

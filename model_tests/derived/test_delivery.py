@@ -1,8 +1,9 @@
-"""The twin of spec/delivery/Delivery.tla: the files of the delivery queue, one step at a time.
+"""Check the delivery queue's files against spec/delivery/Delivery.tla, one step at a time.
 
-A rule lets `DeliveryQueue` make one system call, which must be the model's, on the model's file and
-with the model's bytes. A power cut leaves the files that the model names, cut from the bytes that
-the queue has really written. harness.py explains `@action`, and delivery_system.py the cells.
+Each rule lets `DeliveryQueue` make one system call. The call, its file and its bytes must be those
+of the specification. After a power cut, the specification says which cells survive, and the test
+builds the files from the bytes that the queue really wrote. harness.py explains `@action`, and
+delivery_system.py explains cells.
 """
 
 from __future__ import annotations
@@ -42,7 +43,8 @@ class Delivery(Twin):
     def __init__(self, model: Model) -> None:
         super().__init__(model)
         self.system = System(*(int(constant(model.config, it)) for it in ("Room", "SegMax")))
-        self.written: dict[int, list[bytes]] = defaultdict(list)  # It has each inode's cells.
+        # This maps each inode to the bytes of its cells.
+        self.written: dict[int, list[bytes]] = defaultdict(list)
         self.last_clean_flag = b""
 
     def teardown(self) -> None:
@@ -68,7 +70,7 @@ class Delivery(Twin):
     def list_queue(self) -> None:
         if self.before["pc"] == "poisoned" and self.system.queue:
             self.system.begin(self.queue.recover)
-        elif self.before["pc"] == "poisoned":  # An open that has failed leaves no instance.
+        elif self.before["pc"] == "poisoned":  # A failed open leaves no queue object to recover.
             self.system.begin(self.system.open)
             self._step("read", LOCK)
             self._step("overwrite", LOCK)
@@ -83,7 +85,7 @@ class Delivery(Twin):
         self._read()
 
     def _read(self) -> None:
-        """Reading changes nothing, so the queue does all of it at the model's last such step."""
+        """Let the queue read everything at the last reading step, since reads change nothing."""
         if self.state["pc"] not in READING:
             self._step("list_dir", "")
 
@@ -157,7 +159,7 @@ class Delivery(Twin):
     @action
     def kill(self) -> None:
         if self.before["pc"] == "poisoned" and self.system.queue:
-            self.queue.close()  # This must leave what a kill leaves.
+            self.queue.close()  # Closing a poisoned queue must leave the same files as a kill.
         self.system.kill()
 
     @action
@@ -168,7 +170,7 @@ class Delivery(Twin):
 
     @action
     def host_crash(self, then: int) -> None:
-        """The dirty flag is never fsynced, so the last clean one comes back."""
+        """Cut the power. The dirty flag is never fsynced, so its last clean value comes back."""
         files = self._specified_files() | {LOCK: self.last_clean_flag}
         self.system.mount(files, f"{self.system.machine.boot}+")
 
@@ -219,7 +221,7 @@ class Delivery(Twin):
     # TAKING A STEP.
 
     def _begin(self, function: Callable[[], object]) -> None:
-        """Begin a call, unless this step belongs to one that is under way."""
+        """Begin a call of the queue, unless this step belongs to a call in progress."""
         if self.before["pc"] == "idle":
             self.system.begin(function)
 
@@ -239,7 +241,7 @@ class Delivery(Twin):
         self._begin(change)
 
     def _write(self, role: str, out: str) -> None:
-        """Let the queue append to a file. Of a write that ends early, one cell or none arrives."""
+        """Let the queue append to a file. An interrupted write stores one cell or none."""
         file, inode = self._file_behind(role), self.before["fs"]["fd"][role]
         self._expect("append", file)
         assert (call := self.system.next_call)
@@ -259,7 +261,7 @@ class Delivery(Twin):
         assert real == f"{name}({file})", f"the queue calls {real} in place of {name}({file})"
 
     def _step(self, name: str, file: str, out: str = "ok") -> None:
-        """Make the next system call or let it fail, and compare how the call of the queue ends."""
+        """Make the next system call or inject an error, and check how the queue's call ends."""
         self._expect(name, file)
         call, pc = self.system.call, self.state["pc"]
         assert call is not None
@@ -286,7 +288,10 @@ class Delivery(Twin):
         return next(file_name(name) for name, it in _inodes(self.before).items() if it == inode)
 
     def _specified_files(self) -> dict[str, bytes]:
-        """Return the files of the model, with the written bytes for each cell that is not NUL."""
+        """Return the files that the specification expects.
+
+        A cell "0" becomes NUL bytes, and every other cell becomes the bytes that the queue wrote.
+        """
         files = {}
         for name, inode in _inodes(self.state).items():
             cells = zip(_cells(self.state, name), self.written[inode], strict=False)
@@ -312,5 +317,5 @@ def test_random_behaviours(model: str) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("model", ["DeliveryTinyKill", "DeliveryTinyTwice"])
 def test_every_edge(model: str) -> None:
-    """Walk the smallest graphs. `./dev walk` walks the others as well."""
+    """This test walks only the smallest graphs. `./dev walk` also walks the others."""
     print(walk_every_edge(Delivery, model))

@@ -1,8 +1,9 @@
-"""The twin of spec/delivery/DeliverySpec.tla: leases, receipts, order, and a clock that jumps.
+"""Check leases, receipts, order and clock jumps against spec/delivery/DeliverySpec.tla.
 
-A rule is one call of `DeliveryQueue`, or one move of its clock. One tick is one millisecond, so a
-lease that ends a millisecond early or late is noticed. The queue's clock has an offset from zero,
-and another one from the clock of its file system. harness.py explains `@action`.
+Each rule makes one call of `DeliveryQueue`, or moves its clock. One tick is one millisecond, so the
+test notices a lease that ends a millisecond early or late. The queue's clock starts far from zero
+and differs from the clock of its file system, so the queue cannot pass by reading the wrong clock.
+harness.py explains `@action`.
 """
 
 from __future__ import annotations
@@ -48,7 +49,8 @@ class DeliveryLeases(Twin):
         self.queue = DeliveryQueue("/q", clock=self._clock, fs=self.fs)
 
     def _clock(self) -> float:
-        return float(OFFSET_MS + self.state["now"] + 0.5) / 1000  # The half outweighs rounding.
+        # The extra half millisecond keeps rounding errors from changing the tick.
+        return float(OFFSET_MS + self.state["now"] + 0.5) / 1000
 
     def _item(self, number: int) -> Any:
         return self.state["item"][number - 1]
@@ -86,13 +88,14 @@ class DeliveryLeases(Twin):
 
     @action
     def fail(self) -> None:
-        self.fs.inject(SimulatedFault(self.fs.calls + 2, errno.EIO))  # is_named comes first.
+        # The error hits the second system call, because the first one is `is_named`.
+        self.fs.inject(SimulatedFault(self.fs.calls + 2, errno.EIO))
         with pytest.raises(StorageError):
             self.queue.enqueue(b"")
 
     @action
     def reopen(self) -> None:
-        """At odd times, a new process then reads what the recovery has written."""
+        """Recover the queue. If the time is odd, a new process then reads the recovered files."""
         self.queue.recover()
         if self.state["now"] % 2:
             self.fs.kill()
@@ -145,7 +148,7 @@ class DeliveryLeases(Twin):
 
     @invariant()
     def late_consumers_are_told(self) -> None:
-        """Where the graph has no edge for the holder of a claim, each of its calls is rejected."""
+        """Check that the queue rejects each call of a consumer for which the graph has no edge."""
         if self.state["poisoned"]:
             return
         edges = self.model.edges(self.state.number, "ack")
@@ -163,5 +166,5 @@ class DeliveryLeases(Twin):
 
 @pytest.mark.slow
 def test_random_behaviours() -> None:
-    """`./dev walk` takes every edge."""
+    """This test takes a sample of the edges. `./dev walk` takes all of them."""
     print(run_examples(DeliveryLeases, "DeliveryShort", examples=100))

@@ -1,7 +1,7 @@
-"""The twin of spec/delivery/DeliverySpace.tla: which payloads are admitted, and when a log is full.
+"""Check which payloads the delivery queue admits against spec/delivery/DeliverySpace.tla.
 
-A rule is one call of `DeliveryQueue`. The model has the sizes of the real records, so the files
-must have its sizes, byte for byte. harness.py explains `@action`.
+Each rule makes one call of `DeliveryQueue`. The model uses the sizes of the real records, so the
+files must have exactly the sizes that it predicts. harness.py explains `@action`.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ LETTERS = {"available": "p", "leased": "c", "quarantined": "q"}
 
 
 def claim_item(queue: DeliveryQueue, number: int) -> Claimed:
-    """Claim this item, whatever the order and the leases say. DeliverySpec.tla has those."""
+    """Claim this item regardless of order and leases, which DeliverySpec.tla specifies."""
     index = queue._index
     vars(index)["choose"] = lambda now_ms: index.items[number]
     return queue.claim()
 
 
 def files_in(machine: Machine) -> dict[str, bytes]:
-    """Return what programs see in the directory of the queue."""
+    """Return the name and the content of each file in the queue's directory."""
     entries = machine.directory(PATH).entries if machine.has_dir(PATH) else {}
     return {name: bytes(machine.disk.nodes[entries[name]].data) for name in sorted(entries)}
 
@@ -102,5 +102,5 @@ class DeliverySpace(Twin):
 
 @pytest.mark.slow
 def test_random_behaviours() -> None:
-    """`./dev walk` takes every edge."""
+    """This test takes a sample of the edges. `./dev walk` takes all of them."""
     print(run_examples(DeliverySpace, "DeliverySpaceScarce", examples=100))

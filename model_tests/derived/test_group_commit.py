@@ -1,7 +1,8 @@
-"""The twin of spec/dead-letters/GroupCommit.tla: real threads take every step of it (D14, D41).
+"""Check that real threads take every step of spec/dead-letters/GroupCommit.tla (D14, D41).
 
-Each caller submits its own name to the real `GroupCommit`. The store behind it is a list, whose
-write and fsync stop the thread. The simulator runs the same class over the real stores.
+Each caller submits its own name to the real `GroupCommit`. The store is a list, and the calling
+thread stops before each write and each fsync. The simulator runs the same class with the real
+stores.
 """
 
 from __future__ import annotations
@@ -40,7 +41,10 @@ class GroupCommit(Twin):
         self.durable = set(self.file)
 
     def stops_at(self, call: SystemCall) -> bool:
-        """No thread stops while it holds the lock for joining, so none stops before it either."""
+        """Stop at every call except those on the lock `_joining`.
+
+        No thread stops while it holds that lock, so no thread ever has to wait for it.
+        """
         return call.arguments[:1] != (self.group._joining,)
 
     def teardown(self) -> None:
@@ -91,7 +95,7 @@ class GroupCommit(Twin):
 
     @action
     def done(self) -> None:
-        """Every caller has left."""
+        """Do nothing, because every caller has returned."""
 
     @invariant()
     def the_file_matches(self) -> None:
@@ -137,7 +141,7 @@ def test_callers_that_share_no_write_are_noticed() -> None:
         walk_every_edge(GroupCommit, "GroupCommit")
 
 
-def test_a_follower_that_gets_another_error_than_its_leader_is_noticed() -> None:
+def test_a_follower_whose_error_differs_from_its_leaders_is_noticed() -> None:
     with (
         mock.patch.object(group_commit, "copy", lambda error: LychgateError()),
         pytest.raises(AssertionError, match="has another result"),

@@ -1,4 +1,4 @@
-"""The judge accepts what the queue may do, and rejects each broken promise for the right reason."""
+"""The judge accepts the histories that a queue may produce, and says why it rejects the others."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ REVIVED = [*DEAD, Retrying("a"), Retrying("a"), Retried("a"), Retried("a"), *run
 KEYED: list[Event] = [Started("v"), *put("a", key="k")]
 NEIGHBOUR = [*put("b"), Began("b", "w", 1, 9)]
 
-# Each row has a common beginning, an end that is allowed, an end that is not, and the reason.
+# A row consists of a common beginning, an allowed end, a forbidden end, and the judge's reason.
 Row = tuple[list[Event], list[Event], list[Event], str]
 ROWS: dict[str, Row] = {
     "lost": (WAITS, [Seen({}, {"a"})], [EMPTY], "is lost"),
@@ -173,7 +173,7 @@ def test_the_judge_tells_two_histories_apart(name: str) -> None:
     assert "Enqueuing(task='a'" in str(raised.value)
 
 
-def test_only_a_disk_may_have_a_task_in_both_places() -> None:
+def test_only_the_disk_backend_may_have_a_task_both_waiting_and_dead() -> None:
     history = [*DEAD, Killed("v"), Seen({"a": 2}, {"a"})]
     judge(history, DISK)
     with pytest.raises(Rejected, match="should have left the store"):

@@ -1,14 +1,17 @@
-"""Hypothesis chooses calls, schedules and faults for the real queue. The specification judges.
+"""Test the real queue under deterministic simulation, and let the specification judge the result.
 
-    scheduler.py       runs one thread at a time, under a virtual clock
-    queue_storages.py  has the stores: Disk on the simulated file system, SQLite, Memory, and a
-                       backend with only the seven methods
-    queue_inputs.py    has the retry policy, the errors of tasks, and damaged and refused values
-    queue_world.py     has the processes, their tasks and the faults, and writes the history
-    queue_promises.py  checks what needs a clock or a count, which the specification does not have
+Hypothesis chooses the calls, the thread schedule and the faults. These files do the rest:
 
-A rule only begins a call, and may set traps. Its last argument says how long the threads then run,
-so calls overlap in every way. At the end the faults cease, and a worker must finish all tasks.
+    scheduler.py       runs one thread at a time, under a virtual clock.
+    queue_storages.py  provides the stores: Disk on the simulated file system, SQLite, Memory, and
+                       a backend with only the seven required methods. It also defines *faults*.
+    queue_inputs.py    provides the retry policy, the errors of tasks, and bad values.
+    queue_world.py     simulates the processes, their tasks and the faults, and records the history.
+    queue_promises.py  checks the guarantees about time and counts, which the specification lacks.
+
+A rule only begins a call. It may also set *traps*, which inject a fault at a later step. Its last
+argument says how long the threads then run, so calls can overlap in any way. At the end the faults
+stop, and a worker must finish all tasks.
 """
 
 from __future__ import annotations
@@ -69,7 +72,9 @@ THEN = st.sampled_from([0.0, 0.3, 1.0, 4.0]) | st.integers(0, 40)
 
 
 def traps(*calls: str) -> st.SearchStrategy[list[Trap]]:
-    """Return faults that strike before, after or inside of one of these calls of the store."""
+    """Generate traps that inject a fault before, inside or after one of these calls of
+    the store.
+    """
     seams = [f"{at} {call}" for call in calls for at in ("after", "before", "inside", "inside")]
     seams += ["inside read"] if "claim" in calls else []
     faults = st.sampled_from(["error", "error", "stall", *FAULTS])
@@ -107,7 +112,7 @@ class QueueMachine(RuleBasedStateMachine):
         traps: list[Trap],
         then: float,
     ) -> None:
-        # Only a failure of this history may keep `teardown` from judging it.
+        # `teardown` skips its checks after a failure, but only if this example has raised it.
         self._earlier_error = sys.exception()
         self.world = World(self.storage, limits, fsync_frequency, seed, switching)
         self.is_async = is_async
@@ -194,7 +199,7 @@ class QueueMachine(RuleBasedStateMachine):
         then=THEN,
     )
     def retry_dead(self, callers: list[tuple[int, bool]], traps: list[Trap], then: float) -> None:
-        """Let operators retry the oldest dead task, or all, at the same time."""
+        """Let operators retry the oldest dead task, or all dead tasks, at the same time."""
         oldest = self.world.oldest_dead_id()
         for who, retries_all in callers:
             node = self._node(who)
@@ -250,7 +255,7 @@ class QueueMachine(RuleBasedStateMachine):
             self.world.close()
 
     def _drain(self) -> None:
-        """Keep a worker alive until nothing is left to do. One that still runs will do."""
+        """Keep a worker running until nothing is left to do. Start one if none is running."""
         world, scheduler = self.world, self.world.scheduler
         world.let_pass(1.0)
         world.traps.clear()
@@ -262,7 +267,8 @@ class QueueMachine(RuleBasedStateMachine):
             if scheduler.now > max(since, busy_until) + QUIET_S:
                 break
             assert scheduler.now < began + 600, "the work never ends"
-            # The new process must not kill a run, because not every task can count its crashes.
+            # Starting a process may kill another. That must not interrupt a run, because some tasks
+            # cannot count their crashes.
             would_kill = world.storage.is_for_one_process and any(it.runs for it in world.shifts)
             if not would_kill and all(it.until_idle or it.is_stopping() for it in world.shifts):
                 node, since = self._new_node(self.is_async), max(since, scheduler.now)
@@ -338,9 +344,10 @@ def search(storage: str, examples: int, *, shrinks: bool = True, repeatable: boo
 
 @pytest.fixture(autouse=True)
 def quiet() -> Iterator[None]:
-    """Turn off the log, whose tracebacks would take most of the time, and one warning.
+    """Turn off logging, because formatting tracebacks would take most of the time.
 
-    A process that is killed may leave a coroutine that has never begun.
+    Also ignore the warning about a coroutine that was never awaited, because a killed process may
+    leave one.
     """
     logging.disable()
     with warnings.catch_warnings():

@@ -1,4 +1,4 @@
-"""The simulation finds deliberate bugs in the queue, each with the right failure."""
+"""The simulation finds deliberate bugs in the queue, and reports each with the right failure."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ pytestmark = pytest.mark.slow
 
 
 class Bug(NamedTuple):
-    """A change of one function, the story and the store that show it, and the message."""
+    """A text substitution in one function, with the story and the store that reveal it.
+
+    `message` is a regular expression that the failure must match.
+    """
 
     owner: object
     function: str
@@ -36,7 +39,7 @@ class Bug(NamedTuple):
     story: str
     storage: str
     message: str
-    seam: str | None = None  # Faults strike only there, which saves time.
+    seam: str | None = None  # If this is set, faults occur only at this seam, which saves time.
 
     def plant(self, monkeypatch: pytest.MonkeyPatch) -> None:
         function = inspect.unwrap(getattr(self.owner, self.function))
@@ -461,7 +464,7 @@ BUGS = {
         "plain",
         "beside an idle thread",
     ),
-    # These are bugs of SQL.
+    # These are bugs of the SQL backend.
     "the key is the id": Bug(
         Process,
         "new_tasks",
@@ -527,7 +530,7 @@ BUGS = {
         "sqlite",
         "that are not due",
     ),
-    # These are bugs of asyncio.
+    # These are bugs of the asyncio layer.
     "the bridge lacks a method": Bug(
         Bridge,
         "__init__",

@@ -1,9 +1,12 @@
-"""Short stories in the rules of test_queue.py, each of which is told many times with one fault.
+"""Run short, fixed scenarios of the queue many times, each time with one fault.
 
-A random history seldom has a fault at the one step where it matters. So each story is first told
-without a fault, to list the seams that it passes. Every later telling has another schedule, and a
-fault at one of these seams. The same judge and the same promises apply. Where a step is too rare
-for such a sample, `EVERY_PASSAGE` puts a fault at each time that a story passes it.
+A random history seldom has a fault at the one step where it matters. A *story* is therefore a fixed
+sequence of the rules of test_queue.py. It first runs without a fault, to list the seams that it
+passes. Each later run, or *telling*, has another schedule and a fault at one of these seams. The
+same checks apply as in test_queue.py.
+
+Some steps are too rare for such a sample. For those, `EVERY_PASSAGE` injects a fault at each
+passage of a seam in turn.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ def story(workers: int, limits: Limits) -> Callable[[Story], Story]:
 
 
 def enqueue(machine: QueueMachine, steps: str, then: float, delay: float | None = None) -> None:
-    """Enqueue one task for each word. Each of its runs does that step."""
+    """Enqueue one task for each word of `steps`. Every run of that task takes that step."""
     machine.enqueue(0, [Work((step,)) for step in steps.split()], delay, [], then)
 
 
@@ -76,7 +79,7 @@ def cancellation(machine: QueueMachine) -> None:
 
 @story(1, Limits(concurrency=2, grace=5.0))
 def loop_that_ends(machine: QueueMachine) -> None:
-    """Every task of the loop is cancelled, and again while the worker stops."""
+    """Cancel every asyncio task, and do so again while the worker stops."""
     enqueue(machine, "long succeed", 0.3)
     for then in (machine.world.scheduler.random.randrange(40), 4.0):
         if any(node.loop for node in machine.world.nodes):
@@ -130,7 +133,7 @@ def producer_worker_producer(machine: QueueMachine) -> None:
 @story(0, Limits(concurrency=1))
 def lone_producer(machine: QueueMachine) -> None:
     enqueue(machine, "succeed", 0)
-    machine.wait(0.5)  # The next call meets the tick that hands over the first task.
+    machine.wait(0.5)  # The next enqueue coincides with the tick that hands over the first task.
     enqueue(machine, "succeed", 6.0)
 
 
@@ -213,7 +216,7 @@ def fork(machine: QueueMachine) -> None:
 
 
 def tell(name: str, storage: str, random: Random, traps: list[Trap]) -> list[str]:
-    """Tell a story once, and return the seams that it has passed."""
+    """Run a story once, and return the seams that it has passed."""
     function, limits, workers = STORIES[name]
     machine = type("QueueMachine", (QueueMachine,), {"storage": storage})()
     try:
@@ -228,7 +231,7 @@ def tell(name: str, storage: str, random: Random, traps: list[Trap]) -> list[str
 
 
 def sweep(name: str, storage: str, times: int, seed: int = 0, at: str | None = None) -> None:
-    """Tell a story many times. The fault is `at` one kind of seam, or at each equally often."""
+    """Run a story many times, with a fault at the seam `at` or at a random kind of seam."""
     random = Random(seed)
     seams = tell(name, storage, random, [])
     for telling in range(times):
@@ -261,10 +264,10 @@ EVERY_PASSAGE = [
     ("every_outcome", "sqlite", "freeze", ("after claim", "before finish", "after finish")),
     # A call of the store takes effect, and its result is lost.
     ("every_outcome", "sqlite", "error", ("after claim", "after finish")),
-    # An operator acts on a dead task that another one has retried long ago.
+    # An operator retries a dead task that another operator retried long ago.
     ("operators", "sqlite", "stall", ("before retry_dead",)),
     ("operators", "disk", "stall", ("before retry_dead",)),
-    # The power fails when only the successor of a dead task is left.
+    # The power fails when a dead task is removed, and only the task that replaces it is left.
     ("operators", "disk", "power cut", ("after retry_dead",)),
     # The backend fails in a tick or in a read.
     ("lone_producer", "disk", "error", ("inside heartbeat",)),

@@ -1,8 +1,9 @@
 """Real processes run the core on real files and are killed, and TLC accepts what they did.
 
-The test decides only who runs next, what it is asked to do, and who gets SIGKILL. Each process says
-which step it takes, and the test reads the files after each step. TLC must find that this trace is
-a behaviour of DeadLetter.tla. Unlike the simulated machine, this relies on the kernel's `flock`.
+The test decides only which process runs next, which call it makes, and which process gets SIGKILL.
+Each process reports the step that it takes, and the test reads the files after each step. TLC must
+find that this trace is a behaviour of DeadLetter.tla. Unlike the tests on the simulated file
+system, this one relies on the kernel's `flock`.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ USUAL_KILL_CHANCE = 0.005
 
 
 class Event(NamedTuple):
-    """An action, its arguments, and what the files showed afterwards, all written in TLA+."""
+    """An action, its arguments, and the state of the files after it, each as TLA+ text."""
 
     action: str
     arguments: str
@@ -66,7 +67,7 @@ class RealProcess:
 
 
 class Recording:
-    """Three workers that are started, used and killed in a seeded order."""
+    """This starts, uses and kills three workers in a seeded random order."""
 
     def __init__(self, directory: Path) -> None:
         self.processes: dict[str, RealProcess] = {}
@@ -134,7 +135,10 @@ def trace(tmp_path_factory: pytest.TempPathFactory) -> list[Event]:
 
 
 def accepted_steps(trace: list[Event]) -> int:
-    """Return how many steps TLC can follow. It reports a deadlock before the first other one."""
+    """Return how many steps of the trace TLC can follow.
+
+    TLC reports a deadlock before the first step that the specification forbids.
+    """
     steps = "".join(
         f"  \\/ taken = {number} /\\ {action}({arguments}) /\\ Shown' = {files}\n"
         for number, (action, arguments, files) in enumerate(trace)

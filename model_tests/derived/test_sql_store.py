@@ -1,7 +1,8 @@
-"""The twin of spec/sql/Sql.tla: the real store takes its steps on a real database (Q5, Q6, U13).
+"""Check the real SQL store on a real database against spec/sql/Sql.tla (Q5, Q6, U13).
 
-A step of the model is a call of `Sql.as_store`. Time passes when the machine makes every time in
-the tables older. This file runs the machine on SQLite, and sql/test_sql_twin.py on the servers.
+Each step of the specification is one call of the store that `Sql.as_store` returns. To let time
+pass, the machine moves every timestamp in the tables into the past. This file runs the machine on
+SQLite, and sql/test_sql_twin.py runs it on PostgreSQL and MariaDB.
 """
 
 from __future__ import annotations
@@ -42,8 +43,12 @@ class NoAnswer(Exception):
 
 
 def open_backend(url: str) -> Sql:
-    """A claim is overdue after two ticks, and is interrupted one tick after it was suspected."""
-    clock = SystemClock()  # SQLite's own clock counts milliseconds, so two steps could tie.
+    """Open a backend whose claims are overdue after two ticks.
+
+    A sweep frees an overdue claim one tick after it has first noticed the claim.
+    """
+    # SQLite's own clock counts milliseconds, so two steps could get the same time.
+    clock = SystemClock()
     return Sql(url, heartbeat_interval=0.9 * TICK_S, stale_threshold=1.5 * TICK_S, clock=clock)
 
 
@@ -58,7 +63,8 @@ def own_sqlite() -> tuple[str, Sql]:
     backend._pool.transact("open", lambda db: None)
     for lane in backend._pool._lanes.values():
         for connection in lane.idle:
-            connection.rows("PRAGMA synchronous = OFF")  # No power fails here.
+            # This test cuts no power, so fsyncs would only slow it down.
+            connection.rows("PRAGMA synchronous = OFF")
     return url, backend
 
 
@@ -93,10 +99,10 @@ class SqlStore(Twin):
             self.application.close()
 
     def call(self, answer: str, call: Callable[[], Any]) -> Any:
-        """Make a call. If it is late, keep its transaction for `commit_late`."""
+        """Make a call. If it is "late", time out and keep the transaction for `commit_late`."""
 
         def keep(step: str, transaction: Callable[[], object]) -> bool:
-            if step == "poll":  # A task may have been due when the thread looked.
+            if step == "poll":  # A task may have been due when the thread polled.
                 return True
             self.late.append(transaction)
             raise NoAnswer
@@ -196,23 +202,23 @@ class SqlStore(Twin):
 
     @action
     def freeze(self, worker: int) -> None:
-        """The model lets a frozen worker make no calls."""
+        """Do nothing, because the specification lets a frozen worker make no calls."""
 
     @action
     def wake(self, worker: int) -> None:
-        """The worker makes calls again."""
+        """Do nothing, because the specification decides when the worker makes calls again."""
 
     @action
     def begin_outage(self) -> None:
-        """The model lets no call reach the database."""
+        """Do nothing, because the specification lets no call reach the database in an outage."""
 
     @action
     def end_outage(self) -> None:
-        """Calls reach the database again."""
+        """Do nothing, because the specification decides when calls reach the database again."""
 
     @action
     def done(self) -> None:
-        """The callers have stopped."""
+        """Do nothing, because all callers have stopped."""
 
     @invariant()
     def the_tables_match(self) -> None:

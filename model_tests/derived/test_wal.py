@@ -1,8 +1,9 @@
-"""The twin of spec/wal/Wal.tla: a rule for each action, and an invariant for each guarantee.
+"""Check core/wal.py against spec/wal/Wal.tla.
 
-TLC's state graph says which steps are allowed, and which state follows. A rule takes the same step
-in core/wal.py, on a simulated file system, and the core must then be in that state. Nothing here
-models the protocol again. harness.py explains `@action`.
+There is a rule for each action and an invariant for each guarantee. TLC's state graph says which
+steps are allowed, and which state follows. A rule takes the same step in the core, on a simulated
+file system, and the core must then be in that state. Nothing here models the protocol again.
+harness.py explains `@action`.
 """
 
 from __future__ import annotations
@@ -133,7 +134,7 @@ class Wal(Twin):
     @action
     def fail(self, worker: str) -> None:
         caller, me = self.system.workers[worker], self.before["me"][worker]
-        # A call that has done its work, and only cannot delete a file, does not raise.
+        # A call does not raise if it has done its work and only fails to delete a file.
         has_adopted = me["job"]["call"] == "adopt" and not me["job"]["orphan"]
         caller.must_raise |= not has_adopted and me["todo"][0] != "Discard"
         caller.fail(is_injected=self.state["faults"] > self.before["faults"])
@@ -179,7 +180,7 @@ class Wal(Twin):
             paths = {self.system.path(file) for file in disk.dir.now}
             assert set(worker.wal.paths()) == paths, "a worker lists other logs"
 
-    # THE GUARANTEES. They look at the core, and take from the graph only what callers were told.
+    # THE GUARANTEES. They inspect the core, and take only the acknowledgements from the graph.
 
     @invariant()
     def added_survives_kill(self) -> None:
@@ -218,13 +219,17 @@ class Wal(Twin):
         return {task for task, word in self.state["told"].items() if word in words}
 
     def _tasks(self, when: str) -> set[str]:
-        """Return the tasks in all logs: `now`, or after a power cut at `least` or at `most`."""
+        """Return the tasks in all logs.
+
+        `when` is "now", or "least" for the tasks that survive every power cut, or "most" for those
+        that survive some power cut.
+        """
         disk = self.system.disk()
         return {task for file in getattr(disk.dir, when) for task in getattr(disk.file[file], when)}
 
 
 def _fits(real: Members, specified: Members) -> bool:
-    """Return True if programs see the same, and a power cut can leave nothing unforeseen."""
+    """Return True if both agree now, and a power cut can leave only what is specified."""
     return (
         real.now == specified.now and specified.least <= real.least <= real.most <= specified.most
     )
@@ -240,7 +245,7 @@ def test_random_behaviours(model: str, record_property: Callable[[str, object], 
 
 @pytest.mark.slow
 def test_every_edge() -> None:
-    """Walk the main graph. `./dev walk` walks the others as well."""
+    """This test walks only the main graph. `./dev walk` also walks the others."""
     print(walk_every_edge(Wal, "Wal"))
 
 
@@ -282,7 +287,7 @@ BUGS = {
         r"w\d calls \w+ in place of (Create|None)",
     ),
 }
-"""For each deliberate bug: a model, a piece of core/wal.py, its replacement, and the failure."""
+"""Each deliberate bug names a model, a piece of core/wal.py, its replacement, and the failure."""
 
 
 @pytest.mark.slow

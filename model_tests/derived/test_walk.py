@@ -1,7 +1,7 @@
-"""The state graph and the walk along it, on graphs made by hand.
+"""Test the state graph and the walk along its edges, on small graphs that are written by hand.
 
-The walk over TLC's graphs is `./dev walk` itself, which `./run` calls; here its parts are shown
-to notice what they must notice.
+`./dev walk` walks TLC's real graphs. These tests show that the walk takes every edge, and that it
+reports a difference between the engine and the model.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ DOT = r"""strict digraph DiskGraph {
 
 
 def test_a_dump_is_read_with_wrapped_values_and_negative_numbers() -> None:
-    """TLC wraps values at 80 columns and prints fingerprints as they are."""
+    """TLC wraps values at 80 columns, and names states by fingerprints that may be negative."""
     found = graphs.parse_dump(iter(DOT.splitlines(keepends=True)))
     assert found.variables == ("s", "x")
     assert [found.value(state, "x") for state in (0, 1)] == [1, 2]
@@ -41,8 +41,8 @@ def test_a_dump_is_read_with_wrapped_values_and_negative_numbers() -> None:
     assert found.edges == [[("Step", 1)], [("Back", 0), ("Stay", 1)]]
 
 
-def test_a_damaged_cache_is_made_again(tmp_path: Path) -> None:
-    """Whatever stands in the cache, the graph is right or is asked of TLC."""
+def test_a_damaged_cache_is_read_as_missing(tmp_path: Path) -> None:
+    """A damaged cache file is read as missing, so that TLC computes the graph again."""
     found = graphs.parse_dump(iter(DOT.splitlines(keepends=True)))
     path = tmp_path / "graph.json.gz"
     graphs._write(path, found)
@@ -59,8 +59,7 @@ def test_a_damaged_cache_is_made_again(tmp_path: Path) -> None:
 def test_a_damaged_cache_costs_another_run_of_tlc(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One run for a model, one more after damage; an edit to a module that it needs is another
-    model, one to a module that it does not need is none."""
+    """TLC runs again only if the cache is damaged, or a module that the model uses has changed."""
     runs: list[str] = []
 
     def run_tlc(modules: Mapping[str, str], root: str, *rest: object) -> Graph:
@@ -83,7 +82,7 @@ def test_a_damaged_cache_costs_another_run_of_tlc(
 
 
 class Recorder:
-    """A world that follows every edge and notes it; `refuses` an action if told to."""
+    """This fake engine records every edge that it takes, and rejects the action `refuses`."""
 
     def __init__(self, seen: set[tuple[int, str, int]], refuses: str = "") -> None:
         self.seen = seen
@@ -102,7 +101,7 @@ class Recorder:
 
 
 class Recording(EngineBinding):
-    """A side that notes what is walked and built."""
+    """This binding records which edges the walk takes, and which states it builds."""
 
     rebuilds = frozenset(("Crash",))
 
@@ -124,7 +123,7 @@ class Recording(EngineBinding):
 
 
 def test_a_walk_takes_every_edge() -> None:
-    """100 % of the edges, those behind long paths included."""
+    """The walk also reaches the edges at the end of long paths."""
     size = 40
     states = range(size)
     edges = [[("Next", (n + 1) % size), ("Jump", (n * 7 + 3) % size)] for n in states]
@@ -136,7 +135,7 @@ def test_a_walk_takes_every_edge() -> None:
 
 
 def test_what_a_crash_leaves_is_built_once_for_all_its_edges() -> None:
-    """No step of the engine leads there; the edges count, and the state is compared."""
+    """No step of the engine leads to a crash state, so the walk builds that state directly."""
     edges = [[("Next", 1), ("Crash", 2)], [("Crash", 2)], [("Again", 0)]]
     graph = Graph(("x",), {"x": ["1", "2", "3"]}, [(0,), (1,), (2,)], [0], edges)
     seen: set[tuple[int, str, int]] = set()
@@ -147,16 +146,16 @@ def test_what_a_crash_leaves_is_built_once_for_all_its_edges() -> None:
     assert side.built[0] == 2 and len(side.built) == 3
 
 
-def test_a_walk_ends_where_engine_and_model_part_ways() -> None:
-    """The path to the step is kept, with what was wrong."""
+def test_a_walk_ends_where_the_engine_differs_from_the_model() -> None:
+    """The result contains the path to the failing step, and the difference."""
     graph = Graph(("x",), {"x": ["1", "2"]}, [(0,), (1,)], [0], [[("Good", 1)], [("Bad", 0)]])
     done = walk(graph, Recording(set(), refuses="Bad"))
     assert not done.complete
     assert done.failure == ([(0, "Good", 1), (1, "Bad", 0)], "no Bad here")
 
 
-def test_an_engine_that_breaks_ends_the_walk_with_its_path() -> None:
-    """Not with a trace of calls that says nothing of the state."""
+def test_an_exception_of_the_engine_is_reported_with_the_path_to_it() -> None:
+    """A Python traceback alone would not say in which state of the model the engine failed."""
 
     class Breaks(Recorder):
         def step(self, source: int, action: str, target: int) -> None:

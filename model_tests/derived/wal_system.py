@@ -1,7 +1,7 @@
-"""Workers that run the real log on one simulated host, and their state in the terms of Wal.tla.
+"""Run workers with the real log on one simulated host, and show their state as Wal.tla does.
 
-Each call runs on a thread of its own, which stops before the first system call of each step. The
-lines are decoded without the core, so that a bug in it cannot hide behind the same bug here.
+Each call runs on a thread of its own, which stops before the first system call of each step. This
+file decodes the lines without the core, so that a bug in the core's decoder cannot hide itself.
 """
 
 from __future__ import annotations
@@ -41,11 +41,14 @@ FIRST_CALL = {
     "Merge": "append",
     "FsyncMerge": "fsync",
 }
-"""The system call with which each step of Wal.tla begins."""
+"""Each step of Wal.tla begins with this system call."""
 
 
 class Members(NamedTuple):
-    """The files of a directory or the tasks of a file, now and after a power cut."""
+    """The files of a directory, or the tasks of a file.
+
+    Programs see `now`. Every power cut leaves all of `least`, and nothing outside `most`.
+    """
 
     now: frozenset[Any]
     least: frozenset[Any]
@@ -58,7 +61,7 @@ class Members(NamedTuple):
 
 
 class Disk(NamedTuple):
-    """The variables `dir` and `file`. The second has only the files that a power cut may leave."""
+    """The variables `dir` and `file` of Wal.tla. `file` omits files that no power cut can leave."""
 
     dir: Members
     file: Mapping[int, Members]
@@ -73,7 +76,11 @@ class Process(AwkwardFs):
 
 
 class Worker:
-    """A process with its log. `call` is the call that it is in, and `must_raise` is about that."""
+    """A process with its log.
+
+    `call` is its call in progress, and `must_raise` says whether that call has to end with an
+    error.
+    """
 
     def __init__(self, host: Machine) -> None:
         self.process = Process(host)
@@ -104,7 +111,7 @@ class Worker:
         self._check_result()
 
     def fail(self, is_injected: bool) -> None:
-        """Take a step that fails. A write leaves half a line, and an fsync forgets its pages."""
+        """Take a step that fails. A write leaves half a line, and an fsync drops its pages."""
         call = self.next_call
         assert call is not None
         if call.name == "fsync":
@@ -147,7 +154,7 @@ class Worker:
 
 
 class System:
-    """A host with a directory of logs, which are known by their numbers in the specification."""
+    """A host with a directory of logs. Each log has the same number as in the specification."""
 
     def __init__(self, workers: Iterable[str]) -> None:
         self._names: dict[int, str] = {}
@@ -176,7 +183,7 @@ class System:
         self._host.unlink(self.path(file))
 
     def power_cut(self, survivors: Mapping[int, Collection[str]]) -> None:
-        """Restart the host with these files, and damage the lines that would give other tasks."""
+        """Restart the host with these files and tasks. Damage each line that contradicts them."""
         self.close()
         files = {}
         for file, tasks in survivors.items():

@@ -1,4 +1,4 @@
-"""Fixtures of the engine's tests."""
+"""These fixtures are shared by the engine's tests."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from engine.queue_apps import KINDS, App
 
 @pytest.fixture(params=["sync", "asyncio"])
 def loop(request: pytest.FixtureRequest) -> Iterator[asyncio.Runner | None]:
-    """How programs are driven: None for the calling thread, or a runner of an event loop."""
+    """Yield None for a blocking test, and the runner of an event loop for an asyncio test."""
     if request.param == "sync":
         yield None
         return
@@ -25,14 +25,14 @@ def loop(request: pytest.FixtureRequest) -> Iterator[asyncio.Runner | None]:
 
 @pytest.fixture(params=KINDS)
 def app(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[App]:
-    """A program whose queues are closed after the test."""
+    """Yield a program whose queues are closed after the test."""
     with ExitStack() as stack:
         yield App(request.param, tmp_path, stack)
 
 
 @pytest.fixture
 def store(tmp_path: Path) -> Iterator[Store]:
-    """An open store in a directory of its own."""
+    """Yield an open store in a directory of its own."""
     opened = Store(tmp_path / "storage").open()
     yield opened
     opened.kill()

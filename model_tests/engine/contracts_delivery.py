@@ -1,9 +1,8 @@
-"""CrossHair contracts of the delivery queue's pure functions (L5, L9, L10).
+"""`./dev contracts` checks these contracts of the delivery queue's pure functions (L5, L9, L10).
 
-    ./dev contracts
-
-Sizes are bounded where a loop would be explored for ever. What CrossHair cannot confirm is a
-Hypothesis property in `test_delivery_properties.py`.
+contracts_engine.py explains what a contract is. Sizes are bounded wherever CrossHair would explore
+a loop forever. Properties that CrossHair cannot confirm are tested with Hypothesis, in
+test_delivery_properties.py.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from lychgate.delivery.segments import parse_segment_name, segment_name
 
 
 def lease(now: int, length: int, later: int) -> bool:
-    r"""While the clock runs, a lease holds from its beginning to its end and no longer (L5).
+    r"""While the clock runs forward, a lease holds from its start to its end, and no longer (L5).
 
     pre: 0 <= now <= later and 1 <= length and now + length < 2**64
     post: __return__ == (later < now + length)
@@ -31,7 +30,7 @@ def set_back(now: int, length: int, jump: int) -> bool:
 
 
 def one_more(segment: int, segments: int, fill: tuple[int, int], size: int) -> Fill:
-    r"""A record that fits lies in one segment, behind what was there (L9).
+    r"""A record that fits lies within one segment, after the earlier records (L9).
 
     pre: 1 <= segment <= 50 and 1 <= segments <= 5 and 1 <= size <= 60
     pre: 0 <= fill[0] <= segments and 0 <= fill[1] <= segment and (fill[0] > 0) == (fill[1] > 0)
@@ -43,7 +42,7 @@ def one_more(segment: int, segments: int, fill: tuple[int, int], size: int) -> F
 
 
 def admitted_has_room(segment: int, worst: list[int], actual: list[int]) -> bool:
-    r"""What is admitted leaves room for a control record, packed as it stands (L9).
+    r"""The admitted items always leave room for one more control record (L9).
 
     pre: 100 <= segment <= 400 and len(worst) == len(actual) <= 3
     pre: all(1 <= b <= a for a, b in zip(worst, actual))
@@ -56,7 +55,7 @@ def admitted_has_room(segment: int, worst: list[int], actual: list[int]) -> bool
 
 
 def segment_names(generation: int, segment: int) -> tuple[int, int] | None:
-    r"""A name gives its numbers back (L10).
+    r"""Parsing the name of a segment returns the numbers from which it was built (L10).
 
     pre: 0 <= generation <= 3 and 1 <= segment <= 12
     post: __return__ == (generation, segment)

@@ -1,10 +1,8 @@
-"""CrossHair contracts of the engine's pure functions (D11, W4).
+"""`./dev contracts` checks these contracts of the engine's pure functions (D11, W4).
 
-    ./dev contracts
-
-A contract is a function whose docstring has `pre:` and `post:`; CrossHair looks for arguments that
-break it, by symbolic execution. Sizes are bounded where a loop would be explored for ever: the
-functions have no constant that a longer input could reach.
+A contract is a function whose docstring has `pre:` and `post:`. CrossHair uses symbolic execution
+to search for arguments that violate it. Sizes are bounded wherever CrossHair would explore a loop
+forever. The functions contain no constant that only a longer input could reach.
 """
 
 from __future__ import annotations
@@ -25,7 +23,7 @@ class _OneFile:
 
 
 def tail_scan(data: bytes, window: int) -> int:
-    r"""The tail scan of the dead-task store, window by window, is the naive one (D11).
+    r"""Scanning backwards in windows finds the same last newline as a plain search (D11).
 
     pre: 0 < window <= 4
     pre: len(data) <= 6
@@ -39,7 +37,7 @@ def tail_scan(data: bytes, window: int) -> int:
 
 
 def stamp(last: int, seconds: int) -> int:
-    r"""The next stamp is above the last and not below the clock (W4).
+    r"""The next timestamp is later than the last one, and not earlier than the clock (W4).
 
     post: __return__ > last
     post: __return__ >= seconds * 1_000_000

@@ -1,6 +1,7 @@
-"""What the delivery queue does, call by call: checks on the simulated disk, each asserts.
+"""Each function here checks one behaviour of the delivery queue on the simulated disk.
 
-Tests run them on the engine, and the mutants of the engine are killed by them.
+test_delivery_behaviour.py runs them on the engine. test_delivery_mutants.py requires them to fail
+on broken versions of the engine.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from lychgate_tools.simulator.machine import Machine
 
 
 class Desk:
-    """One queue on one machine, and its callers."""
+    """A queue on a simulated machine, with short names for its calls."""
 
     def __init__(self, limits: Capacity = LIMITS, machine: Machine | None = None) -> None:
         self.machine = machine or Machine(crash_state_of({}))
@@ -56,7 +57,7 @@ class Desk:
 
 
 def one_life() -> None:
-    """L1, L5, L15: from enqueue to each end, every answer by its name."""
+    """Each call in the life of an item returns the documented result (L1, L5, L15)."""
     desk = Desk()
     queue = desk.queue
     assert desk.empty()
@@ -86,8 +87,10 @@ def one_life() -> None:
 
 
 def late_consumer_is_told() -> None:
-    """L5: with a receipt a late consumer learns that the item was claimed again; without one it
-    may still finish."""
+    """A late consumer that shows its receipt learns that the item was claimed again.
+
+    Without a receipt, it can still finish the item (L5).
+    """
     for ending in ("ack", "retry", "quarantine"):
         desk = Desk()
         desk.enqueue()
@@ -111,7 +114,7 @@ def late_consumer_is_told() -> None:
 
 
 def first_reason_stays() -> None:
-    """L8: quarantine is not ack, and a second one changes nothing."""
+    """A quarantined item stays in the queue, and a second quarantine changes nothing (L8)."""
     desk = Desk()
     desk.enqueue()
     desk.claim()
@@ -128,7 +131,7 @@ def first_reason_stays() -> None:
 
 
 def claims_outlive_a_restart() -> None:
-    """L5, L11: a recovery expires no claim, and loses no attempt and no delay."""
+    """Recovery expires no claim, and loses no attempt and no delay (L5, L11)."""
     for clean in (True, False):
         desk = Desk()
         desk.enqueue()
@@ -146,7 +149,7 @@ def claims_outlive_a_restart() -> None:
 
 
 def clock_jumps() -> None:
-    """L5, L15: set forward, leases run out early; set back, nothing is held for ever."""
+    """Leases end early if the clock is set forward, and still end if it is set back (L5, L15)."""
     desk = Desk()
     desk.enqueue()
     desk.claim(10_000)
@@ -163,18 +166,18 @@ def clock_jumps() -> None:
 
 
 def clock_was_set_back_before_an_open() -> None:
-    """L5, L11: a lease counts from when it began, also for an instance that was not there then."""
+    """A reopened queue notices that the clock was set back since a lease began (L5, L11)."""
     desk = Desk()
     desk.enqueue()
     desk.wait(1_000_000)
     receipt = desk.claim(10_000).receipt
-    desk = desk.reopened(clean=False).reopened()  # the snapshot knows the item as claimed
+    desk = desk.reopened(clean=False).reopened()  # The snapshot records the item as claimed.
     desk.wait(-1_000_000)
     assert desk.reopened().claim(10_000).receipt == receipt + 1, "the clock had been wrong"
 
 
 def memory_is_that_of_the_items() -> None:
-    """L14: what became of items takes no memory."""
+    """Finished items use no memory (L14)."""
     desk = Desk(WIDE)
     for _ in range(1200):
         desk.enqueue()
@@ -184,7 +187,7 @@ def memory_is_that_of_the_items() -> None:
 
 
 def unclean_end_is_copied() -> None:
-    """L11: after an end that was not clean, what is live stands in a new generation."""
+    """After an unclean shutdown, recovery copies the live items to a new generation (L11)."""
     desk = Desk()
     desk.enqueue()
     assert desk.queue.stats()["generation"] == 0
@@ -195,17 +198,18 @@ def unclean_end_is_copied() -> None:
 
 
 def other_boot_is_copied() -> None:
-    """L11: the mark of another boot is not believed."""
+    """The queue does not trust a clean flag that was written before the last boot (L11)."""
     files = made(["a"])
     desk = Desk(machine=Machine(crash_state_of(files), boot="boot-2"))
     assert desk.queue.stats()["generation"] == 1
 
 
 def poisoned_end_is_copied() -> None:
-    """L11: a failed sync poisons the queue; closing it says nothing of a clean end."""
+    """A failed fsync poisons the queue, and `close` then does not record a clean shutdown (L11)."""
     desk = Desk()
     desk.enqueue()
-    desk.fs.inject(SimulatedFault(desk.fs.calls + 3, errno.EIO))  # is_named, append, fsync
+    # The calls are is_named, append and fsync, and the third one fails.
+    desk.fs.inject(SimulatedFault(desk.fs.calls + 3, errno.EIO))
     try:
         desk.enqueue()
         raise AssertionError("the sync failed")
@@ -224,7 +228,7 @@ def poisoned_end_is_copied() -> None:
 
 
 def can_be_looked_at_any_time() -> None:
-    """L16: between any two steps of a change a healthy queue shows what was or what will be."""
+    """Between any two steps of a change, `items` shows the state before it or after it (L16)."""
     desk = Desk()
     queue, seen = desk.queue, set[str]()
     shown: list[list[ItemView]] = []
@@ -264,7 +268,9 @@ def can_be_looked_at_any_time() -> None:
 
 
 def close_without_room() -> None:
-    """L16, F2: a close that cannot record the end of the log loses nothing and raises nothing."""
+    """If `close` cannot record the end of the log, it loses nothing and raises nothing
+    (L16, F2).
+    """
     for at in range(1, 9):
         desk = Desk()
         desk.enqueue()
@@ -275,7 +281,7 @@ def close_without_room() -> None:
 
 
 def nothing_goes_before_it_is_judged() -> None:
-    """L10: of a queue whose selected snapshot is damaged nothing is removed."""
+    """If the current snapshot is damaged, opening the queue deletes no other file (L10)."""
     files = made(COMPACTED)
     name = next(n for n in files if "generation" in n and n.endswith("1.log"))
     other = "q/segment-00000000000000000001.log"
@@ -290,7 +296,9 @@ def nothing_goes_before_it_is_judged() -> None:
 
 
 def every_item_ends() -> None:
-    """L7, L9: what is admitted can be claimed, retried and ended, with the longest reason."""
+    """Every admitted item can be claimed, retried and finished, even with the longest reason (L7,
+    L9).
+    """
     shapes = ((200, 1, 8), (280, 2, 8), (400, 3, 60), (150, 4, 8), (700, 2, 200), (244, 2, 60))
     for segment, segments, size in shapes:
         limits = Capacity(9, size, segment, segments)
@@ -317,7 +325,7 @@ def every_item_ends() -> None:
 
 
 def orphans_are_gone_first() -> None:
-    """L12: before the first new byte no crash state has anything but the selected generation."""
+    """Stale generations are durably deleted before the queue writes a new one (L12)."""
     files = made(["a"])
     orphans = {f"q/{segment_name(5, n)}": b"left behind" for n in (1, 2)}
     machine = Machine(crash_state_of({**files, **orphans}), boot="boot-2")
@@ -335,7 +343,7 @@ def orphans_are_gone_first() -> None:
 
 
 def second_is_locked_out() -> None:
-    """L3: a second instance is told, in this process and in another."""
+    """Opening a second instance raises DeliveryLocked (L3)."""
     desk = Desk()
     try:
         Desk(machine=desk.machine)
@@ -347,7 +355,7 @@ def second_is_locked_out() -> None:
 
 
 def replaced_lock_is_noticed() -> None:
-    """L3, D24: a lock file that was replaced between open and lock is not believed."""
+    """A lock does not count if its file was deleted between `open` and `flock` (L3, D24)."""
     machine = Machine(crash_state_of({}))
     fs = SimFs(machine)
 
@@ -364,7 +372,7 @@ def replaced_lock_is_noticed() -> None:
 
 
 def damage_is_not_copied() -> None:
-    """L4: a record that is no longer what was written is told at a read, and never copied."""
+    """A record that was damaged on disk is reported when it is read, and is never copied (L4)."""
     desk = Desk()
     desk.enqueue(b"abc")
     desk.enqueue(b"def")
@@ -378,7 +386,7 @@ def damage_is_not_copied() -> None:
     except DeliveryCorrupt as error:
         assert error.offset == 0
     try:
-        for _ in range(20):  # until a compaction would copy it
+        for _ in range(20):  # These calls fill the log until a compaction would copy the record.
             desk.queue.retry(desk.claim(1).sequence, 0, None)
         raise AssertionError("damaged")
     except DeliveryCorrupt as error:

@@ -1,7 +1,8 @@
-"""What the queue makes of files that no crash leaves: checks, each a function that asserts.
+"""Each function here checks how the delivery queue treats damaged files.
 
-They run on the simulated disk, so that thousands of damaged directories are opened in seconds, and
-the mutants of the engine's checks are killed by them.
+The checks run on the simulated disk, so that they can open thousands of damaged directories in
+seconds. test_delivery_damage.py runs them on the engine. test_delivery_mutants.py requires them to
+fail on broken versions of the engine.
 """
 
 from __future__ import annotations
@@ -40,14 +41,14 @@ WIDE = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=2000, segments_m
 
 @dataclass(frozen=True)
 class FoundItems:
-    """What a queue shows: each item with its payload, and the highest number that it has given."""
+    """The items of a queue with their payloads, and the highest number that it has assigned."""
 
     items: list[tuple[ItemView, bytes | None]]
     high: int
 
 
 class Opening(NamedTuple):
-    """What a queue says about its own opening. Both fields are empty if that has failed."""
+    """What a queue reports about its recovery. Both fields are empty if the open has failed."""
 
     truncation: Truncation | None
     stats: dict[str, int]
@@ -58,7 +59,7 @@ def open_queue(fs: ResolvingFs, limits: Capacity = LIMITS) -> DeliveryQueue:
 
 
 def made(script: list[str], limits: Capacity = LIMITS, closed: bool = True) -> Files:
-    """The files after some calls."""
+    """Return the files that a new queue leaves after the calls in `script`."""
     machine = Machine(crash_state_of({}))
     queue = open_queue(SimFs(machine), limits)
     claim = None
@@ -83,7 +84,7 @@ def made(script: list[str], limits: Capacity = LIMITS, closed: bool = True) -> F
 def opened(
     files: Files, limits: Capacity = LIMITS, boot: str = "boot-1"
 ) -> tuple[FoundItems | DeliveryError, Opening, Files]:
-    """Open such a directory. Return the items or the error, the report, and the files then."""
+    """Open a queue on these files. Return its items or its error, its report, and the new files."""
     machine = Machine(crash_state_of(files), boot=boot)
     fs = SimFs(machine)
     try:
@@ -97,7 +98,7 @@ def opened(
 
 
 def told(files: Files, name: str, offset: int | None = None, limits: Capacity = LIMITS) -> None:
-    """Every open, in either boot, reports the file and offset, and changes no data file (L4)."""
+    """Check that every open reports this file and offset, and changes no data file (L4)."""
     for boot in ("boot-1", "boot-2"):
         found, _, after = opened(files, limits, boot)
         assert isinstance(found, DeliveryCorrupt), (name, offset, found)
@@ -113,7 +114,7 @@ SCRIPT = ["a", "claim", "retry", "claim", "quarantine"]
 
 
 def prefixes() -> Iterator[tuple[int, FoundItems]]:
-    """Each end of a record of the small log, and what is there up to it."""
+    """Yield the end of each record in a small log, with the items that the log has up to there."""
     files = made(SCRIPT, WIDE, closed=False)
     data = files[SEGMENT]
     ends = [0]
@@ -121,7 +122,8 @@ def prefixes() -> Iterator[tuple[int, FoundItems]]:
         assert isinstance(record, Record)
         ends.append(ends[-1] + record.size)
     assert ends[-1] == len(data) and len(ends) == 6
-    files["q/queue.manifest"] = encode_manifest(Manifest(0, 0, 0, 1))  # It promises no record.
+    # This manifest requires no record to exist.
+    files["q/queue.manifest"] = encode_manifest(Manifest(0, 0, 0, 1))
     for end in ends:
         found, opening, _ = opened({**files, SEGMENT: data[:end]}, WIDE)
         assert isinstance(found, FoundItems) and opening.truncation is None
@@ -129,7 +131,9 @@ def prefixes() -> Iterator[tuple[int, FoundItems]]:
 
 
 def truncated_anywhere() -> None:
-    """L4: a log that ends inside a record loses that record alone, counted and told where."""
+    """If the log ends inside a record, only that record is lost, and the queue reports
+    where (L4).
+    """
     files, known = made(SCRIPT, WIDE, closed=False), dict(prefixes())
     data = files[SEGMENT]
     told({**files, SEGMENT: b""}, SEGMENT, 0, WIDE)
@@ -152,8 +156,10 @@ def truncated_anywhere() -> None:
 
 
 def after_a_clean_end() -> None:
-    """L16: a clean close records where the log ended. Its last record may be torn, as after any
-    end; nothing else may be missing."""
+    """A clean close records where the log ended, so that missing records are reported.
+
+    Only the last record may be torn, as after a crash (L16).
+    """
     files, known = made(SCRIPT, WIDE), dict(prefixes())
     data = files[SEGMENT]
     last = sorted(known)[-2]
@@ -180,7 +186,7 @@ def after_a_clean_end() -> None:
 
 
 def flipped_anywhere() -> None:
-    """L4: no flipped bit passes. In the last record it is torn; anywhere else it is told."""
+    """A flipped bit counts as a torn write in the last record, and as corruption elsewhere (L4)."""
     files, known = made(SCRIPT, WIDE, closed=False), dict(prefixes())
     data, ends = files[SEGMENT], sorted(known)
     for bit in range(len(data) * 8):
@@ -196,7 +202,7 @@ def flipped_anywhere() -> None:
 
 
 def tails() -> None:
-    """L4: NULs, garbage and a record of another place behind the last one are torn, not corrupt."""
+    """NULs, garbage or a misplaced record after the last record count as a torn tail (L4)."""
     files, known = made(SCRIPT, WIDE), dict(prefixes())
     data = files[SEGMENT]
     elsewhere = encode(Kind.ACK, 1, 6, b"", Place(0, 1, len(data) + 1))
@@ -208,7 +214,7 @@ def tails() -> None:
 
 
 def unknown_kinds() -> None:
-    """L4, L15: a record of a version or type that is not known is never taken for a torn one."""
+    """A record of an unknown version or type is reported, and never dropped as torn (L4, L15)."""
     files = made(SCRIPT, WIDE)
     data = files[SEGMENT]
     place = Place(0, 1, len(data))
@@ -220,26 +226,26 @@ def unknown_kinds() -> None:
 
 
 def histories() -> None:
-    """L4: valid records that cannot follow the ones before are told."""
+    """A valid record that cannot follow the earlier ones is reported as corruption (L4)."""
     files = made(["a", "claim"], WIDE)
     data = files[SEGMENT]
     place = Place(0, 1, len(data))
     for kind, sequence, event, body in (
-        (Kind.ACK, 1, 4, b""),  # an event is missing
-        (Kind.ACK, 2, 3, b""),  # no such item
+        (Kind.ACK, 1, 4, b""),  # An event is missing.
+        (Kind.ACK, 2, 3, b""),  # There is no such item.
         (Kind.ACK, 1, 3, b"x"),
-        (Kind.CLAIM, 1, 3, claim_body(3, 1, 1)),  # the second claim is missing
+        (Kind.CLAIM, 1, 3, claim_body(3, 1, 1)),  # The second claim is missing.
         (Kind.CLAIM, 1, 3, b"short"),
         (Kind.RETRY, 1, 3, b"short"),
         (Kind.ITEM, 1, 3, bytes(24)),
         (Kind.ITEM, 1, 3, b""),
-        (Kind.ITEM, 1, 3, b"\x01" + bytes(23)),  # the same number again
+        (Kind.ITEM, 1, 3, b"\x01" + bytes(23)),  # The item's number is already in use.
     ):
         bad = data + encode(kind, sequence, event, body, place)
         told({**files, SEGMENT: bad}, SEGMENT, len(data), WIDE)
     early = made(["a"], WIDE)
     place = Place(0, 1, len(early[SEGMENT]))
-    bad = early[SEGMENT] + encode(Kind.ACK, 1, 2, b"", place)  # not claimed
+    bad = early[SEGMENT] + encode(Kind.ACK, 1, 2, b"", place)  # The item is not claimed.
     told({**early, SEGMENT: bad}, SEGMENT, len(early[SEGMENT]), WIDE)
 
 
@@ -248,7 +254,9 @@ SHORT = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=200, segments_m
 
 
 def segments() -> None:
-    """L4: after a kill, any missing or empty segment is told, and so is a cut before the last."""
+    """After a kill, a missing or empty segment is reported, as is a truncated earlier
+    segment (L4).
+    """
     limits = SHORT
     files = made(MANY, limits, closed=False)
     first, second, third = (f"q/{segment_name(0, n)}" for n in (1, 2, 3))
@@ -262,7 +270,7 @@ def segments() -> None:
         told({**files, name: b""}, name, 0, limits)
         told({**files, name: files[name][:-1]}, name, None, limits)
     ends = [r.place.offset for r in records(files[second], 0, 2) if isinstance(r, Record)]
-    told({**files, second: files[second][: ends[-1]]}, third, 0, limits)  # an event is missing
+    told({**files, second: files[second][: ends[-1]]}, third, 0, limits)  # An event is missing.
     told({**files, second: files[first], first: files[second]}, first, 0, limits)
 
 
@@ -270,7 +278,9 @@ COMPACTED = ["a", "b", *["claim", "retry"] * 5]
 
 
 def generations() -> None:
-    """L4, L10: the selected snapshot is whole; another generation's bytes never pass for it."""
+    """An incomplete snapshot is reported, as are the bytes of another generation in its place (L4,
+    L10).
+    """
     files = made(COMPACTED, closed=False)
     (name,) = [n for n in files if "generation" in n and n.endswith("1.log")]
     snapshot = [r for r in records(files[name], 1, 1) if isinstance(r, Record)][:2]
@@ -296,7 +306,9 @@ def generations() -> None:
 
 
 def manifests() -> None:
-    """L10: a manifest cut or flipped anywhere is told, and a missing one is no empty queue."""
+    """A truncated, damaged or missing manifest is reported, and never means an empty
+    queue (L10).
+    """
     files = made(COMPACTED, closed=False)
     name, marker = "q/queue.manifest", "q/queue.format"
     data = files[name]

@@ -1,9 +1,9 @@
-"""Helpers of the engine's tests: a file system that fails on demand, and what must be clean after.
+"""These helpers inject errors into the real file system, and check that a store is left clean.
 
-`FaultyFs` is the real file system whose k-th call fails, is short, or is interrupted. A call that
-fails has done nothing, but for `close`, which has closed all the same (Linux), and for a late
-interrupt, which comes when the call is done. fsync is counted and not made: no test here pulls the
-plug, and a device that is slow must not decide how long the tests take.
+`FaultyFs` makes a chosen system call fail, return a short count, or raise an interrupt. A call that
+fails has no effect, with two exceptions: `close` still closes the descriptor, as on Linux, and a
+*late* interrupt arrives after the call has completed. An fsync is recorded but not made, because no
+test here cuts the power, and a slow device would only slow the tests down.
 """
 
 from __future__ import annotations
@@ -35,12 +35,15 @@ ERRNOS = (
     errno.EACCES,
     errno.EROFS,
 )
-"""F2's list."""
+"""The engine must survive each of these errors at any call (F2)."""
 
 
 @dataclass
 class Fault:
-    """What happens from the `first` call on, for `count` calls (those named `only`, if given)."""
+    """An error to inject into `count` calls, beginning with call number `first`.
+
+    If `only` is set, only calls of that name are affected.
+    """
 
     first: int
     error: BaseException | None = None
@@ -51,7 +54,7 @@ class Fault:
 
 
 class FaultyFs(OsFs):
-    """The real file system with one `fault`, and a list of the `calls` since it was set."""
+    """The real file system with one injected error. `calls` lists the calls since `arm`."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -161,7 +164,7 @@ class Store:
 
     @property
     def disk(self) -> Disk:
-        """The backend, for one call. `trace` then has the steps of that call."""
+        """Return the backend, and reset `trace` so that it shows the steps of the next call."""
         self.fs.steps.clear()
         return self._disk
 
@@ -194,10 +197,10 @@ class Store:
         self.disk.close()
 
     def kill(self) -> None:
-        """What is left of a process that died: nothing but the kernel's files."""
+        """Close all descriptors without any clean-up, as the death of the process would."""
         self.fs.close_all()
 
-    # --- what must be clean after any call ------------------------------------------------------
+    # --- Checks that must pass after any call ----------------------------------------------------
 
     def data_file(self) -> Path:
         return self.path / "deferred-dead_tasks-0"
@@ -212,7 +215,7 @@ class Store:
         return sorted(self.path.glob("deferred-0-*"))
 
     def check_clean(self) -> None:
-        """The lock is free, and only logs are open (F2)."""
+        """Check that the lock is free, and that only WAL files are open (F2)."""
         paths = [self.fs._places[fd][0] for fd in self.fs._fds]
         assert not [path for path in paths if "deferred-0-" not in path]
         assert not self.lock_file().exists() or is_free(self.lock_file())
@@ -233,7 +236,7 @@ def stop_after(fs: FaultyFs, last: str, then: Callable[[], object]) -> None:
 
 
 def is_free(path: Path) -> bool:
-    """Whether nobody holds the lock of a file."""
+    """Return True if nobody holds the lock on this file."""
     with open(path, "rb+") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -243,13 +246,13 @@ def is_free(path: Path) -> bool:
 
 
 def open_descriptors() -> dict[int, str]:
-    """What this process has open below a directory of tests."""
+    """Return the descriptors that this process has open in pytest's temporary directories."""
     found: dict[int, str] = {}
     for name in os.listdir("/proc/self/fd"):
         try:
             target = os.readlink(f"/proc/self/fd/{name}")
         except OSError:
-            continue  # the descriptor of the listing itself
+            continue  # This was the descriptor of the listing itself.
         if "pytest" in target:
             found[int(name)] = target
     return found
@@ -257,15 +260,16 @@ def open_descriptors() -> dict[int, str]:
 
 @contextmanager
 def no_leak() -> Iterator[None]:
-    """Every descriptor that the body opens on a test's file, it closes."""
+    """Check that the body closes every descriptor that it opens on a test's file."""
     before = open_descriptors()
     yield
-    after = open_descriptors()  # fewer are fine: another test's garbage may have been collected
+    # Fewer descriptors are fine, because another test's garbage may have been collected.
+    after = open_descriptors()
     assert {fd: path for fd, path in after.items() if before.get(fd) != path} == {}
 
 
 class HeldFs(OsFs):
-    """The real file system, on which the fsync of a segment waits for the test, and may fail."""
+    """The real file system, except that the fsync of a segment waits for the test and may fail."""
 
     def __init__(self, error: OSError | None = None) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""A program with a queue, for tests of the public interface over every kind of store."""
+"""This is a small program with a queue, for testing the public interface on every kind of store."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 
 KINDS = ("memory", "disk", "sqlite", "seven", "aio-disk", "aio-seven")
-"""`seven` is a third party's backend with only the seven methods, and `aio-` uses `aio.Queue`."""
+"""`seven` is a backend with only the seven required methods. The `aio-` kinds use `aio.Queue`."""
 
 PATIENCE_S = 60.0
-"""Only a test that fails waits for this long."""
+"""Only a failing test waits this long."""
 
 JOB = {"task": "?", "args": [], "kwargs": {}, "enqueued_at": 0, "attempts": 0, "crashes": 0}
 
@@ -29,7 +29,7 @@ _SEVEN = (
 
 
 class App:
-    """One store, and the queues that are opened on it. All have the same registry and clock."""
+    """One store and the queues that are opened on it. All queues share a registry and a clock."""
 
     def __init__(self, kind: str, path: Path, stack: ExitStack) -> None:
         self.kind, self.tasks, self.clock = kind, Registry(), ManualClock()

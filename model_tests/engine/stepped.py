@@ -1,16 +1,12 @@
-"""A worker process that takes its steps on command, for machines that kill it between two of them.
+"""This worker process takes its steps on command, so that a test can kill it between any two.
 
-    worker = Worker(path)
-    worker.begin("add_dead_task", "k:1", None, None, "Job", 1)
-    worker.step(3)          # ... and where it stands now
-    worker.kill()           # SIGKILL: what it has written stays, what it has not is gone
+The process runs the real `Disk` on the real file system. `SteppedWorker.begin` starts a call,
+`step` lets it make some system calls, and `kill` sends SIGKILL. The process makes no system call
+without a command, so the test decides how the steps of several processes interleave.
 
-Rules of this file
-  * The process runs the real `Disk` on the real file system. It makes no call that it was
-    not told to make, so a machine decides how the steps of several processes are mixed.
-  * Nothing waits: after a `Sleep` the worker stops and says so, and fsync is left out, for a killed
-    process loses nothing that the kernel has.
-  * A worker that is never heard of again ends by itself after LIFE_S seconds.
+The worker never waits. Where the engine would sleep, it returns control to the test. It also skips
+fsync, because a killed process loses nothing that the kernel already has. A worker that the test
+forgets ends by itself after LIFE_S seconds.
 """
 
 from __future__ import annotations
@@ -31,13 +27,13 @@ from lychgate.disk.os_fs import OsFs
 from lychgate_tools.simulator.stepping import SteppedThread, SteppingFs
 
 LIFE_S = 120
-LOCK_ATTEMPTS = 4  # so that time-outs are met as well (D14)
-ROTATE_BYTES = 700  # so that rotations are
+LOCK_ATTEMPTS = 4  # The limit is low so that the tests also reach time-outs (D14).
+ROTATE_BYTES = 700  # The limit is low so that the tests also reach rotations.
 TIMED_OUT = "DeadTasksLockTimeout"
 
 
 class NoSync(OsFs):
-    """The real file system, but for what only a power cut could tell from it."""
+    """The real file system without fsync. Only a power cut could reveal the difference."""
 
     def fsync(self, fd: int) -> None:
         os.fstat(fd)
@@ -46,12 +42,12 @@ class NoSync(OsFs):
         os.stat(path)
 
     def sleep(self, seconds: float) -> None:
-        """The machine decides who goes on."""
+        """Return at once, because the test decides which process runs next."""
 
 
 @dataclass(frozen=True)
 class Answer:
-    """Where a worker stands: before the system call `at`, or at the end of its call."""
+    """A worker's position: it is before the system call `at`, or has finished if that is None."""
 
     at: str | None
     result: Any = None
@@ -80,11 +76,11 @@ class SteppedWorker:
         self._lines = self._link.makefile("r", encoding="utf-8")
 
     def begin(self, method: str, *arguments: object) -> Answer:
-        """Begin a call; no step is taken yet."""
+        """Begin a call, and stop before its first step."""
         return self._ask(["begin", method, *arguments])
 
     def step(self, count: int) -> Answer:
-        """Take up to `count` steps; fewer when the call ends or the worker would sleep."""
+        """Take `count` steps, or fewer if the call ends or the worker would sleep."""
         return self._ask(["step", count])
 
     def _ask(self, order: list[object]) -> Answer:
@@ -92,7 +88,7 @@ class SteppedWorker:
         return Answer(*json.loads(self._lines.readline()))
 
     def kill(self) -> None:
-        """SIGKILL, and wait until the kernel has let go of all that it had."""
+        """Send SIGKILL, and wait until the kernel has released the process's files and locks."""
         with suppress(ProcessLookupError):
             os.kill(self._pid, signal.SIGKILL)
         os.waitpid(self._pid, 0)
@@ -101,7 +97,7 @@ class SteppedWorker:
 
 
 def _step(call: SteppedThread, count: int) -> Answer:
-    """Take steps of a call, in the worker's process."""
+    """Take steps of a call. This function runs in the worker's process."""
     for _ in range(count):
         if call.next_call is None:
             break
@@ -119,7 +115,7 @@ def _step(call: SteppedThread, count: int) -> Answer:
 
 
 def _plain(result: Any) -> Any:
-    """Lists of tasks as their ids, everything else as it is."""
+    """Replace a list of tasks with their ids, and return any other result unchanged."""
     if not isinstance(result, list):
         return result
     return [found[0] if isinstance(found, tuple) else found.task_id for found in result]

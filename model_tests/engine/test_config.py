@@ -13,8 +13,8 @@ from lychgate.errors import ConfigError
 from lychgate.nil import Nil
 
 
-def test_disk(tmp_path: Path) -> None:
-    """D3, D5: the options of the disk backend reach it."""
+def test_options_reach_the_disk_backend(tmp_path: Path) -> None:
+    """`configure` passes its options on to the disk backend (D3, D5)."""
     backend = configure("disk", path=tmp_path / "s", prefix="jobs-", fsync_frequency=0)
     try:
         assert isinstance(backend, Disk)
@@ -25,29 +25,29 @@ def test_disk(tmp_path: Path) -> None:
         backend.close()
 
 
-def test_defaults(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """D5: `disk` in `storage`, prefix `deferred-`."""
+def test_the_default_is_the_disk_backend(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The default is the disk backend in `storage`, with the prefix `deferred-` (D5)."""
     monkeypatch.chdir(tmp_path)
     backend = configure()
     backend.close()
     assert (tmp_path / "storage" / "deferred-dead_tasks-0").exists()
 
 
-def test_none() -> None:
-    """D4, D5: no backend takes the options of any other."""
+def test_none_selects_the_nil_backend() -> None:
+    """The backend None accepts the options of any other backend, and ignores them (D4, D5)."""
     assert isinstance(configure(None, path="/nowhere", tasks=3), Nil)
 
 
 @pytest.mark.parametrize("name", ["tape", "", 3, ["disk"]])
-def test_unknown_backend(name: Any) -> None:
-    """D5: the message names those that there are."""
+def test_an_unknown_backend_is_rejected(name: Any) -> None:
+    """The message lists the backends that exist (D5)."""
     with pytest.raises(ConfigError, match="'disk', 'sql' or None"):
         configure(name)
 
 
 @pytest.mark.parametrize("option", ["tasks", "dead_tasks", "colour"])
-def test_unknown_option(option: str) -> None:
-    """D3, D5: there are no options for one of the two files, and none is silently ignored."""
+def test_an_unknown_option_is_rejected(option: str) -> None:
+    """An unknown option is an error, and the message lists the valid ones (D3, D5)."""
     with pytest.raises(ConfigError, match=f"no option {option}; its options are path, prefix"):
         configure("disk", **{option: 1})
 
@@ -56,8 +56,8 @@ def test_unknown_option(option: str) -> None:
     "options",
     [{"fsync_frequency": -1}, {"fsync_frequency": "often"}, {"prefix": "a/b"}, {"path": ""}],
 )
-def test_nonsense(options: dict[str, Any], tmp_path: Path) -> None:
-    """D5, D7: a value that cannot be meant opens nothing."""
+def test_an_invalid_value_is_rejected(options: dict[str, Any], tmp_path: Path) -> None:
+    """An invalid value is rejected before any file is created (D5, D7)."""
     with pytest.raises(ConfigError):
         configure("disk", **{"path": tmp_path / "s", **options})
     assert not (tmp_path / "s").exists()

@@ -1,4 +1,4 @@
-"""What core/wal.py must do where its models are silent: with lasting faults, and with payloads."""
+"""Test what the models of core/wal.py leave out: errors that persist, and the tasks' payloads."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class ProtectingFs(SimFs):
 
 
 def test_a_file_that_cannot_be_deleted_does_not_fill_the_disk() -> None:
-    """Each call tries a rewrite, and must delete the copy that the call before it has left (F2)."""
+    """Each call tries a rewrite, and must delete the copy that the previous call left (F2)."""
     fs = ProtectingFs(Machine(crash_state_of({"store": DIRECTORY})))
     wal = Wal(fs, "/store", "log-")
     wal.append([seal(b"add:first:")])
@@ -66,7 +66,7 @@ def apply_changes(wal: Wal, changes: list[tuple[str, int | None]]) -> dict[bytes
 def test_adopted_lines_replace_ours_in_memory_and_in_the_file(
     own: list[tuple[str, int | None]], orphaned: list[tuple[str, int | None]], is_rewritten: bool
 ) -> None:
-    """A task must not depend on whether a rewrite has happened before the next worker starts."""
+    """The next worker must see the same tasks, whether or not the log was rewritten in between."""
     fs = SimFs(Machine(crash_state_of({"store": DIRECTORY})))
     dead, wal, successor = (Wal(fs, "/store", "log-") for _ in range(3))
     inherited = apply_changes(dead, orphaned)

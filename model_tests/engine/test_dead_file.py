@@ -1,4 +1,4 @@
-"""The dead-letter file on a real disk: tail repair, damage, reading and copying (D9–D12)."""
+"""Test tail repair, damage, reading and compaction of a real dead-letter file (D9–D12)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def append_raw(store: Store, data: bytes) -> None:
 
 
 def test_a_removal_replaces_the_file_only_if_it_finds_something(store: Store) -> None:
-    """D12: none asked, none found, some found."""
+    """A removal of no ids or of unknown ids leaves the same inode in place (D12)."""
     for task_id in "abc":
         store.add_dead(task_id)
     live = store.data_file().stat().st_ino
@@ -44,9 +44,11 @@ def test_a_removal_replaces_the_file_only_if_it_finds_something(store: Store) ->
     assert store.data_file().read_bytes() == b""
 
 
-def test_a_list_keeps_nobody_waiting(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    """D36: while it reads, the same object adds, cuts a torn line off and removes. The list returns
-    what was there when it began, and leaves nothing open."""
+def test_listing_blocks_no_writer(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The store adds, repairs and removes while `list_dead_tasks` is reading.
+
+    The list still shows the tasks that were there when it began, and leaves no file open (D36).
+    """
     for task_id in "ab":
         store.add_dead(task_id)
     append_raw(store, b"a torn line, which is longer than the next record" * 9)
@@ -63,8 +65,8 @@ def test_a_list_keeps_nobody_waiting(store: Store, monkeypatch: pytest.MonkeyPat
     store.check_clean()
 
 
-def test_a_page_of_nothing_takes_no_step(store: Store) -> None:
-    """D16."""
+def test_an_empty_page_takes_no_step(store: Store) -> None:
+    """A limit of 0 needs no system call (D16)."""
     assert store.disk.list_dead_tasks(0) == [] and store.trace == []
 
 
@@ -73,7 +75,9 @@ TORN = [b"x", b"\0" * 5000, b"deadbeef:half a rec", seal(b"{}")[:-1], b"\xff" * 
 
 @pytest.mark.parametrize("torn", TORN, ids=len)
 def test_a_torn_tail_is_cut_before_the_append(store: Store, torn: bytes) -> None:
-    """D11, D28: under a trusted mark by truncation, with one fsync for both."""
+    """With a clean flag, an append truncates the torn tail, and one fsync covers both changes (D11,
+    D28).
+    """
     store.add_dead("a")
     before = store.data_file().read_bytes()
     append_raw(store, torn)
@@ -85,7 +89,7 @@ def test_a_torn_tail_is_cut_before_the_append(store: Store, torn: bytes) -> None
 
 @pytest.mark.parametrize("torn", TORN, ids=len)
 def test_a_file_that_is_one_torn_line_is_cut_to_nothing(store: Store, torn: bytes) -> None:
-    """D11: to zero when there is no newline."""
+    """A file without any newline is truncated to zero bytes (D11)."""
     append_raw(store, torn)
     assert store.dead() == [] and store.stats()["dead_tails_skipped"] == 1
     store.add_dead("a")
@@ -93,7 +97,9 @@ def test_a_file_that_is_one_torn_line_is_cut_to_nothing(store: Store, torn: byte
 
 
 def test_a_complete_bad_line_is_not_touched_by_an_add(store: Store) -> None:
-    """D11, D16: a bad CRC in a whole line, NULs with a newline: skipped, kept, counted."""
+    """Readers skip and count a complete line with a bad CRC, and only a compaction drops it (D11,
+    D16).
+    """
     store.add_dead("a")
     bad = b"00000000:not its crc\n" + b"\0" * 64 + b"\n" + b"\n"
     append_raw(store, bad)
@@ -108,7 +114,7 @@ def test_a_complete_bad_line_is_not_touched_by_an_add(store: Store) -> None:
 
 
 def test_a_last_line_without_newline_is_torn_though_its_crc_is_right(store: Store) -> None:
-    """D16: it is not listed, not kept by a remove, and cut by an add."""
+    """Readers and removals ignore such a line, and the next append truncates it (D16)."""
     store.add_dead("a")
     store.add_dead("b")
     data = store.data_file().read_bytes()
@@ -127,7 +133,7 @@ def test_a_last_line_without_newline_is_torn_though_its_crc_is_right(store: Stor
 def test_an_add_leaves_every_complete_line_alone(
     tmp_path_factory: pytest.TempPathFactory, parts: list[bytes]
 ) -> None:
-    """D11, D17: whatever stands in the file."""
+    """This holds whatever bytes the file contains (D11, D17)."""
     store = Store(tmp_path_factory.mktemp("store")).open()
     old = b"".join(parts)
     append_raw(store, old)
@@ -141,7 +147,7 @@ def test_an_add_leaves_every_complete_line_alone(
 
 @pytest.mark.parametrize("size", [1, 7, 100])
 def test_short_reads_and_writes_change_nothing(store: Store, size: int) -> None:
-    """F2: a short read is no end of the file, a short write is written on."""
+    """A short read does not count as the end of the file, and a short write is continued (F2)."""
     for task_id in "abc":
         store.add_dead(task_id)
     store.fs.arm(Fault(0, short=size))
@@ -158,7 +164,9 @@ def test_short_reads_and_writes_change_nothing(store: Store, size: int) -> None:
 def test_a_read_that_ends_early_is_an_error_and_not_an_empty_store(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """F2, D17: nothing is copied away, cut or listed short by a file system that gives nothing."""
+    """If a read returns nothing too early, the store must not copy, truncate or list only a part
+    (F2, D17).
+    """
     store.add_dead("a")
     store.add_dead("b")
     before = store.data_file().read_bytes()
@@ -174,7 +182,9 @@ def test_a_read_that_ends_early_is_an_error_and_not_an_empty_store(
 
 
 def test_several_records_of_one_id(store: Store) -> None:
-    """D26: find gives the newest valid one, list all in order, remove drops all and counts one."""
+    """`find` returns the newest valid record, `list` returns all, and `remove` counts the id once
+    (D26).
+    """
     for context in (1, 2, 3):
         store.add_dead("a", context)
         store.add_dead("b", context)
@@ -186,8 +196,10 @@ def test_several_records_of_one_id(store: Store) -> None:
     assert store.dead() == ["b"] * 3
 
 
-def test_a_newer_record_that_says_nothing_does_not_hide_an_older_one(store: Store) -> None:
-    """D26: also when its CRC is right."""
+def test_an_invalid_newer_record_does_not_hide_an_older_one(store: Store) -> None:
+    """The newer record is skipped although its CRC is right, because it lacks required fields
+    (D26).
+    """
     store.add_dead("a", "old")
     append_raw(store, seal(b'{"task_id":"a"}'))
     found = store.disk.find_dead_task("a")
@@ -195,7 +207,7 @@ def test_a_newer_record_that_says_nothing_does_not_hide_an_older_one(store: Stor
 
 
 def test_pages_are_in_file_order(store: Store) -> None:
-    """D16: limit and offset, in any combination."""
+    """This holds for every combination of limit and offset (D16)."""
     names = [f"t{n}" for n in range(7)]
     for name in names:
         store.add_dead(name)
@@ -207,7 +219,9 @@ def test_pages_are_in_file_order(store: Store) -> None:
 
 
 def test_an_orphan_temporary_file_is_not_read_and_never_reused(store: Store) -> None:
-    """D18, D29: its inode is given up, so that nothing of it can come back."""
+    """The store unlinks the leftover file and creates a new one, so no old byte can come back (D18,
+    D29).
+    """
     store.add_dead("a")
     store.temporary_file().write_bytes(seal(b"orphan") * 3)
     orphan = store.temporary_file().open("rb")
@@ -220,7 +234,7 @@ def test_an_orphan_temporary_file_is_not_read_and_never_reused(store: Store) -> 
 
 
 def test_a_big_store_is_copied_in_pieces(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    """D12: line by line, in bounded memory, whatever the chunks."""
+    """A compaction reads the file in chunks, so that its memory is bounded (D12)."""
     monkeypatch.setattr(lines, "CHUNK_BYTES", 64)
     for n in range(20):
         store.add_dead(f"t{n}", "x" * n)
@@ -232,7 +246,9 @@ def test_a_big_store_is_copied_in_pieces(store: Store, monkeypatch: pytest.Monke
 def test_a_search_finds_each_line_once_whatever_the_windows(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """D16, D26: but not a line that is glued to a fragment, or that only contains the bytes."""
+    """The search skips a line that follows a fragment, and one that has the bytes in its middle
+    (D16, D26).
+    """
     wanted = [seal(b"id"), seal(b"id" + b"x" * 70), seal(b"idid 12345678:id")]
     data = (b"\n\0" + seal(b"id glued") + seal(b"no id")).join(wanted)
     store.data_file().write_bytes(data)
@@ -243,7 +259,7 @@ def test_a_search_finds_each_line_once_whatever_the_windows(
 
 
 def test_the_cost_of_finding_a_recent_task_does_not_depend_on_the_file(store: Store) -> None:
-    """D26."""
+    """`find_dead_task` reads backwards from the end of the file (D26)."""
     store.add_dead("a", "x" * 10 * search.WINDOW_BYTES)
     store.add_dead("a", "recent")
     found = store.disk.find_dead_task("a")
@@ -255,7 +271,9 @@ _IDS = st.text('ab"\\', min_size=1, max_size=3)
 
 @given(st.lists(_IDS, max_size=6), st.sets(_IDS, min_size=1))
 def test_a_removal_drops_exactly_the_records_of_its_ids(stored: list[str], ids: set[str]) -> None:
-    """D12, D26: the ids begin alike, and contain the quote at which the fast test ends them."""
+    """The ids share a prefix, and contain the quote that ends an id in the fast comparison (D12,
+    D26).
+    """
     with open_disk(SimFs(Machine()), 0.0) as disk:
         for task_id in stored:
             disk.add_dead_task(task_id, None, None, "Job", 1)
@@ -265,7 +283,7 @@ def test_a_removal_drops_exactly_the_records_of_its_ids(stored: list[str], ids: 
 
 
 @given(st.lists(st.sampled_from([seal(b"chosen"), seal(b"other"), b"damaged\n"])))
-def test_a_removal_counts_chosen_and_damaged_lines_apart(stored: list[bytes]) -> None:
+def test_a_removal_counts_removed_and_damaged_lines_separately(stored: list[bytes]) -> None:
     files = crash_state_of({"store": DIRECTORY, "store/live": b"".join(stored)})
     core = DeadLetters(SimFs(Machine(files)), "/store/live", "/store/lock")
     removal = core.remove(lambda line: line == seal(b"chosen"))
@@ -273,7 +291,9 @@ def test_a_removal_counts_chosen_and_damaged_lines_apart(stored: list[bytes]) ->
 
 
 def test_a_dead_task_keeps_the_end_of_its_traceback(store: Store) -> None:
-    """D25, D30."""
+    """A long traceback loses its beginning, because its end says where the error was raised (D25,
+    D30).
+    """
 
     def descend(depth: int) -> None:
         if depth == 0:
@@ -290,11 +310,11 @@ def test_a_dead_task_keeps_the_end_of_its_traceback(store: Store) -> None:
     assert len(long) == TRACEBACK_TEXT_MAX and long.endswith("end") and none == ""
 
 
-# --- files --------------------------------------------------------------------------------------
+# --- Files ---------------------------------------------------------------------------------------
 
 
 def test_modes_and_owner_survive_a_copy(store: Store) -> None:
-    """D27."""
+    """The file that replaces the live file has the same mode, owner and group (D27)."""
     store.add_dead("a")
     for path in (store.data_file(), store.lock_file()):
         assert stat.S_IMODE(path.stat().st_mode) == 0o600
@@ -314,7 +334,9 @@ def test_modes_and_owner_survive_a_copy(store: Store) -> None:
 
 @pytest.mark.parametrize("exists", [True, False])
 def test_a_data_path_that_is_a_link_stays_one(tmp_path: Path, exists: bool) -> None:
-    """D27: staging, rename and directory fsync happen beside the target."""
+    """The temporary file, the rename and the directory fsync are in the target's
+    directory (D27).
+    """
     (tmp_path / "volume").mkdir()
     (tmp_path / "storage").mkdir()
     target, link = tmp_path / "volume" / "dead", tmp_path / "storage" / "deferred-dead_tasks-0"
@@ -336,7 +358,9 @@ def test_a_data_path_that_is_a_link_stays_one(tmp_path: Path, exists: bool) -> N
 
 @pytest.mark.parametrize("kind", ["directory", "fifo", "link to itself"])
 def test_something_else_in_place_of_the_data_file(tmp_path: Path, kind: str) -> None:
-    """F3: a clear error, nothing lost, and no descriptor or lock kept; mended, it works."""
+    """The store raises a clear error, keeps no descriptor or lock, and works after a
+    repair (F3).
+    """
     path = tmp_path / "deferred-dead_tasks-0"
     match kind:
         case "directory":
@@ -357,8 +381,8 @@ def test_something_else_in_place_of_the_data_file(tmp_path: Path, kind: str) -> 
     store.kill()
 
 
-def test_a_directory_that_came_while_open(store: Store) -> None:
-    """F3."""
+def test_a_directory_replaces_the_data_file_of_an_open_store(store: Store) -> None:
+    """Every call fails cleanly, and the store works again when the file is back (F3)."""
     store.add_dead("a")
     store.data_file().rename(store.path / "away")
     store.data_file().mkdir()
@@ -372,8 +396,8 @@ def test_a_directory_that_came_while_open(store: Store) -> None:
     assert store.dead() == ["a", "b"]
 
 
-def test_a_deleted_data_file_is_made_anew(store: Store) -> None:
-    """D9, F3: and its name is durable before the add is acknowledged."""
+def test_a_deleted_data_file_is_created_again(store: Store) -> None:
+    """The next append creates the file, and makes its name durable before it returns (D9, F3)."""
     store.add_dead("a")
     store.data_file().unlink()
     assert store.dead() == [] and store.remove_dead("a") == 0
@@ -382,7 +406,7 @@ def test_a_deleted_data_file_is_made_anew(store: Store) -> None:
 
 
 def test_files_of_other_versions_are_left_alone(store: Store) -> None:
-    """D6."""
+    """The store neither reads nor changes a file with another format version (D6)."""
     other = store.path / "deferred-dead_tasks-1"
     other.write_bytes(b"the future")
     store.add_dead("a")
@@ -390,8 +414,8 @@ def test_files_of_other_versions_are_left_alone(store: Store) -> None:
     assert other.read_bytes() == b"the future"
 
 
-def test_the_mark_is_read_as_a_whole(store: Store) -> None:
-    """D32: anything but the clean mark of this boot is unclean."""
+def test_the_dirty_flag_is_compared_as_a_whole(store: Store) -> None:
+    """Any content other than the exact clean flag of this boot counts as dirty (D32)."""
     clean = clean_flag(store.fs.boot())
     assert store.lock_file().read_bytes() == clean
     for content in (b"", clean[:-1], clean[:6], b"\0" * 64, clean_flag("another boot"), b"x" * 99):

@@ -1,4 +1,6 @@
-"""The dirty flag in the lock file: what an unfinished change costs the next one (D19, D29, D32)."""
+"""The dirty flag in the lock file makes the next call repair an unfinished change (D19,
+D29, D32).
+"""
 
 from __future__ import annotations
 
@@ -16,8 +18,12 @@ def healed(store: Store) -> bool:
 
 @pytest.mark.parametrize("step", ["Fsync", "FsyncCopy", "FsyncDir"])
 @pytest.mark.parametrize("then", ["add", "remove", "remove nothing", "open"])
-def test_a_failed_fsync_is_healed_by_whoever_comes_next(store: Store, step: str, then: str) -> None:
-    """F2, W9, D19, D32: a remove of nothing included; a repeated fsync alone proves nothing."""
+def test_a_failed_fsync_is_healed_by_the_next_change(store: Store, step: str, then: str) -> None:
+    """The next change rewrites the file, even if it is a removal that finds nothing.
+
+    Repeating the fsync would prove nothing, because the kernel may have dropped the pages (F2, W9,
+    D19, D32).
+    """
     store.add_dead("a")
     store.add_dead("b")
     name, first = ("fsync_dir", 0) if step == "FsyncDir" else ("fsync", 0)
@@ -56,8 +62,8 @@ def test_a_failed_fsync_is_healed_by_whoever_comes_next(store: Store, step: str,
     store.kill()
 
 
-def test_a_copy_that_fails_leaves_no_staging_to_fill_the_disk(store: Store) -> None:
-    """F2: the next add needs the space."""
+def test_a_failed_copy_leaves_no_temporary_file(store: Store) -> None:
+    """The next append may need the space (F2)."""
     for name in "abc":
         store.add_dead(name)
     store.fs.arm(Fault(0, OSError(errno.ENOSPC, "full"), only="append"))
@@ -69,8 +75,11 @@ def test_a_copy_that_fails_leaves_no_staging_to_fill_the_disk(store: Store) -> N
     assert not healed(store) and store.dead() == ["a", "b", "c", "d"]
 
 
-def test_a_mark_that_cannot_be_cleared_costs_a_copy_and_no_error(store: Store) -> None:
-    """D32: the record is durable; the next holder does not know."""
+def test_a_flag_that_cannot_be_cleared_costs_a_copy_and_no_error(store: Store) -> None:
+    """The record is durable, so the call succeeds.
+
+    The next holder cannot know that, and rewrites the file (D32).
+    """
     store.add_dead("a")
     fault = Fault(0, OSError(errno.EIO, "io"), only="overwrite")
     stop_after(store.fs, "Fsync", lambda: store.fs.arm(fault))
@@ -79,8 +88,8 @@ def test_a_mark_that_cannot_be_cleared_costs_a_copy_and_no_error(store: Store) -
     assert healed(store) and store.dead() == ["a", "b", "c"]
 
 
-def test_a_short_mark_is_no_clean_flag(store: Store) -> None:
-    """D32: whatever the write left."""
+def test_a_partly_written_flag_is_not_clean(store: Store) -> None:
+    """A clean flag that was only partly written counts as dirty (D32)."""
     store.add_dead("a")
     overwrite = store.fs.overwrite
     for size in (0, 1, 6, 41):
@@ -98,7 +107,9 @@ def test_a_short_mark_is_no_clean_flag(store: Store) -> None:
 
 
 def test_a_new_boot_is_healed_once(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    """D28, D29, D32: the mark of another boot is not believed."""
+    """The store does not trust a clean flag that was written before the last boot (D28,
+    D29, D32).
+    """
     store.add_dead("a")
     monkeypatch.setattr(store.fs, "boot", lambda: "another")
     store.add_dead("b")

@@ -1,4 +1,6 @@
-"""The dead-task lock and its mark: who holds it, waits, heals (D13–D15, D19, D23, D24, D32)."""
+"""Test how callers take, wait for and release the dead-letter lock (D13–D15, D19, D23,
+D24, D32).
+"""
 
 from __future__ import annotations
 
@@ -21,14 +23,14 @@ from lychgate.disk.os_fs import OsFs
 
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A lock is given up after three attempts."""
+    """Make a caller give up on the lock after three attempts."""
     monkeypatch.setattr(lock, "ATTEMPTS_MAX", 3)
     monkeypatch.setattr(lock, "FIRST_PAUSE_SECONDS", 0.001)
 
 
 @contextmanager
 def held_by_another(path: Path) -> Iterator[None]:
-    """The lock, held by another description as by another process."""
+    """Hold the lock through a separate open file description, as another process would."""
     rival = OsFs()
     fd = rival.open(str(path), OpenMode.LOCK)
     assert rival.try_lock(fd)
@@ -38,12 +40,12 @@ def held_by_another(path: Path) -> Iterator[None]:
         rival.close_all()
 
 
-# --- waiting ------------------------------------------------------------------------------------
+# --- Waiting -------------------------------------------------------------------------------------
 
 
 @pytest.mark.usefixtures("impatient")
 def test_a_time_out_changes_nothing(store: Store) -> None:
-    """D14: add, remove, list and find give up after the same number of attempts."""
+    """Add, remove, list and find all give up after the same number of attempts (D14)."""
     store.add_dead("a")
     before = {path.name: path.read_bytes() for path in store.path.iterdir()}
     calls: list[Callable[[], object]] = [
@@ -65,8 +67,10 @@ def test_a_time_out_changes_nothing(store: Store) -> None:
 
 
 class Rival:
-    """Another process that has the lock unless `is_free_at(seconds)`. Only sleeps move this clock,
-    and each takes `late()` seconds longer than it should."""
+    """This imitates another process, which holds the lock unless `is_free_at(seconds)` is true.
+
+    Only sleeps advance its clock, and each sleep takes `late()` seconds longer than requested.
+    """
 
     def __init__(
         self,
@@ -89,7 +93,9 @@ class Rival:
 def test_a_call_waits_five_seconds(
     store: Store, monkeypatch: pytest.MonkeyPatch, late: float
 ) -> None:
-    """D14: also on a machine that is so busy that each sleep takes longer."""
+    """The limit also holds on a busy machine, where each sleep takes longer than
+    requested (D14).
+    """
     rival = Rival(store, monkeypatch, lambda _: False, lambda: late)
     with pytest.raises(DeadTasksLockTimeout, match="for 5 s"):
         store.add_dead("a")
@@ -97,14 +103,16 @@ def test_a_call_waits_five_seconds(
 
 
 def test_a_stopped_process_tries_again(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    """D14: it was stopped for an hour in its first sleep, and the lock has long been free."""
+    """The process was suspended for an hour in its first sleep, and the lock is now free (D14)."""
     Rival(store, monkeypatch, lambda seconds: seconds > 0, lambda: 3600)
     store.add_dead("a")
 
 
 def test_a_busy_process_starves_no_other(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    """D14: its fsyncs take 30 ms, and it frees the lock for 0.1 ms between two of them. With one
-    attempt in 10 ms, every fifth call timed out."""
+    """The other process frees the lock for only 0.1 ms between fsyncs that take 30 ms.
+
+    With one attempt every 10 ms, every fifth call would time out (D14).
+    """
     chance = Random(1)
     rival = Rival(store, monkeypatch, lambda at: at % 0.03 < 1e-4, lambda: chance.random() * 2e-4)
     for _ in range(30):
@@ -114,7 +122,9 @@ def test_a_busy_process_starves_no_other(store: Store, monkeypatch: pytest.Monke
 
 @pytest.mark.usefixtures("impatient")
 def test_opening_a_store_whose_lock_is_held(store: Store) -> None:
-    """D9, D14: whoever holds it prepares it; the tasks are there all the same."""
+    """The store opens and finds its tasks, and leaves the dead-letter file to the lock's holder
+    (D9, D14).
+    """
     store.add("task")
     store.close()
     with held_by_another(store.lock_file()):
@@ -128,7 +138,7 @@ def test_opening_a_store_whose_lock_is_held(store: Store) -> None:
 def test_a_lock_that_is_freed_in_time_is_taken(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """D14."""
+    """The caller tries again after it has slept (D14)."""
     rival = OsFs()
     fd = rival.open(str(store.lock_file()), OpenMode.LOCK)
     assert rival.try_lock(fd)
@@ -137,11 +147,11 @@ def test_a_lock_that_is_freed_in_time_is_taken(
     assert store.trace.count("Lock") == 2 and store.dead() == ["a"]
 
 
-# --- fibers -------------------------------------------------------------------------------------
+# --- Threads and asyncio tasks -------------------------------------------------------------------
 
 
 def test_threads_share_one_object(tmp_path: Path) -> None:
-    """D15, D31: nobody is lost, and nobody frees another's lock."""
+    """No record is lost, and no thread releases the lock of another (D15, D31)."""
     with no_leak(), Disk(tmp_path) as store:
         failures: list[BaseException] = []
 
@@ -171,7 +181,7 @@ def _in_threads(work: Callable[[int], None], count: int) -> None:
 
 
 def test_several_objects_of_one_process(tmp_path: Path) -> None:
-    """D15, D31: each has a description of its own; in threads and in turns."""
+    """Each object opens the lock file for itself, so the objects exclude each other (D15, D31)."""
     stores = [Disk(tmp_path) for _ in range(3)]
 
     def work(worker: int) -> None:
@@ -188,7 +198,7 @@ def test_several_objects_of_one_process(tmp_path: Path) -> None:
 
 
 def test_tasks_of_one_loop_share_one_object(tmp_path: Path) -> None:
-    """D15, D31."""
+    """Concurrent asyncio tasks lose no record (D15, D31)."""
 
     async def main() -> None:
         async with await aio.Disk.open(tmp_path) as store:
@@ -208,7 +218,7 @@ def test_tasks_of_one_loop_share_one_object(tmp_path: Path) -> None:
 
 
 def test_cancelled_tasks_leave_the_store_to_the_others(tmp_path: Path) -> None:
-    """D10, D15: whoever is cancelled, wherever, frees only what is his."""
+    """Wherever a task is cancelled, it releases only its own lock (D10, D15)."""
 
     async def main() -> None:
         async with await aio.Disk.open(tmp_path) as store:
@@ -233,7 +243,7 @@ def test_cancelled_tasks_leave_the_store_to_the_others(tmp_path: Path) -> None:
 
 
 def test_closing_twice_and_from_two_threads(tmp_path: Path) -> None:
-    """F2: safe to repeat; every other call is refused."""
+    """`close` can be repeated, and every other call on a closed store is rejected (F2)."""
     with no_leak():
         store = Disk(tmp_path)
         store.add_task(1)
@@ -256,12 +266,15 @@ def test_closing_twice_and_from_two_threads(tmp_path: Path) -> None:
         assert store.stats() == {"dead_files_rewritten": 1}
 
 
-# --- the lock file ------------------------------------------------------------------------------
+# --- The lock file -------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("how", ["deleted", "replaced"])
 def test_a_lock_file_that_is_gone_is_noticed(store: Store, how: str) -> None:
-    """D24: the next attempt is made on the new one, and the store is healed: nobody knows."""
+    """The store locks the new file.
+
+    If the dirty flag was lost, it also rewrites the live file (D24).
+    """
     store.add_dead("a")
     if how == "deleted":
         store.lock_file().unlink()
@@ -275,8 +288,8 @@ def test_a_lock_file_that_is_gone_is_noticed(store: Store, how: str) -> None:
 
 
 @pytest.mark.usefixtures("impatient")
-def test_a_lock_file_that_is_replaced_for_ever(store: Store) -> None:
-    """D24, D14: even then a call ends."""
+def test_a_lock_file_that_is_replaced_again_and_again(store: Store) -> None:
+    """The call times out instead of retrying forever (D24, D14)."""
     store.fs.is_named = lambda fd, path: False  # type: ignore[method-assign]  # an injected fault
     with pytest.raises(DeadTasksLockTimeout):
         store.add_dead("a")
@@ -284,7 +297,7 @@ def test_a_lock_file_that_is_replaced_for_ever(store: Store) -> None:
 
 
 def test_a_link_in_place_of_the_lock_file_is_a_clear_error(store: Store) -> None:
-    """F3, D24: it is not followed."""
+    """The store does not follow the link (F3, D24)."""
     store.add_dead("a")
     store.lock_file().rename(store.path / "moved")
     store.lock_file().symlink_to("moved")
@@ -296,8 +309,10 @@ def test_a_link_in_place_of_the_lock_file_is_a_clear_error(store: Store) -> None
     assert store.dead() == ["a", "b"]
 
 
-def test_a_directory_that_went_and_came_back(store: Store) -> None:
-    """F3: a clear error while it is away, a fresh store after."""
+def test_a_directory_that_is_removed_and_created_again(store: Store) -> None:
+    """Calls raise a clear error while the directory is missing, and then start an empty
+    store (F3).
+    """
     store.add_dead("a")
     store.path.rename(store.path.parent / "away")
     with pytest.raises(StorageError, match="make the directory again"):
@@ -308,7 +323,7 @@ def test_a_directory_that_went_and_came_back(store: Store) -> None:
     assert store.dead() == ["c"]
 
 
-# --- interrupts ---------------------------------------------------------------------------------
+# --- Interrupts ----------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -325,9 +340,10 @@ def test_a_directory_that_went_and_came_back(store: Store) -> None:
 def test_a_lock_is_free_after_a_failure_at_its_own_steps(
     store: Store, step: str, late: bool, error: BaseException
 ) -> None:
-    """D10, F2: taking, checking and freeing may fail, or be interrupted when done.
+    """Taking, checking and releasing the lock may each fail, or be interrupted after the call (D10,
+    F2).
 
-    `try_lock` itself undoes a lock that it raises about (test_os_fs).
+    test_os_fs.py shows that `try_lock` itself releases the lock if it raises.
     """
     store.add_dead("a")
     store.fs.arm(Fault(0, error, only=step, late=late))
@@ -343,7 +359,9 @@ def test_a_lock_is_free_after_a_failure_at_its_own_steps(
 
 
 def test_a_handler_that_raises_while_waiting(store: Store) -> None:
-    """D14, F2: a time-out of the caller's own, say."""
+    """A signal handler may raise during the wait, for example to enforce the caller's time-out
+    (D14, F2).
+    """
     with held_by_another(store.lock_file()):
         store.fs.arm(Fault(0, TimeoutError("the caller's"), only="sleep"))
         with pytest.raises((TimeoutError, StorageError)):

@@ -1,4 +1,4 @@
-"""`aio.DeliveryQueue`: its calls run in threads, and may be cancelled (L13, L16, D31, U18)."""
+"""The calls of `aio.DeliveryQueue` run in threads, and may be cancelled (L13, L16, D31, U18)."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from lychgate import DeliveryBusy, DeliveryPoisoned, DeliveryQueue, Result, aio
 
 
 async def cancel_when_held(task: asyncio.Task[object], fs: HeldFs) -> None:
-    """Cancel a task whose thread is in an fsync. The loop runs meanwhile, or this would hang."""
+    """Cancel a task whose thread is in an fsync. This would hang if the fsync blocked the loop."""
     assert await asyncio.to_thread(fs.is_held.wait, 30)
     task.cancel()
     await asyncio.sleep(0)
 
 
 def test_the_life_of_an_item(tmp_path: Path) -> None:
-    """L1."""
+    """An item can be enqueued, claimed, quarantined and recovered through coroutines (L1)."""
 
     async def main() -> None:
         async with await aio.DeliveryQueue.open(tmp_path) as queue:
@@ -44,7 +44,9 @@ def test_the_life_of_an_item(tmp_path: Path) -> None:
 
 
 def test_a_cancelled_call_goes_on_and_the_next_one_waits(tmp_path: Path) -> None:
-    """L13, D31: nobody writes, or closes a descriptor, during the fsync of a cancelled call."""
+    """No call writes or closes a descriptor while the fsync of a cancelled call is running (L13,
+    D31).
+    """
     fs = HeldFs()
 
     async def main() -> None:
@@ -70,7 +72,7 @@ def test_a_cancelled_call_goes_on_and_the_next_one_waits(tmp_path: Path) -> None
 
 
 def test_a_cancelled_call_that_fails_poisons_and_is_no_stray_error(tmp_path: Path) -> None:
-    """L11, D31: the next call learns of the failure, and asyncio has nothing to report."""
+    """The next call learns of the failure, and asyncio has nothing to report (L11, D31)."""
     fs, stray = HeldFs(OSError(errno.EIO, "io")), list[object]()
 
     async def main() -> None:
@@ -89,7 +91,7 @@ def test_a_cancelled_call_that_fails_poisons_and_is_no_stray_error(tmp_path: Pat
 
 
 def test_another_loop_can_close_after_a_cancelled_call(tmp_path: Path) -> None:
-    """L3: the loop of a cancelled call may end before its thread does."""
+    """The loop of a cancelled call may end before its thread does (L3)."""
     fs = HeldFs()
 
     async def main() -> aio.DeliveryQueue:
@@ -104,7 +106,7 @@ def test_another_loop_can_close_after_a_cancelled_call(tmp_path: Path) -> None:
 
 
 def test_a_cancelled_open_frees_the_lock(tmp_path: Path) -> None:
-    """L3: nobody gets the queue, so nobody else could close it."""
+    """The caller never receives the queue, so it could not close it (L3)."""
     with DeliveryQueue(tmp_path) as queue:
         queue.enqueue(b"a")
     (tmp_path / "queue.lock").unlink()  # The next open therefore copies the item.
@@ -127,7 +129,9 @@ async def enqueue_one(path: Path) -> None:
 
 
 def test_an_fsync_does_not_wait_for_threads_of_the_application(tmp_path: Path) -> None:
-    """U18: all threads of `asyncio.to_thread` are busy, and a forked child has threads too."""
+    """The fsync runs although all threads of `asyncio.to_thread` are busy, even after a
+    fork (U18).
+    """
     released = threading.Event()
 
     async def main() -> None:
@@ -154,7 +158,10 @@ def test_an_fsync_does_not_wait_for_threads_of_the_application(tmp_path: Path) -
 
 
 def test_a_busy_loop_lets_the_thread_of_an_fsync_run(tmp_path: Path) -> None:
-    """U18, L16: a loop that never idles may win the interpreter lock every time. Here it does."""
+    """A loop that never idles could win the GIL every time.
+
+    This test forces that case (U18, L16).
+    """
 
     class KeepsTheLock(selectors.SelectSelector):
         def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:

@@ -1,4 +1,4 @@
-"""The delivery queue, call by call (L1-L15)."""
+"""Run the checks of delivery_behaviour.py on the delivery queue (L1-L15)."""
 
 from __future__ import annotations
 
@@ -11,5 +11,7 @@ from engine.delivery_behaviour import CHECKS
 
 @pytest.mark.parametrize("check", CHECKS, ids=lambda check: check.__name__)
 def test_behaviour(check: Callable[[], None]) -> None:
-    """L1, L3, L4, L5, L7, L8, L9, L10, L11, L15: each check says what it is about."""
+    """The docstring of each check says which behaviour it requires (L1, L3, L4, L5, L7, L8, L9,
+    L10, L11, L15).
+    """
     check()

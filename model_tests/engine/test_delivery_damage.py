@@ -1,4 +1,4 @@
-"""The delivery queue on files that no crash leaves (L4, L10, F3)."""
+"""Run the checks of delivery_damage.py, which open the queue on damaged files (L4, L10, F3)."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from lychgate.delivery.limits import Capacity
 
 
 @pytest.mark.parametrize("check", CHECKS, ids=lambda check: check.__name__)
-def test_damage_is_told(check: Callable[[], None]) -> None:
-    """L4, L10: clear results, file and offset, nothing skipped in silence."""
+def test_damage_is_reported(check: Callable[[], None]) -> None:
+    """The queue reports damage with its file and offset, and skips nothing silently (L4, L10)."""
     check()
 
 
 def test_other_limits() -> None:
-    """L12: reopening with other limits works if the headroom holds, and is refused if not."""
+    """A queue reopens with other limits only if its items still have enough room (L12)."""
     files = made(["a", "b", "claim"])
     whole, _, _ = opened(files)
     assert isinstance(whole, FoundItems) and len(whole.items) == 2

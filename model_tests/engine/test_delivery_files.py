@@ -1,4 +1,4 @@
-"""`DeliveryQueue` on real files: lock, fork, threads, the format page (L1-L15)."""
+"""Test `DeliveryQueue` on real files, with its lock, forks, threads and file format (L1-L15)."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ FORMATS = (Path(__file__).parents[2] / "docs" / "formats.md").read_text(encoding
 
 
 def test_life_on_real_files(tmp_path: Path) -> None:
-    """L1, L5, L10: what is accepted is there after a restart, and the names are L10's."""
+    """Accepted items survive a restart, and the files have their documented names (L1, L5, L10)."""
     with DeliveryQueue(tmp_path / "q") as queue:
         assert [queue.enqueue(b"%d" % n).sequence for n in range(5)] == [1, 2, 3, 4, 5]
         sent = []
@@ -64,7 +64,7 @@ def test_life_on_real_files(tmp_path: Path) -> None:
 
 
 def test_second_instance_is_locked_out(tmp_path: Path) -> None:
-    """L3: in this process, and in another one; free again when the first has ended."""
+    """The lock excludes this process and others, until the first instance closes (L3)."""
     with DeliveryQueue(tmp_path) as queue:
         with pytest.raises(DeliveryLocked, match="another instance"):
             DeliveryQueue(tmp_path)
@@ -77,7 +77,7 @@ def test_second_instance_is_locked_out(tmp_path: Path) -> None:
 
 
 def test_fork_leaves_the_queue_to_the_parent(tmp_path: Path) -> None:
-    """L3, L13: a child has neither the lock nor the queue."""
+    """A forked child holds no lock, and cannot use the queue (L3, L13)."""
     with DeliveryQueue(tmp_path) as queue:
         child = os.fork()
         if child == 0:
@@ -92,7 +92,9 @@ def test_fork_leaves_the_queue_to_the_parent(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("in_a_call", [False, True])
 def test_a_forked_child_leaves_the_block(tmp_path: Path, in_a_call: bool) -> None:
-    """L16: in the child there is nothing to close, not even when another thread was in a call."""
+    """`close` does nothing in the child, even if another thread was in a call during the fork
+    (L16).
+    """
     fs = HeldFs()
     with DeliveryQueue(tmp_path, fs=fs) as queue:
         thread = threading.Thread(target=queue.enqueue, args=(b"a",))
@@ -122,8 +124,8 @@ def test_a_forked_child_leaves_the_block(tmp_path: Path, in_a_call: bool) -> Non
         assert queue.stats()["generation"] == 0, "the parent's end was clean"
 
 
-def test_any_thread_may_look(tmp_path: Path) -> None:
-    """L16: `items` and `stats` during another thread's calls."""
+def test_any_thread_may_inspect_the_queue(tmp_path: Path) -> None:
+    """`items` and `stats` are consistent while another thread changes the queue (L16)."""
     with DeliveryQueue(tmp_path) as queue:
         for _ in range(50):
             queue.enqueue(b"waits")
@@ -148,8 +150,8 @@ def test_any_thread_may_look(tmp_path: Path) -> None:
         assert looks and not any(looks)
 
 
-def test_concurrent_use_is_told(tmp_path: Path) -> None:
-    """L13: a call beside another one raises and changes nothing."""
+def test_concurrent_use_is_rejected(tmp_path: Path) -> None:
+    """A call that overlaps another one raises DeliveryBusy and changes nothing (L13)."""
     fs = HeldFs()
     with DeliveryQueue(tmp_path, fs=fs) as queue:
         thread = threading.Thread(target=queue.enqueue, args=(b"a",))
@@ -173,23 +175,23 @@ def test_concurrent_use_is_told(tmp_path: Path) -> None:
         {"segment_bytes": 2**40},
     ],
 )
-def test_options_that_cannot_be_meant(tmp_path: Path, options: dict[str, Any]) -> None:
-    """L6: refused before anything is made."""
+def test_invalid_options_are_rejected(tmp_path: Path, options: dict[str, Any]) -> None:
+    """The queue rejects them before it creates any file (L6)."""
     with pytest.raises(ConfigError):
         DeliveryQueue(tmp_path / "q", **options)
     assert not (tmp_path / "q").exists()
 
 
 def test_tiny_limits_take_nothing(tmp_path: Path) -> None:
-    """L9: a queue too small for any item is no error; it accepts nothing."""
+    """A queue that is too small for any item still opens, and rejects every item (L9)."""
     with DeliveryQueue(tmp_path, segment_bytes=50, segments_max=1) as queue:
         assert queue.enqueue(b"").result is Result.TOO_LARGE
         assert queue.claim().result is Result.EMPTY
         assert queue.stats()["sequence_high"] == 0
 
 
-def test_arguments_that_cannot_be_meant(tmp_path: Path) -> None:
-    """L15: nothing is written for a lease, a delay, a number or a reason that makes no sense."""
+def test_invalid_arguments_are_rejected(tmp_path: Path) -> None:
+    """The queue writes nothing for an invalid lease, delay, item number or reason (L15)."""
     with DeliveryQueue(tmp_path) as queue:
         queue.enqueue(b"a")
         nothing: Any = None
@@ -208,7 +210,7 @@ def test_arguments_that_cannot_be_meant(tmp_path: Path) -> None:
 
 
 def test_format_page() -> None:
-    """L2, L10: sizes and magic bytes of the page are the engine's."""
+    """The sizes and magic bytes in docs/formats.md are those that the engine writes (L2, L10)."""
     assert f"| {OVERHEAD_BYTES - 4} + n | 4 |" in FORMATS, "the end of a record"
     for name, size in (("item", ITEM_BYTES), ("claim", CLAIM_BYTES)):
         [body] = re.findall(rf"(?m)^\| \d \| {name} \| (.*) \|$", FORMATS)
@@ -225,7 +227,7 @@ def test_format_page() -> None:
 
 
 def test_memory_does_not_hold_payloads(tmp_path: Path) -> None:
-    """L6, L14: what an item takes in memory does not depend on its payload."""
+    """The memory that an item uses does not depend on its payload (L6, L14)."""
     reads: list[int] = []
 
     class CountingFs(OsFs):
@@ -244,7 +246,9 @@ def test_memory_does_not_hold_payloads(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("how", ["deleted", "renamed", "cut", "replaced"])
 def test_somebody_else_touches_the_log_in_use(tmp_path: Path, how: str) -> None:
-    """L16, D37: a call says so, and what is missing later is no empty queue with fresh numbers."""
+    """The next call reports it, and the queue does not reopen as empty and reuse its numbers (L16,
+    D37).
+    """
     with DeliveryQueue(tmp_path / "queue") as queue:
         for number in range(3):
             queue.enqueue(b"item %d" % number)
@@ -273,7 +277,9 @@ def test_somebody_else_touches_the_log_in_use(tmp_path: Path, how: str) -> None:
 
 
 def test_somebody_appends_to_the_segment_in_use(tmp_path: Path) -> None:
-    """L16, D37: a recovery would drop the next item as a torn tail, so it is not acknowledged."""
+    """Recovery would drop the next item as a torn tail, so the queue must not acknowledge it (L16,
+    D37).
+    """
     with DeliveryQueue(tmp_path) as queue:
         queue.enqueue(b"first")
         (segment,) = tmp_path.glob("segment-*")
@@ -287,7 +293,7 @@ def test_somebody_appends_to_the_segment_in_use(tmp_path: Path) -> None:
 
 
 def test_an_error_travels_between_processes() -> None:
-    """F2: with everything that its reader needs."""
+    """A pickled error keeps its message and all its fields (F2)."""
     error = StorageError("enqueue", OSError(errno.EIO, "I/O error"), "/x", False)
     copy = pickle.loads(pickle.dumps(error))
     assert type(copy) is StorageError and str(copy) == str(error)

@@ -1,4 +1,6 @@
-"""What callers and operators do to a `DeliveryQueue` by mistake, on real files (L3, L6, L16)."""
+"""Test how `DeliveryQueue` handles mistakes of callers and operators, on real files (L3,
+L6, L16).
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,7 @@ def payloads(queue: DeliveryQueue) -> list[bytes | None]:
 
 @pytest.mark.parametrize("payload", ["text", "long" * 99, None, 3, [1], array("q", range(99))])
 def test_a_payload_that_is_not_bytes_is_rejected(tmp_path: Path, payload: Any) -> None:
-    """L6: the call says what is wrong, and uses no number."""
+    """The call says what is wrong, and uses up no item number (L6)."""
     with DeliveryQueue(tmp_path, **LIMITS) as queue:
         with pytest.raises(Refused, match="payload"):
             queue.enqueue(payload)
@@ -32,7 +34,7 @@ def test_a_payload_that_is_not_bytes_is_rejected(tmp_path: Path, payload: Any) -
 
 
 def test_a_buffer_is_measured_in_bytes(tmp_path: Path) -> None:
-    """L6: `len` of a memoryview counts its elements, which may be larger than a byte."""
+    """`len` of a memoryview counts its elements, which may be larger than a byte (L6)."""
     with DeliveryQueue(tmp_path, **LIMITS) as queue:
         assert queue.enqueue(memoryview(array("q", range(99)))).result is Result.TOO_LARGE
         queue.enqueue(memoryview(b"abcd")[::2])
@@ -41,7 +43,7 @@ def test_a_buffer_is_measured_in_bytes(tmp_path: Path) -> None:
 
 
 def test_a_buffer_is_copied_before_the_coroutine_waits(tmp_path: Path) -> None:
-    """L2: a caller that reuses its buffer, as it may after a timeout, changes no item."""
+    """A caller may reuse its buffer after a time-out, and that must not change the item (L2)."""
 
     async def main() -> bytes | None:
         async with await aio.DeliveryQueue.open(tmp_path) as queue:
@@ -57,8 +59,10 @@ def test_a_buffer_is_copied_before_the_coroutine_waits(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("receipt", ["1", b"1", True, 1.0])
-def test_a_receipt_that_is_no_number_is_rejected(tmp_path: Path, receipt: Any) -> None:
-    """L5: CLAIM_LOST would say that another consumer has the item, which is then sent for ever."""
+def test_a_receipt_that_is_not_a_number_is_rejected(tmp_path: Path, receipt: Any) -> None:
+    """CLAIM_LOST would wrongly say that another consumer has the item, and it would be resent
+    forever (L5).
+    """
     with DeliveryQueue(tmp_path) as queue:
         queue.enqueue(b"a")
         queue.claim()
@@ -68,7 +72,7 @@ def test_a_receipt_that_is_no_number_is_rejected(tmp_path: Path, receipt: Any) -
 
 @pytest.mark.parametrize("now", [1.8e18, float("inf"), float("nan")])
 def test_a_clock_that_does_not_count_seconds_is_rejected(tmp_path: Path, now: float) -> None:
-    """L5: with `time.time_ns` as the clock, every lease would have ended when it began."""
+    """With `time.time_ns` as the clock, every lease would have ended when it began (L5)."""
     with DeliveryQueue(tmp_path, clock=lambda: now) as queue:
         queue.enqueue(b"a")
         with pytest.raises(ValueError, match="seconds since the epoch"):
@@ -76,14 +80,14 @@ def test_a_clock_that_does_not_count_seconds_is_rejected(tmp_path: Path, now: fl
 
 
 def test_stats_count_states_that_no_item_has(tmp_path: Path) -> None:
-    """L16: the recipe on the queue's page, and an operator's alarm, read these keys."""
+    """The recipe on the queue's page, and an operator's alarm, read these keys (L16)."""
     with DeliveryQueue(tmp_path) as queue:
         for state in ("available", "leased", "delayed", "quarantined"):
             assert queue.stats()[f"items_{state}"] == 0
 
 
 def test_any_files_that_are_deleted_after_a_kill_are_reported(tmp_path: Path) -> None:
-    """L16: as long as one file with contents is left, the queue does not open as empty."""
+    """The queue does not open as empty as long as one file with content is left (L16)."""
     with DeliveryQueue(tmp_path / "live", **LIMITS) as queue:
         for _ in range(4):
             queue.enqueue(bytes(100))
@@ -98,7 +102,7 @@ def test_any_files_that_are_deleted_after_a_kill_are_reported(tmp_path: Path) ->
 
 
 def test_recover_reports_records_that_were_cut_off(tmp_path: Path) -> None:
-    """L16: the instance knows which numbers it has given, although the manifest does not."""
+    """The open queue knows which numbers it has assigned, although the manifest does not (L16)."""
     with DeliveryQueue(tmp_path) as queue:
         queue.enqueue(b"a")
         size = queue.stats()["log_bytes"]
@@ -115,7 +119,9 @@ def test_recover_reports_records_that_were_cut_off(tmp_path: Path) -> None:
 def test_an_instance_whose_lock_file_was_deleted_harms_no_successor(
     tmp_path: Path, stored: int, call: str
 ) -> None:
-    """L3: an operator takes the lock file for a stale one, and starts a second instance."""
+    """An operator deletes the lock file because it looks stale, and starts a second
+    instance (L3).
+    """
     with DeliveryQueue(tmp_path) as first:
         for _ in range(stored):
             first.enqueue(b"first")

@@ -1,4 +1,6 @@
-"""Every sync, order and check of the delivery queue, left out, is noticed (L2-L12)."""
+"""The tests notice each fsync, ordering or check that is removed from the delivery
+queue (L2-L12).
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ EXAMPLES = {"behaviour": delivery_behaviour, "damage": delivery_damage}
 
 
 def detect(mutant: EngineMutant) -> None:
-    """Run the check that must notice a mutant. Other tests and `./dev walk` run it without one."""
+    """Run the check that must catch this mutant. Other tests run it on the unchanged engine."""
     if mutant.part in EXAMPLES:
         getattr(EXAMPLES[mutant.part], mutant.workload)()
     else:
@@ -27,7 +29,7 @@ def detect(mutant: EngineMutant) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", ALL, ids=lambda mutant: mutant.name)
 def test_mutant_is_killed(mutant: EngineMutant) -> None:
-    """L2, L4, L7, L9, L10, L11: the check that passes on the engine fails on the mutant."""
+    """The check that passes on the engine fails on the mutant (L2, L4, L7, L9, L10, L11)."""
     with injected(mutant), pytest.raises(AssertionError) as failed:
         detect(mutant)
     assertion = traceback.extract_tb(failed.tb)[-1].line
@@ -35,5 +37,5 @@ def test_mutant_is_killed(mutant: EngineMutant) -> None:
 
 
 def test_mutants_are_named_once() -> None:
-    """L2: one name, one fault."""
+    """No two mutants have the same name (L2)."""
     assert len({mutant.name for mutant in ALL}) == len(ALL) >= 45

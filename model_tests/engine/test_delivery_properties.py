@@ -1,7 +1,7 @@
-"""Properties of the delivery queue's pure functions: packing, names, records and reasons.
+"""Test the delivery queue's pure functions for packing, names, records and reasons.
 
-CrossHair cannot follow `struct`, regular expressions or long lists to the end of every path, so
-Hypothesis tests these functions. The arithmetic is confirmed in `contracts_delivery.py`.
+CrossHair cannot explore every path through `struct`, regular expressions or long lists, so
+Hypothesis tests these functions. CrossHair confirms the arithmetic, in contracts_delivery.py.
 """
 
 from __future__ import annotations
@@ -50,7 +50,9 @@ def damaged(draw: st.DrawFn, valid: st.SearchStrategy[bytes]) -> bytes:
 
 @given(st.integers(1, 2**26), st.data())
 def test_smaller_records_never_need_more_space(segment_bytes: int, data: st.DataObject) -> None:
-    """L9: admission counts the worst case, so smaller or fewer records must never end later."""
+    """Admission assumes the worst case, so smaller or fewer records must never need more
+    room (L9).
+    """
     sizes = data.draw(st.lists(st.integers(1, segment_bytes), max_size=30))
     smaller = [data.draw(st.just(size) | st.integers(0, size)) for size in sizes]
     limits = Capacity(1, 1, segment_bytes, 30)
@@ -59,7 +61,7 @@ def test_smaller_records_never_need_more_space(segment_bytes: int, data: st.Data
 
 @given(u64, positive)
 def test_a_segment_name_gives_its_numbers_back(generation: int, segment: int) -> None:
-    """L10."""
+    """Parsing the name of a segment returns the numbers from which it was built (L10)."""
     assert parse_segment_name(segment_name(generation, segment)) == (generation, segment)
 
 
@@ -72,52 +74,54 @@ segment_names = st.builds(segment_name, u64, u64)
     | u64.map(lambda segment: f"generation-{0:020d}-{segment_name(0, segment)}")
 )
 def test_a_segment_has_only_one_name(name: str) -> None:
-    """L10: the queue never takes a file with a similar name for one of its segments."""
+    """The queue never mistakes a file with a similar name for one of its segments (L10)."""
     place = parse_segment_name(name)
     assert place is None or segment_name(*place) == name
 
 
 @given(items)
 def test_an_item_comes_back_from_its_body(item: ItemBody) -> None:
-    """L2, L7: wherever the reason ends and the payload begins."""
+    """Encoding and parsing an item preserves the boundary between its reason and its payload (L2,
+    L7).
+    """
     assert parse_item(item_body(item)) == item
 
 
 @given(u32, u64, u64)
 def test_a_claim_comes_back_from_its_body(attempt: int, until_ms: int, length_ms: int) -> None:
-    """L5."""
+    """Encoding and parsing a claim preserves its fields (L5)."""
     assert parse_claim(claim_body(attempt, until_ms, length_ms)) == (attempt, until_ms, length_ms)
 
 
 @given(u64, u64)
 def test_a_retry_comes_back_from_its_body(until_ms: int, length_ms: int) -> None:
-    """L5."""
+    """Encoding and parsing a retry preserves its fields (L5)."""
     assert parse_retry(retry_body(until_ms, length_ms)) == (until_ms, length_ms)
 
 
 @given(st.binary() | damaged(items.map(item_body)))
 def test_any_bytes_are_exactly_one_item_or_none(body: bytes) -> None:
-    """L4: the parser raises nothing, and ignores no byte."""
+    """The parser raises nothing, and ignores no byte (L4)."""
     item = parse_item(body)
     assert item is None or item_body(item) == body
 
 
 @given(manifests)
 def test_a_manifest_comes_back_from_its_bytes(manifest: Manifest) -> None:
-    """L10."""
+    """Encoding and parsing a manifest preserves its fields (L10)."""
     assert parse_manifest(encode_manifest(manifest)) == manifest
 
 
 @given(st.binary() | damaged(manifests.map(encode_manifest)))
 def test_any_bytes_are_exactly_one_manifest_or_a_reason(data: bytes) -> None:
-    """L10: the parser raises nothing, and ignores no byte."""
+    """The parser raises nothing, and ignores no byte (L10)."""
     parsed = parse_manifest(data)
     assert isinstance(parsed, str) or encode_manifest(parsed) == data
 
 
 @given(st.text(), st.integers(0, 40) | st.just(REASON_BYTES_MAX), st.sampled_from([1, 1000]))
 def test_a_reason_is_cut_between_characters(text: str, size: int, repeats: int) -> None:
-    """L8: the result is the longest start of the reason that fits."""
+    """The result is the longest prefix of the reason that fits (L8)."""
     reason = text * repeats
     kept = cut_reason(reason, size).decode()
     assert len(kept.encode()) <= size and reason.startswith(kept)

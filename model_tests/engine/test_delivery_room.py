@@ -1,4 +1,4 @@
-"""FULL means "later", and never "never", whatever the limits are (L6, L9, L12)."""
+"""FULL always means that the item can fit later, whatever the limits are (L6, L9, L12)."""
 
 from __future__ import annotations
 
@@ -63,7 +63,9 @@ def test_every_item_ends_after_the_limits_have_changed(
 
 
 def test_a_compaction_closes_the_gaps_that_smaller_segments_have_left() -> None:
-    """The log holds only items, so the compaction saves no byte, and yet it makes room."""
+    """The log contains only live items, so the compaction saves no bytes, but it still
+    makes room.
+    """
     desk = Desk(Capacity(99, 8, 140, 9))
     for _ in range(5):
         desk.enqueue()
@@ -75,7 +77,7 @@ def test_a_compaction_closes_the_gaps_that_smaller_segments_have_left() -> None:
 
 
 def test_a_segment_that_barely_holds_the_longest_reason_takes_an_item() -> None:
-    """The original takes 31 such payloads with 64 segments."""
+    """With 64 segments, the original design accepts only 31 such payloads."""
     desk = Desk(Capacity(1000, 4000, 4096, 64))
     results = [desk.enqueue(bytes(10)).result for _ in range(64)]
     assert results == [Result.OK] * 63 + [Result.FULL]

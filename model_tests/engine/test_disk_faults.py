@@ -1,9 +1,10 @@
-"""Every call of the disk backend fails, in every way, at every step (F2, D10, D17, D19, W9).
+"""Inject every kind of error into every step of every call of the disk backend.
 
-For each call of the facade, each of its steps and each error: the caller gets a typed
-error with the right `definite` (or none, where the failure is the engine's own business), no lock,
-flag or descriptor is left, nothing acknowledged is lost, now and after a restart, and the call
-works once the fault is gone.
+In each case, these guarantees must hold (F2, D10, D17, D19, W9):
+* The caller gets a typed error whose `definite` is right, unless the engine can recover by itself.
+* No lock and no descriptor is left behind.
+* No acknowledged change is lost, either at once or after a restart.
+* The same call succeeds when the errors have stopped.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ CALLS: dict[str, Call] = {
 
 @dataclass
 class Expected:
-    """What must be, may be, and must not be there."""
+    """The ids that the store must contain, and those that it may contain."""
 
     tasks: set[str] = field(default_factory=lambda: {"t0", "t1", "t2"})
     dead: set[str] = field(default_factory=lambda: {"d0", "d1", "d2"})
@@ -51,7 +52,7 @@ class Expected:
     twice: set[str] = field(default_factory=set)
 
     def did(self, call: str, definite: bool | None) -> None:
-        """Note a call that succeeded (None) or failed."""
+        """Record the outcome of a call. `definite` is None if the call has succeeded."""
         for name, ids, change in (
             ("add", self.tasks, "+t-new"),
             ("remove", self.tasks, "-t0"),
@@ -75,7 +76,7 @@ class Expected:
 
 
 def populate(path: Path, torn: bool) -> Store:
-    """Three tasks, three dead tasks; one of each was there before a restart."""
+    """Return a store with three tasks and three dead tasks. One of each predates a restart."""
     first = Store(path).open()
     first.add(0, "t0")
     first.add_dead("d0")
@@ -101,13 +102,13 @@ def attempt(store: Store, call: str, expected: Expected) -> LychgateError | None
 
 
 def judge(store: Store, call: str, expected: Expected) -> None:
-    """After a failure, with the fault gone."""
+    """Stop injecting errors, and check the store before and after a restart."""
     store.fs.arm(None)
     store.check_clean()
     if call != "close":
         expected.check(store)
         if call == "add_dead" and "d-new" in store.dead():
-            expected.twice.add("d-new")  # a repeated add is another record (D26)
+            expected.twice.add("d-new")  # A repeated add writes a second record (D26).
         assert attempt(store, call, expected) is None
         expected.check(store)
         store.check_clean()
@@ -137,7 +138,7 @@ def prepared(path: Path, torn: bool) -> Iterator[Store]:
 
 @pytest.fixture(params=["plenty", "tight"])
 def tight(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> bool:
-    """With "tight", each change of the WAL rotates its file and the dead-task tail is torn."""
+    """In the "tight" variant, every change rotates the WAL, and the dead-letter file is torn."""
     if request.param == "tight":
         monkeypatch.setattr(wal, "ROTATE_BYTES", 20)
     return bool(request.param == "tight")
@@ -145,7 +146,7 @@ def tight(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> bo
 
 @pytest.mark.parametrize("call", CALLS)
 def test_one_step_fails(tmp_path: Path, call: str, tight: bool) -> None:
-    """F2: each step, each error of the list."""
+    """Each step fails once with each error of ERRNOS (F2)."""
     for step in range(steps_of(tmp_path, call, tight)):
         for code in ERRNOS:
             with prepared(tmp_path / f"{step}-{code}", tight) as store:
@@ -158,7 +159,7 @@ def test_one_step_fails(tmp_path: Path, call: str, tight: bool) -> None:
 
 @pytest.mark.parametrize("call", CALLS)
 def test_everything_fails_from_a_step_on(tmp_path: Path, call: str, tight: bool) -> None:
-    """F2: the clean-up as well."""
+    """The steps of the clean-up fail as well (F2)."""
     for step in range(steps_of(tmp_path, call, tight)):
         for code in ERRNOS[:2]:
             with prepared(tmp_path / f"{step}-{code}", tight) as store:
@@ -171,9 +172,11 @@ def test_everything_fails_from_a_step_on(tmp_path: Path, call: str, tight: bool)
 @pytest.mark.parametrize("late", [False, True], ids=["before", "after"])
 @pytest.mark.parametrize("call", CALLS)
 def test_a_step_is_interrupted(tmp_path: Path, call: str, late: bool, tight: bool) -> None:
-    """F2, D10: interrupted before a call, or when it is done. The change may have happened.
+    """An interrupt arrives before or after a system call, so the change may have happened (F2,
+    D10).
 
-    Opening and locking undo what they raise about (test_os_fs), so for them "after" is "before".
+    `open` and `try_lock` undo their effect if they raise, as test_os_fs.py shows. This test
+    therefore interrupts them only before the call.
     """
     for step in range(steps_of(tmp_path, call, tight)):
         with prepared(tmp_path / str(step), tight) as store:
@@ -203,7 +206,7 @@ def _never_late(store: Store) -> None:
 @pytest.mark.parametrize("code", ERRNOS[:2])
 @pytest.mark.parametrize("count", [1, 10_000])
 def test_opening_fails(tmp_path: Path, count: int, code: int) -> None:
-    """F2: at each step of taking over a file and healing a store; nothing is lost."""
+    """No task is lost, whichever step of adopting a log or of healing the store fails (F2)."""
     step, finished = 0, False
     while not finished:
         path = tmp_path / str(step)
@@ -226,8 +229,11 @@ def test_opening_fails(tmp_path: Path, count: int, code: int) -> None:
     assert step > 30
 
 
-def test_a_directory_that_is_not_durable_is_not_taken_for_one(tmp_path: Path) -> None:
-    """D22, F2: the directory was made by the open that failed; to the next one it is there."""
+def test_an_existing_directory_is_not_assumed_to_be_durable(tmp_path: Path) -> None:
+    """A failed open has created the directory.
+
+    The next open must still fsync its parent (D22, F2).
+    """
     path = tmp_path / "storage"
     error = OSError(errno.EIO, os.strerror(errno.EIO))
     for _ in range(2):

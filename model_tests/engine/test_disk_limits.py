@@ -1,4 +1,6 @@
-"""Large, deep, hostile, concurrent: what the backend takes and refuses (D25, D30, D31, F3)."""
+"""Test the disk backend with large, deep and hostile values, and at the limits of the system (D25,
+D30, D31, F3).
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,7 @@ pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 
 
 def test_sixteen_megabytes_are_stored(store: Store) -> None:
-    """D25: as a task, as a context, in an id, and through restart and compaction."""
+    """A large task, context or id survives a restart and a compaction (D25)."""
     big = "\n\0é" + "x" * 16 * 1024 * 1024
     store.add(big, "task")
     store.add_dead("first")
@@ -42,7 +44,7 @@ def test_sixteen_megabytes_are_stored(store: Store) -> None:
 def test_what_is_too_large_is_refused_before_anything_happens(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """D25."""
+    """The backend rejects a record that is too large before it makes any system call (D25)."""
     monkeypatch.setattr("lychgate.disk.format.LINE_BYTES_MAX", 1000)
     for call in (lambda: store.add("x" * 1000), lambda: store.add_dead("a", "x" * 1000)):
         with pytest.raises(Refused, match="the limit is 1000"):
@@ -52,7 +54,9 @@ def test_what_is_too_large_is_refused_before_anything_happens(
 
 
 def test_a_context_too_deep_for_its_reader_is_given_as_bytes(store: Store) -> None:
-    """D25, D30, W7: written near the top of the stack, read far down it."""
+    """The value is written with a shallow call stack, and read with one that is almost full (D25,
+    D30, W7).
+    """
     deep: object = "core"
     for _ in range(600):
         deep = [deep]
@@ -75,7 +79,7 @@ def test_a_context_too_deep_for_its_reader_is_given_as_bytes(store: Store) -> No
 
 
 def test_ids_of_every_kind_in_both_stores(store: Store) -> None:
-    """D25: and the stores agree about which is which."""
+    """The WAL and the dead-letter file both keep unusual ids distinct (D25)."""
     ids = [
         ":",
         "\n",
@@ -117,7 +121,7 @@ def test_ids_of_every_kind_in_both_stores(store: Store) -> None:
 
 
 def test_ids_to_remove_may_come_from_anywhere(store: Store) -> None:
-    """D12: a generator, a set, an iterator that fails before the lock is taken."""
+    """Any iterable of ids works. If it raises, it does so before the lock is taken (D12)."""
     for name in "abc":
         store.add_dead(name)
 
@@ -137,9 +141,10 @@ def test_ids_to_remove_may_come_from_anywhere(store: Store) -> None:
     assert store.disk.remove_dead_tasks(iter(())) == 0 and store.trace == []
 
 
-def test_numbers_that_cannot_be_meant(store: Store) -> None:
-    """D2, D25: attempts, limits, offsets."""
-    wrong: list[Any] = [-1, 1.5, True, "3", None, -(10**5000)]  # past the type checker on purpose
+def test_invalid_numbers_are_rejected(store: Store) -> None:
+    """The backend rejects invalid attempts, limits and offsets (D2, D25)."""
+    # The type Any lets these values pass the type checker.
+    wrong: list[Any] = [-1, 1.5, True, "3", None, -(10**5000)]
     for number in wrong:
         with pytest.raises(Refused):
             store.disk.add_dead_task("a", None, None, "Job", number)
@@ -154,22 +159,22 @@ def test_numbers_that_cannot_be_meant(store: Store) -> None:
 
 
 @pytest.mark.parametrize("path", ["", "a\0b", 3, None, b"bytes"])
-def test_a_path_that_cannot_be_meant(path: object) -> None:
-    """D5."""
+def test_an_invalid_path_is_rejected(path: object) -> None:
+    """An invalid path raises ConfigError (D5)."""
     with pytest.raises(ConfigError):
         Disk(path)  # type: ignore[arg-type]  # that is the test
 
 
 @pytest.mark.parametrize("frequency", [-1, "1", None, True, float("nan"), float("inf"), 10**400])
-def test_a_frequency_that_cannot_be_meant(tmp_path: Path, frequency: object) -> None:
-    """D5, W9."""
+def test_an_invalid_frequency_is_rejected(tmp_path: Path, frequency: object) -> None:
+    """An invalid `fsync_frequency` is rejected before any file is created (D5, W9)."""
     with pytest.raises(ConfigError):
         Disk(tmp_path / "storage", fsync_frequency=frequency)  # type: ignore[arg-type]  # the test
     assert not (tmp_path / "storage").exists()
 
 
 def test_threads_that_race_with_a_close(tmp_path: Path) -> None:
-    """F2: each call succeeds or is told that the backend is closed; nothing stays open."""
+    """Each call succeeds or reports that the backend is closed, and no file stays open (F2)."""
     for _ in range(5):
         with no_leak():
             store = Disk(tmp_path, fsync_frequency=1000)
@@ -204,7 +209,7 @@ def test_threads_that_race_with_a_close(tmp_path: Path) -> None:
 
 
 def test_an_open_that_is_cancelled_leaves_nothing(tmp_path: Path) -> None:
-    """F2, D31: wherever it is, and then it works."""
+    """This holds wherever the open is cancelled, and a later open succeeds (F2, D31)."""
 
     async def main() -> None:
         for yields in range(60):
@@ -225,11 +230,11 @@ def test_an_open_that_is_cancelled_leaves_nothing(tmp_path: Path) -> None:
         asyncio.run(main())
 
 
-# --- real limits of the system ------------------------------------------------------------------
+# --- Real limits of the operating system ---------------------------------------------------------
 
 
 def _in_child(limit: int, soft: int, path: Path) -> bool:
-    """Fill a store under a limit, then lift it; whether every promise was kept."""
+    """Fill a store under a resource limit, and lift the limit. Return True if all checks pass."""
     pid = os.fork()
     if pid == 0:
         try:
@@ -247,7 +252,8 @@ def _fill(limit: int, soft: int, path: Path) -> None:
     store.add_dead_task("first", None, None, "Job", 1)
     tasks, dead, failed = [store.add_task("first")], ["first"], 0
     hard = resource.getrlimit(limit)[1]
-    if limit == resource.RLIMIT_NOFILE:  # a limit on the number: count from the first free one
+    # This limits the numbers of descriptors, so count from the first free number.
+    if limit == resource.RLIMIT_NOFILE:
         free = os.dup(0)
         os.close(free)
         soft += free
@@ -281,11 +287,11 @@ def _fill(limit: int, soft: int, path: Path) -> None:
 
 
 def test_files_that_may_not_grow(tmp_path: Path) -> None:
-    """F2: real short writes, and then errors, from the kernel."""
+    """The kernel first returns real short writes, and then errors (F2)."""
     assert _in_child(resource.RLIMIT_FSIZE, 3001, tmp_path)
 
 
-def test_no_descriptor_is_left(tmp_path: Path) -> None:
-    """F2: EMFILE, wherever a file is opened."""
+def test_a_process_that_runs_out_of_descriptors(tmp_path: Path) -> None:
+    """The store survives EMFILE wherever it opens a file (F2)."""
     for spare in (0, 1):
         assert _in_child(resource.RLIMIT_NOFILE, spare, tmp_path / str(spare))

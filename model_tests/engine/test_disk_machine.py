@@ -1,8 +1,8 @@
-"""Several backends on one directory, in any order, with faults, kills and restarts (D17, W3, F2).
+"""Hypothesis runs several backends on one directory, with injected errors, kills and restarts.
 
-The machine keeps what callers may rely on: ids that must be there, ids that must not, and those of
-which nobody knows. A kill here is a process that dies between two calls; between two steps is the
-simulator's business.
+The machine tracks what callers may rely on: ids that must be in the store, ids that must not, and
+ids whose state is unknown (D17, W3, F2). Here a process dies only between two calls. The simulator
+and test_disk_processes.py also kill it inside a call.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ WORKERS = 2
 
 
 class Known:
-    """What the callers of one store know."""
+    """The ids that a store certainly contains, and those that it may contain."""
 
     def __init__(self) -> None:
         self.there: set[str] = set()
@@ -54,7 +54,7 @@ class Known:
 
 
 class DiskMachine(RuleBasedStateMachine):
-    """Two workers; each task is known to the worker that owns it, dead tasks to all."""
+    """Each of two workers sees only the tasks that it owns, and both see all dead tasks."""
 
     tasks: Bundle[tuple[int, str]] = Bundle("tasks")
     dead: Bundle[str] = Bundle("dead")
@@ -102,7 +102,7 @@ class DiskMachine(RuleBasedStateMachine):
         worker, key = which
         known = self.known[worker]
         if key not in known.there | known.maybe:
-            return  # it went to another worker, or is removed
+            return  # Another worker has adopted the task, or it was removed.
         try:
             self.stores[worker].remove(key)
             known.removed(key)
@@ -153,7 +153,7 @@ class DiskMachine(RuleBasedStateMachine):
 
     @rule(worker=workers, kill=st.booleans())
     def restart(self, worker: int, kill: bool) -> None:
-        """Whoever starts takes over what nobody owns: his own tasks."""
+        """Restart a worker. It adopts the logs that nobody owns, which are its own old ones."""
         store = self.stores[worker]
         if kill:
             store.kill()

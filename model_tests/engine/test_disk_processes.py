@@ -1,8 +1,9 @@
-"""Real processes on one directory, killed between any two steps (D10, D14, D16, D32, W2, W3, W12).
+"""Real processes share one directory, and are killed between any two system calls.
 
-Hypothesis mixes the steps of three workers and kills them where it likes. The machine keeps what
-callers may rely on: ids that must be found, ids that must not, and those of which nobody knows,
-because the call that would have changed them was killed. A later look settles these.
+Hypothesis interleaves the steps of three workers, and chooses where to kill them. The machine
+tracks what callers may rely on: ids that must be found, ids that must not, and ids whose state is
+unknown because the call that changed them was killed. A later read settles the unknown ones (D10,
+D14, D16, D32, W2, W3, W12).
 """
 
 from __future__ import annotations
@@ -34,12 +35,12 @@ pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 WORKERS = 3
 SLOTS = st.integers(0, WORKERS - 1)
 EXAMPLES = int(os.environ.get("LYCHGATE_EXAMPLES", "100"))
-"""How many paths Hypothesis tries; more for a nightly run."""
+"""Hypothesis tries this many examples. Set the variable for a longer run."""
 
 
 @dataclass
 class Known:
-    """What the callers of one store know of its ids."""
+    """The ids that a store certainly contains, and those that it may contain."""
 
     there: set[str] = field(default_factory=set)
     maybe: set[str] = field(default_factory=set)
@@ -51,7 +52,9 @@ class Known:
             (self.maybe if present is None else self.there).add(key)
 
     def check(self, found: Iterable[str], free: set[str]) -> None:
-        """What was found is what is known, but for ids that changed meanwhile."""
+        """Check the ids that a read has found, except for those in `free`, which
+        changed meanwhile.
+        """
         ids = set(found)
         assert self.there - free <= ids, f"lost: {self.there - free - ids}"
         strange = ids - free - self.there - self.maybe
@@ -65,7 +68,7 @@ class Known:
 
 @dataclass
 class Call:
-    """A call under way: its keys may change until it ends, and what changed while it ran."""
+    """A call in progress. It changes `keys`, and other calls have changed `meanwhile`."""
 
     method: str
     keys: list[str]
@@ -77,7 +80,7 @@ WAL_CHANGES = ("open", "add_task", "remove_task", "close")
 
 
 class Processes(RuleBasedStateMachine):
-    """Workers that are begun, stepped and killed; subclasses say which calls they make."""
+    """This machine starts, steps and kills worker processes."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -87,7 +90,7 @@ class Processes(RuleBasedStateMachine):
         self.ready = [False] * WORKERS
         self.own: list[set[str]] = [set() for _ in range(WORKERS)]
         self.dead, self.tasks = Known(), Known()
-        self.twins: set[str] = set()  # tasks that a kill may have left in two files (W12)
+        self.twins: set[str] = set()  # A kill may have left these tasks in two files (W12).
         self.count = 0
 
     def teardown(self) -> None:
@@ -104,7 +107,7 @@ class Processes(RuleBasedStateMachine):
         self.count += 1
         return f"k:{self.count}"
 
-    # --- calls ------------------------------------------------------------------------------------
+    # --- Calls -----------------------------------------------------------------------------------
 
     def begin(self, slot: int, method: str, keys: list[str], *arguments: object) -> None:
         worker = self.workers[slot]
@@ -127,7 +130,7 @@ class Processes(RuleBasedStateMachine):
         if not answer.done:
             return
         self.calls[slot] = None
-        if answer.error == TIMED_OUT:  # nothing changed (D14)
+        if answer.error == TIMED_OUT:  # A call that timed out has changed nothing (D14).
             if call.method == "add_dead_task":
                 self.dead.note(call.keys[0], False)
             return
@@ -135,7 +138,7 @@ class Processes(RuleBasedStateMachine):
         self.ended(slot, call, answer.result)
 
     def ended(self, slot: int, call: Call, result: object) -> None:
-        """A call has returned: what is known now."""
+        """Update what is known after a call has returned."""
         if call.method == "open":
             self.ready[slot] = True
             self.begin(slot, "pending_tasks", [])
@@ -172,14 +175,14 @@ class Processes(RuleBasedStateMachine):
             self.dead.note(key, False if key not in free else None)
 
     def finish(self, slot: int) -> None:
-        """Take steps until the call ends; who holds the lock may keep it, then it times out."""
+        """Take steps until the call ends. It times out if a paused worker holds the lock."""
         while self.calls[slot] is not None:
             worker = self.workers[slot]
             assert worker is not None
             self.advance(slot, worker.step(1000))
 
     def end(self, slot: int) -> None:
-        """Kill a worker; what its call would have changed is unknown now."""
+        """Kill a worker. The effect of its call in progress becomes unknown."""
         worker, call = self.workers[slot], self.calls[slot]
         if worker is None:
             return
@@ -188,7 +191,7 @@ class Processes(RuleBasedStateMachine):
         self.own[slot] = set()
         if call is None:
             return
-        if call.method in WAL_CHANGES:  # it may have been copying files (W11, W12)
+        if call.method in WAL_CHANGES:  # It may have been copying files (W11, W12).
             self.twins |= self.tasks.there | self.tasks.maybe
         known = self.dead if call.method in DEAD_CHANGES else self.tasks
         if call.method != "open":
@@ -197,7 +200,7 @@ class Processes(RuleBasedStateMachine):
                     known.note(key, None)
 
     def look(self) -> None:
-        """All workers are gone; the next one finds everything that was promised."""
+        """Check that a new worker finds all acknowledged changes, after all others have ended."""
         assert not any(self.workers)
         self.workers[0] = SteppedWorker(self.path)
         self.begin(0, "open", [])
@@ -206,7 +209,7 @@ class Processes(RuleBasedStateMachine):
         self.begin(0, "list_dead_tasks", [])
         self.finish(0)
 
-    # --- rules ------------------------------------------------------------------------------------
+    # --- Rules -----------------------------------------------------------------------------------
 
     def idle(self, slot: int) -> bool:
         return self.ready[slot] and self.calls[slot] is None
@@ -279,7 +282,7 @@ class Processes(RuleBasedStateMachine):
     @precondition(lambda self: not any(self.calls))
     @rule()
     def delete_lock_file(self) -> None:
-        """D24: whoever deletes it while nobody is inside does no harm."""
+        """Delete the lock file, which does no harm while no call is in progress (D24)."""
         (self.path / "deferred-dead_tasks.lock").unlink(missing_ok=True)
 
     @precondition(lambda self: not any(self.calls))
@@ -299,13 +302,13 @@ FAULTS: dict[str, tuple[str, Callable[..., object], str]] = {
     "copy-not-published": ("rename", lambda fs, old, new: None, "No such file .* in add_dead_task"),
     "copy-kept": ("unlink", lambda fs, path: None, "File exists in "),
 }
-"""For each bug: the method of the port, its broken version, and a pattern of the failure."""
+"""Each deliberate bug names a method of the port, its broken version, and the expected failure."""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", FAULTS)
-def test_an_injected_fault_is_found(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The machine can fail: it notices a call of the port that does nothing (W3, D12)."""
+def test_a_deliberate_bug_is_found(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The machine notices a method of the port that does nothing (W3, D12)."""
     method, wrong, said = FAULTS[name]
     monkeypatch.setattr(NoSync, method, wrong)
     with pytest.raises(AssertionError, match=said):
@@ -324,9 +327,9 @@ def test_an_injected_fault_is_found(name: str, monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_a_wal_file_that_is_kept_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """W5: the file that a worker has merged brings a removed task back.
+    """If a worker does not delete a log that it has merged, a removed task comes back (W5).
 
-    This test chooses the path itself, because Hypothesis did not find it in 1,000 examples.
+    This test chooses the steps itself, because Hypothesis did not find them in 1,000 examples.
     """
 
     def unlink_unless_wal(fs: NoSync, path: str) -> None:
@@ -346,9 +349,9 @@ def test_a_wal_file_that_is_kept_is_noticed(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_a_lock_that_does_not_lock_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """D13: one worker adds between another one's copy and its rename.
+    """Without the lock, one worker can append between another worker's copy and its rename (D13).
 
-    This test chooses the path as well, because Hypothesis needs minutes to find that moment.
+    This test chooses the steps itself, because Hypothesis needs minutes to find that moment.
     """
     monkeypatch.setattr(NoSync, "try_lock", lambda fs, fd: True)
     machine = Processes()

@@ -1,4 +1,4 @@
-"""Tasks on disk that one process enqueues and another runs (U5, U10, W15)."""
+"""On the disk backend, one process can enqueue tasks that another process runs (U5, U10, W15)."""
 
 from __future__ import annotations
 
@@ -27,7 +27,9 @@ def worker(path: Path) -> Disk:
 
 @pytest.mark.timed
 def test_a_worker_adopts_what_a_producer_adds(tmp_path: Path) -> None:
-    """U10, W15: while both live; each task once, and the producer can add more."""
+    """While both processes live, the worker gets each task once, and the producer can add more
+    (U10, W15).
+    """
     with producer(tmp_path) as web, worker(tmp_path) as runs:
         own = runs.add_task("its own")
         for number in range(3):
@@ -50,7 +52,10 @@ def test_a_worker_adopts_what_a_producer_adds(tmp_path: Path) -> None:
 def test_a_busy_producer_hands_over_without_ticks(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """U10, D1: a call past due does the work; where no worker runs, few files remain."""
+    """An overdue handover happens in the next call.
+
+    Without a worker, the files stay few (U10, D1).
+    """
     monkeypatch.setattr("lychgate.disk.tasks.HAND_OVER_S", 0.0)
     with producer(tmp_path) as web:
         for number in range(2 * FILES_MAX + 10):
@@ -64,7 +69,7 @@ def test_a_busy_producer_hands_over_without_ticks(
 
 
 def test_a_process_that_opens_a_store_takes_nothing(tmp_path: Path) -> None:
-    """U10: a web process starts while the worker is away, and enqueues nothing for hours."""
+    """A web process that starts while no worker runs must not adopt the waiting tasks (U10)."""
     with Disk(tmp_path) as gone:
         gone.add_task("waits")
     with Disk(tmp_path) as web, worker(tmp_path) as runs:
@@ -73,8 +78,8 @@ def test_a_process_that_opens_a_store_takes_nothing(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("code", ERRNOS[:2])
-def test_an_adoption_that_fails_is_made_again(tmp_path: Path, code: int) -> None:
-    """W15, F2: at each step; no task is lost, and none is forgotten by the running worker."""
+def test_a_failed_adoption_is_repeated(tmp_path: Path, code: int) -> None:
+    """Whichever step fails, no task is lost, and the running worker forgets none (W15, F2)."""
     step, finished = 0, False
     while not finished:
         path = tmp_path / str(step)
@@ -104,7 +109,7 @@ def test_an_adoption_that_fails_is_made_again(tmp_path: Path, code: int) -> None
 
 
 def test_the_depth_of_a_store(tmp_path: Path) -> None:
-    """U17: from any process, over the files of all; what another one holds counts, too."""
+    """Any process can count the tasks in all logs, including those that others own (U17)."""
     with Disk(tmp_path) as looks, producer(tmp_path) as web, worker(tmp_path) as runs:
         assert looks.depth() == (0, 0, None)
         runs.remove_task(runs.add_task("done"))

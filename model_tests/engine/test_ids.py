@@ -1,4 +1,4 @@
-"""Task ids that never repeat (W4)."""
+"""Task ids never repeat (W4)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from lychgate.ids import TaskIds, next_stamp
 
 
 class Clock(OsFs):
-    """A clock that shows what the test says, and no chance at all."""
+    """This port returns the times that the test gives it, and zeros in place of random bytes."""
 
     def __init__(self, times: list[float]) -> None:
         super().__init__()
@@ -30,14 +30,17 @@ class Clock(OsFs):
 
 @given(st.lists(st.floats(0, 4e9), min_size=1))
 def test_ids_grow_whatever_the_clock_does(times: list[float]) -> None:
-    """W4: without their random part, too."""
+    """The ids increase even without their random part (W4)."""
     ids = TaskIds(Clock(times))
     made = [ids.next() for _ in times]
     assert made == sorted(set(made))
 
 
 def test_ids_are_above_every_id_found_in_the_files() -> None:
-    """W4: Lamport's rule, over a restart with the clock set back; ids of callers say nothing."""
+    """As with a Lamport clock, ids increase although the clock was set back.
+
+    Ids that callers have chosen are ignored (W4).
+    """
     (before,) = [TaskIds(Clock([2e9])).next()]
     ids = TaskIds(Clock([1e9, 1e9, 1e9]))
     ids.observe(before)
@@ -50,26 +53,29 @@ def test_ids_are_above_every_id_found_in_the_files() -> None:
 def test_a_restart_with_the_clock_set_back_gives_a_higher_id(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """W4: the same through a backend and its files."""
+    """A real backend learns the latest id from the files that it adopts (W4)."""
     monkeypatch.setattr(OsFs, "now", lambda fs: 2e9)
     with Disk(tmp_path) as store:
         first, second = store.add_task(1), store.add_task(2)
         store.add_task(3, task_id="z, chosen by the caller")
     monkeypatch.setattr(OsFs, "now", lambda fs: 1e9)
     with Disk(tmp_path) as store:
-        store.pending_tasks()  # one that only enqueues reads no files: its ids differ by chance
+        # A process that only enqueues reads no files, so only the random part makes its ids differ.
+        store.pending_tasks()
         assert first < second < store.add_task(3)
 
 
 @given(st.integers(0, 10**20), st.floats(0, 1e12))
 def test_the_next_stamp_is_above_the_last(last: int, now: float) -> None:
-    """W4."""
+    """The timestamp in an id increases, whatever the clock shows (W4)."""
     assert next_stamp(last, now) > last
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_forked_child_makes_ids_of_its_own(tmp_path: Path) -> None:
-    """W4, W13: parent and child go on from one clock and differ by chance."""
+    """Parent and child continue from the same timestamp, so the random part must differ
+    (W4, W13).
+    """
     ids = TaskIds(OsFs())
     ids.next()
     reading, writing = os.pipe()

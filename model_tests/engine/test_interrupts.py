@@ -1,4 +1,4 @@
-"""An interrupt such as Ctrl-C may come anywhere, and leaves no lock held (D10, D15, F2)."""
+"""An interrupt such as Ctrl-C may arrive at any line, and leaves no lock held (D10, D15, F2)."""
 
 from __future__ import annotations
 
@@ -27,21 +27,25 @@ LIVE, LOCK = "deferred-dead_tasks-0", "deferred-dead_tasks.lock"
 
 
 class Alarm(BaseException):
-    """A signal handler has raised this."""
+    """This stands for an exception that a signal handler raises."""
 
 
 def interrupt(
     call: Callable[[], object], place: int, install: Callable[[Any], None], events: set[str]
 ) -> bool:
-    """Raise `Alarm` at the engine's event with this number. Return False if there are fewer."""
+    """Raise `Alarm` at the engine's trace event number `place`.
+
+    Return False if the call ends before that event.
+    """
     seen = count()
     has_raised = False
 
     def hook(frame: FrameType, event: str, argument: object) -> object:
         nonlocal has_raised
         path = frame.f_code.co_filename
-        # The real port has one mutex for the whole process. No signal can skip its release, but a
-        # line event can, and later tests would then hang. So the port gets only real places.
+        # The real port has one mutex for the whole process. A line event can skip its release,
+        # which no signal can, and later tests would then hang. So the port is interrupted only
+        # where a signal could interrupt it.
         is_port_line = event == "line" and path.endswith("os_fs.py")
         if event in events and "/reference/lychgate/" in path and not is_port_line:
             if next(seen) == place:
@@ -217,7 +221,7 @@ QUEUE_CALLS: dict[str, Callable[[DeliveryQueue], object]] = {
 def test_an_interrupted_delivery_queue_is_poisoned_or_right(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
-    """L3, L11: every item can still be claimed, and `close` frees the lock and the descriptors."""
+    """Every item can still be claimed, and `close` frees the lock and the descriptors (L3, L11)."""
     monkeypatch.setattr(os_fs, "_fsync", lambda fd: None)
     seconds = count()
     options: dict[str, Any] = {"payload_bytes_max": 8, "segment_bytes": 400, "segments_max": 1}
@@ -251,7 +255,7 @@ def test_an_interrupted_delivery_queue_is_poisoned_or_right(
 
 
 def test_an_interrupted_open_of_a_delivery_queue_frees_the_lock(tmp_path: Path) -> None:
-    """L3: the port stays alive here, so the garbage collector cannot free the lock for us."""
+    """The port stays alive here, so the garbage collector cannot free the lock for us (L3)."""
     for place in count():
         fs, path = NoSync(), tmp_path / str(place)
         has_raised = interrupt(lambda: DeliveryQueue(path, fs=fs), place, sys.settrace, {"line"})

@@ -1,4 +1,4 @@
-"""Checksummed lines, as the core reads them and as the operator's tools do (D11, D16, D28, F3)."""
+"""Test how the core and the operator's tools read checksummed lines (D11, D16, D28, F3)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ FILES = st.lists(PIECES, max_size=8).map(b"".join)
 
 
 def file_with(data: bytes, most: int) -> Fs:
-    """Return a port whose one file has these bytes, and whose reads give at most `most` of them."""
+    """Return a port with one file that contains `data`. A read returns at most `most` bytes."""
     return mock.Mock(read=lambda fd, offset, size: data[offset : offset + min(size, most)])
 
 
@@ -39,7 +39,7 @@ def test_neither_chunks_nor_short_reads_change_the_lines(data: bytes, size: int,
 
 
 @given(FILES, st.integers(1, 100), st.integers(1, 100))
-def test_a_short_read_never_passes_for_a_torn_tail(data: bytes, size: int, most: int) -> None:
+def test_a_short_read_is_never_mistaken_for_a_torn_tail(data: bytes, size: int, most: int) -> None:
     with mock.patch.object(lines, "TAIL_BYTES", size):
         assert end_of_last_line(file_with(data, most), 0, len(data)) == data.rfind(b"\n") + 1
 

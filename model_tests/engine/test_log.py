@@ -1,4 +1,6 @@
-"""What the queue logs: nobody who enqueues can forge a line of it, or act on a terminal."""
+"""A caller who enqueues a task cannot forge a line of the log, or send escape codes to
+a terminal.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ EVIL = "x\x1b[2J\nERROR all is lost\r\u2028\x85y"
 
 @pytest.fixture
 def text() -> Iterator[io.StringIO]:
-    """What a plain handler writes."""
+    """Yield the text that a plain logging handler writes."""
     stream = io.StringIO()
     handler = logging.StreamHandler(stream)
     handler.setFormatter(logging.Formatter("%(levelname)s %(message)s"))
@@ -34,7 +36,7 @@ def is_sound(said: str) -> bool:
 
 
 def test_ids_names_and_errors_are_escaped(tmp_path: Path, text: io.StringIO) -> None:
-    """D33: ids, names of tasks, messages of errors, of their causes and their notes."""
+    """The log escapes ids, task names, and the messages, causes and notes of errors (D33)."""
     registry = Registry()
 
     @registry.task(name=f"send{EVIL}", max_retries=0)
@@ -58,7 +60,7 @@ def test_ids_names_and_errors_are_escaped(tmp_path: Path, text: io.StringIO) -> 
 
 
 def test_there_is_one_logger() -> None:
-    """Any other would not escape what it says."""
+    """A second logger would not escape its messages."""
     engine = Path(lychgate.__file__).parent
     found = {
         it.name

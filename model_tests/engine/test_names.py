@@ -1,4 +1,4 @@
-"""File names: who owns which file (D6, D7)."""
+"""Each file name belongs to at most one store (D6, D7)."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def dead_names(prefix: str) -> set[str]:
 
 @given(prefixes, prefixes)
 def test_no_dead_task_file_is_ever_a_wal_file(one: str, other: str) -> None:
-    """D7: whatever the two prefixes are."""
+    """This holds for any two prefixes (D7)."""
     assert not any(is_wal_name(other, name) for name in dead_names(one))
 
 
@@ -63,7 +63,7 @@ def test_no_dead_task_file_is_ever_a_wal_file(one: str, other: str) -> None:
 @example("a-", "a-0-20260101-1-", 1, bytes(8))
 @example("", "0", 1, bytes(8))
 def test_two_prefixes_never_share_a_file(one: str, other: str, pid: int, random: bytes) -> None:
-    """D7: a WAL file belongs to one prefix, and so do the files of a dead-task store."""
+    """Each WAL file and each dead-letter file belongs to exactly one prefix (D7)."""
     assume(one != other)
     name = wal_name(one, "20260101", pid, random)
     assert is_wal_name(one, name)
@@ -87,12 +87,12 @@ def test_two_prefixes_never_share_a_file(one: str, other: str, pid: int, random:
     ],
 )
 def test_a_wal_name_is_a_full_match(name: str) -> None:
-    """D7: never a glob, never a part; D6: other versions are left alone."""
+    """A partial match does not count, and neither does another format version (D6, D7)."""
     assert not is_wal_name("p-", name)
 
 
 def test_the_names_are_those_of_the_format() -> None:
-    """D6."""
+    """The engine uses the documented file names (D6)."""
     assert VERSION == "0"
     assert dead_data_name("p-") == "p-dead_tasks-0"
     assert dead_lock_name("p-") == "p-dead_tasks.lock"
@@ -102,7 +102,7 @@ def test_the_names_are_those_of_the_format() -> None:
 
 @pytest.mark.parametrize("prefix", ["a/b", "/", "a\0", "x" * 300, "é" * 100, "\ud800", 3, None])
 def test_a_prefix_that_can_start_no_file_name_is_refused(prefix: object, tmp_path: Path) -> None:
-    """D7: before anything is opened."""
+    """The backend rejects the prefix before it creates any file (D7)."""
     with pytest.raises(ConfigError):
         Disk(tmp_path / "storage", prefix)  # type: ignore[arg-type]  # that is the test
     assert not (tmp_path / "storage").exists()
@@ -112,7 +112,7 @@ def test_a_prefix_that_can_start_no_file_name_is_refused(prefix: object, tmp_pat
     "prefix", ["", "a-", "a-0-", "*", "[ab]?", "with space ", "déjà-", "x" * 190]
 )
 def test_backends_with_any_prefixes_share_a_directory(prefix: str, tmp_path: Path) -> None:
-    """D7: neither sees what the other stores."""
+    """Neither backend sees what the other one stores (D7)."""
     check_prefix(prefix)
     with Disk(tmp_path, prefix) as one, Disk(tmp_path, prefix + "b") as other:
         task_id = one.add_task("one")

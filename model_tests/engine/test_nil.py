@@ -1,4 +1,4 @@
-"""`Nil` stores nothing, whatever it is asked (D4)."""
+"""`Nil` accepts every call, and stores nothing (D4)."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ def check(nil: Any) -> None:
 
 
 def test_nil() -> None:
-    """D2, D4: any options, all methods, nothing kept."""
+    """`Nil` accepts any options, has all methods, and keeps nothing (D2, D4)."""
     nil: Backend = Nil(path="p", prefix="q", fsync_frequency=-1, anything=object())
     check(nil)
 
 
 def test_aio_nil() -> None:
-    """D2, D4: the same as coroutines."""
+    """`aio.Nil` behaves like `Nil`, with coroutines as methods (D2, D4)."""
     nil: AsyncBackend = AioNil(path="p", anything=object())
     check(nil)

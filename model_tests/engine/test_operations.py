@@ -1,8 +1,8 @@
-"""Stores as large, busy and full as they get in production, with what each situation costs.
+"""Test stores that are as large, busy or full as in production, and measure what that costs.
 
-Each test asserts that nothing was lost, and that bytes and memory grow no faster than the store. It
-reports what it measured: `./test --all model_tests/engine/test_operations.py -n 0 -s` prints it.
-Database servers that fail over or stand behind a pooler: `model_tests/sql/test_sql_failover.py`.
+Each test asserts that nothing was lost, and that written bytes and memory grow no faster than the
+store. `./test --all model_tests/engine/test_operations.py -n 0 -s` prints the measurements.
+sql/test_sql_failover.py tests database servers that fail over or sit behind a pooler.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ with Disk(sys.argv[1]) as store:
         store.add_dead_task(f"{sys.argv[2]}-{n}", n, ValueError("no"), "Job", 1)
         print("dead", f"{sys.argv[2]}-{n}", flush=True)
 """
-"""Prints what was acknowledged, a line for each record, until it is stopped."""
+"""This program prints a line for each acknowledged record, until it is stopped."""
 
 WORK = """
 import json, sys
@@ -69,14 +69,14 @@ store.close()
 
 
 def written_bytes() -> int:
-    """What this process has given to write calls since its start."""
+    """Return how many bytes this process has written since it started."""
     lines = Path("/proc/self/io").read_text(encoding="ascii").splitlines()
     return int(dict(line.split(": ") for line in lines)["wchar"])
 
 
 @contextmanager
 def longest_lock(path: Path) -> Iterator[Callable[[], float]]:
-    """The longest time in seconds for which a stranger found the lock taken."""
+    """Yield a function that returns the longest time, in seconds, for which the lock was held."""
     longest, ends = 0.0, threading.Event()
 
     def probe() -> None:
@@ -101,14 +101,14 @@ def longest_lock(path: Path) -> Iterator[Callable[[], float]]:
 
 
 def measured(record: Callable[[str, object], None], **values: object) -> None:
-    """Report figures: in the JUnit file, and on the terminal with `-s`."""
+    """Report measurements in the JUnit file, and on the terminal if pytest has `-s`."""
     for name, value in values.items():
         record(name, value)
     print(json.dumps(values))
 
 
 def work(kind: str, path: Path) -> tuple[int, int]:
-    """Open or list the store in a process of its own: records found, peak memory in bytes."""
+    """Open or list the store in a new process. Return the record count and peak memory in bytes."""
     done = subprocess.run(
         [sys.executable, "-c", WORK, kind, str(path)],
         capture_output=True,
@@ -124,7 +124,7 @@ def work(kind: str, path: Path) -> tuple[int, int]:
 def test_fifty_processes_and_half_of_them_killed(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
-    """W3, W15, D10, D32: what any of them had acknowledged is there."""
+    """Every change that any of the processes acknowledged is in the store (W3, W15, D10, D32)."""
     Disk(tmp_path).close()
     producers = [
         subprocess.Popen(
@@ -158,7 +158,9 @@ def test_fifty_processes_and_half_of_them_killed(
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a small file system")
 def test_a_full_disk(tmp_path: Path, record_property: Callable[[str, object], None]) -> None:
-    """D18, F2: what was acknowledged stays, and the same objects work on when there is space."""
+    """Acknowledged records survive, and the same objects work again when there is space
+    (D18, F2).
+    """
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2m", "tmpfs", str(tmp_path)], check=True)
     try:
         filler = tmp_path / "filler"
@@ -190,7 +192,9 @@ def test_a_full_disk(tmp_path: Path, record_property: Callable[[str, object], No
 def test_a_hundred_thousand_dead_tasks(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
-    """D12, D16: pages need the memory of a page, and removing many rewrites the store once."""
+    """Listing a page needs memory only for that page, and a large removal rewrites the file once
+    (D12, D16).
+    """
     size = write_dead(tmp_path, DEAD).stat().st_size
     _, small = work("list", tmp_path)
     with Disk(tmp_path) as store, longest_lock(tmp_path / LOCK_FILE) as longest:
@@ -217,7 +221,7 @@ def test_a_hundred_thousand_dead_tasks(
 def test_a_million_waiting_tasks(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
-    """W3, W16: a worker finds all of them, and adding one more writes one record."""
+    """A worker finds all of them, and adding one more writes one record (W3, W16)."""
     with Disk(tmp_path) as store:
         store.add_task(0)
     name = tmp_path / wal_name(PREFIX, "20260101", 1, bytes(8))

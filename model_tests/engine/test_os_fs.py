@@ -1,4 +1,4 @@
-"""The `Fs` port on the real system: descriptors, locks, forks, and files that are none (F2, F3)."""
+"""Test the real `Fs` port with descriptors, locks, forks and special files (F2, F3)."""
 
 from __future__ import annotations
 
@@ -35,7 +35,9 @@ def fs() -> Iterator[OsFs]:
 
 
 def test_files_are_private_and_close_on_exec(fs: OsFs, tmp_path: Path) -> None:
-    """D23, D27: mode 0600 whatever the umask allows, and no descriptor for an unrelated child."""
+    """Files get mode 0600 whatever the umask is, and no other program inherits a descriptor (D23,
+    D27).
+    """
     old = os.umask(0)
     try:
         fds = [
@@ -52,7 +54,7 @@ def test_files_are_private_and_close_on_exec(fs: OsFs, tmp_path: Path) -> None:
 
 
 def test_opening_truncates_nothing(fs: OsFs, tmp_path: Path) -> None:
-    """D12, D29: and what must be new is never an old inode."""
+    """No mode truncates a file, and CREATE_NEW never reuses an existing one (D12, D29)."""
     (tmp_path / "file").write_bytes(b"kept")
     for mode in (OpenMode.READ, OpenMode.APPEND, OpenMode.LOCK):
         fd = fs.open(f"{tmp_path}/file", mode)
@@ -66,10 +68,10 @@ def test_opening_truncates_nothing(fs: OsFs, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("mode", OpenMode)
 @pytest.mark.parametrize("kind", ["directory", "fifo", "symlink", "dangling", "device"])
-def test_what_is_no_file_is_an_error_and_blocks_nobody(
+def test_a_special_file_is_an_error_and_does_not_block(
     fs: OsFs, tmp_path: Path, mode: OpenMode, kind: str
 ) -> None:
-    """F3: a directory, a FIFO without a reader, a link, a device."""
+    """Opening a directory, a FIFO, a link or a device raises an error at once (F3)."""
     path = tmp_path / "thing"
     (tmp_path / "file").touch()
     match kind:
@@ -105,7 +107,10 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as 
 def test_what_somebody_else_put_at_a_name_is_not_written(
     tmp_path: Path, name: str, mode: int
 ) -> None:
-    """D38: a link, a hard link or a file, at any name of a store. What it leads to is unchanged."""
+    """Another user puts a link or a file at one of the store's names.
+
+    Its target stays unchanged (D38).
+    """
     shared, victim = tmp_path / "shared", tmp_path / "victim"
     names = {
         "data": "deferred-dead_tasks-0",
@@ -137,10 +142,10 @@ def test_what_somebody_else_put_at_a_name_is_not_written(
                 disk.remove_dead_tasks(["a"])
 
         if name == "wal":
-            use()  # a file that cannot be taken over stays, and does not stop the store
+            use()  # The store skips a file that it cannot adopt, and keeps working.
         elif (name, kind) == ("data", "hard link"):
             (shared / names["lock"]).touch()  # Without it, the content is rejected as foreign.
-            use()  # The first opening only reads it, and gives the name to a copy.
+            use()  # The first open only reads the file, and replaces it with a copy.
         else:
             with pytest.raises(StorageError, match="move it away|remove") as raised:
                 use()
@@ -160,7 +165,7 @@ def test_what_somebody_else_put_at_a_name_is_not_written(
     "name", ["queue.lock", "queue.format", "queue.manifest", f"segment-{1:020d}.log"]
 )
 def test_a_delivery_queue_writes_to_no_file_of_somebody_else(tmp_path: Path, name: str) -> None:
-    """D38: the port has the rule, so that every part of the engine has it."""
+    """The port enforces this rule, so that it holds for every part of the engine (D38)."""
     victim, path = tmp_path / "victim", tmp_path / "queue" / name
     for kind in ("link", "hard link", "file"):
         with DeliveryQueue(path.parent) as queue:
@@ -185,7 +190,11 @@ def test_a_delivery_queue_writes_to_no_file_of_somebody_else(tmp_path: Path, nam
 
 @needs_root
 def test_whose_links_are_followed(fs: OsFs, tmp_path: Path) -> None:
-    """D27, D38: root's, one's own, and one to a directory from the owner of the place it is in."""
+    """The port follows links of root and of its own user.
+
+    It follows another user's link only to a directory, and only if that user owns the directory
+    that contains the link (D27, D38).
+    """
     (tmp_path / "app" / "release").mkdir(parents=True)
     (tmp_path / "app" / "file").touch()
     (tmp_path / "app").chmod(0o775)
@@ -196,14 +205,14 @@ def test_whose_links_are_followed(fs: OsFs, tmp_path: Path) -> None:
         os.chown(tmp_path / "app" / name, 1234, 1234, follow_symlinks=False)
         with pytest.raises(StorageError, match="belongs to user 1234"):
             fs.resolve(f"{tmp_path}/app/{name}/x")
-    os.chown(tmp_path / "app", 1234, 1234)  # a deploying user's own directory
+    os.chown(tmp_path / "app", 1234, 1234)  # The deploying user now owns the directory.
     assert fs.resolve(f"{tmp_path}/app/current/x") == f"{tmp_path}/app/release/x"
     with pytest.raises(StorageError, match="belongs to user 1234"):
         fs.resolve(f"{tmp_path}/app/data")
 
 
 def test_resolve_is_realpath_where_all_links_are_trusted(fs: OsFs, tmp_path: Path) -> None:
-    """D27, W14: missing parts, loops and dots included."""
+    """This includes paths with missing parts, loops and dots (D27, W14)."""
     (tmp_path / "a" / "b").mkdir(parents=True)
     (tmp_path / "link").symlink_to("a/b")
     (tmp_path / "up").symlink_to("link/..")
@@ -219,7 +228,7 @@ def test_resolve_is_realpath_where_all_links_are_trusted(fs: OsFs, tmp_path: Pat
 def test_an_open_that_fails_late_leaks_nothing(
     fs: OsFs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """F2: also when the failure is an interrupt."""
+    """This also holds if the failure is an interrupt (F2)."""
     for error in (OSError(errno.EIO, "io"), KeyboardInterrupt()):
 
         def fail(fd: int, error: BaseException = error) -> os.stat_result:
@@ -233,7 +242,9 @@ def test_an_open_that_fails_late_leaks_nothing(
 
 
 def test_a_lock_belongs_to_its_description(fs: OsFs, tmp_path: Path) -> None:
-    """D13, D15: a second description of one process is locked out, a second flock of one is not."""
+    """A second open file description in the same process is locked out, but the holder is not (D13,
+    D15).
+    """
     path = f"{tmp_path}/lock"
     one, two = fs.open(path, OpenMode.LOCK), fs.open(path, OpenMode.LOCK)
     assert fs.try_lock(one) and not fs.try_lock(two) and fs.try_lock(one)
@@ -246,7 +257,7 @@ def test_a_lock_belongs_to_its_description(fs: OsFs, tmp_path: Path) -> None:
 def test_a_lock_that_was_interrupted_is_not_taken(
     fs: OsFs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """F2: a method that raises has done nothing, also when Ctrl-C comes after its call."""
+    """A method that raises has had no effect, even if Ctrl-C arrives after its system call (F2)."""
     fd = fs.open(f"{tmp_path}/lock", OpenMode.LOCK)
     flock = fcntl.flock
 
@@ -263,7 +274,7 @@ def test_a_lock_that_was_interrupted_is_not_taken(
 
 
 def test_a_name_is_the_inode_and_not_a_link_to_it(fs: OsFs, tmp_path: Path) -> None:
-    """D24, W11."""
+    """`is_named` is true only while the path itself refers to the open inode (D24, W11)."""
     path = tmp_path / "file"
     fd = fs.open(str(path), OpenMode.LOCK)
     (tmp_path / "link").symlink_to(path)
@@ -278,7 +289,9 @@ def test_a_name_is_the_inode_and_not_a_link_to_it(fs: OsFs, tmp_path: Path) -> N
 def test_the_owner_is_kept_where_permitted(
     fs: OsFs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """D27: who may not give the file away keeps the group if he can, and the mode in any case."""
+    """A process that may not change the owner still sets the group, and always sets the
+    mode (D27).
+    """
     fd = fs.open(f"{tmp_path}/new", OpenMode.CREATE_NEW)
     asked: list[tuple[int, int]] = []
 
@@ -303,8 +316,10 @@ def test_the_owner_is_kept_where_permitted(
         fs.set_owner(fd, 0o640, 12345, 54321)
 
 
-def test_no_descriptor_stands_for_a_standard_stream(tmp_path: Path) -> None:
-    """F3: a daemon closes its streams; what it then prints must not land in a store."""
+def test_no_file_gets_the_descriptor_of_a_standard_stream(tmp_path: Path) -> None:
+    """A daemon closes its standard streams, and what it prints later must not land in a
+    store (F3).
+    """
     program = f"""
 import os
 from lychgate.core.fs import OpenMode
@@ -326,7 +341,7 @@ os._exit(7)
 
 
 def test_a_backend_that_is_dropped_gives_its_locks_back(tmp_path: Path) -> None:
-    """F2: nobody can reach them any more."""
+    """No code could release these locks otherwise (F2)."""
     fs = OsFs()
     assert fs.try_lock(fs.open(f"{tmp_path}/lock", OpenMode.LOCK))
     assert not is_free(tmp_path / "lock")
@@ -337,7 +352,9 @@ def test_a_backend_that_is_dropped_gives_its_locks_back(tmp_path: Path) -> None:
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_forked_child_closes_what_it_inherits(fs: OsFs, tmp_path: Path) -> None:
-    """D23, W13: at once, so that the parent's death frees the parent's locks."""
+    """The child closes them at once, so that the parent's death releases the parent's locks (D23,
+    W13).
+    """
     fd = fs.open(f"{tmp_path}/lock", OpenMode.LOCK)
     assert fs.try_lock(fd)
     pid = os.fork()
@@ -352,10 +369,10 @@ def test_a_forked_child_closes_what_it_inherits(fs: OsFs, tmp_path: Path) -> Non
     assert not is_free(tmp_path / "lock")
 
 
-def test_a_process_id_that_comes_round_again_is_another_process(
-    fs: OsFs, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """D23, W13: what an ancestor had open must not be taken for one's own."""
+def test_a_reused_process_id_is_another_process(fs: OsFs, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A process must not mistake the files of an ancestor with the same pid for its own
+    (D23, W13).
+    """
     seen = {fs.pid()}
     for pid in (20, os.getpid(), 20, os.getpid()):
         monkeypatch.setattr(os, "getpid", lambda pid=pid: pid)
@@ -366,7 +383,9 @@ def test_a_process_id_that_comes_round_again_is_another_process(
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_no_descriptor_slips_through_a_fork_of_another_thread(fs: OsFs, tmp_path: Path) -> None:
-    """D23: opening and noting, forgetting and closing, are one for whoever forks."""
+    """A fork never falls between opening a descriptor and recording it, or the reverse on close
+    (D23).
+    """
     stop = threading.Event()
 
     def work() -> None:
@@ -402,7 +421,7 @@ def _target(name: str) -> str:
 def test_a_signal_handler_may_fork_within_an_open(
     fs: OsFs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """D23: the thread that forks may be the one that opens; neither side waits for itself."""
+    """The thread that forks may be inside `open`, and neither process may deadlock (D23)."""
     codes: list[int] = []
 
     def fork(number: int, frame: FrameType | None) -> None:
@@ -431,7 +450,7 @@ def test_a_signal_handler_may_fork_within_an_open(
 
 
 def test_the_boot_id_is_never_empty(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """D32: without one, a mark of another boot would be trusted."""
+    """Without a boot id, the store would trust a clean flag from before the last boot (D32)."""
     first = os_fs._read_boot()
     assert first and len(first) <= 48 and first == os_fs._read_boot()
     (tmp_path / "empty").touch()
@@ -444,7 +463,9 @@ def test_the_boot_id_is_never_empty(monkeypatch: pytest.MonkeyPatch, tmp_path: P
 
 
 def test_random_bytes_never_come_twice(monkeypatch: pytest.MonkeyPatch) -> None:
-    """W4: not at the end of the stock, and not after a fork that ran none of Python's hooks."""
+    """Bytes repeat neither when the buffer is refilled, nor after a fork without Python's hooks
+    (W4).
+    """
     parent, child = OsFs(), OsFs()
     drawn = {parent.random(7) for _ in range(2000)}
     assert len(drawn) == 2000 and {len(data) for data in drawn} == {7}

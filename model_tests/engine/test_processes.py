@@ -1,4 +1,4 @@
-"""Several processes on one store: forks, kills, races (W2, W3, W13, D10, D23, D24, D31, D32)."""
+"""Real processes share one store, and fork, die and race (W2, W3, W13, D10, D23, D24, D31, D32)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ WAIT_S_MAX = 30.0
 
 
 def child(body: Callable[[], None]) -> int:
-    """A forked process that runs `body` and ends: 7 when all was well."""
+    """Fork a process that runs `body`, and return its pid. It exits with 7 if `body` returns."""
     pid = os.fork()
     if pid:
         return pid
@@ -50,7 +50,7 @@ def dead(store: Disk) -> list[str]:
 
 @contextmanager
 def killed_at(path: Path, call: Callable[[Store], object], last: str) -> Iterator[int]:
-    """A process that has taken the step `last` of a call, and then does nothing but wait."""
+    """Pause a process after the step `last` of a call, and kill it when the block ends."""
     reading, writing = os.pipe()
 
     def wait() -> None:
@@ -73,14 +73,16 @@ def killed_at(path: Path, call: Callable[[Store], object], last: str) -> Iterato
         os.waitpid(pid, 0)
 
 
-# --- kills --------------------------------------------------------------------------------------
+# --- Kills ---------------------------------------------------------------------------------------
 
 STEPS = ["Lock", "Write", "SetFlag", "Fsync", "ClearFlag"]
 
 
 @pytest.mark.parametrize("last", STEPS)
 def test_a_killed_holder_frees_the_lock_and_the_store_is_healed(tmp_path: Path, last: str) -> None:
-    """D10, D32: the kernel frees it; a time-out meanwhile changes nothing."""
+    """The kernel releases the lock, and the next change rewrites the file if the flag is dirty
+    (D10, D32).
+    """
     with Disk(tmp_path) as store:
         add_dead(store, "a")
         with killed_at(tmp_path, lambda other: other.add_dead("b"), last):
@@ -94,7 +96,9 @@ def test_a_killed_holder_frees_the_lock_and_the_store_is_healed(tmp_path: Path, 
 
 @pytest.mark.parametrize("last", ["CreateCopy", "Copy", "FsyncCopy", "Rename"])
 def test_a_killed_compaction_loses_nothing(tmp_path: Path, last: str) -> None:
-    """D12, D18: the old file or the new one; the orphan is removed."""
+    """Readers see the old file or the new one, and the next removal deletes the temporary file
+    (D12, D18).
+    """
     with Disk(tmp_path) as store:
         for name in "abc":
             add_dead(store, name)
@@ -107,7 +111,7 @@ def test_a_killed_compaction_loses_nothing(tmp_path: Path, last: str) -> None:
 
 
 def test_a_killed_process_leaves_its_tasks_to_the_next(tmp_path: Path) -> None:
-    """W2, W3: acknowledged, never fsynced, and there."""
+    """Acknowledged tasks survive a kill even if they were never fsynced (W2, W3)."""
     reading, writing = os.pipe()
 
     def body() -> None:
@@ -122,7 +126,7 @@ def test_a_killed_process_leaves_its_tasks_to_the_next(tmp_path: Path) -> None:
     pid = child(body)
     assert os.read(reading, 1) == b"."
     with Disk(tmp_path) as store:
-        assert store.pending_tasks() == []  # their owner lives
+        assert store.pending_tasks() == []  # Their owner is still alive.
     os.kill(pid, signal.SIGKILL)
     os.waitpid(pid, 0)
     os.close(reading)
@@ -131,11 +135,13 @@ def test_a_killed_process_leaves_its_tasks_to_the_next(tmp_path: Path) -> None:
         assert [task for _, task, _ in store.pending_tasks()] == list(range(0, 100, 3))
 
 
-# --- forks --------------------------------------------------------------------------------------
+# --- Forks ---------------------------------------------------------------------------------------
 
 
 def test_a_lock_held_at_fork_is_freed_by_the_parents_death(tmp_path: Path) -> None:
-    """D23: while the child lives on, and uses the same object."""
+    """The lock is released although the child, which has a copy of the object, is still alive
+    (D23).
+    """
     with Disk(tmp_path) as store:
         add_dead(store, "a")
     told, telling = os.pipe()
@@ -163,7 +169,7 @@ def test_a_lock_held_at_fork_is_freed_by_the_parents_death(tmp_path: Path) -> No
 
 
 def test_a_child_uses_the_object_of_its_parent(tmp_path: Path) -> None:
-    """W13, D23: no shared file, lock, flag or buffer; and the parent goes on."""
+    """The child shares no log, lock or buffer with the parent, which keeps working (W13, D23)."""
     with no_leak(), Disk(tmp_path) as store:
         mine = store.add_task("parent's")
         add_dead(store, "a")
@@ -173,7 +179,7 @@ def test_a_child_uses_the_object_of_its_parent(tmp_path: Path) -> None:
             assert store.pending_tasks() == []
             theirs = store.add_task("child's")
             add_dead(store, "b")
-            store.remove_task(mine)  # unknown here
+            store.remove_task(mine)  # The child does not know this task.
             assert [found[0] for found in store.pending_tasks()] == [theirs]
             assert dead(store) == ["a", "b"]
             store.close()
@@ -189,7 +195,7 @@ def test_a_child_uses_the_object_of_its_parent(tmp_path: Path) -> None:
 
 
 def test_a_child_that_leaves_by_the_with_block_does_the_parent_no_harm(tmp_path: Path) -> None:
-    """W13: its close is its own."""
+    """`close` in the child does not close the parent's store (W13)."""
     with Disk(tmp_path) as store:
         task_id = store.add_task(1)
         pid = os.fork()
@@ -205,7 +211,9 @@ def test_a_child_that_leaves_by_the_with_block_does_the_parent_no_harm(tmp_path:
 def test_a_call_that_another_thread_makes_at_fork_does_not_stop_the_child(
     tmp_path: Path, is_dead: bool
 ) -> None:
-    """W13, D15: that thread has the turn, and does not exist in the child."""
+    """That thread holds a lock in memory, and does not exist in the child to release it
+    (W13, D15).
+    """
     fs, has_turn, forked = FaultyFs(), threading.Event(), threading.Event()
     with Disk(tmp_path, fs=fs) as store:
 
@@ -228,7 +236,9 @@ def test_a_call_that_another_thread_makes_at_fork_does_not_stop_the_child(
 
 
 def test_forking_while_threads_work(tmp_path: Path) -> None:
-    """W13, D23: at any moment; the child works, the parent's threads notice nothing."""
+    """Whenever the fork happens, the child can use the store, and the parent is unaffected (W13,
+    D23).
+    """
     with Disk(tmp_path, fsync_frequency=1000) as store:
         stop, failures = threading.Event(), list[BaseException]()
 
@@ -259,11 +269,11 @@ def test_forking_while_threads_work(tmp_path: Path) -> None:
         assert [task for _, task, _ in store.pending_tasks()] == ["child's"] * 8
 
 
-# --- races --------------------------------------------------------------------------------------
+# --- Races ---------------------------------------------------------------------------------------
 
 
 def test_processes_share_one_dead_task_store(tmp_path: Path) -> None:
-    """D13, D17, D31: every acknowledged change is there, and nothing else."""
+    """The store contains every acknowledged change, and nothing else (D13, D17, D31)."""
     Disk(tmp_path).close()
 
     def worker(number: int) -> Callable[[], None]:
@@ -283,7 +293,7 @@ def test_processes_share_one_dead_task_store(tmp_path: Path) -> None:
 
 
 def test_processes_that_start_together_share_the_files(tmp_path: Path) -> None:
-    """W2, W11: each file goes to one of them, and each task is in one place."""
+    """Exactly one process adopts each file, so no task is duplicated (W2, W11)."""
     for n in range(5):
 
         def leave(n: int = n) -> None:
@@ -317,7 +327,7 @@ def test_processes_that_start_together_share_the_files(tmp_path: Path) -> None:
 
 
 def test_an_unrelated_child_inherits_no_lock(tmp_path: Path) -> None:
-    """D23: exec closes what a fork in C code has not."""
+    """A fork in C code runs none of Python's hooks, so `exec` must close the descriptors (D23)."""
     with Disk(tmp_path) as store:
         store.add_task(1)
         add_dead(store, "a")
@@ -326,7 +336,7 @@ def test_an_unrelated_child_inherits_no_lock(tmp_path: Path) -> None:
         time.sleep(0)
         deadline = time.monotonic() + WAIT_S_MAX
         while _has_open(pid, tmp_path) and time.monotonic() < deadline:
-            time.sleep(0.01)  # until it has reached its exec
+            time.sleep(0.01)  # Wait until the child has called `exec`.
         assert not _has_open(pid, tmp_path)
     finally:
         os.kill(pid, signal.SIGKILL)
@@ -345,7 +355,7 @@ def _has_open(pid: int, path: Path) -> bool:
 
 @pytest.mark.timed
 def test_a_held_lock_is_waited_for_across_processes(tmp_path: Path) -> None:
-    """D14."""
+    """A process waits for the lock, and takes it when another process releases it (D14)."""
     Disk(tmp_path).close()
     rival = OsFs()
     fd = rival.open(str(tmp_path / "deferred-dead_tasks.lock"), OpenMode.LOCK)

@@ -1,4 +1,4 @@
-"""What only `aio.Queue` does: cancellation, and an event loop that it shares (U7, U9, U18)."""
+"""Test how `aio.Queue` handles cancellation, and shares its event loop (U7, U9, U18)."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from lychgate import Limits, Memory, Registry, aio
 
 
 @pytest.mark.parametrize("is_cancelled", [True, False], ids=["run is cancelled", "the loop ends"])
-def test_runs_that_are_cut_off_are_no_attempts(is_cancelled: bool) -> None:
-    """U7: a loop that ends cancels all its tasks at once, in any order."""
+def test_interrupted_runs_do_not_count_as_attempts(is_cancelled: bool) -> None:
+    """A loop that shuts down cancels all its tasks at once, in any order (U7)."""
     tasks, memory, begun, cleaned = Registry(), Memory(), asyncio.Semaphore(0), list[bool]()
 
     @tasks.task
@@ -47,7 +47,7 @@ def test_runs_that_are_cut_off_are_no_attempts(is_cancelled: bool) -> None:
 
 
 def test_a_task_that_cancels_itself_has_failed() -> None:
-    """U9: the worker goes on."""
+    """The task counts as failed, and the worker continues (U9)."""
     tasks, memory = Registry(), Memory()
 
     @tasks.task(max_retries=0)
@@ -69,7 +69,9 @@ def test_a_task_that_cancels_itself_has_failed() -> None:
 
 
 def test_a_coroutine_runs_on_the_loop_while_a_function_blocks() -> None:
-    """U9, D4: the function waits for the coroutine, so it cannot be on the loop too."""
+    """The function waits for the coroutine, so it would deadlock if it ran on the loop too (U9,
+    D4).
+    """
     tasks, released, seen = Registry(), threading.Event(), list[object]()
     blocks = tasks.task(name="blocks")(lambda: seen.append(released.wait(PATIENCE_S)))
 
@@ -89,7 +91,7 @@ def test_a_coroutine_runs_on_the_loop_while_a_function_blocks() -> None:
 
 
 def test_the_queue_needs_neither_an_idle_loop_nor_its_executor(tmp_path: Path) -> None:
-    """U18: the loop never sleeps, and the application occupies every thread of `to_thread`."""
+    """The loop never sleeps, and the application occupies every thread of `to_thread` (U18)."""
     tasks, released = Registry(), threading.Event()
     release = tasks.task(name="release")(lambda: released.set())
 
@@ -109,7 +111,9 @@ def test_the_queue_needs_neither_an_idle_loop_nor_its_executor(tmp_path: Path) -
 
 
 def test_producers_wait_for_room_and_one_may_be_cancelled() -> None:
-    """U5: the cancelled producer stores nothing, and does not hold up those behind it."""
+    """The cancelled producer stores nothing, and does not block the producers that wait after it
+    (U5).
+    """
     tasks, ran = Registry(), list[int]()
     work = tasks.task(name="work")(lambda number: ran.append(number))
 
@@ -131,7 +135,9 @@ def test_producers_wait_for_room_and_one_may_be_cancelled() -> None:
 
 
 def test_a_stop_may_overtake_the_start_of_run() -> None:
-    """U15: a server that ends at once has not yet let its task call `run`."""
+    """A server that shuts down at once calls `stop` before its asyncio task has called
+    `run` (U15).
+    """
 
     async def main() -> None:
         queue = aio.Queue(Memory())

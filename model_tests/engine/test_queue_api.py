@@ -1,4 +1,4 @@
-"""What a program may enqueue: typed arguments, options, keys and batches (U1, U5, U13, U14)."""
+"""Test enqueueing with typed arguments, options, keys and batches (U1, U5, U13, U14)."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def also_wrong(queue: aio.Queue) -> None:
 
 
 def test_arguments_are_checked_by_mypy(tmp_path: Path) -> None:
-    """U14: `mypy --strict` finds every wrong line, and no other."""
+    """`mypy --strict` finds every wrong line, and no other (U14)."""
     program = tmp_path / "program.py"
     program.write_text(PROGRAM)
     command = [sys.executable, "-m", "mypy", "--strict", "--no-error-summary", program.name]
@@ -57,7 +57,9 @@ def test_arguments_are_checked_by_mypy(tmp_path: Path) -> None:
 
 
 def test_a_wrong_enqueue_stores_nothing(app: App) -> None:
-    """U1, D25: the caller learns at once what could never run, or never be read again."""
+    """The caller gets an error at once for a task that could never run or never be read back (U1,
+    D25).
+    """
     work = app.tasks.task(name="work")(lambda number: None)
     queue, cycle = app.queue(), list[object]()
     cycle.append(cycle)
@@ -77,7 +79,9 @@ def test_a_wrong_enqueue_stores_nothing(app: App) -> None:
 
 
 def test_each_run_gets_the_arguments_that_a_restart_would_read(app: App) -> None:
-    """U1: tuples become lists, and neither the caller nor an earlier run can change them."""
+    """Tuples become lists, and neither the caller nor an earlier run can change the
+    arguments (U1).
+    """
     got: list[str] = []
 
     @app.tasks.task(retry_in={OSError: 0.0})
@@ -95,7 +99,7 @@ def test_each_run_gets_the_arguments_that_a_restart_would_read(app: App) -> None
 
 
 def test_a_batch_runs_in_its_order(app: App) -> None:
-    """U1, D41: on disk, one call stores it."""
+    """The disk backend stores the whole batch in one call (U1, D41)."""
     got: list[object] = []
     work = app.tasks.task(name="work")(lambda number: got.append((number, current())))
     queue = app.queue(Limits(concurrency=1))
@@ -107,7 +111,9 @@ def test_a_batch_runs_in_its_order(app: App) -> None:
 
 @pytest.mark.parametrize("app", ["memory", "disk", "aio-seven"], indirect=True)
 def test_each_form_of_a_delay_means_the_same(app: App) -> None:
-    """U1, U14: an argument of the task with an option's name is no option."""
+    """A task's parameter may have the name of an option, and is not mistaken for that option (U1,
+    U14).
+    """
     got: list[int] = []
     remind = app.tasks.task(name="remind")(lambda delay: got.append(delay))
     plain = app.tasks.task(name="plain")(lambda **named: got.append(len(named)))
@@ -132,7 +138,7 @@ def test_each_form_of_a_delay_means_the_same(app: App) -> None:
 
 @pytest.mark.parametrize("app", ["memory", "sqlite"], indirect=True)
 def test_a_key_suppresses_duplicates_until_the_run_begins(app: App) -> None:
-    """U13: the caller learns whether a task was added, and the task can read its key."""
+    """The caller learns whether a task was added, and the task can read its key (U13)."""
     runs: list[Any] = []
 
     @app.tasks.task
@@ -154,7 +160,7 @@ def test_a_key_suppresses_duplicates_until_the_run_begins(app: App) -> None:
 
 @pytest.mark.parametrize("app", ["disk", "seven", "aio-disk"], indirect=True)
 def test_keys_and_transactions_need_a_database(app: App) -> None:
-    """U13, Q12: the message says which backend has them."""
+    """The message says which backend supports them (U13, Q12)."""
     work, queue = app.tasks.task(name="work")(lambda: None), app.queue()
     with pytest.raises(ConfigError, match="sqlite"):
         queue.options(key="order-7").enqueue(work)
@@ -164,7 +170,7 @@ def test_keys_and_transactions_need_a_database(app: App) -> None:
 
 
 def test_a_full_queue_refuses_until_a_worker_has_made_room(app: App) -> None:
-    """U5: delayed tasks do not fill it."""
+    """Delayed tasks do not count towards the high-water mark (U5)."""
     work = app.tasks.task(name="work")(lambda: None)
     queue = app.queue(Limits(high_water=3, enqueue_timeout=0.02))
     for _ in range(3):
@@ -179,7 +185,7 @@ def test_a_full_queue_refuses_until_a_worker_has_made_room(app: App) -> None:
 
 @pytest.mark.parametrize("app", ["memory", "disk", "sqlite"], indirect=True)
 def test_a_task_never_waits_for_room(app: App) -> None:
-    """U5: it would hold up the thread that makes room."""
+    """A task that waited would block the very thread that makes room (U5)."""
     ran: list[int] = []
 
     @app.tasks.task(max_retries=0)

@@ -79,7 +79,7 @@ def shell(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[App]:
 
 @pytest.mark.parametrize(("leave", "status"), [("sys.exit(3)", "3"), ("1/0", "1"), ("return", "0")])
 def test_a_child_that_leaves_its_task_ends(tmp_path: Path, leave: str, status: str) -> None:
-    """It would otherwise store an outcome for its parent's claim, and claim more tasks."""
+    """The child would otherwise store an outcome for its parent's claim, and claim more tasks."""
     assert _output(_FORKS.format(leave=leave), tmp_path) == [status, "0", "0"]
 
 

@@ -1,4 +1,4 @@
-"""Queues of real processes over real files: signals, kills, restarts, forks (U3, U7, U9, W13)."""
+"""Test queues in real processes with signals, kills, restarts and forks (U3, U7, U9, W13)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ import pytest
 
 from lychgate import Disk, Queue, Registry, aio
 
-# One worker process. `kind` chooses the queue, `orders` what it does; each order is a word.
+# This is a worker process. `kind` chooses the queue, and each word of `orders` is a command.
 _WORKER = """
 import asyncio, logging, multiprocessing, os, signal, sys, time
 from pathlib import Path
@@ -119,7 +119,7 @@ def kind(request: pytest.FixtureRequest) -> str:
 
 @contextmanager
 def worker(kind: str, path: Path, *orders: str) -> Iterator[subprocess.Popen[str]]:
-    """A worker process that is gone at the end, whatever happens."""
+    """Yield a worker process, and kill it when the block ends."""
     command = [sys.executable, "-c", _WORKER, kind, str(path), *orders]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     with process:
@@ -159,8 +159,9 @@ def dead(path: Path) -> list[tuple[str, str]]:
 
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_a_web_process_and_a_worker(kind: str, tmp_path: Path, is_killed: bool) -> None:
-    """U10, W15, U18: the worker runs before, and gets the tasks while the web process does nothing
-    more, or has been killed."""
+    """A running worker gets the tasks of a web process that is idle or has been killed (U10, W15,
+    U18).
+    """
     with (
         worker(kind, tmp_path, "mark1", "forever") as runs,
         worker(kind, tmp_path, "mark3", "web") as web,
@@ -176,7 +177,9 @@ def test_a_web_process_and_a_worker(kind: str, tmp_path: Path, is_killed: bool) 
 
 
 def test_sigterm_lets_running_tasks_end(kind: str, tmp_path: Path) -> None:
-    """U9: no more work is taken, what runs may end, the rest is the next start's."""
+    """The worker claims no more tasks, finishes the running ones, and leaves the rest
+    stored (U9).
+    """
     with worker(kind, tmp_path, "patient", "patient", "mark3", "forever") as process:
         read_until(process, "patient")
         read_until(process, "patient")
@@ -192,8 +195,12 @@ def test_sigterm_lets_running_tasks_end(kind: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("how", ["stuck", "stuck_loop"])
-def test_a_run_that_outstays_its_grace_does_not_count(kind: str, how: str, tmp_path: Path) -> None:
-    """U7, U9: a deployment is not the task's failure, and no stuck task keeps the process."""
+def test_a_run_that_exceeds_the_grace_period_does_not_count(
+    kind: str, how: str, tmp_path: Path
+) -> None:
+    """A deployment is not the task's failure, and a stuck task does not keep the process alive (U7,
+    U9).
+    """
     with worker(kind, tmp_path, how, "hasty", "forever") as process:
         read_until(process, "stuck")
         process.send_signal(signal.SIGTERM)
@@ -203,8 +210,11 @@ def test_a_run_that_outstays_its_grace_does_not_count(kind: str, how: str, tmp_p
     assert (task["attempts"], task["crashes"], task.get("running")) == (0, 0, None)
 
 
-def test_two_sigints_cut_the_grace(kind: str, tmp_path: Path) -> None:
-    """U9: the first stops, the second does not wait; the count is taken back all the same."""
+def test_a_second_sigint_ends_the_grace_period(kind: str, tmp_path: Path) -> None:
+    """The first signal stops the worker, and the second ends the wait.
+
+    The run is not counted (U9).
+    """
     with worker(kind, tmp_path, "interrupted", "mark1", "forever") as process:
         read_until(process, "stuck")
         process.send_signal(signal.SIGINT)
@@ -216,8 +226,10 @@ def test_two_sigints_cut_the_grace(kind: str, tmp_path: Path) -> None:
     assert (tasks["interrupted"]["attempts"], tasks["interrupted"].get("running")) == (0, None)
 
 
-def test_a_killer_ends_among_the_dead(kind: str, tmp_path: Path) -> None:
-    """U7: counted before it runs, found at the next start, dead at the limit; others run."""
+def test_a_task_that_kills_its_worker_becomes_a_dead_task(kind: str, tmp_path: Path) -> None:
+    """A task that kills its worker becomes a dead task at `crashes_max`, and the others
+    run (U7).
+    """
     for orders in (("killer", "mark5"), ()):
         assert run_worker(kind, tmp_path, *orders) == -signal.SIGKILL
     assert run_worker(kind, tmp_path) == 0
@@ -227,7 +239,7 @@ def test_a_killer_ends_among_the_dead(kind: str, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("lines", [1, 20, 40])
 def test_kill_anywhere(kind: str, lines: int, tmp_path: Path) -> None:
-    """U1, U3: whatever was acknowledged has run after a restart."""
+    """Every acknowledged task has run after a restart (U1, U3)."""
     acknowledged = 0
     with worker(kind, tmp_path, "mark40") as process:
         assert process.stdout is not None
@@ -276,18 +288,18 @@ queue.close()
 
 
 def test_a_child_of_a_task_has_no_handler_of_the_queue(kind: str, tmp_path: Path) -> None:
-    """U15: SIGTERM ends the child, even right after the fork."""
+    """SIGTERM ends the child, even right after the fork (U15)."""
     assert run_worker(kind, tmp_path, "parent") == 0
     assert ran(tmp_path) == [str(-signal.SIGTERM)]
 
 
 def test_fork(tmp_path: Path) -> None:
-    """W13: parent and child each run their own tasks, once."""
+    """Parent and child each run only their own tasks, and each task runs once (W13)."""
     subprocess.run([sys.executable, "-c", _FORK, str(tmp_path / "store")], check=True)
 
 
 def test_signals_belong_to_the_program(tmp_path: Path) -> None:
-    """U15: `Queue` passes a signal on, and `aio.Queue` leaves the handlers alone."""
+    """`Queue` passes a signal on, and `aio.Queue` leaves the handlers alone (U15)."""
     came: list[int] = []
     before = signal.signal(signal.SIGTERM, lambda number, frame: came.append(number))
     own, registry = signal.getsignal(signal.SIGTERM), Registry()

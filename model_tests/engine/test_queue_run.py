@@ -1,6 +1,6 @@
-"""What a worker does with a task, with real threads (U2, U4, U6, U8, U9, U12, U17).
+"""Test what a worker does with a task, using real threads (U2, U4, U6, U8, U9, U12, U17).
 
-Races and faults are the subject of the simulation in model_tests/derived/.
+The simulation in model_tests/derived/ tests races, kills and injected errors.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class Odd(BaseException):
 
 
 def test_any_exception_is_a_failure_of_its_task_only(app: App) -> None:
-    """U9: the worker and the event loop survive it."""
+    """The worker and the event loop survive the exception (U9)."""
     kinds = [SystemExit, KeyboardInterrupt, Odd, StopIteration, asyncio.CancelledError]
 
     @app.tasks.task(name="plain", max_retries=0)
@@ -69,7 +69,10 @@ def test_any_exception_is_a_failure_of_its_task_only(app: App) -> None:
 
 
 def test_a_task_fails_dies_and_is_retried_by_hand(app: App) -> None:
-    """U2, U4, U8: retries keep the id, and a successor has a new id and counts from 1."""
+    """An automatic retry keeps the id.
+
+    A retried dead task gets a new id, and starts at attempt 1 (U2, U4, U8).
+    """
     runs: list[Current | None] = []
 
     @app.tasks.task(name="work", max_retries=1, retry_in={OSError: 0.0})
@@ -96,7 +99,9 @@ def test_a_task_fails_dies_and_is_retried_by_hand(app: App) -> None:
 
 
 def test_retrying_all_dead_tasks_reads_the_store_at_most_twice() -> None:
-    """D40: each removal on disk copies what is left."""
+    """Each removal on disk copies the remaining tasks, so small batches would take quadratic time
+    (D40).
+    """
     tasks, memory, sizes = Registry(), Memory(), list[int]()
     tasks.task(name="?")(lambda: None)
     for number in range(1600):
@@ -113,7 +118,9 @@ def test_retrying_all_dead_tasks_reads_the_store_at_most_twice() -> None:
 
 
 def test_what_cannot_be_loaded_dies_as_it_was(app: App) -> None:
-    """U6: it stays dead, because no retry could run it."""
+    """The dead task keeps the stored value, and cannot be retried because it could never
+    run (U6).
+    """
     values = [JOB, 7, None, ["a"], {"task": 3}, JOB | {"attempts": -1}]
     backend = app.backend()
     stored = {backend.add_task(value): value for value in values}
@@ -130,7 +137,9 @@ def test_what_cannot_be_loaded_dies_as_it_was(app: App) -> None:
 
 @pytest.mark.parametrize("app", ["memory", "disk", "seven"], indirect=True)
 def test_an_unknown_task_waits_for_a_release_that_knows_it(app: App) -> None:
-    """U12: it dies only after `unloadable_timeout`, and its waiting is no attempt."""
+    """It becomes a dead task only after `unloadable_timeout`, and waiting is not an
+    attempt (U12).
+    """
     new_release, runs = Registry(), list[Any]()
     known = new_release.task(name="known")(lambda: runs.append(current()))
     forgotten = new_release.task(name="forgotten")(lambda: None)
@@ -149,7 +158,7 @@ def test_an_unknown_task_waits_for_a_release_that_knows_it(app: App) -> None:
 
 
 def test_a_value_that_cannot_be_written_again_dies_as_text(tmp_path: Path) -> None:
-    """D39: the codec of a new release reads more than it writes."""
+    """The codec of a new release may read values that it refuses to write (D39)."""
 
     class Strict:
         name, loads = JSON.name, staticmethod(JSON.loads)
@@ -172,7 +181,7 @@ def test_a_value_that_cannot_be_written_again_dies_as_text(tmp_path: Path) -> No
 
 
 def test_all_threads_are_used_and_no_more(app: App) -> None:
-    """U9: the barrier opens only for three runs at a time."""
+    """The barrier opens only when three tasks run at the same time (U9)."""
     three, running = threading.Barrier(3, timeout=PATIENCE_S), list[int]()
     places = threading.Semaphore(3)
 
@@ -190,7 +199,7 @@ def test_all_threads_are_used_and_no_more(app: App) -> None:
 
 
 def test_stop_leaves_the_rest_to_the_next_worker(app: App) -> None:
-    """U9: a queue that has stopped can enqueue, and one that is closed cannot."""
+    """A stopped queue can still enqueue, but a closed one cannot (U9)."""
     ran: list[int] = []
 
     @app.tasks.task
@@ -214,7 +223,7 @@ def test_stop_leaves_the_rest_to_the_next_worker(app: App) -> None:
 
 
 def test_a_queue_runs_once_at_a_time_and_closes_its_backend_once() -> None:
-    """U9, D1, D4: `Nil` stores nothing, and the tasks run all the same."""
+    """The task runs although `Nil` stores nothing (U9, D1, D4)."""
     tasks, nil, raised = Registry(), Nil(), list[object]()
 
     @tasks.task
@@ -230,7 +239,7 @@ def test_a_queue_runs_once_at_a_time_and_closes_its_backend_once() -> None:
 
 @pytest.mark.parametrize("app", ["seven"], indirect=True)
 def test_a_backend_that_a_queue_cannot_use_is_rejected(app: App) -> None:
-    """D2: the message says what it lacks."""
+    """The message says what the backend lacks (D2)."""
     backend = app.backend()
     backend.pending_scope = "due_unclaimed"
     with pytest.raises(ConfigError, match="as_store"):
@@ -242,7 +251,9 @@ def test_a_backend_that_a_queue_cannot_use_is_rejected(app: App) -> None:
 
 @pytest.mark.parametrize("app", ["seven"], indirect=True)
 def test_a_worker_that_cannot_read_its_store_is_not_idle(app: App) -> None:
-    """F2: its caller must not believe that all tasks have run."""
+    """`run(until_idle=True)` must raise, or its caller would believe that all tasks have
+    run (F2).
+    """
     backend = app.backend()
     backend.pending_tasks = mock.Mock(side_effect=OSError("the disk is gone"))
     with pytest.raises(StoreUnavailable, match="the disk is gone"):
@@ -250,7 +261,9 @@ def test_a_worker_that_cannot_read_its_store_is_not_idle(app: App) -> None:
 
 
 def test_the_hook_surrounds_each_run_in_a_fresh_context(app: App) -> None:
-    """U9: the hook sees the task's error, and a task sees nothing of the one before it."""
+    """The hook sees the task's error, and no task sees the context variables of an earlier one
+    (U9).
+    """
     tenant, events = ContextVar("tenant", default="nobody"), list[object]()
 
     @contextmanager
@@ -279,7 +292,7 @@ def test_the_hook_surrounds_each_run_in_a_fresh_context(app: App) -> None:
 
 
 def test_a_coroutine_is_cancelled_at_its_own_time_limit(app: App) -> None:
-    """U9: the worker goes on, and a task's own TimeoutError keeps its class."""
+    """The worker goes on, and a task's own TimeoutError keeps its class (U9)."""
 
     @app.tasks.task(name="slow", max_retries=0, time_limit=0.01)
     async def slow() -> None:
@@ -298,7 +311,7 @@ def test_a_coroutine_is_cancelled_at_its_own_time_limit(app: App) -> None:
 
 @pytest.mark.parametrize("app", ["sqlite", "aio-disk"], indirect=True)
 def test_a_thread_that_exceeds_its_time_limit_ends_the_worker(app: App) -> None:
-    """U9: Python cannot end the thread, so the run counts as failed and `run` raises."""
+    """Python cannot end the thread, so the run counts as failed and `run` raises (U9)."""
     released = threading.Event()
     hang = app.tasks.task(name="hang", max_retries=0)(lambda: released.wait(PATIENCE_S))
     queue = app.queue(Limits(time_limit=0.01, grace=0))
@@ -313,7 +326,7 @@ def test_a_thread_that_exceeds_its_time_limit_ends_the_worker(app: App) -> None:
 
 @pytest.mark.parametrize("app", ["memory"], indirect=True)
 def test_a_worker_logs_what_it_does(app: App, caplog: pytest.LogCaptureFixture) -> None:
-    """U9: a retry is a warning and a dead task is an error, and both have a traceback."""
+    """A retry is a warning and a dead task is an error, and both have a traceback (U9)."""
     parse = app.tasks.task(name="parse", max_retries=1, retry_in={ValueError: 0})(lambda s: int(s))
     caplog.set_level(logging.INFO, "lychgate.queue")
     queue = app.queue(ONE, clock=app.clock)
@@ -330,7 +343,7 @@ def test_a_worker_logs_what_it_does(app: App, caplog: pytest.LogCaptureFixture) 
 
 @pytest.mark.parametrize("app", ["memory", "disk", "sqlite", "seven"], indirect=True)
 def test_a_task_that_runs_has_no_age(app: App) -> None:
-    """U17: a long run must not raise the alarm that is meant for a missing worker."""
+    """A long run must not raise the alarm that is meant for a missing worker (U17)."""
     depths: list[Any] = []
     look = app.tasks.task(name="look")(lambda: depths.append(app.queue().depth()))
     queue = app.queue()
@@ -343,7 +356,7 @@ def test_a_task_that_runs_has_no_age(app: App) -> None:
 
 
 def test_a_task_with_a_chosen_id_has_an_age(app: App) -> None:
-    """U17: such an id says nothing about when the task was added."""
+    """An id that the caller has chosen does not contain the time when the task was added (U17)."""
     app.backend().add_task(JOB, None, "order-7")
     depth = app.queue().depth()
     assert depth[:2] == (1, 1) and 0 <= depth.oldest_s < 3600
@@ -351,7 +364,7 @@ def test_a_task_with_a_chosen_id_has_an_age(app: App) -> None:
 
 @pytest.mark.parametrize("app", ["disk"], indirect=True)
 def test_a_worker_on_disk_adopts_the_oldest_log_and_leaves_the_others(app: App) -> None:
-    """W15: a second worker, which starts during the first run, gets the other two logs."""
+    """A second worker, which starts during the first run, gets the other two logs (W15)."""
     ran: list[object] = []
 
     @app.tasks.task

@@ -1,4 +1,4 @@
-"""Declaring tasks, and the stored form of a job (U6, U7, U9)."""
+"""Test how tasks are declared, and how a job is stored (U6, U7, U9)."""
 
 from __future__ import annotations
 
@@ -41,18 +41,18 @@ JOBS = st.builds(
 ANYTHING = VALUES | st.dictionaries(st.sampled_from(Job._fields), VALUES)
 
 
-# --- jobs -----------------------------------------------------------------------------------------
+# --- Jobs ----------------------------------------------------------------------------------------
 
 
 @given(JOBS)
 def test_jobs_survive_json(job: Job) -> None:
-    """U6, D30: what is stored is a JSON value that gives the same job."""
+    """A job is stored as a JSON value, from which the same job is read back (U6, D30)."""
     assert from_json(json.loads(json.dumps(to_json(job)))) == job
 
 
 @given(ANYTHING)
 def test_any_value_is_a_job_or_unloadable(value: object) -> None:
-    """U6: nothing else can come of a payload."""
+    """Reading a stored value raises nothing but Unloadable (U6)."""
     try:
         job = from_json(value)
     except Unloadable:
@@ -62,21 +62,21 @@ def test_any_value_is_a_job_or_unloadable(value: object) -> None:
 
 @given(VALUES)
 def test_arguments_are_copied_as_json_reads_them(value: object) -> None:
-    """U1."""
+    """Copying the arguments gives the same result as a round trip through JSON (U1)."""
     assert copied(value) == json.loads(json.dumps(value))
 
 
 def test_arguments_that_json_would_change() -> None:
-    """U1: keys that are no text would come back as text."""
+    """Keys that are not strings are refused, because JSON would turn them into strings (U1)."""
     with pytest.raises(Refused, match="keys"):
         copied([{1: 2}])
 
 
-# --- declarations ---------------------------------------------------------------------------------
+# --- Declarations --------------------------------------------------------------------------------
 
 
 def test_a_function_stays_a_function() -> None:
-    """U9: with and without options."""
+    """The decorator returns a callable function, with and without options (U9)."""
     tasks = Registry()
 
     @tasks.task
@@ -94,7 +94,9 @@ def test_a_function_stays_a_function() -> None:
 
 
 def test_a_class_with_its_policy() -> None:
-    """U9, U2: attributes of the class are its policy; a base may be abstract and set it for all."""
+    """The attributes of a task class are its retry policy, and it inherits them from its bases (U9,
+    U2).
+    """
     tasks = Registry()
 
     class Base(Task, abstract=True, registry=tasks):
@@ -121,7 +123,7 @@ def test_a_class_with_its_policy() -> None:
 
 
 def test_wrong_declarations() -> None:
-    """U9: what could never run is refused where it is written."""
+    """A task that could never run is rejected where it is declared (U9)."""
     tasks = Registry()
     with pytest.raises(ConfigError, match="generator"):
 
@@ -137,7 +139,9 @@ def test_wrong_declarations() -> None:
 
 
 def test_two_tasks_of_one_name() -> None:
-    """U6: a stored name must lead to one task; a module that is loaded again replaces its own."""
+    """A stored name must identify one task, but a reloaded module may replace its own
+    tasks (U6).
+    """
     tasks = Registry()
 
     def first() -> None: ...
@@ -153,7 +157,7 @@ def test_two_tasks_of_one_name() -> None:
 
 
 def test_the_common_registry() -> None:
-    """U9: `task` and `Task` declare in one registry."""
+    """`task` and `Task` declare their tasks in the same default registry (U9)."""
 
     @task(name="test_queue_task.common")
     def work() -> None: ...
@@ -177,7 +181,7 @@ def test_the_common_registry() -> None:
     ],
     ids=repr,
 )
-def test_limits_that_make_no_sense(bounds: dict[str, float]) -> None:
-    """U5, U7, U9."""
+def test_invalid_limits_are_rejected(bounds: dict[str, float]) -> None:
+    """An invalid limit raises ConfigError (U5, U7, U9)."""
     with pytest.raises(ConfigError):
         Limits(**bounds)  # type: ignore[arg-type]  # wrong values on purpose

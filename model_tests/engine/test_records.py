@@ -1,4 +1,6 @@
-"""What lines say: round trips, refusals, and foreign bytes (W1, W7, D25, D30)."""
+"""Test the format of records with round trips, refused values and foreign bytes (W1, W7,
+D25, D30).
+"""
 
 from __future__ import annotations
 
@@ -40,7 +42,7 @@ from lychgate.sql.rows import shown, stored
 
 texts = st.text(st.characters(exclude_categories=()), max_size=12).filter(
     lambda text: not text or is_accepted(text)
-)  # lone surrogates included
+)  # This includes lone surrogates.
 ids = texts.filter(bool)
 values = st.recursive(
     st.none()
@@ -63,7 +65,7 @@ def is_accepted(task_id: str) -> bool:
 
 
 class Reversing:
-    """A codec of bytes that are no text."""
+    """This codec produces bytes that are not text."""
 
     name = "reversing"
 
@@ -90,12 +92,12 @@ def dead(context: object = None, **changes: object) -> DeadTask:
     return DeadTask(context=context, **{**fields, **changes})  # type: ignore[arg-type]  # of a dict
 
 
-# --- ids ----------------------------------------------------------------------------------------
+# --- Ids -----------------------------------------------------------------------------------------
 
 
 @given(ids | st.text("%:3A0\n", min_size=1))
 def test_an_id_comes_back_from_its_quoted_form(task_id: str) -> None:
-    """W1, D25: `:`, newline, NUL, `%`, lone surrogates."""
+    """An id may contain `:`, a newline, NUL, `%` and lone surrogates (W1, D25)."""
     field = quote_id(task_id)
     assert unquote_id(field) == task_id
     assert not set(field) & set(b":\n\r\0\x7f")
@@ -103,26 +105,26 @@ def test_an_id_comes_back_from_its_quoted_form(task_id: str) -> None:
 
 @given(texts | st.text('\\"u0\0\n'))
 def test_text_comes_back_from_its_form_in_sql(text: str) -> None:
-    """Q2, D25: the stored form is ASCII without NUL, which every database accepts."""
+    """The stored form is ASCII without NUL, which every database accepts (Q2, D25)."""
     assert stored(text).isascii() and "\0" not in stored(text)
     assert shown(stored(text)) == text
 
 
 @given(ids, ids)
 def test_two_ids_are_two_fields(one: str, other: str) -> None:
-    """W1: quoting is one to one, in both stores."""
+    """Different ids have different encodings, in the WAL and in the dead-letter file (W1)."""
     assert (quote_id(one) == quote_id(other)) == (one == other)
     assert (id_text(one) == id_text(other)) == (one == other)
 
 
 @pytest.mark.parametrize("task_id", ["", None, 3, b"id", "\ud83d\ude00", ["id"]])
-def test_what_is_no_id_is_refused(task_id: object) -> None:
-    """D25: two surrogates in a row would be the same id as the one character that they make."""
+def test_an_invalid_id_is_refused(task_id: object) -> None:
+    """A surrogate pair is refused, because it would be read back as a single character (D25)."""
     with pytest.raises(Refused):
         check_id(task_id)
 
 
-# --- the WAL ------------------------------------------------------------------------------------
+# --- The WAL -------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("codec", CODECS)
@@ -130,7 +132,7 @@ def test_what_is_no_id_is_refused(task_id: object) -> None:
 def test_a_task_comes_back(
     codec: Codec, task_id: str, task: object, publish_at: float | None
 ) -> None:
-    """W1, W14: any id, any JSON value, any time."""
+    """Any id, JSON value and due time survive a round trip (W1, W14)."""
     line = wal_add_line(codec, task_id, task, publish_at)
     assert line.endswith(b"\n") and line.count(b"\n") == 1
     record = parse_wal(line[9:-1])
@@ -141,7 +143,7 @@ def test_a_task_comes_back(
 
 @given(ids)
 def test_a_remove_comes_back(task_id: str) -> None:
-    """W1."""
+    """The record of a removal survives a round trip (W1)."""
     assert parse_wal(wal_remove_line(task_id)[9:-1]) == WalRemove(task_id)
 
 
@@ -150,7 +152,7 @@ def test_a_remove_comes_back(task_id: str) -> None:
     | st.tuples(st.sampled_from([b"add:", b"rem:"]), st.binary()).map(b"".join)
 )
 def test_foreign_bodies_never_raise(body: bytes) -> None:
-    """W7, F3."""
+    """No parser raises an exception, whatever bytes a line contains (W7, F3)."""
     record = parse_wal(body)
     if isinstance(record, WalAdd):
         decode_payload(JSON, record.payload)
@@ -162,14 +164,14 @@ def test_foreign_bodies_never_raise(body: bytes) -> None:
 @pytest.mark.parametrize(
     "publish_at", [math.nan, math.inf, -1.0, -math.inf, 10**400, "soon", True, b"1", [1], 1j]
 )
-def test_a_time_that_is_none_is_refused(publish_at: object) -> None:
-    """D25: with the typed error, and before anything is written."""
+def test_an_invalid_time_is_refused(publish_at: object) -> None:
+    """An invalid due time raises Refused before anything is written (D25)."""
     with pytest.raises(Refused):
         wal_add_line(JSON, "id", None, publish_at)  # type: ignore[arg-type]  # that is the test
 
 
 def test_an_int_of_a_subclass_is_a_time() -> None:
-    """W1: `publish_at` is a number, whatever its class prints as."""
+    """`publish_at` is written as a number, however its class prints it (W1)."""
 
     class Hour(enum.IntEnum):
         ONE = 3600
@@ -178,7 +180,7 @@ def test_an_int_of_a_subclass_is_a_time() -> None:
 
 
 def test_the_payload_of_an_unknown_codec_is_kept_as_bytes() -> None:
-    """D30, W7."""
+    """A reader without the codec gets the codec's name and the original bytes (D30, W7)."""
     line = wal_add_line(Reversing(), "id", {"a": 1}, None)
     record = parse_wal(line[9:-1])
     assert isinstance(record, WalAdd)
@@ -186,11 +188,11 @@ def test_the_payload_of_an_unknown_codec_is_kept_as_bytes() -> None:
     assert kept == Undecodable("reversing", Reversing().dumps({"a": 1}))
 
 
-# --- refusals -----------------------------------------------------------------------------------
+# --- Refused values ------------------------------------------------------------------------------
 
 
 class Liar(dict[str, object]):
-    """A context that raises whatever is asked of it."""
+    """This context raises an exception whenever it is read."""
 
     def __iter__(self) -> Iterator[str]:
         raise RuntimeError("no iteration")
@@ -235,7 +237,7 @@ UNENCODABLE = [
 
 @pytest.mark.parametrize("value", UNENCODABLE, ids=lambda value: type(value).__name__)
 def test_what_json_could_not_give_back_is_refused(value: object) -> None:
-    """D25: stored and listed, or refused before anything is written."""
+    """A value that could not be read back is refused before anything is written (D25)."""
     with pytest.raises(Refused):
         wal_add_line(JSON, "id", value, None)
     with pytest.raises(Refused):
@@ -243,7 +245,7 @@ def test_what_json_could_not_give_back_is_refused(value: object) -> None:
 
 
 class BadCodec:
-    """A codec that breaks its contract in a way of the test's choice."""
+    """This codec breaks its contract in a way that the test chooses."""
 
     def __init__(self, name: str, result: object) -> None:
         self.name = name
@@ -261,7 +263,7 @@ class BadCodec:
 @pytest.mark.parametrize("result", [Sulk(), MemoryError(), "text", None, 3, bytearray(b"x")])
 @pytest.mark.parametrize("name", ["json", "other"])
 def test_a_broken_codec_is_a_refusal(name: str, result: object) -> None:
-    """D25, D30."""
+    """If a codec raises or returns a wrong type, the call raises Refused (D25, D30)."""
     codec = BadCodec(name, result)
     with pytest.raises(Refused):
         wal_add_line(codec, "id", None, None)
@@ -271,13 +273,13 @@ def test_a_broken_codec_is_a_refusal(name: str, result: object) -> None:
 
 @pytest.mark.parametrize("result", [b"a\nb", b"=json=", b'{\n"a": 1}'])
 def test_a_json_codec_must_give_one_line_of_json(result: bytes) -> None:
-    """W1: what is written as it is must not end the line."""
+    """JSON is written unescaped, so it must not contain a newline (W1)."""
     with pytest.raises(Refused):
         wal_add_line(BadCodec("json", result), "id", None, None)
 
 
 def test_a_codec_that_cannot_read_gives_the_bytes() -> None:
-    """D30: foreign code on foreign bytes never raises through a listing."""
+    """An exception of a user's codec never escapes from a listing (D30)."""
     line = wal_add_line(JSON, "id", {"a": 1}, None)
     record = parse_wal(line[9:-1])
     assert isinstance(record, WalAdd)
@@ -288,14 +290,14 @@ def test_a_codec_that_cannot_read_gives_the_bytes() -> None:
 
 @pytest.mark.parametrize("name", ["", "a=b", "a b", "é", "a\n", "x" * 65, None, 3])
 def test_a_codec_name_must_fit_into_the_files(name: object) -> None:
-    """D30."""
+    """A codec whose name cannot be stored in a record raises ConfigError (D30)."""
     with pytest.raises(ConfigError):
         check_codec(BadCodec(name, b""))  # type: ignore[arg-type]  # that is the test
     with pytest.raises(ConfigError):
         check_codec(name)  # type: ignore[arg-type]  # no codec at all
 
 
-# --- dead tasks ---------------------------------------------------------------------------------
+# --- Dead tasks ----------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("codec", CODECS)
@@ -310,33 +312,37 @@ def test_a_dead_task_comes_back(
     attempts: int,
     enqueued_at: float | None,
 ) -> None:
-    """D25, D30: every field, whatever text it holds, and its id is found in the bytes."""
+    """Every field survives a round trip, and `record_id` finds the id without parsing
+    (D25, D30).
+    """
     written = dead(context, task_id=task_id, attempts=attempts, enqueued_at=enqueued_at)
     body = dead_line(codec, written)[9:-1]
     assert b"\n" not in body
     assert record_id(body) == id_text(task_id)
     assert parse_dead(codec, body) == written
     named = dead(task_class=name, error_class=error, error_message=message)
-    assert parse_dead(codec, dead_line(codec, named)[9:-1]) is not None  # any text is taken
+    assert parse_dead(codec, dead_line(codec, named)[9:-1]) is not None  # Any text is accepted.
 
 
 @given(values, texts)
-def test_a_context_that_looks_like_fields_is_no_field(context: object, message: str) -> None:
-    """D30: the context is found by its place, not by what texts hold."""
+def test_a_context_that_looks_like_fields_is_not_parsed_as_fields(
+    context: object, message: str
+) -> None:
+    """The parser finds the context by its position, whatever the other fields contain (D30)."""
     message += ',"context":1,"codec":"x"}'
     written = dead({'","context":': context, ',"context":': message}, error_class=message)
     assert parse_dead(JSON, dead_line(JSON, written)[9:-1]) == written
 
 
 def test_a_context_that_cannot_be_read_does_not_hide_its_record() -> None:
-    """W7, D26, D30: it is given as bytes."""
+    """The record is returned with the raw bytes of its context (W7, D26, D30)."""
     body = dead_line(JSON, dead("x"))[9:-1].replace(b'"context":"x"', b'"context":' + b"[" * 5000)
     found = parse_dead(JSON, body)
     assert found == dead(Undecodable("json", b"[" * 5000))
 
 
 def test_an_undecodable_payload_is_dead_lettered_with_its_bytes() -> None:
-    """U6, D30: and given back the same."""
+    """The reader gets the same bytes back (U6, D30)."""
     for kept in (Undecodable("pickle", b"\x80\x04."), Undecodable("json", b"\xff\n")):
         for codec in CODECS:
             found = parse_dead(codec, dead_line(codec, dead(kept))[9:-1])
@@ -344,7 +350,7 @@ def test_an_undecodable_payload_is_dead_lettered_with_its_bytes() -> None:
 
 
 def test_an_undecodable_payload_is_written_back_to_the_log() -> None:
-    """D39, U12: a task of another release can wait for that release."""
+    """A task of another release can therefore wait until that release runs it (D39, U12)."""
     for name in ("pickle", "json", ""):
         kept = Undecodable(name, b"\xff\n")
         record = parse_wal(wal_add_line(JSON, "a", kept, None)[9:-1])
@@ -355,7 +361,7 @@ def test_an_undecodable_payload_is_written_back_to_the_log() -> None:
 
 
 def test_error_text_is_cut() -> None:
-    """D25: rather than failing the write."""
+    """A long error message is truncated, so that it cannot make the write fail (D25)."""
     name, text = describe_error(ValueError("x" * 20_000))
     assert (name, text) == ("ValueError", "x" * ERROR_TEXT_MAX)
     found = parse_dead(JSON, dead_line(JSON, dead(error_message="y" * 20_000))[9:-1])
@@ -363,15 +369,17 @@ def test_error_text_is_cut() -> None:
 
 
 @pytest.mark.parametrize("error", [Sulk(), Mute(), RecursionError(), ValueError("\ud800\n\0")])
-def test_an_exception_of_any_manners_is_described(error: Exception) -> None:
-    """D25, D30: the object itself is not stored, and its text cannot fail the write."""
+def test_an_exception_that_misbehaves_is_described(error: Exception) -> None:
+    """Only a description of the exception is stored, and no exception can make the write fail (D25,
+    D30).
+    """
     name, text = describe_error(error)
     assert type(error).__name__ in name
     assert parse_dead(JSON, dead_line(JSON, dead(error_class=name, error_message=text))[9:-1])
 
 
 def test_a_description_stands_for_an_exception() -> None:
-    """D30: of another process, or none at all."""
+    """A caller may pass a dictionary, a string or None in place of an exception (D30)."""
     assert describe_error({"class": "a.B", "message": "m"}) == ("a.B", "m")
     assert describe_error({"class": Sulk(), "message": 3})[1] == "3"
     assert describe_error("text") == ("", "text")
@@ -397,6 +405,6 @@ def test_a_description_stands_for_an_exception() -> None:
     ids=lambda body: repr(body[:12]),
 )
 def test_a_foreign_body_is_none(body: bytes) -> None:
-    """D16, F3: with a good CRC, and no dead task."""
+    """A line with a valid CRC that is not a dead task is parsed as None (D16, F3)."""
     assert parse_dead(JSON, body) is None
     assert seal(body)

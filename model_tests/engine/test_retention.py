@@ -1,4 +1,4 @@
-"""`dead_tasks_retention_period`: what goes, when, and that nothing else does (D35)."""
+"""`dead_tasks_retention_period` removes the expired dead tasks, and no others (D35)."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ def store(tmp_path: Path) -> Iterator[Clocked]:
 
 
 def test_the_boundary(store: Clocked) -> None:
-    """D35: kept for the period to its last moment; then dropped, counted, by a remove's steps."""
+    """A task stays until its period ends.
+
+    A compaction then removes it, and `stats` counts it (D35).
+    """
     store.add_dead("a")
     store.time += 7
     store.add_dead("b")
@@ -60,8 +63,8 @@ def test_the_boundary(store: Clocked) -> None:
     assert store.dead() == [] and store.stats()["dead_tasks_expired"] == 2
 
 
-def test_nothing_goes_without_a_period(tmp_path: Path) -> None:
-    """D35, D5: the default keeps everything, and looks at nothing."""
+def test_nothing_expires_without_a_period(tmp_path: Path) -> None:
+    """By default the store keeps every dead task, and `tick` reads no file (D35, D5)."""
     store = Clocked(tmp_path / "s", period=None)
     store.add_dead("a")
     store.time += 1e9
@@ -71,7 +74,7 @@ def test_nothing_goes_without_a_period(tmp_path: Path) -> None:
 
 
 def test_the_newest_record_of_an_id_stays(store: Clocked) -> None:
-    """D26, D35: records go by their own time; lines that are not ours have none and stay."""
+    """Each record expires by its own time. A foreign line has no time, so it stays (D26, D35)."""
     store.add_dead("a")
     with open(store.data_file(), "ab") as file:
         file.write(seal(b'{"task_id":"foreign"}'))
@@ -84,7 +87,7 @@ def test_the_newest_record_of_an_id_stays(store: Clocked) -> None:
 
 
 def test_sweeps_are_not_more_frequent_than_they_need_be(store: Clocked) -> None:
-    """D35: a steady flow of deaths makes a sweep for each share of the period, not for each."""
+    """With a steady flow of dead tasks, there are at most twenty sweeps in each period (D35)."""
     for _ in range(30):
         store.add_dead("a")
         store.time += 1
@@ -98,14 +101,16 @@ def test_sweeps_are_not_more_frequent_than_they_need_be(store: Clocked) -> None:
 
 @pytest.mark.parametrize("wrong", [1e12, math.inf])
 def test_a_wrong_time_of_the_caller_drops_nothing(store: Clocked, wrong: float) -> None:
-    """D35: what this system's clock says is not over yet is kept."""
+    """A sweep trusts the system's clock, and not the time that the caller passes to
+    `tick` (D35).
+    """
     store.add_dead("a")
     store.disk.tick(wrong)
     assert store.dead() == ["a"]
 
 
 def test_a_clock_that_was_set_back(store: Clocked) -> None:
-    """D35: tasks stay longer, none goes early, and sweeps are not put off for ever."""
+    """No task is removed early, and the next sweep is not postponed forever (D35)."""
     store.time = START + 1e6
     store.add_dead("future")
     store.tick()
@@ -117,7 +122,7 @@ def test_a_clock_that_was_set_back(store: Clocked) -> None:
 
 
 def test_a_clock_that_was_set_forward(store: Clocked) -> None:
-    """D35: by that clock their time is over; what died by the same clock stays."""
+    """Older tasks expire by the new time, but a task that died after the jump stays (D35)."""
     store.add_dead("a")
     store.time = START + 1e6
     store.add_dead("b")
@@ -125,8 +130,8 @@ def test_a_clock_that_was_set_forward(store: Clocked) -> None:
     assert store.dead() == ["b"]
 
 
-def test_without_ticks_the_next_add_does_it(store: Clocked) -> None:
-    """D1, D35: and its answer does not hang on the sweep."""
+def test_without_ticks_the_next_add_sweeps(store: Clocked) -> None:
+    """The add succeeds even if its sweep fails (D1, D35)."""
     store.add_dead("a")
     store.time += PERIOD
     store.fs.arm(Fault(0, OSError(errno.EIO, "no"), only="rename"))
@@ -140,7 +145,7 @@ def test_without_ticks_the_next_add_does_it(store: Clocked) -> None:
 
 
 def test_several_processes(tmp_path: Path) -> None:
-    """D31, D35: each looks by itself; every task is dropped once."""
+    """Each process sweeps by itself, but each task is removed and counted only once (D31, D35)."""
     stores = [Clocked(tmp_path / "s") for _ in range(3)]
     for task_id in "abc":
         stores[0].add_dead(task_id)
@@ -154,15 +159,15 @@ def test_several_processes(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("period", [0, -1, math.inf, math.nan, "1d", True])
-def test_nonsense(tmp_path: Path, period: object) -> None:
-    """D5, D35: a period that cannot be meant opens nothing."""
+def test_an_invalid_period_is_rejected(tmp_path: Path, period: object) -> None:
+    """An invalid period is rejected before any file is created (D5, D35)."""
     with pytest.raises(ConfigError, match="dead_tasks_retention_period"):
         configure("disk", path=tmp_path / "s", dead_tasks_retention_period=period)
     assert not (tmp_path / "s").exists()
 
 
-def test_it_is_an_option_of_the_one_entry(tmp_path: Path) -> None:
-    """D5, D35: sync and asyncio alike."""
+def test_configure_accepts_the_period(tmp_path: Path) -> None:
+    """Both `configure` and `aio.configure` accept the option (D5, D35)."""
     with configure("disk", path=tmp_path / "s", dead_tasks_retention_period=0.001) as disk:
         assert isinstance(disk, Disk)
         disk.add_dead_task("a", None, "no", "T", 1)
@@ -177,8 +182,10 @@ def test_it_is_an_option_of_the_one_entry(tmp_path: Path) -> None:
     assert asyncio.run(under_asyncio())["dead_tasks_expired"] == 1
 
 
-def test_a_queue_drives_it(tmp_path: Path) -> None:
-    """D1, D35: its ticks are enough, and a sweep to come keeps no queue from being idle."""
+def test_a_queue_triggers_sweeps(tmp_path: Path) -> None:
+    """The queue's ticks trigger the sweeps, and a future sweep does not keep the queue busy (D1,
+    D35).
+    """
     disk = Disk(tmp_path / "s", dead_tasks_retention_period=1e-6)
     disk.add_dead_task("a", None, "no", "T", 1)
     with Queue(disk) as queue:
@@ -188,7 +195,7 @@ def test_a_queue_drives_it(tmp_path: Path) -> None:
 
 @given(st.lists(st.tuples(st.floats(0, 1e6), st.floats(0, 1e6) | st.just(math.inf))))
 def test_when_sweeps_are_due(looks: list[tuple[float, float]]) -> None:
-    """D35: at every moment the next sweep is due within a period, whatever the clock did."""
+    """The next sweep is always due within one period, however the clock has jumped (D35)."""
     sweeps = Sweeps(PERIOD)
     for now, oldest in looks:
         if sweeps.begin(now):
@@ -204,7 +211,9 @@ texts = st.text(alphabet='",\\:failed_at1.', max_size=30)
 
 @given(texts, texts, texts, st.floats(-1e300, 1e300))
 def test_the_time_of_a_line(task_id: str, message: str, context: str, time: float) -> None:
-    """D35: what the quick look finds is what the record says, whatever else its texts say."""
+    """The fast search for `failed_at` agrees with the parser, whatever the other fields contain
+    (D35).
+    """
     dead = DeadTask(f"x{task_id}", message, 1, context, message, message, time)
     body = dead_line(JSON, dead)[9:-1]
     parsed = parse_dead(JSON, body)

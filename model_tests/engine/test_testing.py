@@ -1,4 +1,4 @@
-"""A program tests its own tasks: `Memory` and `ManualClock` (U16)."""
+"""A program can test its own tasks with `Memory` and `ManualClock` (U16)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from lychgate import Backend, Disk, ManualClock, Memory, Queue, Refused, Registr
 
 @pytest.mark.parametrize("on_disk", [False, True])
 def test_a_test_moves_the_clock(tmp_path: Path, on_disk: bool) -> None:
-    """U16: a delay, a retry and a give-up, and nobody waits for them."""
+    """A delay, a retry and a dead task all happen without any real waiting (U16)."""
     registry, runs = Registry(), []
 
     @registry.task(name="remind", max_retries=1)
@@ -37,10 +37,10 @@ def test_a_test_moves_the_clock(tmp_path: Path, on_disk: bool) -> None:
     ("task", "due", "task_id"),
     [({1: 2}, None, None), (float("nan"), None, None), (0, -1.0, None), (0, None, "")],
 )
-def test_it_rejects_what_the_disk_rejects(
+def test_memory_rejects_what_the_disk_rejects(
     tmp_path: Path, task: object, due: float | None, task_id: str | None
 ) -> None:
-    """U16: a test that passes in memory does not fail in production."""
+    """A program that passes its tests with `Memory` must not fail on disk (U16)."""
     with Disk(tmp_path) as disk:
         for backend in (disk, Memory()):
             with pytest.raises(Refused):

@@ -18,7 +18,7 @@ SECONDS = st.integers(0, 40).map(lambda quarters: quarters / 4)
 
 @given(period=SECONDS, starts=st.lists(SECONDS, min_size=1))
 def test_a_timer_is_due_one_period_after_any_start(period: float, starts: list[float]) -> None:
-    """W9: with a period of 0, every change is fsynced at once, whatever the clock does."""
+    """With a period of 0, every change is fsynced at once, whatever the clock does (W9)."""
     timer = Timer(period)
     for now in starts:
         timer.start(now)
@@ -38,7 +38,7 @@ class FailingFsync(OsFs):
 
 
 def test_a_producer_hands_over_a_task_whose_first_fsync_has_failed(tmp_path: Path) -> None:
-    """U10: the task stays in the producer's log, so a later `tick` must give that log up."""
+    """The task stays in the producer's log, so a later `tick` must release that log (U10)."""
     fs = FailingFsync()
     with Disk(tmp_path, fsync_frequency=0, fs=fs) as producer, Disk(tmp_path) as worker:
         producer.set_running(False)

@@ -1,4 +1,4 @@
-"""The wall clock is set while tasks wait, and no task becomes late or early (U11)."""
+"""No task becomes late or early if the wall clock is changed while it waits (U11)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ class WrongClock(ManualClock):
 
 
 def test_a_clock_that_is_wrong_for_a_while_makes_no_task_early() -> None:
-    """U11: it is set back by an hour and corrected, a hundred times, while two tasks wait."""
+    """While two tasks wait, the clock is set back by an hour and corrected a hundred
+    times (U11).
+    """
     clock = WrongClock()
     table = Timetable(clock)
     table.add("later", clock.now() + 1800)

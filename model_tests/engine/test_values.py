@@ -1,4 +1,4 @@
-"""What a task is given: the same in its first run, a later one and after a restart (D30, D39)."""
+"""A task gets the same arguments in its first run, in a retry and after a restart (D30, D39)."""
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ VALUES = st.recursive(LEAVES, lambda it: st.lists(it) | st.dictionaries(KEYS, it
 
 @given(VALUES)
 def test_every_value_comes_back(value: object) -> None:
-    """D30, D39: with its type, also where an object looks like a value of another type."""
+    """A value keeps its type, even if it looks like the encoding of another type (D30, D39)."""
     try:
         data = JSON.dumps(value)
-    except ValueError:  # two surrogates in a row
+    except ValueError:  # The value contains a surrogate pair, which is refused.
         return
     back = JSON.loads(data)
     assert back == value and type(back) is type(value) and b"\n" not in data and data.isascii()
@@ -46,7 +46,7 @@ def test_every_value_comes_back(value: object) -> None:
 
 @pytest.mark.parametrize("core", ["core", {"$date": "an argument"}])
 def test_deep_values(core: object) -> None:
-    """D30: 600 lists in each other, on every Python, also around a key that is escaped."""
+    """600 nested lists survive a round trip on every version of Python (D30)."""
     value = core
     for _ in range(600):
         value = [value]
@@ -55,7 +55,7 @@ def test_deep_values(core: object) -> None:
 
 @pytest.mark.parametrize("value", [{1: 2}, {"a": [{None: 1, "null": 2}]}, float("nan"), {1}])
 def test_what_would_change_is_rejected(tmp_path: Path, value: object) -> None:
-    """D39: nothing is stored that would come back as something else."""
+    """The store refuses a value that it would read back as something else (D39)."""
     with Disk(tmp_path) as disk:
         with pytest.raises(Refused):
             disk.add_task({"order": value})
@@ -71,7 +71,9 @@ class Level(enum.IntEnum):
 
 
 def test_the_first_run_gets_what_a_restart_reads(tmp_path: Path) -> None:
-    """D39: enqueued into a running queue, from memory, and read back by the next one."""
+    """A task that is enqueued into a running queue gets the same values as after a
+    restart (D39).
+    """
     given_, got, registry = [Size.SMALL, Level.HIGH, (date(2026, 1, 31), b"\0")], [], Registry()
 
     @registry.task(name="resize", retry_in={OSError: 0.0})
@@ -96,7 +98,7 @@ def test_the_first_run_gets_what_a_restart_reads(tmp_path: Path) -> None:
 
 
 def test_the_types(tmp_path: Path) -> None:
-    """D30: one of each, without a codec of one's own."""
+    """The default codec stores datetimes, times, durations, decimals and UUIDs (D30)."""
     moment = datetime(2026, 1, 31, tzinfo=UTC)
     values = [moment, time(12), timedelta(1), Decimal("1.10"), UUID(int=7)]
     with Disk(tmp_path) as disk:
@@ -105,6 +107,6 @@ def test_the_types(tmp_path: Path) -> None:
 
 
 def test_a_key_is_checked_below_one_that_looks_like_a_tag() -> None:
-    """D39: the message names the cause."""
+    """The message names the cause (D39)."""
     with pytest.raises(TypeError, match="keys of stored objects are strings, not int"):
         JSON.dumps({"$a": {1: 1}})

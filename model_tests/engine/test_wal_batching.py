@@ -1,4 +1,4 @@
-"""fsyncs of the WAL in batches: when they are due, and what a failed one costs (W3, W8, W9)."""
+"""Test when the WAL's batched fsyncs are due, and what follows a failed one (W3, W8, W9)."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ def batching(path: Path, frequency: float = 10.0) -> tuple[Store, Clock]:
 
 
 def test_fsyncs_are_batched(tmp_path: Path) -> None:
-    """W3, D1: at most one in each period; the call past due does it, tick as well."""
+    """There is at most one fsync in each period.
+
+    The first overdue call or `tick` makes it (W3, D1).
+    """
     store, clock = batching(tmp_path)
     store.add(1)
     clock.time += 9
@@ -44,7 +47,9 @@ def test_fsyncs_are_batched(tmp_path: Path) -> None:
 
 
 def test_a_batch_of_tasks_shares_one_fsync(tmp_path: Path) -> None:
-    """D41, W6: durable together; each is a task of its own; a failed batch leaves nothing."""
+    """The tasks become durable together but stay separate, and a refused batch stores nothing (D41,
+    W6).
+    """
     store = Store(tmp_path).open()
     first = store.add("first")
     ids = store.disk.add_tasks([(1, None), (2, 1e12), (3, None)])
@@ -63,7 +68,10 @@ def test_a_batch_of_tasks_shares_one_fsync(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("call", ["remove unknown", "pending"])
 def test_any_call_past_due_does_the_fsync(tmp_path: Path, call: str) -> None:
-    """D1: without a queue; and a reader is not told when it fails."""
+    """This works without a queue.
+
+    If the fsync fails, a call that only reads does not raise (D1).
+    """
     store, clock = batching(tmp_path)
     task_id = store.add(1)
     calls: dict[str, Callable[[], object]] = {
@@ -89,7 +97,7 @@ def test_any_call_past_due_does_the_fsync(tmp_path: Path, call: str) -> None:
 
 @pytest.mark.parametrize("jump", [-1e6, 1e6])
 def test_a_clock_that_jumps_postpones_no_fsync(tmp_path: Path, jump: float) -> None:
-    """D1, W3, U11: the period ends, for nobody knows how old the batch is."""
+    """A jump ends the period, because the age of the batch is then unknown (D1, W3, U11)."""
     store, clock = batching(tmp_path)
     store.add(1)
     clock.time += jump
@@ -105,7 +113,7 @@ def test_a_clock_that_jumps_postpones_no_fsync(tmp_path: Path, jump: float) -> N
 
 
 def test_sync_makes_everything_durable(tmp_path: Path) -> None:
-    """D2."""
+    """`sync` makes the pending fsync, and does nothing if there is none (D2)."""
     store, _ = batching(tmp_path)
     store.disk.sync()
     assert store.trace == []
@@ -117,7 +125,7 @@ def test_sync_makes_everything_durable(tmp_path: Path) -> None:
 
 
 def test_close_does_the_pending_fsync(tmp_path: Path) -> None:
-    """D1."""
+    """Everything that was acknowledged is durable after `close` (D1)."""
     store, _ = batching(tmp_path)
     store.add(1)
     store.close()
@@ -125,7 +133,7 @@ def test_close_does_the_pending_fsync(tmp_path: Path) -> None:
 
 
 def test_a_killed_process_loses_nothing(tmp_path: Path) -> None:
-    """W3, W8: no fsync was made, and no byte waits in the process."""
+    """Even without an fsync the records survive, because the process buffers no bytes (W3, W8)."""
     store, _ = batching(tmp_path)
     kept, gone = store.add("kept"), store.add("gone")
     store.remove(gone)
@@ -136,7 +144,9 @@ def test_a_killed_process_loses_nothing(tmp_path: Path) -> None:
 
 
 def test_tasks_whose_fsync_failed_come_from_memory(tmp_path: Path) -> None:
-    """W9: the cache may show what the disk lacks, and here the file shows nothing any more."""
+    """After a failed fsync the file cannot be trusted, so this test overwrites it with
+    zeros (W9).
+    """
     store, _ = batching(tmp_path)
     tasks = [store.add(n) for n in range(3)]
     store.fs.arm(Fault(0, OSError(errno.EIO, "io"), only="fsync"))
@@ -154,8 +164,10 @@ def test_tasks_whose_fsync_failed_come_from_memory(tmp_path: Path) -> None:
     again.kill()
 
 
-def test_closing_with_a_failing_fsync_lets_everything_go(tmp_path: Path) -> None:
-    """F2: and says that it may not be durable; nothing is unlinked."""
+def test_closing_with_a_failing_fsync_releases_everything(tmp_path: Path) -> None:
+    """`close` reports that the changes may not be durable, closes all files, and deletes
+    none (F2).
+    """
     with no_leak():
         store, _ = batching(tmp_path)
         one = store.add(1)

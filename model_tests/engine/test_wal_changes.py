@@ -1,4 +1,4 @@
-"""The WAL of one process: steps, batching, tails, rotation (W1–W3, W5–W10)."""
+"""Test how one process appends to its WAL, recovers from errors and rotates it (W1–W3, W5–W10)."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from lychgate.core.lines import seal
 
 @pytest.fixture
 def small(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Files are rotated past 300 bytes: three lines of 86 fit."""
+    """Rotate a log when it exceeds 300 bytes, so that three lines of 86 bytes fit."""
     monkeypatch.setattr(wal, "ROTATE_BYTES", 300)
 
 
-# --- steps --------------------------------------------------------------------------------------
+# --- Appending -----------------------------------------------------------------------------------
 
 
 def test_a_file_comes_with_the_first_task_and_goes_with_the_last(store: Store) -> None:
-    """W2."""
+    """The first add creates the log, and `close` deletes it if no task is left (W2)."""
     assert store.wal_files() == []
     one = store.add(1)
     two = store.add(2)
@@ -36,14 +36,16 @@ def test_a_file_comes_with_the_first_task_and_goes_with_the_last(store: Store) -
 
 
 def test_a_file_with_live_tasks_stays(store: Store) -> None:
-    """W7."""
+    """`close` keeps a log that contains waiting tasks (W7)."""
     store.add(1)
     store.close()
     assert len(store.wal_files()) == 1
 
 
 def test_an_unknown_id_changes_nothing(store: Store) -> None:
-    """W10: before there is a file, after it was removed, and again."""
+    """Removing an unknown id writes nothing, with or without a log, and also a second
+    time (W10).
+    """
     store.remove("unknown")
     assert store.trace == []
     one = store.add(1)
@@ -58,7 +60,9 @@ def test_an_unknown_id_changes_nothing(store: Store) -> None:
 
 
 def test_a_retry_under_the_same_id_replaces(store: Store) -> None:
-    """U2, W12: the last record decides, here and after a restart. The task keeps its place."""
+    """The last record wins, also after a restart, and the task keeps its place in the order (U2,
+    W12).
+    """
     store.add("old", "id")
     store.add("other")
     store.add("new", "id")
@@ -72,8 +76,8 @@ def test_a_retry_under_the_same_id_replaces(store: Store) -> None:
     again.kill()
 
 
-def test_looking_twice_changes_nothing(store: Store) -> None:
-    """W7."""
+def test_listing_twice_changes_nothing(store: Store) -> None:
+    """`pending_tasks` changes neither its result nor the log (W7)."""
     for n in range(3):
         store.add(n)
     before = store.wal_files()[0].read_bytes()
@@ -82,7 +86,7 @@ def test_looking_twice_changes_nothing(store: Store) -> None:
 
 
 def test_delays_of_years_are_kept(store: Store) -> None:
-    """W14."""
+    """A due time far in the future survives a restart exactly (W14)."""
     far = 1_900_000_000.123456
     store.disk.add_task("t", far)
     store.close()
@@ -91,11 +95,11 @@ def test_delays_of_years_are_kept(store: Store) -> None:
     again.kill()
 
 
-# --- failures -----------------------------------------------------------------------------------
+# --- Errors --------------------------------------------------------------------------------------
 
 
-def test_a_short_write_is_written_on(store: Store) -> None:
-    """F2, W1."""
+def test_a_short_write_is_continued(store: Store) -> None:
+    """The store continues a short write until the line is complete (F2, W1)."""
     store.fs.arm(Fault(0, short=7))
     one = store.add("x" * 40)
     assert store.trace.count("Write") > 5
@@ -108,7 +112,7 @@ def test_a_short_write_is_written_on(store: Store) -> None:
 
 
 def test_a_failed_append_harms_no_later_task(store: Store) -> None:
-    """W6: the next line goes to a new file."""
+    """The next line goes to a new file (W6)."""
     one = store.add(1)
     append = store.fs.append
 
@@ -132,7 +136,7 @@ def test_a_failed_append_harms_no_later_task(store: Store) -> None:
 def test_after_a_failed_fsync_nothing_is_promised_before_a_new_file(
     store: Store, then: str
 ) -> None:
-    """W9, F2: what the next call acknowledges, it has put into a new inode, durable by name."""
+    """The next call first writes all tasks to a new file, and makes its name durable (W9, F2)."""
     one, two = store.add(1), store.add(2)
     old = store.wal_files()
     store.fs.arm(Fault(0, OSError(errno.EIO, "io"), only="fsync"))
@@ -147,7 +151,8 @@ def test_after_a_failed_fsync_nothing_is_promised_before_a_new_file(
         case "remove":
             store.remove(two)
         case "remove again":
-            store.remove(one)  # finds nothing, and must not pretend
+            # This finds nothing to remove, but must still make the earlier removal durable.
+            store.remove(one)
         case "sync":
             store.disk.sync()
         case "tick":
@@ -159,7 +164,7 @@ def test_after_a_failed_fsync_nothing_is_promised_before_a_new_file(
 
 
 def test_a_task_whose_add_was_interrupted_can_be_removed(store: Store) -> None:
-    """W9, W10: memory does not know the task, but its line is in the file."""
+    """The task is not in memory, but its line is in the file (W9, W10)."""
     store.add(1, "a")
     store.fs.arm(Fault(0, KeyboardInterrupt(), only="append", late=True))
     with pytest.raises(KeyboardInterrupt):
@@ -171,12 +176,12 @@ def test_a_task_whose_add_was_interrupted_can_be_removed(store: Store) -> None:
     again.kill()
 
 
-# --- rotation -----------------------------------------------------------------------------------
+# --- Rotation ------------------------------------------------------------------------------------
 
 
 @pytest.mark.usefixtures("small")
 def test_a_full_log_is_rotated(store: Store) -> None:
-    """W5: the new file replaces the old one."""
+    """The new file replaces the old one (W5)."""
     tasks = [store.add("x" * 30) for _ in range(3)]
     old = store.wal_files()
     store.remove(tasks.pop(0))
@@ -187,7 +192,7 @@ def test_a_full_log_is_rotated(store: Store) -> None:
 
 @pytest.mark.usefixtures("small")
 def test_many_live_tasks_do_not_rotate_for_ever(store: Store) -> None:
-    """W5, W10: the limit grows where the live tasks alone would reach it."""
+    """The limit grows if the waiting tasks alone would exceed it (W5, W10)."""
     tasks, files = [], set()
     for _ in range(100):
         tasks.append(store.add("x" * 30))
@@ -203,7 +208,7 @@ def test_many_live_tasks_do_not_rotate_for_ever(store: Store) -> None:
 
 
 def test_a_line_is_what_the_format_says(store: Store) -> None:
-    """W1."""
+    """The bytes of a line are those that the format specifies (W1)."""
     store.disk.add_task({"a": "é\n"}, 2.5, "i:d\n%")
     store.remove("i:d\n%")
     assert store.wal_files()[0].read_bytes() == (

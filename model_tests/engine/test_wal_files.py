@@ -1,4 +1,4 @@
-"""The WAL's files: taking over, merging, foreign ones (W2, W4, W5, W11, W12, W14, F3)."""
+"""Test how a worker adopts WAL files, and skips foreign ones (W2, W4, W5, W11, W12, W14, F3)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from lychgate.disk.os_fs import OsFs
 
 
 def write(path: Path, number: int, *lines: bytes) -> Path:
-    """A WAL file that a dead process left."""
+    """Write a WAL file as a dead process would have left it."""
     file = path / f"deferred-0-20260101-1-{number:016x}"
     file.write_bytes(b"".join(lines))
     return file
@@ -36,11 +36,11 @@ def start(path: Path) -> Store:
     return Store(path).open()
 
 
-# --- merging ------------------------------------------------------------------------------------
+# --- Merging -------------------------------------------------------------------------------------
 
 
 def test_a_worker_that_starts_adopts_all_orphans(tmp_path: Path) -> None:
-    """W2, W5."""
+    """The worker merges the logs that nobody owns into one log of its own (W2, W5)."""
     write(tmp_path, 1, add("a"), add("b"), rem("a"))
     write(tmp_path, 2, add("c"))
     write(tmp_path, 3, add("d"), rem("d"))
@@ -51,7 +51,7 @@ def test_a_worker_that_starts_adopts_all_orphans(tmp_path: Path) -> None:
 
 
 def test_orphans_without_tasks_are_deleted(tmp_path: Path) -> None:
-    """W2."""
+    """A log without waiting tasks leaves no file behind (W2)."""
     write(tmp_path, 1, add("a"), rem("a"))
     write(tmp_path, 2)
     store = start(tmp_path)
@@ -60,7 +60,7 @@ def test_orphans_without_tasks_are_deleted(tmp_path: Path) -> None:
 
 
 def test_live_sets_are_united(tmp_path: Path) -> None:
-    """W12: a removal in one file never kills what is live in another, in either order."""
+    """A removal in one file never removes a task that waits in another, in either order (W12)."""
     write(tmp_path, 1, add("a"), rem("b"))
     write(tmp_path, 2, add("b"), rem("a"))
     store = start(tmp_path)
@@ -70,7 +70,7 @@ def test_live_sets_are_united(tmp_path: Path) -> None:
 
 
 def test_the_same_id_in_two_files_is_one_task(tmp_path: Path) -> None:
-    """W12: it stays live, once, and one removal ends it."""
+    """The task is listed once, and one removal deletes it (W12)."""
     write(tmp_path, 1, add("a", 1))
     write(tmp_path, 2, add("a", 2))
     store = start(tmp_path)
@@ -81,7 +81,7 @@ def test_the_same_id_in_two_files_is_one_task(tmp_path: Path) -> None:
 
 
 def test_files_in_use_are_left_alone(tmp_path: Path) -> None:
-    """W2: of another process, and of another object of this one."""
+    """A worker does not adopt the log of another open store, even in the same process (W2)."""
     one = start(tmp_path)
     task_id = one.add(1)
     other = start(tmp_path)
@@ -94,7 +94,7 @@ def test_files_in_use_are_left_alone(tmp_path: Path) -> None:
         store.kill()
 
 
-# --- damage -------------------------------------------------------------------------------------
+# --- Damage --------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_files_in_use_are_left_alone(tmp_path: Path) -> None:
 )
 @pytest.mark.parametrize("place", [0, 1, 2])
 def test_damaged_lines_are_skipped_and_counted(tmp_path: Path, junk: bytes, place: int) -> None:
-    """W7, W14: their neighbours are kept."""
+    """The lines before and after a damaged line are kept (W7, W14)."""
     lines = [add("a"), add("b")]
     lines.insert(place, junk)
     write(tmp_path, 1, *lines)
@@ -125,7 +125,7 @@ def test_damaged_lines_are_skipped_and_counted(tmp_path: Path, junk: bytes, plac
 
 @pytest.mark.parametrize("torn", [add("c")[:-1], b"0", b"\0" * 100, b"\xff" * 9000], ids=len)
 def test_a_torn_tail_is_skipped_and_never_appended_to(tmp_path: Path, torn: bytes) -> None:
-    """W6, D28: the new file begins clean, so the next line begins a line."""
+    """Later records go to a new file, so none is joined to the torn line (W6, D28)."""
     write(tmp_path, 1, add("a"), torn)
     store = start(tmp_path)
     assert store.pending() == ["a"]
@@ -137,7 +137,7 @@ def test_a_torn_tail_is_skipped_and_never_appended_to(tmp_path: Path, torn: byte
 
 
 def test_a_task_that_cannot_be_read_is_kept(tmp_path: Path) -> None:
-    """W7: it is reported, moved with the others, and removed by its id."""
+    """The task is listed and copied like the others, and can be removed by its id (W7)."""
     write(tmp_path, 1, seal(b"add:a:0:{broken"), add("b"))
     store = start(tmp_path)
     assert store.pending() == ["a", "b"]
@@ -149,8 +149,10 @@ def test_a_task_that_cannot_be_read_is_kept(tmp_path: Path) -> None:
     again.kill()
 
 
-def test_things_that_are_no_files_of_ours(tmp_path: Path) -> None:
-    """W14, F3: directories, links, FIFOs under our names, and files under other names."""
+def test_foreign_files_are_left_alone(tmp_path: Path) -> None:
+    """The store skips directories, links and FIFOs with a log's name, and files with other names
+    (W14, F3).
+    """
     (tmp_path / f"deferred-0-20260101-1-{1:016x}").mkdir()
     (tmp_path / f"deferred-0-20260101-1-{2:016x}").symlink_to("target")
     (tmp_path / "target").write_bytes(add("x"))
@@ -169,7 +171,7 @@ def test_things_that_are_no_files_of_ours(tmp_path: Path) -> None:
 
 
 def test_a_disk_full_of_files_that_cannot_be_merged(tmp_path: Path) -> None:
-    """F2: the start fails, and loses nothing; when there is space again it works."""
+    """The worker fails to start but loses nothing, and it starts when there is space again (F2)."""
     write(tmp_path, 1, add("a"))
     write(tmp_path, 2, add("b"))
     store = Store(tmp_path)
@@ -182,11 +184,11 @@ def test_a_disk_full_of_files_that_cannot_be_merged(tmp_path: Path) -> None:
     again.kill()
 
 
-# --- races over names ---------------------------------------------------------------------------
+# --- Races for file names ------------------------------------------------------------------------
 
 
-def test_a_lock_won_on_an_unlinked_file_is_let_go(tmp_path: Path) -> None:
-    """W11: another process merged it between our open and our lock."""
+def test_a_lock_on_an_unlinked_file_is_released(tmp_path: Path) -> None:
+    """Another process has merged and deleted the file between our `open` and our `flock` (W11)."""
     file = write(tmp_path, 1, add("a"))
     store = Store(tmp_path)
     real = store.fs.try_lock
@@ -206,7 +208,9 @@ def test_a_lock_won_on_an_unlinked_file_is_let_go(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("how", ["locked", "unlinked"])
 def test_a_new_file_that_another_process_took(store: Store, how: str) -> None:
-    """W11: between creation and lock; we make another, and wait for nobody."""
+    """Another process takes the file before we lock it, so we create a new one without waiting
+    (W11).
+    """
     rival = OsFs()
     real_open, real_lock = store.fs.open, store.fs.try_lock
     taken: list[str] = []
@@ -230,11 +234,11 @@ def test_a_new_file_that_another_process_took(store: Store, how: str) -> None:
     rival.close_all()
 
 
-# --- names and places ---------------------------------------------------------------------------
+# --- Names and directories -----------------------------------------------------------------------
 
 
 def test_a_relative_path_is_resolved_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """W14."""
+    """The store keeps its directory when the process changes its working directory (W14)."""
     (tmp_path / "one").mkdir()
     (tmp_path / "two").mkdir()
     monkeypatch.chdir(tmp_path / "one")
@@ -250,7 +254,7 @@ def test_a_relative_path_is_resolved_once(tmp_path: Path, monkeypatch: pytest.Mo
 
 
 def test_a_file_in_place_of_the_directory(tmp_path: Path) -> None:
-    """F3: a clear error."""
+    """The error says that a file is in the way (F3)."""
     (tmp_path / "file").touch()
     for path in (tmp_path / "file", tmp_path / "file" / "below"):
         with pytest.raises(StorageError, match="a file stands where a directory belongs"):
@@ -258,19 +262,19 @@ def test_a_file_in_place_of_the_directory(tmp_path: Path) -> None:
 
 
 def test_the_new_name_says_day_and_process(store: Store) -> None:
-    """W2: `{prefix}{VERSION}-{date}-{pid}-{random}`."""
+    """A log is named `{prefix}{VERSION}-{date}-{pid}-{random}` (W2)."""
     store.add(1)
     name = store.wal_files()[0].name
     assert name.startswith("deferred-0-2") and name.split("-")[3] == str(os.getpid())
 
 
-# --- what others do to the file of a living process ---------------------------------------------
+# --- Other programs change the log of a live process ---------------------------------------------
 
 
 @pytest.mark.parametrize("how", ["deleted", "renamed", "replaced", "directory", "cut", "cut short"])
 @pytest.mark.parametrize("frequency", [0.0, 0.5])
 def test_somebody_else_touches_the_file_in_use(tmp_path: Path, how: str, frequency: float) -> None:
-    """D37: the next fsync finds it, and writes the live tasks to a new file."""
+    """The next fsync notices the change, and writes the waiting tasks to a new file (D37)."""
     store = Store(tmp_path / "store", frequency=frequency).open()
     store.add(1, "a")
     store.add(2, "b")
@@ -309,7 +313,7 @@ def test_somebody_else_touches_the_file_in_use(tmp_path: Path, how: str, frequen
 def test_somebody_overwrites_the_file_in_use(
     tmp_path: Path, content: bytes, then: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """D37: neither a rotation nor a failed call hides the change, and later tasks survive."""
+    """Neither a rotation nor a failed call hides the change, and later tasks survive (D37)."""
     monkeypatch.setattr(wal, "ROTATE_BYTES", 1000)
     store = Store(tmp_path, frequency=3600).open()
     store.add(1, "a")
@@ -334,7 +338,7 @@ def test_somebody_overwrites_the_file_in_use(
 
 @pytest.mark.parametrize("error", [KeyboardInterrupt, TimeoutError])
 def test_an_interrupted_write_is_no_change_by_others(store: Store, error: type[Exception]) -> None:
-    """D37: a signal handler raises when the system call has returned."""
+    """A signal handler raises after the write, which must not look like a foreign change (D37)."""
     store.add(1, "a")
 
     def interrupted(fd: int, data: bytes) -> int:
@@ -347,8 +351,8 @@ def test_an_interrupted_write_is_no_change_by_others(store: Store, error: type[E
     assert store.pending() == ["a", "b"] and "wal_files_displaced" not in store.stats()
 
 
-def test_a_directory_that_went_is_reported_until_it_is_back(tmp_path: Path) -> None:
-    """D37: nothing is acknowledged meanwhile, and nothing is lost."""
+def test_a_missing_directory_is_reported_until_it_is_back(tmp_path: Path) -> None:
+    """While the directory is missing, the store acknowledges nothing and loses nothing (D37)."""
     store = Store(tmp_path / "store").open()
     store.add(1, "a")
     store.path.rename(tmp_path / "moved")

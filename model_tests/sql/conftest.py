@@ -1,7 +1,8 @@
-"""Fixtures of the SQL backend's tests: a database of each engine with its tables made.
+"""These fixtures give each test of the SQL backend a database with its tables.
 
-`url` runs a test on every engine. One server of an engine serves a whole session, each test has a
-schema of its own in it; where no server can be started the reason is shown.
+A test that uses `url` runs on SQLite, PostgreSQL and MariaDB. One server of each kind serves the
+whole pytest session, and each test gets its own schema there. If a server cannot be started, the
+test is skipped with the reason.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ MakeSql = Callable[..., Sql]
 
 
 def _running(engine: str) -> SqlServer:
-    """A server of this engine; where there can be none the test is skipped."""
+    """Return a server of this kind, or skip the test if none can be started."""
     if (why := SERVERS[engine].missing()) is not None:
         pytest.skip(why)
     return SERVERS[engine]()
@@ -28,35 +29,35 @@ def _running(engine: str) -> SqlServer:
 
 @pytest.fixture(scope="session")
 def postgres() -> Iterator[SqlServer]:
-    """A PostgreSQL server for the session."""
+    """Yield the session's PostgreSQL server."""
     with _running("postgres") as running:
         yield running
 
 
 @pytest.fixture(scope="session")
 def mariadb() -> Iterator[SqlServer]:
-    """A MariaDB server for the session."""
+    """Yield the session's MariaDB server."""
     with _running("mariadb") as running:
         yield running
 
 
 @pytest.fixture(params=SERVERS)
 def server(request: pytest.FixtureRequest) -> SqlServer:
-    """The session's server of each engine that has servers."""
+    """Return each of the session's servers in turn."""
     running: SqlServer = request.getfixturevalue(request.param)
     return running
 
 
 @pytest.fixture(params=SERVERS)
 def own_server(request: pytest.FixtureRequest) -> Iterator[SqlServer]:
-    """A server for a test that stops it."""
+    """Yield a separate server, which the test may stop."""
     with _running(request.param) as running:
         yield running
 
 
 @pytest.fixture(params=["sqlite", *SERVERS])
 def bare_url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
-    """A place for tables, without any yet."""
+    """Return the URL of an empty database of each kind."""
     if request.param == "sqlite":
         return f"sqlite:///{tmp_path / 'tasks.db'}"
     running: SqlServer = request.getfixturevalue(request.param)
@@ -65,14 +66,14 @@ def bare_url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
 
 @pytest.fixture
 def url(bare_url: str) -> str:
-    """A database with its tables."""
+    """Return the URL of a database that has lychgate's tables."""
     apply(driver_of(bare_url, str))
     return bare_url
 
 
 @pytest.fixture
 def sqlite_url(tmp_path: Path) -> str:
-    """The same, SQLite only."""
+    """Return the URL of an SQLite database that has lychgate's tables."""
     where = f"sqlite:///{tmp_path / 'tasks.db'}"
     apply(driver_of(where, str))
     return where
@@ -80,7 +81,7 @@ def sqlite_url(tmp_path: Path) -> str:
 
 @pytest.fixture
 def make(url: str) -> Iterator[MakeSql]:
-    """Opens workers on the database, which run tasks; all are closed at the end."""
+    """Yield a function that opens a worker on the database. All are closed after the test."""
     opened: list[Sql] = []
 
     def one(**options: object) -> Sql:

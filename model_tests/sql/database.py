@@ -1,4 +1,4 @@
-"""What the SQL tests do behind a backend's back: look into the tables, and move time."""
+"""These helpers bypass the backend to read and change its tables, and to let time pass."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ ENDS: dict[str, Callable[[Sql, str], object]] = {
     "retry": lambda worker, task_id: worker.add_task("again", 9.0, task_id),
     "dead_letter": lambda worker, task_id: worker.add_dead_task(task_id, "dead", None, "c", 1),
 }
-"""The three ends of a task in hand."""
+"""A worker can finish a claimed task in these three ways."""
 
 
 def ask(url: str, statement: str, **values: object) -> list[tuple[Any, ...]]:
-    """The rows of a statement, in a transaction of its own."""
+    """Run a statement in its own transaction, and return its rows."""
     connection = driver_of(url, str).connect()
     try:
         connection.begin(True)
@@ -31,7 +31,7 @@ def ask(url: str, statement: str, **values: object) -> list[tuple[Any, ...]]:
 
 
 def do(url: str, statement: str, **values: object) -> None:
-    """Run a statement for its effect."""
+    """Run a statement in its own transaction, and commit it."""
     driver = driver_of(url, str)
     connection = driver.connect()
     try:
@@ -56,7 +56,7 @@ def connect_as_application(url: str) -> Any:
 
 
 def pass_time(db: Connection, seconds: float) -> None:
-    """Make all heartbeats, claims and suspicions older."""
+    """Move the times of all heartbeats, claims and overdue claims into the past."""
     db.change("UPDATE lychgate_workers SET heartbeat_at = heartbeat_at - :s", {"s": seconds})
     older = "claimed_at = claimed_at - :s, overdue_since = overdue_since - :s"
     db.change(f"UPDATE lychgate_tasks SET {older}", {"s": seconds})

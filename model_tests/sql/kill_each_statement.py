@@ -1,11 +1,9 @@
-"""A program: a worker's life, killed at every statement of it, each time checked by another.
+"""Kill a worker after each of its database calls in turn, and check the database each time.
 
-    python kill_each_statement.py URL
-
-For n = 1, 2, … it forks a worker that does one of everything and kills itself with SIGKILL after
-its n-th word to the database, until one lives to the end: between any two words it was killed once.
-What a worker had acknowledged it wrote into a pipe. Prints how many were killed; a traceback says
-what a check found.
+Run this program as `python kill_each_statement.py URL`. For n = 1, 2, … it forks a worker that
+performs every kind of operation, and that sends itself SIGKILL after its n-th call to the database.
+The worker reports each acknowledged operation through a pipe. The program stops when a worker
+survives to the end, and prints the number of kills. A failed check raises an exception.
 """
 
 from __future__ import annotations
@@ -24,7 +22,7 @@ COUNTED = ("begin", "rows", "change", "change_each", "commit")
 
 
 class Killing:
-    """A connection that ends its process after its n-th word."""
+    """This connection kills its process after database call number `at`."""
 
     said = 0
 
@@ -48,7 +46,7 @@ class Killing:
 
 
 def live(url: str, at: int, acknowledge: Any) -> None:
-    """One of everything. Each call is announced, and acknowledged when it has returned."""
+    """Perform every kind of operation. Report each one before it begins and after it returns."""
     make = getattr(backend, "driver_of")
 
     def driver_of(*args: Any) -> Any:
@@ -80,12 +78,12 @@ def live(url: str, at: int, acknowledge: Any) -> None:
 
 
 def spoil(url: str) -> None:
-    """Somebody damages a payload."""
+    """Damage a payload, as another program might."""
     do(url, "UPDATE lychgate_tasks SET serialized_task = :d WHERE id = 'bad'", d=b"\xff")
 
 
 def check(url: str, done: list[list[str]], open_call: list[str] | None) -> None:
-    """What may be there after a death between `done` and the end of `open_call`."""
+    """Check the tables after a worker has completed `done`, and has died during `open_call`."""
     tasks = {row[0] for row in ask(url, "SELECT id FROM lychgate_tasks")}
     dead = [row[0] for row in ask(url, "SELECT task_id FROM lychgate_dead_tasks")]
     assert len(dead) == len(set(dead)), "dead-lettered once"
@@ -99,7 +97,7 @@ def check(url: str, done: list[list[str]], open_call: list[str] | None) -> None:
             assert where == 0, f"came back: {task_id}"
         if ("dead_letter", task_id) in verbs:
             assert task_id in dead, f"not dead: {task_id}"
-    # Another worker can have all that is left.
+    # Another worker can claim all remaining tasks.
     with Sql(url) as other:
         interrupt_all(other)
         claimed = {it[0] for it in other.pending_tasks()}
@@ -112,7 +110,7 @@ def check(url: str, done: list[list[str]], open_call: list[str] | None) -> None:
 
 
 def one(url: str, at: int) -> bool:
-    """Fork, kill, check. Whether it was killed."""
+    """Fork a worker, and check the database after it ends. Return True if it was killed."""
     reader, writer = os.pipe()
     pid = os.fork()
     if pid == 0:

@@ -1,6 +1,6 @@
-"""What stands between a program and its PostgreSQL in production: a standby, and PgBouncer.
+"""Start a PostgreSQL standby and PgBouncer, which programs often use in production.
 
-Both are real programs, started as `lychgate_tools.sql_server` starts servers.
+Both are the real programs. They are started like the servers of `lychgate_tools.sql_server`.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from lychgate_tools.sql_server import PostgresServer, SqlServer
 
 
 class Primary(PostgresServer):
-    """A server that another one can follow."""
+    """A server that a standby can follow."""
 
     _SETTINGS: ClassVar = {
         **PostgresServer._SETTINGS,
@@ -29,7 +29,7 @@ class Primary(PostgresServer):
     }
 
     def wait_for(self, standby: Standby) -> None:
-        """From now on a commit is acknowledged when the standby has it as well."""
+        """Switch to synchronous replication, and wait until the standby has caught up."""
         with psycopg.connect(self.plain_url, autocommit=True) as admin:
             admin.execute("ALTER SYSTEM SET synchronous_standby_names = '*'")
             admin.execute("SELECT pg_reload_conf()")
@@ -66,14 +66,14 @@ class Standby(Primary):
         return True
 
     def promote(self) -> None:
-        """Make it the primary."""
+        """Make this standby the primary."""
         with psycopg.connect(self.plain_url, autocommit=True) as admin:
             assert admin.execute("SELECT pg_promote()").fetchone() == (True,)
 
 
 @contextmanager
 def pgbouncer(server: SqlServer, mode: str, size: int = 3) -> Iterator[str]:
-    """A PgBouncer in front of a server: the URL to connect through."""
+    """Start PgBouncer in front of a server, and yield the URL that leads through it."""
     program = shutil.which("pgbouncer") or shutil.which("pgbouncer", path="/usr/sbin")
     if program is None:
         pytest.skip("no pgbouncer (Debian: apt-get install pgbouncer)")

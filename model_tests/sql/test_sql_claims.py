@@ -1,6 +1,6 @@
-"""Claims of callers without a queue, who use the seven methods (Q4, Q5, Q6, Q7, U7).
+"""Test the claims of callers that use the seven methods without a queue (Q4, Q5, Q6, Q7, U7).
 
-The twin of Sql.tla checks the statements underneath.
+derived/test_sql_store.py checks the underlying statements against Sql.tla.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The conformance suite on each engine: the cases that found faults here, and one of each kind."""
+"""Run on each database the conformance cases that once found bugs, and one case of each kind."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ STATEMENTS = (
     "L1-RACE-009",
     "L1-THR-005",
 )
-"""What engines may differ in."""
+"""These cases exercise the statements in which the databases may differ."""
 CASES = {
     "sqlite": (*STATEMENTS, "L0-PEND-003", "L1-THR-004", "L1-FORK-001", "L1-KILL-009"),
     "postgres": (*STATEMENTS, "L1-THR-004", "L1-FORK-001", "L1-KILL-011", "L1-OPEN-008"),
@@ -34,7 +34,9 @@ def test_cases(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """D2, D13, D17, D26, D31, Q1: what is acknowledged is there, whoever is killed."""
+    """The backend keeps what it has acknowledged, whichever process is killed (D2, D13, D17, D26,
+    D31, Q1).
+    """
     if backend in SERVERS:
         server: SqlServer = request.getfixturevalue(backend)
         monkeypatch.setenv("LYCHGATE_SQL_URL", server.plain_url)
@@ -47,13 +49,15 @@ def test_cases(
 
 
 @pytest.mark.parametrize("engine", SERVERS)
-def test_what_a_server_promises_and_nobody_can_try(
+def test_the_durability_of_a_server_is_not_measured(
     engine: str,
     request: pytest.FixtureRequest,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """Q1: its files are out of reach, so levels 2 and 3 are NOT MEASURED, which is never a pass."""
+    """The suite cannot reach a server's files, so levels 2 and 3 are NOT MEASURED, and never pass
+    (Q1).
+    """
     server: SqlServer = request.getfixturevalue(engine)
     monkeypatch.setenv("LYCHGATE_SQL_URL", server.plain_url)
     assert main(["conform", engine, "--case", "L2-CUT-001", "--case", "L3-DLQ-001", "--json"]) == 2

@@ -1,4 +1,4 @@
-"""Connecting: URLs that cannot be meant, servers that refuse, and servers set in strange ways."""
+"""Test connecting with invalid URLs, to servers that refuse, and to servers with odd settings."""
 
 from __future__ import annotations
 
@@ -28,8 +28,10 @@ from tools.programs import main
         ("mariadb://me:secret@host/shop?ssl_ca=/nowhere/ca.pem", "No such file"),
     ],
 )
-def test_urls_that_cannot_be_meant(url: str, why: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """Q9: refused before anything is opened, as usage of the command, and no password is shown."""
+def test_invalid_urls_are_rejected(url: str, why: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """The URL is rejected before any connection, as a usage error, and without its
+    password (Q9).
+    """
     with pytest.raises(ConfigError, match=why) as failed:
         Sql(url)
     assert "secret" not in str(failed.value)
@@ -57,11 +59,11 @@ _PLACES = [
 def test_no_message_shows_a_password(
     scheme: str, place: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Q14: whatever characters it has, and wherever in the URL it stands, or the URL itself."""
+    """This holds for any characters in the password, and wherever the URL is passed (Q14)."""
     monkeypatch.setattr("lychgate.sql.options.CONNECT_TIMEOUT_S", 1)
     for middle in _MIDDLES:
         if "@" in middle and "127" not in place:
-            continue  # what follows it is a host like any other
+            continue  # The text after the "@" would be a valid host name.
         url = place.format(scheme=scheme, word=f"seKret{middle}wOrd")
         said = []
         calls: list[tuple[str, dict[str, Any]]] = [
@@ -95,15 +97,17 @@ def test_no_message_shows_a_password(
         assert not found, (url, found)
 
 
-def test_a_certificate_that_is_none(tmp_path: Path) -> None:
-    """Q9: what PyMySQL does not put into an error of its own is one of ours."""
+def test_an_invalid_certificate_is_rejected(tmp_path: Path) -> None:
+    """An error that PyMySQL does not wrap in its own class still becomes a ConfigError (Q9)."""
     (tmp_path / "ca.pem").write_text("no certificate")
     with pytest.raises(ConfigError, match="PyMySQL cannot use what it was given"):
         Sql(f"mariadb://me@127.0.0.1:1/shop?ssl_ca={tmp_path}/ca.pem")
 
 
 def test_the_remedy_can_be_pasted(server: SqlServer) -> None:
-    """Q3: the command leads to where the tables were looked for, and holds no secret."""
+    """The suggested command names the database that lacks the tables, and contains no password
+    (Q3).
+    """
     url = server.new_schema()
     driver = driver_of(url.replace("@", ":secret@"), str)
     assert "secret" not in driver.shown + driver.pasted and str(server.directory) in driver.shown
@@ -115,7 +119,9 @@ def test_the_remedy_can_be_pasted(server: SqlServer) -> None:
 
 
 def test_a_postgres_that_refuses(postgres: SqlServer) -> None:
-    """F2: psycopg has no code for what is said before there is a session; the remedy fits."""
+    """psycopg gives no error code before a session exists, but the advice must still be
+    right (F2).
+    """
     do(postgres.url(), "CREATE ROLE crowded LOGIN CONNECTION LIMIT 0")
     nobody, crowded = (postgres.url(user=name) for name in ("nobody", "crowded"))
     elsewhere = postgres.url().replace("/postgres?", "/elsewhere?")
@@ -130,7 +136,9 @@ def test_a_postgres_that_refuses(postgres: SqlServer) -> None:
 
 
 def test_a_postgres_with_other_defaults(postgres: SqlServer) -> None:
-    """Q5: a session sets what it rests on: the plan of the claim, isolation, digits of times."""
+    """Each session sets the planner options, isolation level and float digits that it relies on
+    (Q5).
+    """
     odd = {
         "enable_indexscan": "off",
         "jit": "on",
@@ -149,7 +157,9 @@ def test_a_postgres_with_other_defaults(postgres: SqlServer) -> None:
 
 
 def test_a_mariadb_with_other_defaults(mariadb: SqlServer) -> None:
-    """Q5: a session sets what it rests on; the migration passes a server that guards updates."""
+    """Each session sets the options that it relies on, and `sql_safe_updates` stops no migration
+    (Q5).
+    """
     odd: dict[str, Any] = {
         "completion_type": "'RELEASE'",
         "sql_safe_updates": "1",
@@ -165,7 +175,8 @@ def test_a_mariadb_with_other_defaults(mariadb: SqlServer) -> None:
             for number in range(5):
                 worker.add_task(f'\\"{number}', 1.0)
             assert len(worker.pending_tasks()) == 5
-            worker._caller().tokens.clear()  # This is the state after a lost answer.
+            # This is the state after the result of a claim was lost.
+            worker._caller().tokens.clear()
             worker._caller().may_have_unknown_claims = True
             assert len(worker.pending_tasks()) == 5
     finally:

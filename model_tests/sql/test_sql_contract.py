@@ -1,4 +1,4 @@
-"""The facade of the SQL backend, on every engine (D2, Q1-Q4, Q7, Q11)."""
+"""Test the public methods of the SQL backend on every database (D2, Q1-Q4, Q7, Q11)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ IDS = ["plain", "a:b%", "nul\0nul", "line\nline", "lone\ud800", "ünï", "\\", '
 
 
 def test_immediate_tasks_are_owned_and_delayed_ones_are_not(make: MakeSql, url: str) -> None:
-    """Q4, Q11: pending_tasks is the claim of what is due and nobody's."""
+    """`pending_tasks` claims the tasks that are due and have no owner (Q4, Q11)."""
     one, other = make(), make()
     now = time.time()
     mine = one.add_task({"n": 1})
@@ -30,7 +30,9 @@ def test_immediate_tasks_are_owned_and_delayed_ones_are_not(make: MakeSql, url: 
 
 
 def test_the_oldest_come_first_in_bounded_batches(make: MakeSql) -> None:
-    """Q5, Q9: order is due time, then id; a batch has batch_size tasks at most."""
+    """Tasks are ordered by due time and then by id, and a batch has at most `batch_size` tasks (Q5,
+    Q9).
+    """
     worker = make(batch_size=4)
     for n in (3, 1, 2, 0, 5, 4):
         worker.add_task(n, publish_at=100.0 + n // 2, task_id=f"t{n}")
@@ -41,7 +43,9 @@ def test_the_oldest_come_first_in_bounded_batches(make: MakeSql) -> None:
 
 @pytest.mark.parametrize("task_id", IDS)
 def test_ids_of_any_text(make: MakeSql, task_id: str) -> None:
-    """D25, Q2: NUL, newline, lone surrogates: stored, claimed, found and removed as they are."""
+    """Ids with NUL, newlines or lone surrogates are stored, claimed, found and removed unchanged
+    (D25, Q2).
+    """
     worker = make()
     assert worker.add_task("task", 1.0, task_id) == task_id
     assert worker.pending_tasks() == [(task_id, "task", 1.0)]
@@ -54,7 +58,7 @@ def test_ids_of_any_text(make: MakeSql, task_id: str) -> None:
 
 @pytest.mark.parametrize("task_id", ["", "x" * 256, "é" * 128, 5, "\ud834\udd1e"])
 def test_ids_that_are_refused(make: MakeSql, url: str, task_id: Any) -> None:
-    """Q2, D25: nothing is written for an id that is empty, too long or no text."""
+    """The backend writes nothing for an id that is empty, too long or not a string (Q2, D25)."""
     worker = make()
     for call in (
         lambda: worker.add_task("task", None, task_id),
@@ -72,25 +76,29 @@ def test_ids_that_are_refused(make: MakeSql, url: str, task_id: Any) -> None:
     ("task", "due"), [(object(), None), ("t", -1.0), ("t", float("nan")), ("t", "soon")]
 )
 def test_tasks_that_are_refused(make: MakeSql, url: str, task: object, due: Any) -> None:
-    """D25: refused before anything is written."""
+    """An invalid task or due time is refused before anything is written (D25)."""
     with pytest.raises(Refused):
         make().add_task(task, due)
     assert ask(url, "SELECT count(*) FROM lychgate_tasks") == [(0,)]
 
 
 def test_large_and_odd_payloads(make: MakeSql) -> None:
-    """D25, D30: 16 MB, every JSON value, text of any kind. LYCHGATE_LARGE_MB=100 has been tried."""
+    """Every JSON value and a 16 MB string survive.
+
+    Set LYCHGATE_LARGE_MB to try another size (D25, D30).
+    """
     worker = make()
     large = "x" * (int(os.environ.get("LYCHGATE_LARGE_MB", "16")) * 2**20)
     values: list[object] = [None, 2**80, -0.0, [], {}, {"": "\0\n\ud800é"}, large, 1.0]
-    # A minute apart: to send 16 MB may take seconds, which look like a clock that is behind (U11).
+    # The due times are a minute apart, because sending 16 MB may take seconds, and the backend
+    # would take that delay for a slow clock (U11).
     added = {worker.add_task(value, 60.0 * n): value for n, value in enumerate(values)}
     found = {task_id: task for task_id, task, _ in worker.pending_tasks()}
     assert repr(found) == repr(added)
 
 
 def test_finishing_and_removing(make: MakeSql, url: str) -> None:
-    """D2: an unknown id is no error; a delayed task may be cancelled by anybody."""
+    """Removing an unknown id is not an error, and any worker may remove a delayed task (D2)."""
     one, other = make(), make()
     one.remove_task("unknown")
     mine = one.add_task("mine")
@@ -101,7 +109,7 @@ def test_finishing_and_removing(make: MakeSql, url: str) -> None:
 
 
 def test_a_retry_gives_the_task_back(make: MakeSql) -> None:
-    """Q4, U2: the same id, new payload and time, no owner."""
+    """A retried task keeps its id, gets the new payload and time, and has no owner (Q4, U2)."""
     one, other = make(), make()
     task_id = one.add_task({"attempts": 0})
     assert one.add_task({"attempts": 1}, 5.0, task_id) == task_id
@@ -111,7 +119,7 @@ def test_a_retry_gives_the_task_back(make: MakeSql) -> None:
 
 
 def test_a_task_that_nobody_owns_can_be_replaced(make: MakeSql) -> None:
-    """D2: a known id is replaced."""
+    """Adding a task with a known id replaces the stored task (D2)."""
     worker = make()
     worker.add_task("first", 3e9, "job")
     worker.add_task("second", 4.0, "job")
@@ -119,7 +127,9 @@ def test_a_task_that_nobody_owns_can_be_replaced(make: MakeSql) -> None:
 
 
 def test_dead_tasks(make: MakeSql) -> None:
-    """D2, D16, D26, D30: pages in order, the newest of an id, what a record holds."""
+    """Pages keep their order, `find` returns the newest record, and a record keeps its fields (D2,
+    D16, D26, D30).
+    """
     worker = make()
     for n in range(5):
         context = {"n": n, "enqueued_at": 7.5}
@@ -139,7 +149,7 @@ def test_dead_tasks(make: MakeSql) -> None:
 
 
 def test_removal_of_many_dead_tasks(make: MakeSql) -> None:
-    """D12: more ids than one statement takes values."""
+    """A removal may name more ids than one statement accepts as parameters (D12)."""
     worker = make()
     for n in range(5):
         worker.add_dead_task(f"d{n}", n, None, "", 0)
@@ -147,14 +157,14 @@ def test_removal_of_many_dead_tasks(make: MakeSql) -> None:
 
 
 def test_a_dead_task_keeps_its_traceback(make: MakeSql) -> None:
-    """D30."""
+    """The traceback may contain any characters (D30)."""
     worker, text = make(), '  File "caf\u00e9.py", line 1\n\0'
     worker.add_dead_task("d", 1, {"class": "KeyError", "traceback": text}, "c", 1)
     assert [dead.traceback for dead in worker.list_dead_tasks()] == [text]
 
 
 def test_error_text_is_cut(make: MakeSql) -> None:
-    """D25: a message of any length never fails the write."""
+    """A long error message is truncated, so that it cannot make the write fail (D25)."""
     worker = make()
     worker.add_dead_task("d", 1, ValueError("x" * 10**6), "c", 1)
     dead = worker.find_dead_task("d")
@@ -163,7 +173,7 @@ def test_error_text_is_cut(make: MakeSql) -> None:
 
 @pytest.mark.parametrize("bad", [-1, 1.5, True, "1", None])
 def test_counts_are_checked(make: MakeSql, bad: Any) -> None:
-    """D2: attempts, offsets and limits are whole numbers."""
+    """Attempts, offsets and limits must be whole numbers (D2)."""
     worker = make()
     with pytest.raises(Refused):
         worker.add_dead_task("d", 1, None, "", bad)
@@ -175,7 +185,7 @@ def test_counts_are_checked(make: MakeSql, bad: Any) -> None:
 
 
 def test_closed(make: MakeSql) -> None:
-    """D2: closing is safe to repeat, and everything else then says so."""
+    """`close` can be repeated, and other calls then raise ClosedError (D2)."""
     worker = make()
     worker.sync()
     worker.close()
@@ -186,7 +196,7 @@ def test_closed(make: MakeSql) -> None:
 
 
 class Upper:
-    """A codec of another name."""
+    """This codec has a name that the default codec does not know."""
 
     name = "upper"
 
@@ -198,7 +208,9 @@ class Upper:
 
 
 def test_another_codec(make: MakeSql) -> None:
-    """D30: bytes as the codec made them; a reader without it keeps them whole."""
+    """The backend stores the codec's bytes, and a reader without that codec gets them unchanged
+    (D30).
+    """
     worker = make(codec=Upper())
     worker.add_task("text", 1.0, "t")
     assert worker.pending_tasks() == [("t", "TEXT", 1.0)]
@@ -207,8 +219,8 @@ def test_another_codec(make: MakeSql) -> None:
     assert dead is not None and dead.context == Undecodable("upper", b"DEAD")
 
 
-def test_one_entry_for_all_backends(url: str) -> None:
-    """D5, Q9: configure opens it, and refuses what makes no sense before opening anything."""
+def test_configure_opens_the_sql_backend(url: str) -> None:
+    """`configure` opens the backend, and rejects invalid options before it connects (D5, Q9)."""
     with configure("sql", url=url, batch_size=3, claim_interval=0.5) as worker:
         assert isinstance(worker, Sql) and worker.claim_interval == 0.5
     nonsense: list[dict[str, Any]] = [
@@ -236,7 +248,7 @@ def test_one_entry_for_all_backends(url: str) -> None:
 
 
 def test_coroutines(url: str) -> None:
-    """D2: the same under asyncio."""
+    """`aio.Sql` offers the same methods as coroutines (D2)."""
 
     async def main() -> None:
         async with await aio.Sql.open(url) as worker, await aio.Sql.open(url) as other:

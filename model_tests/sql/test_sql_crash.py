@@ -1,6 +1,6 @@
-"""SQLite's own files through the black-box crash explorer: the SQL backend as a program on a disk.
+"""Run the crash explorer on the SQL backend with SQLite, whose files are on a local disk.
 
-Small bounds: `lychgate conform sqlite --level 2 --level 3` does the same with larger ones.
+The bounds here are small. `lychgate conform sqlite --level 2 --level 3` uses larger ones.
 """
 
 from __future__ import annotations
@@ -21,9 +21,12 @@ pytestmark = pytest.mark.skipif(
 
 
 @pytest.mark.slow
-def test_what_was_answered_outlives_every_crash(tmp_path: Path) -> None:
-    """Q1, Q7, D17: kills and power failures, from the first call that makes the directory.
-    `-shm`, the shared mapping, is rebuilt: absent, zeroed, as is.
+def test_what_was_acknowledged_survives_every_crash(tmp_path: Path) -> None:
+    """Acknowledged changes survive kills and power cuts, from the creation of the directory on (Q1,
+    Q7, D17).
+
+    SQLite rebuilds its shared-memory file `-shm`, so the explorer tries it missing, zeroed and
+    unchanged.
     """
     bounds = Bounds(states_max=80)
     explorer = Explorer(load_target("sqlite"), tmp_path, bounds)

@@ -1,4 +1,4 @@
-"""`lychgate dead` on every engine; test_dead_command.py tries more of it, on SQLite (Q7)."""
+"""Run `lychgate dead` on every database. tools/test_dead_command.py tests more, on SQLite (Q7)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ from tools.dead_stores import job
 def test_every_action(
     make: MakeSql, url: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """D30, U8: out and in again without loss, removed by row, brought back for any worker."""
+    """Export and import lose nothing, and any worker can claim a task that was retried
+    (D30, U8).
+    """
     worker = make()
     for task_id in ("a", "é\n", "a"):
         worker.add_dead_task(task_id, job("shop.send", task_id), ValueError("é"), "shop.send", 3)

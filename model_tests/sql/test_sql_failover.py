@@ -1,4 +1,4 @@
-"""Q13: a failover, a read-only server, ended sessions, and poolers between program and server."""
+"""Test failovers, read-only servers, terminated sessions and connection poolers (Q13)."""
 
 from __future__ import annotations
 
@@ -28,8 +28,9 @@ def _until(condition: Callable[[], bool], seconds: float = 60.0) -> None:
 
 @pytest.mark.timed
 def test_a_failover() -> None:
-    """Q13, Q10: the primary dies, its standby takes over: the running queue goes on there, and each
-    task that was acknowledged runs."""
+    """When the primary dies, the queue continues on the standby, and runs every acknowledged task
+    (Q13, Q10).
+    """
     if (why := Primary.missing()) is not None:
         pytest.skip(why)
     tasks, ran = Registry(), Counter[int]()
@@ -60,7 +61,7 @@ def test_a_failover() -> None:
 
 
 def test_a_server_that_becomes_read_only(server: SqlServer) -> None:
-    """Q13: the same call leaves a session that takes no changes any more for one that does."""
+    """If a session has become read-only, the same call continues on a new connection (Q13)."""
     url = server.new_schema()
     apply(driver_of(url, str))
     with Sql(url) as worker:
@@ -74,7 +75,7 @@ def test_a_server_that_becomes_read_only(server: SqlServer) -> None:
 
 
 def test_sessions_that_an_administrator_ends(server: SqlServer) -> None:
-    """Q13: in the middle of a transaction, too, the call uses another connection."""
+    """The call continues on another connection, even in the middle of a transaction (Q13)."""
     url = server.new_schema()
     apply(driver_of(url, str))
     with Sql(url) as worker:
@@ -98,7 +99,7 @@ _WATCHED = ("enable_seqscan", "statement_timeout", "lock_timeout", "default_tran
 
 
 def _settings(url: str) -> Counter[str]:
-    """What other programs behind the same pooler find in their sessions."""
+    """Return the settings that other clients of the same pooler find in their sessions."""
     found = Counter[str]()
     clients = [psycopg.connect(url, prepare_threshold=None, autocommit=True) for _ in range(3)]
     for client in clients:
@@ -110,7 +111,9 @@ def _settings(url: str) -> Counter[str]:
 
 @pytest.mark.parametrize("size", [1, 3])
 def test_a_pooler_that_shares_sessions(postgres: SqlServer, size: int) -> None:
-    """Q13: it is rejected with a remedy, and other programs find their sessions as they were."""
+    """The backend rejects the pooler with advice, and leaves the shared sessions
+    unchanged (Q13).
+    """
     with pgbouncer(postgres, "transaction", size) as url:
         before = _settings(url)
         for _ in range(5):
@@ -122,8 +125,11 @@ def test_a_pooler_that_shares_sessions(postgres: SqlServer, size: int) -> None:
             Sql(url)
 
 
-def test_a_pooler_that_does_not(postgres: SqlServer) -> None:
-    """Q13: a pooler in session mode is as good as none. A producer needs only one session."""
+def test_a_pooler_in_session_mode(postgres: SqlServer) -> None:
+    """A pooler in session mode works like a direct connection.
+
+    A producer needs one session (Q13).
+    """
     apply(driver_of(postgres.url(), str))
     for size in (3, 1):
         with pgbouncer(postgres, "session", size) as url, Sql(url, pool_size=1) as worker:

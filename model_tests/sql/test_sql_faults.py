@@ -1,4 +1,6 @@
-"""What goes wrong around a database: a typed error with a remedy, nothing lost (Q3, F2, F3)."""
+"""When a database fails, the caller gets a typed error with advice, and loses no task (Q3,
+F2, F3).
+"""
 
 from __future__ import annotations
 
@@ -20,14 +22,17 @@ from sql.database import ask, do, idle_connections
 
 
 def test_no_tables(bare_url: str) -> None:
-    """Q3: the error names the command; opening makes nothing."""
+    """The error names the command that creates the tables, and opening creates none (Q3)."""
     with pytest.raises(SchemaError, match="lychgate sql apply"):
         Sql(bare_url)
     assert status(driver_of(bare_url, str)) == 0
 
 
 def test_the_migration(bare_url: str) -> None:
-    """Q3: applied, and applied again; a version that is not ours is refused on both sides."""
+    """The migration can be repeated.
+
+    Both it and the backend reject an unknown schema version (Q3).
+    """
     driver = driver_of(bare_url, str)
     assert apply(driver) == (0, VERSION) and apply(driver) == (VERSION, VERSION)
     Sql(bare_url).close()
@@ -45,7 +50,7 @@ def test_the_migration(bare_url: str) -> None:
 
 
 def test_migrations_at_once(bare_url: str) -> None:
-    """Q3: several deployments that apply at once do so once."""
+    """If several deployments migrate at the same time, the migration is applied once (Q3)."""
     found: list[object] = []
 
     def work() -> None:
@@ -65,7 +70,7 @@ def test_migrations_at_once(bare_url: str) -> None:
 def test_the_command(
     bare_url: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Q3: print, status and apply, their exit codes, and no password on the screen."""
+    """`lychgate sql` has the documented exit codes, and never prints a password (Q3)."""
     assert main(["sql", "status", bare_url]) == 1
     monkeypatch.setenv("LYCHGATE_SQL_URL", bare_url)
     assert main(["sql", "apply"]) == 0 and main(["sql", "apply", "--json"]) == 0
@@ -87,7 +92,9 @@ def test_the_command(
 
 
 def test_no_ddl_is_run_by_the_backend(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Q3: everything but the migration is SELECT, INSERT, UPDATE, DELETE and settings."""
+    """Outside the migration, the backend sends only SELECT, INSERT, UPDATE, DELETE and settings
+    (Q3).
+    """
     driver = driver_of(url, str)
     connection = driver.connect()
     connection.close()
@@ -114,7 +121,7 @@ def test_no_ddl_is_run_by_the_backend(url: str, monkeypatch: pytest.MonkeyPatch)
 
 
 def worker_role(server: SqlServer, url: str) -> str:
-    """A role of no rights but to come in; the URL for it."""
+    """Create a role that may connect but not use the tables, and return its URL."""
     schema = re.findall(r"(?:%3D|/)(s\d+)", url)[-1]
     role = f"worker_{schema}"
     if server.engine == "postgres":
@@ -127,7 +134,7 @@ def worker_role(server: SqlServer, url: str) -> str:
 
 
 def grant(server: SqlServer, url: str, app: str) -> None:
-    """DML on the tables."""
+    """Allow the role to read and change the rows of the tables."""
     role = app.partition("://")[2].partition("@")[0]
     where = role if server.engine == "postgres" else f"{role}@localhost"
     for table in ("schema", "workers", "tasks", "dead_tasks"):
@@ -135,7 +142,7 @@ def grant(server: SqlServer, url: str, app: str) -> None:
 
 
 def test_a_role_without_ddl(server: SqlServer) -> None:
-    """Q3: DML rights are enough for all but the migration."""
+    """Only the migration needs more rights than reading and changing rows (Q3)."""
     url = server.new_schema()
     apply(driver_of(url, str))
     app = worker_role(server, url)
@@ -154,7 +161,7 @@ def test_a_role_without_ddl(server: SqlServer) -> None:
 
 
 def test_a_role_that_is_refused(mariadb: SqlServer) -> None:
-    """Q3: an unknown role, a database that there is not, a role that may not enter it."""
+    """An unknown role, a missing database and a missing right each get their own advice (Q3)."""
     url = mariadb.new_schema()
     do(url, "CREATE USER outside@localhost IDENTIFIED BY 'secret'")
     for where, says in (
@@ -172,7 +179,7 @@ def test_a_role_that_is_refused(mariadb: SqlServer) -> None:
     "url", ["postgresql://me:secret@/shop?host={}", "mariadb://me:secret@/shop?unix_socket={}/s"]
 )
 def test_unreachable(url: str, tmp_path: Path) -> None:
-    """F2: no server there: definite, and the message says where it was looked for."""
+    """The error is definite, and says where the backend looked for the server (F2)."""
     with pytest.raises(SqlError, match="is up and call again") as failed:
         Sql(url.format(tmp_path))
     assert failed.value.definite and "secret" not in str(failed.value)
@@ -180,7 +187,9 @@ def test_unreachable(url: str, tmp_path: Path) -> None:
 
 
 def test_a_server_that_crashes(own_server: SqlServer) -> None:
-    """Q10, F2: errors while it is away, nothing lost, no connection leaked."""
+    """Calls fail while the server is down, and no task is lost and no connection leaks
+    (Q10, F2).
+    """
     url = own_server.new_schema()
     apply(driver_of(url, str))
     with Sql(url) as worker:
@@ -197,7 +206,7 @@ def test_a_server_that_crashes(own_server: SqlServer) -> None:
         worker.remove_task(claimed[1][0])
         worker._pool._lanes[Lane.MAIN].idle += [worker._pool.driver.connect() for _ in range(7)]
         own_server.restart_immediately()
-        worker.remove_task(claimed[2][0])  # all connections in the pool have died
+        worker.remove_task(claimed[2][0])  # All connections in the pool are dead by now.
         assert worker.stats()["connections"] == 1
         left = ids - {it[0] for it in claimed[:3]}
         assert {row[0] for row in ask(url, "SELECT id FROM lychgate_tasks")} == left
@@ -206,7 +215,9 @@ def test_a_server_that_crashes(own_server: SqlServer) -> None:
 
 @pytest.mark.slow
 def test_a_server_that_crashes_under_load(own_server: SqlServer) -> None:
-    """Q10: threads that add and finish meanwhile: what was acknowledged is there, once."""
+    """Threads add and finish tasks during the crash, and each acknowledged change happens once
+    (Q10).
+    """
     url = own_server.new_schema()
     apply(driver_of(url, str))
     worker = Sql(url, pool_size=4)
@@ -248,7 +259,7 @@ def test_a_server_that_crashes_under_load(own_server: SqlServer) -> None:
 
 
 def test_a_frozen_session_is_ended(server: SqlServer) -> None:
-    """Q6: the server does not wait for ever for a worker that stands idle in a transaction."""
+    """The server ends the session of a worker that stays idle inside a transaction (Q6)."""
     asked = {
         "postgres": "SELECT current_setting('idle_in_transaction_session_timeout'), "
         "current_setting('synchronous_commit')",
@@ -261,7 +272,7 @@ def test_a_frozen_session_is_ended(server: SqlServer) -> None:
 
 
 def test_an_interrupted_migration(mariadb: SqlServer) -> None:
-    """Q3: MariaDB commits each statement of a migration: begun and killed, it is completed."""
+    """MariaDB commits each DDL statement, so a second migration must complete a killed one (Q3)."""
     for done in range(4):
         url = mariadb.new_schema()
         for statement in statements("mariadb")[:done]:
@@ -273,7 +284,9 @@ def test_an_interrupted_migration(mariadb: SqlServer) -> None:
 
 
 def test_rows_that_another_session_holds(server: SqlServer) -> None:
-    """F2: a time-out that says so, and nothing was changed; claims pass over them."""
+    """A change times out with a clear error and has no effect, and claims skip the locked rows
+    (F2).
+    """
     url = server.new_schema()
     driver = driver_of(url, str)
     apply(driver)
@@ -294,7 +307,9 @@ def test_rows_that_another_session_holds(server: SqlServer) -> None:
 
 
 def test_more_than_a_packet(mariadb: SqlServer) -> None:
-    """D25: what the server would hang up on is refused before it is sent, with the remedy."""
+    """The server would close the connection, so the backend refuses the task before sending it
+    (D25).
+    """
     url = mariadb.new_schema()
     apply(driver_of(url, str))
     with Sql(url) as worker:
@@ -306,18 +321,20 @@ def test_more_than_a_packet(mariadb: SqlServer) -> None:
         worker.add_task("x")
 
 
-# --- SQLite's own troubles ----------------------------------------------------------------------
+# --- Errors that only SQLite has -----------------------------------------------------------------
 
 
 def test_no_database_is_made_by_opening(tmp_path: Path) -> None:
-    """Q3: a slip in the path makes no empty database."""
+    """A typing error in the path must not create an empty database (Q3)."""
     with pytest.raises(SchemaError, match="lychgate sql apply"):
         Sql(f"sqlite:///{tmp_path}/other.db")
     assert list(tmp_path.iterdir()) == []
 
 
 def test_things_in_place_of_a_database(tmp_path: Path) -> None:
-    """F3: a directory, a text file, a missing directory, a file in place of one."""
+    """A directory, a text file or a missing parent at the database's path gives a clear
+    error (F3).
+    """
     (tmp_path / "text").write_text("no database\n" * 100)
     for name, kind in (
         ("", SqlError),
@@ -333,7 +350,7 @@ def test_things_in_place_of_a_database(tmp_path: Path) -> None:
 
 
 def test_a_full_disk(sqlite_url: str) -> None:
-    """F2: the task is refused, what was there stays, and a later call works."""
+    """The add fails without effect, the stored tasks stay, and a later call works (F2)."""
     with Sql(sqlite_url) as worker:
         kept = worker.add_task("kept")
         (connection,) = worker._pool._lanes[Lane.WRITER].idle
@@ -348,7 +365,9 @@ def test_a_full_disk(sqlite_url: str) -> None:
 
 
 def test_a_locked_database(sqlite_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """F2, Q10: a writer that never ends: a time-out that says so; readers go on."""
+    """If another writer never commits, a write times out with a clear error, and reads work (F2,
+    Q10).
+    """
     monkeypatch.setattr("lychgate.sql.sqlite.BUSY_MS", 50)
     with Sql(sqlite_url) as worker:
         holder = driver_of(sqlite_url, str).connect()
@@ -362,7 +381,7 @@ def test_a_locked_database(sqlite_url: str, monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_a_payload_beyond_the_limit(sqlite_url: str) -> None:
-    """D25: 128 MiB is the limit, and it is said before anything is written."""
+    """A payload of 128 MiB is refused before anything is written (D25)."""
     with Sql(sqlite_url) as worker:
         with pytest.raises(Refused, match="limit"):
             worker.add_task("x" * (128 * 2**20))
@@ -370,7 +389,7 @@ def test_a_payload_beyond_the_limit(sqlite_url: str) -> None:
 
 
 def test_a_driver_that_is_not_installed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Q1: the message says what to install."""
+    """The message says what to install (Q1)."""
 
     def import_module(name: str) -> None:
         raise ImportError("No module named 'psycopg'")
@@ -383,7 +402,9 @@ def test_a_driver_that_is_not_installed(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 def test_the_pool_is_bounded(make: MakeSql) -> None:
-    """Q8: who waits too long for a connection is told; errors give theirs back."""
+    """A call that waits too long for a connection raises, and a failed call returns its
+    own (Q8).
+    """
     worker = make(pool_size=2, stale_threshold=1e300)
     pool, lane = worker._pool, worker._pool._lanes[Lane.MAIN]
     pool.driver.deadline = 0.05

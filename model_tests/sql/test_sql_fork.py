@@ -1,4 +1,4 @@
-"""A backend that is carried through a fork: parent and child are two workers (D23, Q8)."""
+"""After a fork, the parent and the child use the same backend object as two workers (D23, Q8)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LATER = 3e9
 
 
 def in_child(work: Callable[[], object], meanwhile: Callable[[], object] = lambda: None) -> int:
-    """Run `work` in a forked child, and `meanwhile` here as soon as it is forked; how it ended."""
+    """Run `work` in a forked child and `meanwhile` in the parent. Return the child's exit code."""
     pid = os.fork()
     if pid == 0:
         code = 1
@@ -32,9 +32,10 @@ def in_child(work: Callable[[], object], meanwhile: Callable[[], object] = lambd
 
 
 def test_the_parent_ends_first(url: str, make: MakeSql) -> None:
-    """D23, Q8: what the child acknowledges is kept when its parent has closed the database.
+    """What the child acknowledges survives although the parent has closed the database (D23, Q8).
 
-    On SQLite the parent's last connection took the write-ahead log of both with it.
+    SQLite deletes its write-ahead log when the last connection closes. The parent must not take its
+    connection for the last one while the child still writes.
     """
     parent = make()
     parent.add_task("parent's", LATER, "before")
@@ -59,7 +60,7 @@ def test_the_parent_ends_first(url: str, make: MakeSql) -> None:
 
 
 def test_a_fork_waits_for_transactions(sqlite_url: str) -> None:
-    """D23, Q8: threads that write go on in the parent; the child begins with a whole database."""
+    """The parent's threads keep writing, and the child inherits no open transaction (D23, Q8)."""
     with Sql(sqlite_url) as worker:
         stop = threading.Event()
         added: list[str] = []
@@ -82,7 +83,9 @@ def test_a_fork_waits_for_transactions(sqlite_url: str) -> None:
 
 
 def test_a_transaction_that_does_not_end(sqlite_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """D23: a child that inherits one is told so; it could not trust the locks. The parent can."""
+    """A child that inherits an open transaction gets an error, because it cannot trust the locks
+    (D23).
+    """
     monkeypatch.setattr("lychgate.sql.pool._FORK_WAIT_S", 0.01)
     with Sql(sqlite_url) as worker:
         lane = worker._pool._lanes[Lane.MAIN]

@@ -1,6 +1,7 @@
-"""The levels that look at calls, on real servers: one schedule, one lost answer, one refusal each.
+"""Run one schedule, one lost result and one injected error of the suite on each real server.
 
-`lychgate conform postgres` and `mariadb` try every place; these take a second.
+`lychgate conform postgres` and `lychgate conform mariadb` try every position. These samples take
+about a second.
 """
 
 from __future__ import annotations
@@ -31,21 +32,23 @@ SCHEDULE = "open 2/open | dead:a @5 | 2/dead:b"
 
 @pytest.fixture(params=SERVERS)
 def engine(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str:
-    """The name of an engine whose server `conform` finds."""
+    """Return the name of a database, and set the variable through which `conform` finds it."""
     server: SqlServer = request.getfixturevalue(request.param)
     monkeypatch.setenv("LYCHGATE_SQL_URL", server.plain_url)
     return server.engine
 
 
-def test_a_worker_stands_within_its_transaction(engine: str) -> None:
-    """Q5, D13: what others do meanwhile comes before it or after it. No schema is left."""
+def test_a_worker_is_paused_within_its_transaction(engine: str) -> None:
+    """Other workers' calls take effect before or after the paused one, and no schema is left (Q5,
+    D13).
+    """
     before = schemas()
     assert main(["conform", engine, "--case", "L5-ADD-001", "--schedule", SCHEDULE]) == 0
     assert schemas() == before
 
 
 def schemas() -> set[str]:
-    """Of the server that the environment names."""
+    """Return the schemas of the server that LYCHGATE_SQL_URL names."""
     connection = driver_of(os.environ["LYCHGATE_SQL_URL"], str).connect()
     try:
         return {it[0] for it in connection.rows(_SCHEMAS)}
@@ -57,8 +60,8 @@ _SCHEMAS = "SELECT schema_name FROM information_schema.schemata"
 
 
 @pytest.mark.skipif(strace_path() is None, reason="needs strace: install the package of that name")
-def test_the_answer_to_a_commit_is_lost(engine: str, tmp_path: Path) -> None:
-    """Q9: nobody knows, and says so; the next call has a connection again."""
+def test_the_result_of_a_commit_is_lost(engine: str, tmp_path: Path) -> None:
+    """The error says that the outcome is unknown, and the next call gets a new connection (Q9)."""
     target = load_target(engine)
     pool = target.new_pool()
     assert pool is not None
@@ -82,7 +85,10 @@ def test_the_answer_to_a_commit_is_lost(engine: str, tmp_path: Path) -> None:
 
 
 def test_no_socket_is_left(mariadb: SqlServer) -> None:
-    """F2, Q9: PyMySQL opens it outside of its own net of errors; found by L4-OPEN-001."""
+    """PyMySQL does not wrap an error of `socket()` in its own class.
+
+    L4-OPEN-001 found this (F2, Q9).
+    """
 
     def refused(*_: object) -> socket.socket:
         raise OSError(errno.EMFILE, "Too many open files")

@@ -1,6 +1,7 @@
-"""SQLite: no task is acknowledged in a file whose name a crash may lose (D9, D22, F2, Q3).
+"""On SQLite, no task is acknowledged in a file whose name a crash may lose (D9, D22, F2, Q3).
 
-What the suite's level 4 finds by crashing (`L4-SYNC`), decision by decision.
+The suite's cases `L4-SYNC` find such bugs by simulating crashes. The tests here check each of the
+backend's precautions directly.
 """
 
 from __future__ import annotations
@@ -25,7 +26,10 @@ from sql.database import ask
 
 @pytest.fixture
 def broken_sync(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """The next sync of a directory fails; what it was asked for, until the test empties it."""
+    """Make the next directory fsync fail, and return a list that receives its path.
+
+    Another fsync fails whenever the list is empty.
+    """
     asked: list[str] = []
     real = OsFs.fsync_dir
 
@@ -49,14 +53,15 @@ def migrate(path: Path) -> tuple[int, int]:
 
 
 def test_a_new_database_without_a_durable_name(tmp_path: Path, broken_sync: list[str]) -> None:
-    """D9, F2: the failed sync is told; the next migration makes the database anew, since a second
-    sync of the same name would prove nothing."""
+    """The next migration creates the database again, because a second fsync would prove nothing
+    (D9, F2).
+    """
     path = tmp_path / "tasks.db"
     with pytest.raises(SqlError, match="kernel log") as failed:
         migrate(path)
     assert failed.value.definite and status(driver_of(url_of(path), str)) == 0
     in_doubt = os.stat(path)
-    held = os.open(path, os.O_RDONLY)  # so that its inode's number is not given out again
+    held = os.open(path, os.O_RDONLY)  # This keeps the file system from reusing the inode number.
     assert migrate(path) == (0, VERSION)
     assert not os.path.samestat(in_doubt, os.stat(path))
     os.close(held)
@@ -65,7 +70,9 @@ def test_a_new_database_without_a_durable_name(tmp_path: Path, broken_sync: list
 
 
 def test_a_log_without_a_durable_name(tmp_path: Path, broken_sync: list[str]) -> None:
-    """D22, F2: nothing is taken on a connection whose log could be lost; the log is made anew."""
+    """The backend accepts no task while the log's name may be lost, and creates the log again (D22,
+    F2).
+    """
     path = tmp_path / "tasks.db"
     broken_sync.append("not yet")
     migrate(path)
@@ -80,8 +87,11 @@ def test_a_log_without_a_durable_name(tmp_path: Path, broken_sync: list[str]) ->
 
 
 def test_a_log_that_a_killed_process_left(tmp_path: Path) -> None:
-    """D32, F2: it may have died after its sync had failed: what it committed is kept, its log is
-    not gone on with; that of a living one is."""
+    """The process may have died after a failed fsync.
+
+    The backend therefore keeps its commits but starts a new log. It keeps using the log of a live
+    process (D32, F2).
+    """
     path, log = tmp_path / "tasks.db", tmp_path / "tasks.db-wal"
     migrate(path)
     died = f"import os, lychgate\nlychgate.Sql({url_of(path)!r}).add_task('kept')\nos._exit(0)"
@@ -99,7 +109,9 @@ def test_a_log_that_a_killed_process_left(tmp_path: Path) -> None:
 def test_every_connection_syncs_before_its_first_write(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """D22: with the log in place, and nothing in it that was not there."""
+    """The directory fsync comes when the log exists, and before the connection writes to
+    it (D22).
+    """
     path = tmp_path / "tasks.db"
     migrate(path)
     found: list[int] = []
@@ -117,7 +129,7 @@ def test_every_connection_syncs_before_its_first_write(
 
 
 def test_a_database_of_others_is_left_in_place(tmp_path: Path) -> None:
-    """F3: neither an application's own database nor an empty file is made anew."""
+    """The migration replaces neither an application's own database nor an empty file (F3)."""
     path, empty = tmp_path / "application.db", tmp_path / "empty.db"
     other = sqlite3.connect(path)
     other.execute("CREATE TABLE things (name)")
@@ -133,7 +145,9 @@ def test_a_database_of_others_is_left_in_place(tmp_path: Path) -> None:
 
 
 def test_a_new_database_is_marked_and_private(tmp_path: Path) -> None:
-    """D27: for its owner alone, with what somebody who died had begun taken away."""
+    """Only the owner can read the database, and the files of a killed migration are
+    deleted (D27).
+    """
     path = tmp_path / "tasks.db"
     for suffix in ("", "-journal", "-wal"):
         (tmp_path / f"tasks.db.new{suffix}").write_text("left by a process that was killed")
@@ -144,7 +158,7 @@ def test_a_new_database_is_marked_and_private(tmp_path: Path) -> None:
 
 
 def test_a_log_without_its_database(tmp_path: Path) -> None:
-    """F3: its tasks are not thrown away, and not read into another database."""
+    """The migration neither deletes the log nor lets a new database read it (F3)."""
     path, log = tmp_path / "tasks.db", tmp_path / "tasks.db-wal"
     log.write_bytes(b"tasks")
     with pytest.raises(SqlError, match="move that file away"):
@@ -157,7 +171,9 @@ def test_a_log_without_its_database(tmp_path: Path) -> None:
 def test_a_directory_that_another_process_holds(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """D14, F2: the wait has an end and says why; afterwards all is well."""
+    """The wait for the directory's lock times out with a clear error, and a later open works (D14,
+    F2).
+    """
     path = tmp_path / "tasks.db"
     migrate(path)
     monkeypatch.setattr("lychgate.sql.sqlite.BUSY_MS", 20)
@@ -170,7 +186,7 @@ def test_a_directory_that_another_process_holds(
 
 
 def test_a_directory_that_is_gone(tmp_path: Path) -> None:
-    """F3: the same answer as for a missing file, and one for the migration."""
+    """Opening reports a missing schema, and the migration reports the missing directory (F3)."""
     path = tmp_path / "gone" / "tasks.db"
     with pytest.raises(SchemaError, match="lychgate sql apply"):
         Sql(url_of(path))
@@ -180,7 +196,9 @@ def test_a_directory_that_is_gone(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("suffixes", [("",), ("-wal",), ("", "-wal", "-shm")])
 def test_files_that_are_deleted_while_in_use(tmp_path: Path, suffixes: tuple[str, ...]) -> None:
-    """F3: what is acknowledged afterwards can be found again, or a call reports the loss."""
+    """A task that is acknowledged afterwards can be found again, or a call reports the
+    loss (F3).
+    """
     path = tmp_path / "tasks.db"
     apply(driver_of(url_of(path), str))
     kept = set[str]()

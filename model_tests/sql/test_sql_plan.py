@@ -1,4 +1,4 @@
-"""The claim finds its batch by an index, however large the backlog, without statistics (Q5)."""
+"""A claim uses an index however large the backlog is, even without table statistics (Q5)."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ SLOW = r"SCAN lychgate_tasks(?! USING INDEX lychgate_tasks_slot)|TEMP B-TREE|Seq
 def test_a_worker_reads_no_backlog(
     make: MakeSql, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Q2, Q5: no statement of a worker scans or sorts the tasks that wait."""
+    """No statement of a worker scans or sorts the waiting tasks (Q2, Q5)."""
     store, driver = make()._store, driver_of(url, str)
     with closing(driver.connect()) as connection:
         connection.change(FILL + NUMBERS[driver.name], {"data": b"1"})
@@ -67,7 +67,7 @@ def test_a_worker_reads_no_backlog(
 
 
 def test_a_claim_locks_its_batch_alone(server: SqlServer) -> None:
-    """Q5: while a claim is open others get the next rows, and add between and beyond them."""
+    """While a claim's transaction is open, others can claim the next rows and add new ones (Q5)."""
     url = server.new_schema()
     driver = driver_of(url, str)
     apply(driver)
@@ -81,7 +81,7 @@ def test_a_claim_locks_its_batch_alone(server: SqlServer) -> None:
         first = one._sql.claim(claim, "one", None, 10)
         assert [row.id for row in first] == [f"t{n:02}" for n in range(10)]
         assert [it[0] for it in other.pending_tasks()] == [f"t{n:02}" for n in range(10, 20)]
-        for due in (10.5, 19.5, 20.0, 3e9):  # a lock on a gap would make these wait
+        for due in (10.5, 19.5, 20.0, 3e9):  # A gap lock would block these.
             other.add_task("between", due)
         other.remove_task("t10")
         other.remove_task("t30")

@@ -1,4 +1,4 @@
-"""Several real processes, killed at every word and at random moments (Q6, Q10, U3, U7)."""
+"""Kill a real process after each of its database calls (Q6, Q10, U3, U7)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ HERE = Path(__file__).parent
 
 
 def start(program: str, *arguments: str) -> subprocess.Popen[str]:
-    """A program of this directory, in a process of its own."""
+    """Start a program of this directory in its own process."""
     environment = {**os.environ, "PYTHONPATH": str(HERE.parent)}
     command = [sys.executable, str(HERE / program), *arguments]
     return subprocess.Popen(
@@ -28,7 +28,7 @@ def start(program: str, *arguments: str) -> subprocess.Popen[str]:
 
 @pytest.mark.slow
 def test_killed_at_every_statement(url: str) -> None:
-    """Q6, Q7: after each word to the database: nothing lost, nothing twice."""
+    """No task is lost or duplicated, after whichever database call the worker dies (Q6, Q7)."""
     process = start("kill_each_statement.py", url)
     output, _ = process.communicate()
     assert process.returncode == 0, output

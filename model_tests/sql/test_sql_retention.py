@@ -1,4 +1,4 @@
-"""`dead_tasks_retention_period` in a database: by its own clock, in `tick` and in an add (D35)."""
+"""A database expires dead tasks by its own clock, during `tick` or an add (D35)."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ def ids(worker: Sql) -> list[str]:
 
 
 def age(url: str, task_id: str, seconds: float) -> None:
-    """The dead task of this id died so long ago."""
+    """Make the dead task with this id `seconds` old."""
     statement = "UPDATE lychgate_dead_tasks SET failed_at = {now} - :s WHERE task_id = :id"
     do(url, statement, s=seconds, id=task_id)
 
 
-def test_what_is_over_goes_and_nothing_else(make: MakeSql, url: str) -> None:
-    """D35: a second before the end it stays, at the end it goes and is counted."""
+def test_only_expired_tasks_are_removed(make: MakeSql, url: str) -> None:
+    """A dead task stays until its period ends, and is then removed and counted (D35)."""
     keeper, sweeper = make(), make(dead_tasks_retention_period=PERIOD)
     sweeper.set_running(False)
     add_dead(keeper, "old", "new", "older")
@@ -45,14 +45,14 @@ def test_what_is_over_goes_and_nothing_else(make: MakeSql, url: str) -> None:
     assert ids(keeper) == ["new"] and sweeper.stats()["dead_tasks_expired"] == 2
     assert due is not None and due <= now + PERIOD / 20
     age(url, "new", PERIOD)
-    sweeper.tick(now + 1)  # too early to look
+    sweeper.tick(now + 1)  # The next sweep is not yet due.
     assert ids(keeper) == ["new"]
     sweeper.tick(now + PERIOD / 20)
     assert ids(keeper) == []
 
 
 def test_the_clock_of_the_caller_decides_nothing(make: MakeSql) -> None:
-    """D35: whatever it says, the database's does."""
+    """Only the database's clock decides, whatever time the caller passes to `tick` (D35)."""
     worker = make(dead_tasks_retention_period=PERIOD)
     add_dead(worker, "a")
     for wrong in (0.0, 1e12, -1e12):
@@ -60,8 +60,8 @@ def test_the_clock_of_the_caller_decides_nothing(make: MakeSql) -> None:
     assert ids(worker) == ["a"]
 
 
-def test_an_add_looks_where_nobody_ticks(make: MakeSql, url: str) -> None:
-    """D1, D35: the first one does, then the next that is past due."""
+def test_an_add_sweeps_if_nobody_ticks(make: MakeSql, url: str) -> None:
+    """The first add sweeps, and so does any later add when a sweep is overdue (D1, D35)."""
     add_dead(make(), "a")
     age(url, "a", PERIOD)
     worker = make(dead_tasks_retention_period=PERIOD)
@@ -72,7 +72,7 @@ def test_an_add_looks_where_nobody_ticks(make: MakeSql, url: str) -> None:
 def test_heartbeats_go_on_until_all_are_gone(
     make: MakeSql, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """D35: one heartbeat deletes only a batch, and asks for the next heartbeat at once."""
+    """One heartbeat deletes only one batch, and asks for the next heartbeat at once (D35)."""
     for module in ("statements", "store"):
         monkeypatch.setattr(f"lychgate.sql.{module}.EXPIRED_MAX", 2)
     add_dead(make(), "a", "b", "c")
@@ -83,7 +83,7 @@ def test_heartbeats_go_on_until_all_are_gone(
 
 
 @pytest.mark.parametrize("period", [0, -1, math.inf, "1d", True])
-def test_nonsense(period: Any) -> None:
-    """D5, D35: it is refused before anything is opened."""
+def test_an_invalid_period_is_rejected(period: Any) -> None:
+    """An invalid period is rejected before the backend connects (D5, D35)."""
     with pytest.raises(ConfigError, match="dead_tasks_retention_period"):
         configure("sql", url="sqlite:///nowhere.db", dead_tasks_retention_period=period)

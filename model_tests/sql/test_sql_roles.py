@@ -1,4 +1,4 @@
-"""Producers and workers on one database (U10), and whose clock decides (U11)."""
+"""Test producers and workers on one database (U10), also with clocks that differ (U11)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ def _workers(url: str) -> int:
 
 
 def test_a_producer_keeps_nothing(url: str, make: MakeSql) -> None:
-    """U10, Q4: it has no row and owns nothing, whatever it does; a worker has its tasks at once."""
+    """A producer has no row in the workers' table and owns no task, so a worker can claim at once
+    (U10, Q4).
+    """
     with Sql(url) as web:
         now, due = web.add_task("now"), web.add_task("due", 1.0)
         web.tick(time.time())
@@ -30,7 +32,7 @@ def test_a_producer_keeps_nothing(url: str, make: MakeSql) -> None:
 
 
 def test_a_role_may_change(url: str, make: MakeSql) -> None:
-    """U10: who stops running tasks gives back what waits, and owns nothing from then on."""
+    """A worker that becomes a producer gives its tasks back, and owns none from then on (U10)."""
     one, other = make(), make()
     held = one.add_task("held")
     assert other.pending_tasks() == []
@@ -44,7 +46,7 @@ def test_a_role_may_change(url: str, make: MakeSql) -> None:
 
 
 def test_a_web_process_and_a_worker(url: str) -> None:
-    """U10: an idle worker starts what another process enqueues, without being told."""
+    """An idle worker polls, and so starts a task that another process has enqueued (U10)."""
     tasks, ran = Registry(), threading.Event()
     send = tasks.task(name="send")(lambda: ran.set())
     with Queue(Sql(url), registry=tasks) as worker, Queue(Sql(url), registry=tasks) as web:
@@ -58,7 +60,10 @@ def test_a_web_process_and_a_worker(url: str) -> None:
 
 
 def test_depth_and_backlog(url: str, make: MakeSql) -> None:
-    """U5: what any process may ask. Running tasks count, and what is due later does not."""
+    """Any process can ask.
+
+    The backlog includes running tasks, but not those that are due later (U5).
+    """
     with Sql(url) as web:
         assert web.depth() == (0, 0, None) and web.backlog(10) == 0
         for publish_at in (None, 1.0, 2.0, 4e9):
@@ -75,8 +80,7 @@ def test_depth_and_backlog(url: str, make: MakeSql) -> None:
 def test_a_producer_whose_clock_is_wrong(
     url: str, make: MakeSql, off: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """U11: a delay is as long as it was meant, by the database's clock, for a new task and for a
-    retry."""
+    """The delay of a new task and of a retry keeps its length on the database's clock (U11)."""
     web = make()
     real = time.time
     monkeypatch.setattr(web._clock, "now", lambda: real() + off)
@@ -90,8 +94,10 @@ def test_a_producer_whose_clock_is_wrong(
 def test_what_is_due_by_the_callers_clock_is_due_at_once(
     make: MakeSql, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """U11: a retry without a delay waited for the database's clock, if that was a little behind.
-    SQLite's always is, because it drops fractions of a millisecond."""
+    """A retry without a delay must not wait for a database whose clock is slightly slow.
+
+    SQLite's clock always is, because it drops fractions of a millisecond (U11).
+    """
     worker = make()
     monkeypatch.setattr(worker._clock, "now", lambda: time.time() + 0.9)
     again = worker.add_task("first")
@@ -101,7 +107,7 @@ def test_what_is_due_by_the_callers_clock_is_due_at_once(
 
 
 def test_cancelled_opens_leave_nothing(sqlite_url: str) -> None:
-    """Q6: neither a worker in the database nor a connection, however late the call is cancelled."""
+    """However late the call is cancelled, it leaves no worker row and no connection (Q6)."""
     opened: list[Sql] = []
 
     async def cancel_some() -> None:

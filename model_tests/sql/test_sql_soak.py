@@ -21,7 +21,7 @@ def test_the_specification_allows_a_history_with_every_fault(url: str, tmp_path:
     history = soak(url, Plan(tasks=60, workers=2, faults=4), tmp_path / "journal")
     judge(history, RULES)
 
-    # The history is one that the judge could have rejected.
+    # The history is rich enough that the judge could have rejected it.
     assert isinstance(history[-1], Seen) and "t0" in history[-1].dead
     without_faults = [it for it in history if not isinstance(it, Killed | Silent)]
     never_counted = [replace(it, attempt=1) if isinstance(it, Began) else it for it in history]

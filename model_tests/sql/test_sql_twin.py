@@ -1,4 +1,4 @@
-"""The twin of Sql.tla (derived/test_sql_store.py) on each database (Q5, Q6, Q12, U13)."""
+"""Run the machine of derived/test_sql_store.py on each database server (Q5, Q6, Q12, U13)."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""What one call that waits may hold up, and what it may not (Q6, Q8, Q15).
+"""A call that waits for a lock must not block heartbeats or unrelated calls (Q6, Q8, Q15).
 
-The model has no locks and no connections, so these tests hold real ones.
+The specification has no locks and no connections, so these tests hold real ones.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def until(condition: Callable[[], object]) -> None:
 
 
 def test_a_heartbeat_waits_for_no_other_writer(server_url: str) -> None:
-    """The sweeper stands still before its commit, and has locked every task and dead task."""
+    """A sweeper is paused before its commit, and has locked every task and every dead task."""
     with Sql(server_url, dead_tasks_retention_period=1.0) as backend:
         store = backend.as_store(SystemClock())
         backend.add_dead_task("dead", None, "no", "T", 1)

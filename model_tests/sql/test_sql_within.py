@@ -1,5 +1,7 @@
-"""Q12: a task that is enqueued in the application's own transaction exists if and only if that
-transaction commits, whatever dies when."""
+"""A task that is enqueued in the application's transaction exists only if that commits (Q12).
+
+It also always exists if the transaction commits, whichever process dies at whichever moment.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +25,7 @@ TASKS = Registry()
 
 @TASKS.task(name="mail")
 def mail(order: int) -> None:
-    """Tell the customer."""
+    """Stand for a task that sends a mail about an order."""
 
 
 def orders_and_mails(url: str) -> tuple[list[Any], list[Any]]:
@@ -37,13 +39,15 @@ def orders_and_mails(url: str) -> tuple[list[Any], list[Any]]:
 
 @pytest.fixture
 def shop(url: str) -> str:
-    """A database with a table of the application's own."""
+    """Return the URL of a database that also has a table of the application."""
     do(url, "CREATE TABLE orders (number integer)")
     return url
 
 
 def test_both_or_neither(shop: str) -> None:
-    """Q12: by connection and by cursor, committed and rolled back; any worker may have the task."""
+    """The order and its task are committed or rolled back together, via connection or
+    cursor (Q12).
+    """
     with Queue(Sql(shop), registry=TASKS) as queue, closing(connect(shop)) as own:
         for number in range(4):
             cursor = own.cursor()
@@ -63,7 +67,7 @@ def test_both_or_neither(shop: str) -> None:
 
 
 def test_a_kill_at_every_statement(shop: str) -> None:
-    """Q12: the application dies after each of its statements."""
+    """The application is killed after each of its statements in turn (Q12)."""
     with Sql(shop) as backend:
         for last in range(5):
             if (child := os.fork()) == 0:
@@ -82,7 +86,7 @@ def test_a_kill_at_every_statement(shop: str) -> None:
 
 
 def test_a_batch_is_one_transaction(shop: str) -> None:
-    """Q4, D41: all tasks of a batch are there, or none."""
+    """The backend stores all tasks of a batch, or none (Q4, D41)."""
     with Sql(shop) as backend:
         ids = backend.add_tasks([(1, None), (2, None), (3, 1e12)])
         with pytest.raises(Refused):
@@ -93,7 +97,7 @@ def test_a_batch_is_one_transaction(shop: str) -> None:
 
 
 def test_a_connection_without_a_transaction(shop: str) -> None:
-    """Q12: it would commit the task by itself, so it is rejected, unless one is open."""
+    """A connection in autocommit mode is refused, unless it has an open transaction (Q12)."""
     with Sql(shop) as backend, closing(connect(shop)) as own:
         if isinstance(own, sqlite3.Connection):
             own.isolation_level = None
@@ -110,14 +114,16 @@ def test_a_connection_without_a_transaction(shop: str) -> None:
 
 
 def test_other_backends_have_no_transactions() -> None:
-    """Q12: they say so."""
+    """They raise ConfigError, and name the backend that has transactions (Q12)."""
     with Queue(Nil(), registry=TASKS) as queue, closing(sqlite3.connect(":memory:")) as own:
         with pytest.raises(ConfigError, match="only the SQL backend"):
             queue.options(transaction=own).enqueue(mail, 1)
 
 
 def test_under_asyncio(shop: str) -> None:
-    """Q12: with a connection of the application's, for PostgreSQL also one of asyncio."""
+    """`aio.Queue` accepts a blocking connection, and on PostgreSQL also an asyncio connection
+    (Q12).
+    """
 
     async def enqueue() -> None:
         async with aio.Queue(await aio.Sql.open(shop), registry=TASKS) as queue:
