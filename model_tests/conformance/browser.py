@@ -1,7 +1,8 @@
-"""A real headless browser, driven over Chromium's debugging pipe with the standard library.
+"""Drive a real headless Chromium over its debugging pipe, using only the standard library.
 
-Messages are JSON with a NUL at the end: ours to descriptor 3 of the browser, its own from
-descriptor 4. Errors of the page (exceptions, console, failed loads) are collected as they come.
+Each message is JSON followed by a NUL byte. The browser reads ours from its descriptor 3, and
+writes its own to descriptor 4. `Browser.errors` collects the page's exceptions, console errors and
+failed loads.
 """
 
 from __future__ import annotations
@@ -32,13 +33,13 @@ os.dup2(high[0], 3)
 os.dup2(high[1], 4)
 os.execv(sys.argv[3], sys.argv[3:])
 """
-"""Puts the two ends where Chromium looks for them, and becomes Chromium."""
+"""This program moves the pipes to descriptors 3 and 4, and then executes Chromium."""
 _NO_PAGE = -32000
-"""The protocol's error for a page that is being left."""
+"""The protocol returns this error code while the browser navigates to another page."""
 
 
 class Browser:
-    """One page of one browser."""
+    """A browser process with one tab."""
 
     def __init__(self, place: Path) -> None:
         program = next((found for it in _NAMES if (found := shutil.which(it))), None)
@@ -50,7 +51,8 @@ class Browser:
         self._process = subprocess.Popen(
             [sys.executable, "-S", "-c", _PLACE, str(theirs), str(ours), *words],
             pass_fds=(theirs, ours),
-            env={**os.environ, "TMPDIR": str(place)},  # killed, it leaves a directory there
+            # A killed browser leaves a directory in TMPDIR.
+            env={**os.environ, "TMPDIR": str(place)},
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
@@ -77,7 +79,7 @@ class Browser:
             self.call(f"{domain}.enable")
 
     def call(self, method: str, **params: Any) -> Any:
-        """A command of the debugging protocol; its result."""
+        """Send a command of the debugging protocol, and return its result."""
         reply = self._ask(method, params)
         assert "error" not in reply, reply
         return reply["result"]
@@ -94,26 +96,26 @@ class Browser:
         return answer
 
     def open(self, path: Path, fragment: str = "") -> None:
-        """Load a file, and wait until it is there."""
+        """Open a file, and wait until it has loaded."""
         self.call("Page.navigate", url=f"{path.as_uri()}{fragment}")
         while (event := self._next()).get("method") != "Page.loadEventFired":
             self._note(event)
 
     def js(self, expression: str) -> Any:
-        """The value of an expression in the page."""
+        """Evaluate a JavaScript expression in the page, and return its value."""
         found = self.call("Runtime.evaluate", expression=expression, returnByValue=True)
         assert "exceptionDetails" not in found, found
         return found["result"].get("value")
 
     def wait_for(self, expression: str) -> None:
-        """Until an expression is true."""
+        """Wait until a JavaScript expression is true."""
         deadline = time.monotonic() + LIMIT_S
         while not self._holds(f"Boolean({expression})"):
             assert time.monotonic() < deadline, f"{expression} is not true"
             time.sleep(0.02)
 
     def _holds(self, expression: str) -> bool:
-        """Whether it is true now; it is not while one page goes and another comes."""
+        """Return True if the expression is true now, and False during a navigation."""
         params = {"expression": expression, "returnByValue": True}
         reply = self._ask("Runtime.evaluate", params)
         if reply.get("error", {}).get("code") == _NO_PAGE:

@@ -1,4 +1,7 @@
-"""Brute force: every subset of a log, tried against the rules as they are written (F1)."""
+"""Compute crash states by trying every subset of a log against the written rules (F1).
+
+The tests compare the fast enumerator with this slow but obvious one.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,11 @@ Persistable = UnitWrite | SizeSet | EntryAdd | EntryDrop | Rename
 
 
 def brute(disk: Recorder, model: str) -> set[CrashState]:
-    """All crash states of all legal subsets. No truncations: ALICE's slices are not in the log."""
+    """Return the crash states of all legal subsets.
+
+    The log must contain no truncation, because the partial results of one are not entries of the
+    log.
+    """
     ops: list[Persistable] = [
         op for op in disk.log if isinstance(op, (UnitWrite, SizeSet, EntryAdd, EntryDrop, Rename))
     ]
@@ -41,8 +48,12 @@ def subsets(ops: list[Persistable]) -> Iterator[tuple[Persistable, ...]]:
 
 
 def forced_by(disk: Recorder, model: str) -> set[int]:
-    """posix: bytes and size of the file, entries of the directory. journal: these, and all earlier
-    metadata that does not float, up to the last op that touched the synced thing."""
+    """Return the indexes of the operations that a sync has made durable.
+
+    Under "posix", a sync covers a file's bytes and size, or a directory's entries. Under "journal",
+    it also covers the earlier journalled metadata, up to the last operation that touched the synced
+    inode.
+    """
     found: set[int] = set()
     for sync in disk.log:
         if not isinstance(sync, Sync):
@@ -75,8 +86,12 @@ def forced_by(disk: Recorder, model: str) -> set[int]:
 
 
 def legal(disk: Recorder, ops: list[Persistable], kept: set[int], model: str) -> bool:
-    """journal: entries are a prefix; a size of a new block needs every earlier entry op and every
-    earlier size of its file. Its bytes are free: what is not there reads as NUL."""
+    """Return True if this file-system model lets exactly the operations in `kept` survive.
+
+    Under "journal", the surviving directory operations are a prefix of all. A new size needs every
+    earlier directory operation and every earlier size of its file. Bytes may be lost in any order,
+    and lost bytes read as NUL.
+    """
     if model == "posix":
         return True
     for op in ops:

@@ -1,4 +1,4 @@
-"""Small key-value stores whose faults are known, and are not those of the suite's mutants."""
+"""These small key-value stores have known bugs, which differ from those of the suite's mutants."""
 
 import mmap
 import os
@@ -15,7 +15,7 @@ def fsync(path: Path) -> None:
 
 
 class Spool:
-    """One file for each key. It survives every crash."""
+    """This correct store has one file for each key, and survives every crash."""
 
     claims = {"survives_host_crash": True}
 
@@ -53,7 +53,7 @@ class Spool:
 
 
 class TwoRenames(Spool):
-    """Two faults of one kind: neither method syncs the directory after its rename."""
+    """This store has two bugs of one kind: neither method fsyncs the directory after its rename."""
 
     def save(self, file: Path, text: str) -> None:
         (self.home / "new").write_text(text)
@@ -79,7 +79,7 @@ class ForgetsItsParent(Spool):
 
 
 class HidesOne(Spool):
-    """Its fault needs no interruption."""
+    """This store omits one key from its list, even without any crash or error."""
 
     def list(self) -> list[str]:
         return sorted(super().list())[1:]
@@ -109,7 +109,7 @@ class Buffered(Spool):
 
 
 class HidesAll(InPlace):
-    """A second fault: all files are out of sight while one is deleted."""
+    """This store adds a second bug: it moves its directory away while it deletes a file."""
 
     def delete(self, key: str) -> None:
         away = self.home.rename(f"{self.home}.away")
@@ -119,7 +119,7 @@ class HidesAll(InPlace):
 
 
 class Careless(Spool):
-    """Two faults: errors of a rename and of an unlink are ignored."""
+    """This store has two bugs: it ignores the errors of a rename and of an unlink."""
 
     def put(self, key: str, text: str) -> None:
         self.save(self.home / "next", text)
@@ -139,13 +139,13 @@ class SharedName(TwoRenames):
     claims = {"multi_process": True}
 
     def put(self, key: str, text: str) -> None:
-        """A second fault: it writes the other keys again, with the values that it has read."""
+        """Add a second bug by writing the other keys back, with the values that were read."""
         for name, value in {**{it: self.get(it) for it in self.list()}, key: text}.items():
             super().put(name, value)
 
 
 class MapsItsLock(Spool):
-    """No fault: like LMDB, it maps a file that it creates anew."""
+    """This store is correct. Like LMDB, it maps a file that it creates at every open."""
 
     def __init__(self, path: str) -> None:
         super().__init__(path)
@@ -156,7 +156,7 @@ class MapsItsLock(Spool):
 
 
 class TrustsItsDirectory(Spool):
-    """Only the call that creates the directory syncs its entry, and that may fail."""
+    """This store fsyncs its directory's name only when it creates it, and that fsync may fail."""
 
     def __init__(self, path: str) -> None:
         self.home = Path(path)

@@ -1,4 +1,4 @@
-"""The example adapters as commands, in every language that this machine has."""
+"""Build the command lines of the example adapters, for every language that is installed."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ _PROGRAMS = {"node": "node", "ruby": "ruby", "c": "cc"}
 
 
 def adapter(language: str, place: Path) -> Command:
-    """The command of an example adapter; the test is skipped where the language is missing.
+    """Return the command of an example adapter, or skip the test if its language is missing.
 
-    `place`: where to compile it, if need be.
+    An adapter in C is compiled into the directory `place`.
     """
     if language == "python":
         return python_adapter(STORE)
@@ -48,7 +48,7 @@ def _compiled(compiler: str, place: Path) -> Path:
 
 
 def processes_below(path: Path) -> list[str]:
-    """Processes whose environment has this directory as MARK."""
+    """Return the ids of the processes whose environment variable MARK names this directory."""
     found = []
     for environ in Path("/proc").glob("[0-9]*/environ"):
         try:

@@ -1,4 +1,4 @@
-"""The example adapters keep what they claim, over stdio, under the ids that every target has."""
+"""The example adapters pass the cases for their capabilities, over standard input and output."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ SLOW = (
     *("L1-KILL-009", "L1-KILL-010", "L1-KILL-011", "L1-OPEN-008", "L1-RACE-002", "L1-RACE-003"),
     *("L1-RACE-004", "L1-RACE-009", "L1-THR"),
 )
-"""Large or long cases: one language is enough."""
+"""These cases are large or slow, so they run in only one language."""
 
 
 def trouble(report: Report) -> list[str]:
@@ -37,8 +37,10 @@ def trouble(report: Report) -> list[str]:
     [it if it == "c" else pytest.param(it, marks=pytest.mark.slow) for it in LANGUAGES],
 )
 @pytest.mark.parametrize("level", [0, 1])
-def test_example_keeps_its_claims(language: str, level: int, tmp_path: Path) -> None:
-    """D2, D12, D16, D17, D25, D26, W3, W4, W8: levels 0 and 1, in every language."""
+def test_example_has_its_capabilities(language: str, level: int, tmp_path: Path) -> None:
+    """The example passes levels 0 and 1 in every language (D2, D12, D16, D17, D25, D26, W3, W4,
+    W8).
+    """
     slow = () if language == "c" else SLOW
     cases = (it for it in all_cases() if it.profile == "tasks" and it.level == level)
     ids = tuple(it.id for it in cases if not it.id.startswith(slow))
@@ -53,7 +55,10 @@ CRASHES = ("L2-CUT-001", "L2-CUT-006", "L3-DLQ-001", "L3-INIT-001", "L3-TWO-001"
 
 @pytest.mark.slow
 def test_example_survives_kills_and_host_crashes(tmp_path: Path) -> None:
-    """D9, D11, D17, D22, D28, D31, D32: levels 2 and 3, in C; the others write the same lines."""
+    """The C example passes levels 2 and 3.
+
+    The other examples write the same file format (D9, D11, D17, D22, D28, D31, D32).
+    """
     report = run(load_command(adapter("c", tmp_path)), Options(case_ids=CRASHES))
     assert trouble(report) == []
     assert all(it.verdict is Verdict.PASS for it in report.results)
@@ -62,17 +67,19 @@ def test_example_survives_kills_and_host_crashes(tmp_path: Path) -> None:
 FAULTS = ("L4-DEAD-001", "L4-LOCK-001", "L4-SHORT-003", "L4-STAY-002")
 
 
-def test_example_bears_failing_calls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """F2: level 4, in C, which nothing of Python's helps; but for the syncs (decision 58)."""
+def test_example_tolerates_injected_errors(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The C example passes level 4, apart from the cases with failed fsyncs (F2)."""
     monkeypatch.setattr(faults, "FAULTS_MAX", 6)
     report = run(load_command(adapter("c", tmp_path)), Options(case_ids=FAULTS))
     assert trouble(report) == []
     assert all(it.verdict is Verdict.PASS for it in report.results)
 
 
-def test_an_adapter_that_believes_its_files_fails(tmp_path: Path) -> None:
-    """D28, F3: what a crash has made of a line reaches standard output; the backend is to blame."""
-    words = adapter("c", tmp_path).words  # skipped where there is no compiler
+def test_an_adapter_that_trusts_its_files_fails(tmp_path: Path) -> None:
+    """An adapter without checksums prints a torn line, and the suite blames the backend
+    (D28, F3).
+    """
+    words = adapter("c", tmp_path).words  # This skips the test if there is no compiler.
     source = (EXAMPLES / "c_adapter.c").read_text(encoding="utf-8")
     trusting = source.replace("if (size < SUM) return 0;", "return size >= SUM;")
     assert trusting != source
@@ -92,7 +99,9 @@ DISK = (
 
 @pytest.mark.slow
 def test_the_engine_over_stdio() -> None:
-    """W2, W14, D15, D23, D27: owners, working directories, umasks, threads, forks in an adapter."""
+    """Ownership, working directories, umasks, threads and forks can be tested through an adapter
+    (W2, W14, D15, D23, D27).
+    """
     ids = (
         *("L0-FILE-001", "L0-FILE-003", "L0-FILE-008", "L0-FILE-011", "L0-SEQ-003", "L0-OPT-001"),
         *("L1-OWN-002", "L1-OWN-007", "L1-THR-001", "L1-THR-004", "L1-MEM-001", "L1-RACE-009"),
@@ -105,7 +114,7 @@ def test_the_engine_over_stdio() -> None:
 
 
 def test_what_an_adapter_cannot_do_is_not_measured(tmp_path: Path) -> None:
-    """D23: this one cannot be told to fork; claimed and not tried is never a pass."""
+    """This adapter cannot fork on command. A capability that was not tested never passes (D23)."""
     target = load_command(adapter("c", tmp_path), {"fork_safe": True})
     ids = ("L1-FORK-001", "L1-FORK-006")
     report = run(target, Options(case_ids=ids))
@@ -120,8 +129,8 @@ MUTANTS = {
 
 
 @pytest.mark.parametrize("spec", MUTANTS)
-def test_a_fault_of_a_backend_shows_over_stdio_as_well(spec: str) -> None:
-    """U2, D16: the same id fails, and its replay names the adapter's command."""
+def test_a_bug_of_a_backend_shows_over_stdio_as_well(spec: str) -> None:
+    """The same case fails as in process, and its replay command names the adapter (U2, D16)."""
     report = run(load_command(python_adapter(spec)), Options(case_ids=(MUTANTS[spec],)))
     (result,) = report.results
     assert result.verdict is Verdict.FAIL
@@ -130,15 +139,15 @@ def test_a_fault_of_a_backend_shows_over_stdio_as_well(spec: str) -> None:
 
 
 @pytest.mark.slow
-def test_example_in_python_bears_a_failed_fsync() -> None:
-    """F2: also that of the directory above, and those of the change to a write-ahead log."""
+def test_example_in_python_tolerates_a_failed_fsync() -> None:
+    """This includes the fsync of the parent directory, and those of the switch to WAL mode (F2)."""
     target = load_target("lychgate_conformance.adapters.sqlite_store:Wal")
     assert trouble(run(target, Options(case_ids=("L4-SYNC-002",)))) == []
 
 
 @pytest.mark.timed
 def test_example_in_python_opens_while_another_process_writes(tmp_path: Path) -> None:
-    """D31: the change to a write-ahead log failed at once with "database is locked"."""
+    """The switch to WAL mode must wait, and not fail at once with "database is locked" (D31)."""
     other = sqlite3.connect(tmp_path / "db", isolation_level=None, check_same_thread=False)
     other.execute("BEGIN IMMEDIATE")
     (end := threading.Timer(0.2, other.close)).start()

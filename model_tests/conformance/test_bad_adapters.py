@@ -1,7 +1,7 @@
-"""Adapters that misbehave: each gets a finding by name, and leaves nothing behind.
+"""The suite names the mistake of each misbehaving adapter, and leaves no process behind.
 
-Limits are long wherever an adapter is right, so that a busy machine changes nothing; where one
-hangs for ever a short limit ends the wait.
+Time limits are long wherever an adapter responds, so that a busy machine cannot change the result.
+They are short only where an adapter hangs forever.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def command(fault: str) -> list[str]:
 
 
 def of_this_suite() -> list[str]:
-    """Processes of adapters that this process started and that still run."""
+    """Return the ids of the running adapters that this process has started."""
     word = f"LYCHGATE_ADAPTER={os.getpid()}-".encode()
     found = []
     for environ in Path("/proc").glob("[0-9]*/environ"):
@@ -78,7 +78,7 @@ def nothing_is_left(tmp_path: Path) -> object:
 
 
 def said_by_smoke(tmp_path: Path, capsys: pytest.CaptureFixture[str], *words: str) -> str:
-    """The finding of `lychgate smoke`, which ends with 3; its message names it, too."""
+    """Return the finding of `lychgate smoke`. Check that it exits with 3 and names the finding."""
     assert main(["smoke", "--json", "--path", str(tmp_path), *words]) == 3
     checks = json.loads(capsys.readouterr().out)["checks"]
     (bad,) = [it for it in checks if it["verdict"] == "adapter"]
@@ -88,8 +88,10 @@ def said_by_smoke(tmp_path: Path, capsys: pytest.CaptureFixture[str], *words: st
 
 
 @pytest.mark.parametrize("fault", FAULTS)
-def test_a_fault_has_a_name(fault: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """F3: hostile adapters give a clear error."""
+def test_each_mistake_has_a_name(
+    fault: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A hostile adapter causes a clear error (F3)."""
     limits = ["--disk-limit", "16"] if fault == "fills" else []
     assert said_by_smoke(tmp_path, capsys, *limits, "--", *command(fault)) == FAULTS[fault]
 
@@ -99,12 +101,14 @@ HANGS = {"hangs": "hangs", "silent": "no-greeting"}
 
 @pytest.mark.parametrize("fault", HANGS)
 @pytest.mark.timed
-def test_who_hangs_is_ended(fault: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_adapter_that_hangs_is_killed(
+    fault: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     limit = "--start-limit" if fault == "silent" else "--call-limit"
     assert said_by_smoke(tmp_path, capsys, limit, SHORT_S, "--", *command(fault)) == HANGS[fault]
 
 
-def test_who_goes_on_after_the_end_is_ended(tmp_path: Path) -> None:
+def test_an_adapter_that_does_not_exit_is_killed(tmp_path: Path) -> None:
     result = smoke(Command(tuple(command("stays")), end_limit_s=float(SHORT_S)), base=str(tmp_path))
     assert [it.finding for it in result.outcomes if it.finding] == ["does-not-end"]
 
@@ -116,7 +120,7 @@ def test_a_line_without_end(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_every_finding_is_provoked() -> None:
-    """A finding that no adapter of these tests shows is not known to work."""
+    """A finding that no test provokes is not known to work."""
     shown = {*FAULTS.values(), *HANGS.values(), "does-not-end", "endless-line"}
     assert set(FINDINGS) == shown | {"out-of-order"}
 
@@ -145,18 +149,18 @@ def test_replies_out_of_order(tmp_path: Path) -> None:
 
 
 def test_a_chatty_standard_error_is_kept_short(tmp_path: Path) -> None:
-    """F3: memory stays bounded; what is shown is the end of it."""
+    """The suite keeps only the end of the output, so that its memory stays bounded (F3)."""
     result = smoke(Command(tuple(command("stderr")), 1_000_000), base=str(tmp_path))
     assert all(len(it.stderr) < 10_000 for it in result.outcomes)
 
 
-# --- the same adapters in a run of cases --------------------------------------------------------
+# --- The same adapters under `lychgate conform` --------------------------------------------------
 
 
-def test_a_fault_ends_a_whole_run_before_it_begins(
+def test_a_broken_adapter_ends_a_run_before_it_begins(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """No backend is blamed for its adapter."""
+    """The suite does not blame a backend for a mistake of its adapter."""
     assert main(["conform", "--path", str(tmp_path), "--", *command("noise")]) == 3
     captured = capsys.readouterr()
     assert captured.out == "" and captured.err.count("\n") == 1
@@ -169,12 +173,12 @@ def cases(fault: str, tmp_path: Path, *ids: str, call_limit_s: float = 30.0) -> 
     return [it.verdict for it in run(target, options).results]
 
 
-def test_a_fault_within_a_case_is_a_harness_error(tmp_path: Path) -> None:
+def test_a_protocol_error_within_a_case_is_a_harness_error(tmp_path: Path) -> None:
     assert cases("noise", tmp_path, "L0-ADD-001") == [Verdict.HARNESS_ERROR]
 
 
 def test_an_adapter_that_dies_has_failed_the_case(tmp_path: Path) -> None:
-    """A crash is never an expected refusal."""
+    """A crash never counts as the refusal that a case expects."""
     assert cases("dies", tmp_path, "L0-ADD-001", "L0-REM-002") == [Verdict.PASS, Verdict.FAIL]
 
 
@@ -185,12 +189,12 @@ def test_an_adapter_that_hangs_is_inconclusive(tmp_path: Path) -> None:
 
 
 def test_a_refusal_that_took_effect_fails_the_case(tmp_path: Path) -> None:
-    """D25: an error is held to what it says."""
+    """If an error says that nothing was stored, the suite checks that (D25)."""
     assert cases("lies", tmp_path, "L0-ADD-008") == [Verdict.FAIL]
 
 
-def test_nothing_more_is_tried_when_nothing_comes_of_it(tmp_path: Path) -> None:
-    """A run of an adapter that is always at fault ends soon."""
+def test_a_run_stops_after_repeated_harness_errors(tmp_path: Path) -> None:
+    """The suite gives up early on an adapter that breaks the protocol in every case."""
     target = load_command(Command(tuple(command("noise"))), base=str(tmp_path))
     ids = ("L0-ADD-001", "L0-ADD-002", "L0-ADD-005", "L0-ADD-006", "L0-ADD-007", "L0-PEND-001")
     report = run(target, Options(case_ids=ids, path=str(tmp_path)))

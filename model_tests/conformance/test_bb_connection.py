@@ -1,6 +1,7 @@
-"""Stores behind a connection: which calls count, how a connection is lost, and what is judged.
+"""Test how the suite finds and breaks the connections of a store that talks to a server.
 
-A server of a few lines stands for all (`mutants/_shelf`); `model_tests/sql` tries the real ones.
+These tests use a tiny server from the suite's mutants. The tests in model_tests/sql/ use real
+database servers.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ def calls(*lines: str) -> list[Syscall]:
 
 @pytest.fixture
 def served(tmp_path: Path) -> Iterator[tuple[socket.socket, socket.socket]]:
-    """A client that is connected to a server with a name, and the server's end of it."""
+    """Yield both ends of a connection to a named Unix socket."""
     with socket.socket(socket.AF_UNIX) as server, socket.socket(socket.AF_UNIX) as client:
         server.bind(str(tmp_path / "s"))
         server.listen()
@@ -53,7 +54,7 @@ def served(tmp_path: Path) -> Iterator[tuple[socket.socket, socket.socket]]:
             yield client, other
 
 
-# --- which calls count --------------------------------------------------------------------------
+# --- Which calls count ---------------------------------------------------------------------------
 
 
 def connects(family: int, kind: int, address: bytes) -> bool:
@@ -65,7 +66,7 @@ def connects(family: int, kind: int, address: bytes) -> bool:
 
 @needs_sockets
 def test_a_connection_is_a_stream_to_a_server() -> None:
-    """Q1: datagrams and the name service are no store."""
+    """Datagrams and the name service do not count as connections to a store (Q1)."""
     assert connects(socket.AF_UNIX, socket.SOCK_STREAM, b"/run/store")
     assert not connects(socket.AF_UNIX, socket.SOCK_STREAM, b"/run/nscd/socket")
     assert not connects(socket.AF_INET, socket.SOCK_DGRAM, b"")
@@ -78,7 +79,7 @@ def test_a_connection_is_a_stream_to_a_server() -> None:
 def test_sockets_of_a_process_are_told_apart(
     served: tuple[socket.socket, socket.socket], tmp_path: Path
 ) -> None:
-    """Q1: whose peer has a name is a connection; the event loop's own pair is none."""
+    """A socket with a named peer is a connection, but an event loop's socket pair is not (Q1)."""
     client, _ = served
     name = os.readlink(f"/proc/self/fd/{client.fileno()}")
     left, right = socket.socketpair()
@@ -97,7 +98,7 @@ def test_every_call_on_connections_has_numbers() -> None:
     assert syscalls.numbers("x86_64")[44][0] == syscalls.numbers("riscv64")[206][0] == "sendto"
 
 
-# --- faults -------------------------------------------------------------------------------------
+# --- Injected errors -----------------------------------------------------------------------------
 
 
 def faults(text: str, answer: str, stays: bool = False) -> list[tuple[Strike, ...]]:
@@ -106,8 +107,8 @@ def faults(text: str, answer: str, stays: bool = False) -> list[tuple[Strike, ..
     return [it.strikes for it in found]
 
 
-def test_a_call_on_a_connection_fails_as_its_kernel_would_have_it() -> None:
-    """F2: an error of a send or receive ends the connection; EINTR alone does not."""
+def test_a_call_on_a_connection_fails_as_in_the_kernel() -> None:
+    """Every error of a send or a receive ends the connection, except for EINTR (F2)."""
     sent = faults('sendto(5<socket:[11]>, "\\x51", 29, 0, NULL, 0)', "29")
     assert sent == [
         (Strike("sendto", 3, result=29, disconnects=True),),
@@ -129,7 +130,7 @@ def test_a_call_on_a_connection_fails_as_its_kernel_would_have_it() -> None:
 
 @needs_sockets
 def test_a_connection_is_lost_on_both_sides(served: tuple[socket.socket, socket.socket]) -> None:
-    """Q9: the answer that was not read does not come later, and the server learns of the end."""
+    """The unread reply never arrives, and the server sees the end of the connection (Q9)."""
     client, other = served
     other.sendall(b"an answer")
     disconnect(os.getpid(), client.fileno(), receives=True)
@@ -141,8 +142,8 @@ def test_a_connection_is_lost_on_both_sides(served: tuple[socket.socket, socket.
 @pytest.mark.slow
 @needs_sockets
 @needs_strace
-def test_a_store_behind_a_connection_is_held_to_all_but_crash_states() -> None:
-    """Q1, D17: a sound store passes; what needs files of its own is not supported."""
+def test_a_remote_store_gets_every_check_but_crash_states() -> None:
+    """A correct store passes, and the cases that need local files are not supported (Q1, D17)."""
     ids = ("L2-CUT-001", "L2-KILL-001", "L4-OPEN-002", "L5-KILL-001")
     with RemoteStore.serving():
         report = run(load_target(REMOTE, in_process=True), Options(case_ids=ids))
@@ -150,8 +151,10 @@ def test_a_store_behind_a_connection_is_held_to_all_but_crash_states() -> None:
     assert found == {**dict.fromkeys(ids, Verdict.PASS), "L2-CUT-001": Verdict.NOT_SUPPORTED}
 
 
-def test_where_no_socket_can_be_looked_at_nothing_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Q1: NOT MEASURED, for nobody knows whether there is a connection."""
+def test_without_access_to_sockets_nothing_is_measured(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The verdict is NOT MEASURED, because the suite cannot tell whether there is a connection
+    (Q1).
+    """
     monkeypatch.setattr(scope, "taken", Mock(side_effect=PermissionError))
     assert "pidfd_getfd" in str(unseen(Capabilities(), "dead:a"))
     assert isinstance(unseen(Capabilities(), "dead:a"), NotMeasured)
@@ -159,8 +162,8 @@ def test_where_no_socket_can_be_looked_at_nothing_is_said(monkeypatch: pytest.Mo
     assert isinstance(unseen(Capabilities(), "open", lazy=True), NotSupported)
 
 
-def test_who_has_neither_files_nor_a_connection_is_asked_for_no_more() -> None:
-    """Q1: the first case that sees no call on the store tells for all."""
+def test_a_store_without_files_or_connection_is_not_interrupted() -> None:
+    """The first case that sees no call on the store decides for all later cases (Q1)."""
     ids = ("L2-KILL-001", "L5-ADD-001", "L5-READ-001")
     report = run(load_target(EXAMPLE, {"uses_path": False}), Options(case_ids=ids))
     assert {it.verdict for it in report.results} <= {Verdict.NOT_SUPPORTED, Verdict.NOT_MEASURED}

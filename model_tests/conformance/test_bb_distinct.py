@@ -1,4 +1,4 @@
-"""Each fault of a store is named once, with its cause, and with a fix if one was proven."""
+"""The suite reports each bug of a store once, with its cause, and with a fix if it tested one."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def results(store: str, *case_ids: str) -> tuple[Result, ...]:
     return run(load_target(f"faulty_store:{store}"), Options(case_ids=case_ids)).results
 
 
-def test_two_missing_fsyncs_of_one_kind_are_two_faults() -> None:
+def test_two_missing_fsyncs_of_one_kind_are_two_bugs() -> None:
     (found,) = results("TwoRenames", "L3-WAL-001")
     lacks = "through a missing fsync of the directory deferred-store after a rename"
     assert found.signature.splitlines() == [
@@ -47,7 +47,7 @@ def test_two_missing_fsyncs_of_one_kind_are_two_faults() -> None:
         ("InPlace", "calls of add_task that are not atomic together"),
     ],
 )
-def test_one_cause_is_one_fault_at_every_level(store: str, cause: str) -> None:
+def test_one_cause_is_one_bug_at_every_level(store: str, cause: str) -> None:
     """Neither store lacks an fsync, so none is suggested."""
     case_ids = "L1-KILL-001", "L2-CUT-003", "L2-KILL-002", "L3-WAL-001", "L3-WAL-003"
     found = results(store, *case_ids)
@@ -56,8 +56,8 @@ def test_one_cause_is_one_fault_at_every_level(store: str, cause: str) -> None:
     assert not any("fsync" in it.signature or "suggested fix" in it.message for it in found)
 
 
-def test_kills_go_on_behind_the_first_fault() -> None:
-    """Real kills show the same two faults as the recording."""
+def test_kills_continue_after_the_first_bug() -> None:
+    """Real kills show the same two bugs as the recording."""
     both = {"L2-CUT-003", "L2-KILL-002"}
     found = bugs_of(results("HidesAll", *both))
     assert [(it.effect, it.cause, set(it.case_ids)) for it in found] == [
@@ -66,8 +66,8 @@ def test_kills_go_on_behind_the_first_fault() -> None:
     ]
 
 
-def test_a_fault_names_its_file_systems_and_a_model_leaves_the_others_out() -> None:
-    """Every real file system makes the name of a directory durable with a file in it."""
+def test_a_bug_names_its_file_systems_and_a_model_leaves_the_others_out() -> None:
+    """On every real file system, the fsync of a file also makes its new directory durable."""
     target = load_target("faulty_store:ForgetsItsParent")
     portable, ext4 = (
         run(target, Options(case_ids=("L3-WAL-001",), model=it)) for it in ("portable", "ext4")
@@ -87,8 +87,8 @@ def test_an_interruption_is_not_blamed_for_what_happens_without_it(case_id: str)
     assert list(found.values()) == ["not judged: another bug comes first"]
 
 
-def test_failed_calls_go_on_behind_the_first_fault() -> None:
-    """F2. Only a list that is too short is called a loss."""
+def test_injected_errors_continue_after_the_first_bug() -> None:
+    """The report speaks of a loss only if a task is missing from a list (F2)."""
     faults = {it.cause: it.example for it in bugs_of(results("Careless", "L4-TASK-001"))}
     lost = {cause: text.endswith(": a task is lost") for cause, text in faults.items()}
     by_call = {cause.partition(" in ")[0]: is_lost for cause, is_lost in lost.items()}
@@ -105,7 +105,7 @@ def test_a_loss_that_only_posix_allows_names_no_real_file_system() -> None:
     assert found.message.endswith("hit under: portable")
 
 
-def test_schedules_go_on_behind_the_first_fault() -> None:
+def test_schedules_continue_after_the_first_bug() -> None:
     (found,) = results("SharedName", "L5-WAL-005")
     assert set(map(effect_of, found.signature.splitlines())) == {"raises errors", "wrong results"}
 

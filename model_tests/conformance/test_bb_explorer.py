@@ -1,6 +1,6 @@
-"""Stores that are right pass, those that are not are shown with crash state, loss and deployments.
+"""Correct stores pass the crash explorer. For others it shows the crash state and the loss.
 
-Small bounds: the cases of levels 2 and 3 do the same with larger ones.
+The bounds here are small. The cases of levels 2 and 3 do the same with larger ones.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ Explorers = Callable[[Target], Explorer]
 
 @pytest.fixture
 def explorers(tmp_path: Path) -> Iterator[Explorers]:
-    """Makes explorers that leave nothing behind."""
+    """Yield a function that creates explorers, and end them all after the test."""
     made: list[Explorer] = []
 
     def make(target: Target) -> Explorer:
@@ -61,7 +61,7 @@ def explorers(tmp_path: Path) -> Iterator[Explorers]:
     ],
 )
 def test_no_false_alarm(spec: str, explorers: Explorers) -> None:
-    """D17, U3: the engine, a plain store, and SQLite with a rollback journal and with a WAL."""
+    """The engine, a plain store and SQLite in both journal modes all pass (D17, U3)."""
     explorer = explorers(load_target(spec))
     script = Script.of("open task:a dead:a done:a dead:b drop:a")
     assert explorer.host_crashes(script, recoveries=2) is None
@@ -70,7 +70,7 @@ def test_no_false_alarm(spec: str, explorers: Explorers) -> None:
 
 
 def test_sqlite_with_its_default_setting_loses_a_commit(explorers: Explorers) -> None:
-    """D17: `synchronous = FULL` does not make the deletion of the journal durable."""
+    """`synchronous = FULL` does not make the deletion of the journal durable (D17)."""
     explorer = explorers(load_target(f"{SQLITE}:RollbackFull"))
     examples, _ = diagnosed(explorer, "open dead:a dead:b")
     ((cause, failure),) = examples.items()
@@ -119,7 +119,7 @@ def diagnosed(explorer: Explorer, text: str) -> tuple[dict[str, CrashFailure], s
 def test_one_bug_has_one_cause(
     name: str, text: str, cause: str, fix: str, explorers: Explorers
 ) -> None:
-    """An fsync is suggested only where one is missing, and all states are good with it."""
+    """The suite suggests an fsync only if one is missing, and if no bad state remains with it."""
     explorer = explorers(load_target(f"lychgate_conformance.mutants:{name}"))
     examples, suggestion = diagnosed(explorer, text)
     assert list(examples) == [cause]
@@ -127,7 +127,7 @@ def test_one_bug_has_one_cause(
 
 
 def test_a_failure_is_found_over_stdio_as_well(explorers: Explorers) -> None:
-    """The same store behind an adapter, and the adapter's own claims."""
+    """The same store fails behind an adapter, which declares its own capabilities."""
     words = (sys.executable, str(HOME / "python_adapter.py"), f"{SQLITE}:RollbackFull")
     explorer = explorers(load_command(Command(words)))
     failure = explorer.host_crashes(Script.of("open dead:a dead:b"))
@@ -136,7 +136,7 @@ def test_a_failure_is_found_over_stdio_as_well(explorers: Explorers) -> None:
 
 @pytest.mark.slow
 def test_a_successor_builds_on_a_name_that_is_not_durable(explorers: Explorers) -> None:
-    """D32: the first worker is killed between its rename and the fsync of the directory."""
+    """The first worker is killed between its rename and the fsync of the directory (D32)."""
     explorer = explorers(load_target("lychgate_conformance.mutants:trusts-the-name"))
     before, after = Script.of("open dead:a dead:b drop:a"), Script.of("2/open 2/dead:c 2/dead:d")
     kills = crashes_after_kills(explorer, before, after)
@@ -155,7 +155,7 @@ def test_a_successor_builds_on_a_name_that_is_not_durable(explorers: Explorers) 
 def test_a_worker_whose_threads_take_turns_is_killed(
     explorers: Explorers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """F2: the calls of all threads are counted together, so every kill happens."""
+    """The calls of all threads are counted together, so every kill happens (F2)."""
     monkeypatch.syspath_prepend(str(Path(__file__).parent))
     explorer = explorers(load_target("threaded_store:Turns"))
     before, after = Script.of("open dead:a dead:b"), Script.of("2/open 2/dead:c")
@@ -170,28 +170,28 @@ def test_without_strace_nothing_is_measured(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_a_mapped_store_is_not_measured(tmp_path: Path, explorers: Explorers) -> None:
-    """Bytes that change without a call cannot be placed in time."""
+    """Writes through a mapping make no system call, so the suite cannot tell when they happen."""
     target = load_target("lychgate_conformance.mutants.stores.durable:Mapped")
     with pytest.raises(NotMeasured, match="mmap .* a writable shared mapping"):
         explorers(target).host_crashes(Script.of("open dead:a"))
 
 
 def test_what_an_adapter_offers_is_asked_once() -> None:
-    """A backend without `tick` is told from one with `sync`."""
+    """The suite learns that this backend has `sync` but not `tick`."""
     words = (sys.executable, str(HOME / "python_adapter.py"), f"{SQLITE}:Wal")
     methods = load_command(Command(words)).methods
     assert "sync" in methods and "tick" not in methods
 
 
 def test_a_call_that_raises_is_a_failure(explorers: Explorers) -> None:
-    """No script gives a reason to."""
+    """No script contains a call that a correct backend would reject."""
     target = load_target("lychgate_conformance.mutants:unknown-is-an-error")
     with pytest.raises(Failed, match="done:nobody: remove_task raised"):
         explorers(target).run(Script.of("open done:nobody"))
 
 
 def test_kills_happen_and_are_counted(explorers: Explorers) -> None:
-    """A kill that did not happen is no pass."""
+    """A case must not pass because its kill never happened."""
     target = load_target(DURABLE)
     pool = target.new_pool()
     assert pool is not None

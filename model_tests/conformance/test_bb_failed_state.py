@@ -1,4 +1,6 @@
-"""A failing crash state stands in the report and can be put before the adapter again."""
+"""A report contains the failing crash state, and `lychgate replay` gives it to the
+backend again.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ MUTANT = "lychgate_conformance.mutants:dead-not-fsynced"
 
 @pytest.fixture(scope="module")
 def report(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A report in which the dead task that was acknowledged is lost."""
+    """Return the path of a report in which an acknowledged dead task is lost."""
     if strace_path() is None:
         pytest.skip("needs strace: install the package of that name")
     found = run(load_target(MUTANT), Options(case_ids=("L3-DLQ-001",)))
@@ -34,10 +36,12 @@ def report(tmp_path_factory: pytest.TempPathFactory) -> Path:
 Captured = pytest.CaptureFixture[str]
 
 
-def test_the_crash_state_is_put_before_the_adapter_again(
+def test_the_crash_state_is_given_to_the_adapter_again(
     report: Path, tmp_path: Path, capsys: Captured
 ) -> None:
-    """D17: the same bytes, and the same is seen; the files can be had as well."""
+    """The replay uses the same bytes and sees the same result, and `--keep` saves the
+    files (D17).
+    """
     (result,) = json.loads(report.read_text())["results"]
     digest = result["image"]["digest"]
     assert f"crash state {digest}:" in result["message"]
@@ -50,7 +54,7 @@ def test_the_crash_state_is_put_before_the_adapter_again(
     assert main(words) == 4 and "is not empty" in capsys.readouterr().err
 
 
-def test_what_is_seen_otherwise_is_told(report: Path, tmp_path: Path, capsys: Captured) -> None:
+def test_a_different_result_is_reported(report: Path, tmp_path: Path, capsys: Captured) -> None:
     changed = json.loads(report.read_text())
     crash_state = changed["results"][0]["image"]
     crash_state["seen"] = "dead=['a'] waiting=[]"
@@ -76,7 +80,7 @@ def test_an_unknown_digest_is_refused(report: Path, capsys: Captured) -> None:
     assert "there are: " in capsys.readouterr().err
 
 
-def test_a_report_with_a_strange_crash_state_is_none(report: Path) -> None:
+def test_a_report_with_an_invalid_crash_state_is_rejected(report: Path) -> None:
     changed = json.loads(report.read_text())
     assert load("report-1").problem(changed) is None
     del changed["results"][0]["image"]["seen"]

@@ -1,6 +1,6 @@
-"""Calls that are made to fail: the table, the plan, what counts as happened, and what is judged.
+"""Test how the suite plans injected errors, confirms that they happened, and judges the result.
 
-Small plans: the cases of level 4 do the same with larger ones.
+The plans here are small. The cases of level 4 do the same with larger ones.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ Faulters = Callable[..., FaultRunner]
 
 @pytest.fixture
 def faulters(tmp_path: Path) -> Iterator[Faulters]:
-    """Makes faulters that leave nothing behind."""
+    """Yield a function that creates runners, and end them all after the test."""
     made: list[tuple[FaultRunner, HostPool]] = []
 
     def make(spec: str, records: bool = False, other: bool = False) -> FaultRunner:
@@ -62,7 +62,7 @@ def faulters(tmp_path: Path) -> Iterator[Faulters]:
 
 
 def fault_of(faulter: FaultRunner, script: Script, call: str, role: str, errno: str) -> Fault:
-    """The first fault of a script with these words."""
+    """Return the first planned error with this system call, file role and errno."""
     found, _ = faulter.study(script)
     wanted = (it for it in failing(found) if it.kind[1:] == (call, role, errno))
     return next(wanted)
@@ -74,7 +74,7 @@ def broken(faulter: FaultRunner, script: Script, fault: Fault) -> FaultFailure |
     return judge(faulter.explorer, faulter.setup, found)
 
 
-# --- the table and the plan ---------------------------------------------------------------------
+# --- The table of errors, and the plan -----------------------------------------------------------
 
 
 def call(name: str, *args: str) -> Syscall:
@@ -86,7 +86,7 @@ def names(it: Syscall) -> list[str]:
 
 
 def test_errors_depend_on_the_arguments() -> None:
-    """F2: what cannot fail that way is not made to."""
+    """The suite injects only errors that the call could really return (F2)."""
     assert "ENOSPC" in names(call("openat", "AT_FDCWD", '"a"', "O_RDWR|O_CREAT", "0600"))
     assert "ENOSPC" not in names(call("openat", "AT_FDCWD", '"a"', "O_RDONLY"))
     assert names(call("flock", "3", "LOCK_UN")) == []
@@ -97,12 +97,12 @@ def test_errors_depend_on_the_arguments() -> None:
     assert names(call("close", "3")) == [], "strace would leave it open"
 
 
-def test_what_stays_is_in_the_table() -> None:
+def test_every_lasting_error_is_in_the_table() -> None:
     assert set(FAILING) >= STAYING
 
 
 def test_the_first_of_every_kind_comes_first() -> None:
-    """Whatever is left out, nothing of a kind that was not tried at all."""
+    """If the plan is cut short, it has still tried one error of every kind."""
     found = [
         Site(call("fsync", "3"), when, when - 1, "dead", "dead" if when < 4 else "drop")
         for when in range(1, 6)
@@ -114,7 +114,7 @@ def test_the_first_of_every_kind_comes_first() -> None:
 
 
 def test_a_budget_is_shared_out_among_the_cases_that_are_left() -> None:
-    """What a case does not use the next ones may; without a budget nothing more is tried."""
+    """Later cases may use the time that a case leaves. Without a budget, none gets extra time."""
     assert StopRule(None).share_s(3) is None and not CaseClock(60.0).has_share()
     share_s = StopRule(3600.0).share_s(3)
     assert share_s is not None and 0 < share_s <= 1200
@@ -122,7 +122,7 @@ def test_a_budget_is_shared_out_among_the_cases_that_are_left() -> None:
     assert clock.has_share() and clock.left() > 0, "and the case's own time grows with it"
 
 
-# --- words that raise ---------------------------------------------------------------------------
+# --- Operations that raise -----------------------------------------------------------------------
 
 
 def answered(text: str, answers: list[object]) -> list[Answered]:
@@ -150,8 +150,11 @@ def raised(definite: bool | None) -> object:
 
 
 @pytest.mark.parametrize(("definite", "counts"), [(True, {0}), (False, {0, 1}), (None, {0, 1})])
-def test_an_error_is_held_to_what_it_says(definite: bool | None, counts: set[int]) -> None:
-    """F2, D17: nothing happened, or it may have happened."""
+def test_the_suite_checks_what_an_error_says(definite: bool | None, counts: set[int]) -> None:
+    """A definite error means that nothing happened.
+
+    After any other, the call may have happened (F2, D17).
+    """
     history = TaskScriptHistory(
         answered("open dead:a", [OK, raised(definite)]), Capabilities(), 0.0
     )
@@ -159,7 +162,7 @@ def test_an_error_is_held_to_what_it_says(definite: bool | None, counts: set[int
 
 
 def test_an_open_that_could_not_read_takes_over_a_part() -> None:
-    """W14: one unreadable file never stops the others, and the next open finds it."""
+    """One unreadable file does not block the others, and the next open finds it (W14)."""
     words = answered("open task:a close open pending", [OK, {"ok": "a"}, OK, OK, {"ok": []}])
     assert TaskScriptHistory(words, Capabilities(), 0.0).contradiction() is not None
     words[3] = Answered(words[3].word, None, OK, alone=False)
@@ -168,12 +171,12 @@ def test_an_open_that_could_not_read_takes_over_a_part() -> None:
     assert {len(it.pending) for it in history.views(5, False)} == {1}
 
 
-# --- runs ---------------------------------------------------------------------------------------
+# --- Runs ----------------------------------------------------------------------------------------
 
 
 @needs_strace
 def test_a_failed_write_raises_and_the_store_goes_on(faulters: Faulters) -> None:
-    """F2, D10: and what is told of it is that nothing happened."""
+    """The error is definite, and the store works afterwards (F2, D10)."""
     faulter, script = faulters("disk"), Script.of("open dead:a dead:b")
     fault = fault_of(faulter, script, "write", "deferred-dead_tasks-*", "ENOSPC")
     found = faulter.run(script, fault)
@@ -185,7 +188,7 @@ def test_a_failed_write_raises_and_the_store_goes_on(faulters: Faulters) -> None
 
 
 @needs_strace
-def test_a_fault_that_does_not_happen_does_not_count(faulters: Faulters) -> None:
+def test_an_injection_that_does_not_happen_does_not_count(faulters: Faulters) -> None:
     faulter, script = faulters(DURABLE), Script.of("open dead:a")
     faulter.study(script)
     fault = Fault("none", ("",), 0, strikes=(Strike("rename", 99, "EIO"),))
@@ -198,7 +201,10 @@ def test_a_fault_that_does_not_happen_does_not_count(faulters: Faulters) -> None
 def test_calls_of_all_threads_are_counted_together(
     records: bool, faulters: Faulters, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """F2: the second fsync fails whichever thread makes it; if it stays, later ones do, too."""
+    """The second fsync fails in whichever thread makes it.
+
+    A lasting error also hits later ones (F2).
+    """
     monkeypatch.syspath_prepend(str(Path(__file__).parent))
     faulter = faulters("threaded_store:Turns", records)
     script = Script.of("open dead:a dead:b dead:c")
@@ -218,7 +224,7 @@ def test_calls_of_all_threads_are_counted_together(
 def test_calls_on_a_connection_are_counted_for_all_threads(
     faulters: Faulters, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """F2, Q9: each send fails in the word for which it was planned, whichever thread makes it."""
+    """Each send fails in the operation for which it was planned, in whichever thread (F2, Q9)."""
     monkeypatch.syspath_prepend(str(Path(__file__).parent))
     with RemoteStore.serving():
         faulter, script = faulters("threaded_store:RemoteTurns"), Script.of("open dead:a dead:b")
@@ -230,7 +236,7 @@ def test_calls_on_a_connection_are_counted_for_all_threads(
 
 @needs_strace
 def test_a_short_write_is_a_real_one(faulters: Faulters) -> None:
-    """The file ends where it was cut, and no limit is left afterwards."""
+    """The kernel really cuts the write short, and the size limit is lifted afterwards."""
     faulter, script = faulters(DURABLE), Script.of("open dead:a")
     found, recording = faulter.study(script)
     fault = next(it for it in short_writes(found, recording) if "-dead" in it.kind[2])
@@ -244,7 +250,9 @@ def test_a_short_write_is_a_real_one(faulters: Faulters) -> None:
 
 @needs_strace
 def test_a_short_write_whose_rest_is_written(faulters: Faulters) -> None:
-    """W8: as a signal leaves it; the process stands still until the limit is gone."""
+    """As after a signal, the next write succeeds, because the suite lifts the limit in between
+    (W8).
+    """
     faulter = faulters(f"{MUTANTS}:short-write-begun-anew")
     script = Script.of("open dead:a")
     found, recording = faulter.study(script)
@@ -255,7 +263,7 @@ def test_a_short_write_whose_rest_is_written(faulters: Faulters) -> None:
 
 @needs_strace
 def test_what_a_failed_fsync_loses_is_lost_though_the_next_one_works(faulters: Faulters) -> None:
-    """W9, F2: the cache shows it, the disk does not have it; the failure shows both."""
+    """The data is in the cache but not on the disk, and the report shows both facts (W9, F2)."""
     faulter = faulters(f"{MUTANTS}:fsync-tried-again", records=True)
     script = Script.of("open dead:a dead:b")
     problem = broken(faulter, script, fault_of(faulter, script, "fsync", "deferred-dead", "EIO"))
@@ -267,7 +275,7 @@ def test_what_a_failed_fsync_loses_is_lost_though_the_next_one_works(faulters: F
 
 @needs_strace
 def test_a_lock_that_is_left_taken_is_seen_by_another_process(faulters: Faulters) -> None:
-    """D10, F2."""
+    """A second process detects a lock that an error has left held (D10, F2)."""
     faulter = faulters(f"{MUTANTS}:lock-kept-after-an-error", other=True)
     script = Script.of("open dead:a")
     problem = broken(faulter, script, fault_of(faulter, script, "fsync", "deferred-dead", "EIO"))
@@ -276,7 +284,7 @@ def test_a_lock_that_is_left_taken_is_seen_by_another_process(faulters: Faulters
 
 @needs_strace
 def test_an_adapter_that_dies_has_failed(faulters: Faulters) -> None:
-    """A crash is never an expected refusal."""
+    """A crash never counts as the refusal that a case expects."""
     faulter = faulters(f"{MUTANTS}:dies-of-errors")
     script = Script.of("open dead:a dead:b dead:c")
     limit = Limit(resource.RLIMIT_FSIZE, 0)

@@ -1,6 +1,6 @@
-"""Level 5: workers are really stopped where it says, others really go on, and faults are found.
+"""Level 5 pauses a worker at the requested call, lets the others run, and finds races.
 
-One schedule or two each; the cases of level 5 try every place.
+Each test here runs one or two schedules. The cases of level 5 try every position.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ Runners = Callable[[Target], ScheduleRunner]
 
 @pytest.fixture
 def runners() -> Iterator[Runners]:
-    """Makes runners that leave nothing behind."""
+    """Yield a function that creates runners, and end them all after the test."""
     ends: list[Callable[[], None]] = []
 
     def make(target: Target) -> ScheduleRunner:
@@ -61,13 +61,13 @@ def test_a_schedule_is_its_text(text: str) -> None:
 @pytest.mark.parametrize(
     "text", ["", "open", "open | dead:a", "open | 2/dead:a @1 | ", "open | dead:a @1 | dead:b"]
 )
-def test_what_is_no_schedule_is_refused(text: str) -> None:
+def test_an_invalid_schedule_is_refused(text: str) -> None:
     with pytest.raises(ValueError):
         Schedule.of(text)
 
 
-def test_a_worker_stands_before_the_call_that_was_asked_for(runners: Runners) -> None:
-    """D13: what others want meanwhile waits for the lock, and is done after it."""
+def test_a_worker_is_paused_before_the_requested_call(runners: Runners) -> None:
+    """The other worker waits for the lock, and finishes after the paused one (D13)."""
     runner = runners(load_target(DURABLE))
     whole = runner.play(Schedule.of("open | dead:a @answer | "))
     assert whole.happened and not whole.problem
@@ -82,13 +82,13 @@ def test_a_worker_stands_before_the_call_that_was_asked_for(runners: Runners) ->
     assert order == ["2/dead:b   (waits)", "dead:a", "2/dead:b"]
 
 
-def test_a_stop_that_did_not_happen_is_told(runners: Runners) -> None:
+def test_a_pause_that_did_not_happen_is_reported(runners: Runners) -> None:
     played = runners(load_target(DURABLE)).play(Schedule.of("open 2/open | dead:a @99 | 2/dead:b"))
     assert not played.happened and not played.stops and not played.problem
 
 
-def test_who_is_killed_where_it_stands_may_have_done_its_word(runners: Runners) -> None:
-    """D17: with its last call done the record is there, before its first it is not."""
+def test_a_worker_killed_in_a_pause_may_have_done_its_operation(runners: Runners) -> None:
+    """The record exists after the worker's last system call, and not before its first (D17)."""
     runner = runners(load_target(DURABLE))
     seen = {}
     for place in ("1", "answer"):
@@ -99,7 +99,9 @@ def test_who_is_killed_where_it_stands_may_have_done_its_word(runners: Runners) 
 
 
 def test_two_stops_show_two_holders_of_one_lock(runners: Runners) -> None:
-    """D24: a lock file that is unlinked on release; the same schedule on a store that keeps it."""
+    """A store that unlinks its lock file fails this schedule, and one that keeps it
+    passes (D24).
+    """
     text = "open 2/open 3/open | dead:b @2,5 | 2/drop:a | 3/dead:c"
     played = runners(load_target(f"{MUTANTS}:lock-file-unlinked")).play(Schedule.of(text))
     assert "no order of the calls explains" in played.problem and played.crash_state is not None
@@ -108,7 +110,7 @@ def test_two_stops_show_two_holders_of_one_lock(runners: Runners) -> None:
 
 @pytest.mark.slow
 def test_the_engine_and_the_control_are_not_blamed() -> None:
-    """D13, D12, W11, D9: the cases themselves, a few of them."""
+    """Both pass a sample of the real cases (D13, D12, W11, D9)."""
     cases = {"disk": ("L5-REM-001", "L5-WAL-002"), DURABLE: ("L5-INIT-001", "L5-KILL-001")}
     for spec, ids in cases.items():
         report = run(load_target(spec), Options(case_ids=ids))
@@ -118,7 +120,7 @@ def test_the_engine_and_the_control_are_not_blamed() -> None:
 
 
 def test_a_failure_names_the_schedule_that_shows_it() -> None:
-    """D20: the replay plays one schedule, not all, and fails as before."""
+    """The replay command runs only that schedule, and fails in the same way (D20)."""
     target = load_target(f"{MUTANTS}:locks-its-data")
     (failed,) = run(target, Options(case_ids=("L5-ADD-002",))).results
     assert failed.verdict is Verdict.FAIL and "schedule: open" in failed.message
@@ -130,8 +132,11 @@ def test_a_failure_names_the_schedule_that_shows_it() -> None:
     assert " | dead:c @" in failed.replay[place] and "files at the end:" in again.message
 
 
-def test_a_store_in_c_without_a_fault_is_not_blamed(tmp_path: Path) -> None:
-    """D13: the shipped adapter; `mutants/languages.txt` has it with faults that level 5 finds."""
+def test_a_correct_store_in_c_is_not_blamed(tmp_path: Path) -> None:
+    """The example adapter passes.
+
+    `mutants/languages.txt` adds bugs to it that level 5 finds (D13).
+    """
     if shutil.which("cc") is None:
         pytest.skip("c is not installed: no cc on PATH")
     target = load_command(LANGUAGES["c"].command(tmp_path))
@@ -140,8 +145,8 @@ def test_a_store_in_c_without_a_fault_is_not_blamed(tmp_path: Path) -> None:
     assert [it.verdict for it in report.results] == [Verdict.PASS] * len(ids)
 
 
-def test_two_who_make_the_tables_of_sqlite_at_once(runners: Runners) -> None:
-    """Q3, Q10: both switch to the write-ahead log; the one that SQLite refuses tries again."""
+def test_two_workers_create_the_tables_of_sqlite_at_once(runners: Runners) -> None:
+    """Both workers switch to WAL mode, and the one that SQLite refuses tries again (Q3, Q10)."""
     runner = runners(load_target("sqlite"))
     whole = runner.play(Schedule.of(" | open @answer | "))
     calls = whole.stops[0].calls
@@ -160,7 +165,7 @@ def test_a_machine_whose_calls_are_not_known_measures_nothing(
 
 
 def test_a_word_without_a_call_on_the_store_is_not_measured() -> None:
-    """A stop that cannot happen is no pass."""
+    """A case must not pass because its pause could not happen."""
     (found,) = run(
         load_target("lychgate_conformance.mutants.stores.durable:Durable", {"uses_path": True}),
         Options(case_ids=("L5-ADD-001",), schedule="open 2/open | dead:a @99 | 2/list"),

@@ -1,6 +1,7 @@
-"""Small programs under strace: what they did to their files is explained to the last byte.
+"""Record small programs with strace, and explain every byte that they leave in their files.
 
-`record` compares the files that it predicts with the real ones, so a test that ends has passed.
+`record` compares the files that it predicts with the real ones, and raises if they differ. A test
+that only records a program therefore checks something, too.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ pytestmark = pytest.mark.skipif(
 def recorded(
     tmp_path: Path, program: str, *, quick: bool = True, inject: Sequence[str] = ()
 ) -> Recording:
-    """What a Python program did in its working directory, `world`."""
+    """Run a Python program under strace, and return what it did in its directory `world`."""
     world = tmp_path / "world"
     world.mkdir(exist_ok=True)
     start = snapshot(world)
@@ -208,7 +209,7 @@ put("a", b"old")
     ],
 )
 def test_what_everyday_programs_do_is_followed(program: str, tmp_path: Path) -> None:
-    """The one replay gives the real files, with their permissions."""
+    """Replaying the recording gives the real files, with their permissions."""
     (tmp_path / "template").write_text("template")
     (tmp_path / "tree/below").mkdir(parents=True)
     (tmp_path / "tree/below/leaf").write_text("leaf")
@@ -244,7 +245,7 @@ db.execute("INSERT INTO t VALUES (1)"); os._exit(0)
 
 
 def test_files_that_change_without_a_call_make_a_recording_worthless(tmp_path: Path) -> None:
-    """Somebody who is not traced wrote into the directory."""
+    """A process that was not traced has written into the directory."""
     world = tmp_path / "world"
     world.mkdir()
     output = tmp_path / "trace"
@@ -256,12 +257,17 @@ def test_files_that_change_without_a_call_make_a_recording_worthless(tmp_path: P
 
 
 def lines_of(pid: int, *calls: tuple[int, int, str]) -> list[str]:
-    """Calls of one strace: entry and end in nanoseconds, and the text up to the result."""
+    """Return lines of strace output.
+
+    Each call has a start and an end in nanoseconds, and a text.
+    """
     return [f"{pid}  0.{begun:09} {text} <0.{end - begun:09}>" for begun, end, text in calls]
 
 
-def test_an_answer_stands_before_what_it_caused(tmp_path: Path) -> None:
-    """The end of a call is noted late on a busy machine, by the strace of another process."""
+def test_a_reply_is_ordered_before_what_it_caused(tmp_path: Path) -> None:
+    """On a busy machine, strace may log the end of a write after another process has reacted
+    to it.
+    """
     world = tmp_path / "world"
     world.mkdir()
     (world / "a").touch()
@@ -297,7 +303,7 @@ def test_a_sync_counts_when_it_returns_and_covers_what_came_before_it(tmp_path: 
 
 
 def test_nothing_is_read_through_what_an_adapter_leaves(tmp_path: Path) -> None:
-    """F3: a symlink is what it says, never what it leads to; a pipe is not waited for."""
+    """A snapshot records a symlink without following it, and does not block on a FIFO (F3)."""
     (tmp_path / "outside").write_text("not ours")
     world = tmp_path / "world"
     world.mkdir()
@@ -313,15 +319,20 @@ def test_nothing_is_read_through_what_an_adapter_leaves(tmp_path: Path) -> None:
         ("os.mkdir('new')", True),
         ("os.unlink('old')", True),
         ("os.rename('old', 'new')", True),
-        ("os.fsync(os.open('new', os.O_CREAT))", False),  # its name is durable
-        ("os.fsync(os.open('old', 0)); os.rename('old', 'new')", False),  # the next one fails, too
-        ("os.mkdir('new'); sync(); os.mkdir('newer')", False),  # btrfs allows no such change
+        # The file's fsync has made its name durable.
+        ("os.fsync(os.open('new', os.O_CREAT))", False),
+        # The next fsync fails, too.
+        ("os.fsync(os.open('old', 0)); os.rename('old', 'new')", False),
+        # After the failure, btrfs rejects this change.
+        ("os.mkdir('new'); sync(); os.mkdir('newer')", False),
     ],
 )
 def test_on_btrfs_a_directory_may_be_lost_though_the_second_fsync_works(
     change: str, is_hollow: bool, tmp_path: Path
 ) -> None:
-    """F2: as measured. ext4 and xfs fail every later fsync, so their models believe a success."""
+    """We measured this on btrfs. ext4 and xfs fail every later fsync, so a success is
+    trusted (F2).
+    """
     (tmp_path / "world").mkdir()
     (tmp_path / "world/old").touch()
     program = f"""

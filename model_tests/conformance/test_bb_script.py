@@ -1,4 +1,4 @@
-"""Scripts, and what the oracle allows after a crash in the middle of one (D17, W3, D29)."""
+"""Test scripts, and what the oracle allows after a crash in the middle of one (D17, W3, D29)."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ ALL_METHODS = {*REQUIRED, *OPTIONAL}
 
 
 def history(text: str, frequency: float = 0.0, **capabilities: object) -> TaskScriptHistory:
-    """A history in which every word was acknowledged, one micro-op each."""
+    """Return a history in which each operation was acknowledged, and takes one entry of the log."""
     answered = []
     for place, word in enumerate(Script.of(text).words):
         plain = word.kind in ("open", "exit")
@@ -41,7 +41,7 @@ def history(text: str, frequency: float = 0.0, **capabilities: object) -> TaskSc
 
 
 Ids = tuple[tuple[str, ...], tuple[str, ...]]
-"""Dead and waiting ids."""
+"""These are the ids of the dead tasks and of the waiting tasks."""
 
 
 def ids(view: View) -> Ids:
@@ -60,8 +60,8 @@ def test_words_and_their_text() -> None:
         parse_words("open add:a")
 
 
-def test_the_word_in_flight_may_have_happened_or_not() -> None:
-    """D17: before an add returns the record is there or not; afterwards it is there."""
+def test_the_operation_in_flight_may_have_happened_or_not() -> None:
+    """The record may exist before its add returns, and must exist afterwards (D17)."""
     answered = history("open dead:a dead:b")
     assert seen(answered, 0) == {((), ())}
     assert seen(answered, 1) == {((), ()), (("a",), ())}
@@ -70,7 +70,7 @@ def test_the_word_in_flight_may_have_happened_or_not() -> None:
 
 
 def test_a_batched_task_is_durable_with_the_next_sync() -> None:
-    """W3: what was acknowledged and not fsynced may be lost by the host, never by the process."""
+    """A power cut may lose an acknowledged task before its fsync, but a kill may not (W3)."""
     answered = history("open task:a sync task:b", 3600.0)
     assert seen(answered, 2) == {((), ()), ((), ("a",))}
     assert seen(answered, 2, host_crash=False) == {((), ("a",))}
@@ -92,14 +92,14 @@ def test_policies_of_fsync() -> None:
 
 
 def test_a_handoff_never_loses_the_task() -> None:
-    """U3: at every moment the task is waiting or dead."""
+    """At every moment the task is waiting or dead (U3)."""
     answered = history("open task:a dead:a done:a")
     for acked in range(2, 5):
         assert all("a" in (*dead, *tasks) for dead, tasks in seen(answered, acked))
 
 
 def test_what_a_recovery_showed_as_absent_stays_absent() -> None:
-    """D29."""
+    """A record that was absent after one recovery cannot appear after the next (D29)."""
     answered = history("open dead:a dead:b")
     states = answered.states(2, True)
     shown = next(it for it in answered.views(2, True) if len(it.dead) == 1)
@@ -129,7 +129,9 @@ def test_acknowledged_words_by_log_length() -> None:
     ],
 )
 def test_a_script_is_fitted_to_its_backend(text: str, lacks: str, expected: str) -> None:
-    """D1, D2: timed work is a part of every script, and a method that is lacking of none."""
+    """A script leaves out the methods that the backend lacks, and uses `tick` if it exists (D1,
+    D2).
+    """
     methods = ALL_METHODS - set(lacks.split())
     assert " ".join(map(str, fitted(parse_words(text), methods))) == expected
 

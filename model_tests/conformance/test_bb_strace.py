@@ -1,4 +1,4 @@
-"""strace's output, line by line: whole, cut in two, killed, strange."""
+"""Parse strace's output, including calls that are split, killed or malformed."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ T1 = "1700000000.000005000"
 
 
 def one(*lines: str) -> Syscall:
-    """The only call of some lines."""
+    """Parse these lines, and return the only call in them."""
     (call,) = [it for it in parse(lines) if isinstance(it, Syscall)]
     return call
 
@@ -92,7 +92,7 @@ def test_a_result_in_hexadecimal() -> None:
     "line", ["", "strace: out of memory", f"7  {T0} what", f"7  {T0} <... write resumed>) = 1"]
 )
 def test_strange_lines_are_errors(line: str) -> None:
-    """Nothing is skipped: what was not read may have been a write."""
+    """The parser skips no line, because a skipped line might have been a write."""
     with pytest.raises(TraceError):
         list(parse([line]))
 

@@ -1,4 +1,4 @@
-"""`lychgate conform`: exit codes, words, reports, bad input."""
+"""Test the exit codes, messages and reports of `lychgate conform`, also with bad input."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ class Dies(Control):
 
 @pytest.fixture
 def bad(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
-    """The name of an importable module of backends that are no good."""
+    """Return the name of an importable module that contains broken backends."""
     name = f"bad_{tmp_path.name.replace('-', '_')}"
     (tmp_path / f"{name}.py").write_text(BAD)
     monkeypatch.syspath_prepend(str(tmp_path))
@@ -157,17 +157,19 @@ def test_nothing_tried_is_inconclusive(capsys: pytest.CaptureFixture[str]) -> No
     assert conform(CONTROL, "--case", "L0-DMG-001") == 2
 
 
-def test_claims_can_be_set(capsys: pytest.CaptureFixture[str]) -> None:
+def test_capabilities_can_be_set(capsys: pytest.CaptureFixture[str]) -> None:
     assert conform(CONTROL, "--case", "L0-TEXT-001", "--capability", "caller_ids=no") == 2
     assert "not supported: caller_ids" in capsys.readouterr().out
 
 
-def test_what_the_backend_prints_is_no_reply(bad: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_what_the_backend_prints_is_not_taken_for_a_reply(
+    bad: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     assert conform(f"{bad}:Noisy", "--case", "L0-ADD-003") == 0
 
 
 def test_a_backend_that_dies_has_failed(bad: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """A crash is never an expected refusal, and the next case has a new process."""
+    """A crash never counts as an expected refusal, and the next case gets a new process."""
     assert conform(f"{bad}:Dies", "--case", "L0-REM-002", "--case", "L0-ADD-001") == 1
     out = capsys.readouterr().out
     assert "SIGSEGV" in out and "FAIL  L0-REM-002" in out and "L0-ADD-001" not in out
@@ -189,7 +191,9 @@ def test_a_method_that_is_lacking_is_not_supported(
     bad: str,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """D2: its cases are listed as such; the others go without it, also where calls are mixed."""
+    """The cases that need the method are listed as not supported, and the others run without it
+    (D2).
+    """
     case_id, method = lacking
     chosen = [word for it in (*tried, case_id) for word in ("--case", it)]
     assert conform(f"{bad}:{name}", *chosen, "--json") == 0
@@ -202,7 +206,7 @@ def test_a_method_that_is_lacking_is_not_supported(
 def test_smoke_leaves_out_a_method_that_is_lacking(
     bad: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Over the protocol the method is unsupported."""
+    """The adapter reports the missing method as unsupported."""
     monkeypatch.setenv("PYTHONPATH", os.pathsep.join(sys.path))
     assert main(["smoke", f"{bad}:NoDead"]) == 0
     assert "the backend has no add_dead_task()" in capsys.readouterr().out
@@ -222,10 +226,10 @@ FAULTS = {
 
 
 @pytest.mark.parametrize("name", FAULTS)
-def test_a_fault_of_the_adapter_is_one_line(
+def test_an_error_of_the_adapter_is_one_line(
     name: str, bad: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Exit code 3, no traceback; `--debug` shows one where there is one."""
+    """The command exits with 3, and prints no traceback unless `--debug` is given."""
     assert conform(f"{bad}:{name}") == 3
     captured = capsys.readouterr()
     assert FAULTS[name] in captured.err and captured.err.count("\n") == 1 and captured.out == ""
@@ -260,7 +264,7 @@ def test_a_wrong_command_line_is_one_line(
     assert USAGE[words] in captured.err and captured.err.count("\n") == 1 and captured.out == ""
 
 
-def test_a_path_that_cannot_be_used_is_a_fault(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_path_that_cannot_be_used_is_a_tool_error(capsys: pytest.CaptureFixture[str]) -> None:
     assert conform("disk", "--path", "/proc/nowhere") == 3
     assert "cannot be written to" in capsys.readouterr().err
 

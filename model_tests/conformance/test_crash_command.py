@@ -1,4 +1,4 @@
-"""`lychgate crash` and `crash_states` on real programs under strace (F1)."""
+"""Run `lychgate crash` and the fixture `crash_states` on real programs under strace (F1)."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def _program(sync: str = "", sync_directory: str = "") -> list[str]:
     return [sys.executable, "-S", "-c", SAVE.format(sync=sync, sync_directory=sync_directory)]
 
 
-def test_a_finding_names_the_calls_and_the_cure(
+def test_a_finding_names_the_calls_and_the_fix(
     place: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
     page = place.parent / "page.html"
@@ -70,7 +70,7 @@ def test_a_finding_names_the_calls_and_the_cure(
 def test_a_finding_can_be_replayed_without_the_program(
     place: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """The files have changed since then; the finding is the same."""
+    """The replay shows the same finding although the real files have changed."""
     assert main(["crash", "--", *_program()]) == 1
     first, second = re.findall(r"(?m)^f may.*$", shown := capfd.readouterr().out)
     _, *words = shlex.split(shown.rpartition("replay: ")[2].partition("\n")[0])
@@ -91,7 +91,7 @@ def test_the_suggested_fix_helps(place: Path, capfd: pytest.CaptureFixture[str])
 
 
 def test_a_checker_judges_the_reports(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    """Without an fsync of the directory the old version may be back after `saved`."""
+    """Without a directory fsync, the old version may come back after the program prints `saved`."""
     check = place.parent / "check.sh"
     check.write_text(
         '[ -z "$LYCHGATE_REPORTED" ] || [ "$(cat f)" = new ] || { echo "lost"; exit 1; }'
@@ -130,7 +130,7 @@ def test_the_verdict_for_one_file_system(place: Path, check: list[str]) -> None:
 
 
 def test_sqlite_raises_no_false_alarm(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    """Its default journal mode, with a report after each commit."""
+    """SQLite runs in its default journal mode, and the program reports each commit."""
     program = (
         "import sqlite3\n"
         "base = sqlite3.connect('shop.db')\n"
@@ -154,7 +154,7 @@ def test_sqlite_raises_no_false_alarm(place: Path, capfd: pytest.CaptureFixture[
         (["crash", "--check", "no-such-checker", "--", "true"], 4, "there is no checker"),
     ],
 )
-def test_a_wrong_call_is_told_in_one_line(
+def test_a_wrong_call_is_reported_in_one_line(
     words: list[str], code: int, says: str, place: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
     assert main(words) == code
@@ -216,7 +216,9 @@ def test_a_checker_that_reads_a_real_file_is_not_believed(
     assert "the checker opens the real f" in capfd.readouterr().err
 
 
-def test_an_error_of_the_tool_is_no_finding(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_error_of_the_tool_is_not_a_finding(
+    place: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("lychgate_tools.crash.judge", lambda *_: 1 // 0)
     assert main(["crash", "--", *_program()]) == 3
 
@@ -239,7 +241,7 @@ def test_our_own_output_may_go_to_a_file_in_the_directory(place: Path) -> None:
 def test_an_msync_orders_only_the_pages_that_it_names(
     stores: str, code: int, place: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """The first page may be set only if the second is."""
+    """The checker requires that the first page is changed only if the second one is."""
     (place / "db").write_bytes(bytes(8192))
     program = "import mmap; f = open('db', 'r+b'); m = mmap.mmap(f.fileno(), 0); " + stores
     test = "d = open('db', 'rb').read(); assert d[0] <= d[4096]"
@@ -266,7 +268,7 @@ def test_the_fixture_shows_every_state(crash_states: CrashStates) -> None:
 
 
 def test_states_after_the_return(crash_states: CrashStates) -> None:
-    """The name is not durable before the directory is: the old version may be back."""
+    """The rename is not durable without a directory fsync, so the old version may come back."""
     _save("f", "old", True)
     states = crash_states(lambda: _save("f", "new", True), after_return=True)
     assert {(state / "f").read_text() for state in states} == {"old", "new"}

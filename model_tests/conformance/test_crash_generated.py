@@ -1,8 +1,9 @@
-"""`lychgate crash` on programs that nobody chose.
+"""Run `lychgate crash` on programs that Hypothesis generates.
 
-Hypothesis writes programs from safe patterns. Each must pass. Without one of its necessary syncs it
-must fail, and the suggested fix must be that sync. On small programs, the verdict must equal that
-of trying every crash state of the exhaustive enumerator against what the program has promised.
+A program that is built from safe patterns must pass. If one of its necessary syncs is removed, it
+must fail, and the suggested fix must be that sync. On small programs, the verdict must equal the
+result of checking every crash state of the exhaustive enumerator against what the program has
+reported.
 """
 
 from __future__ import annotations
@@ -162,7 +163,7 @@ def test_a_log_with_commit_records_needs_both_syncs(size: int, rounds: int, choi
     _must_pass_and_then_fail(lines, {"log": b""}, syncs[choice % len(syncs)], checker)
 
 
-# --- small programs, against every crash state ----------------------------------------------------
+# --- Small programs, compared with every crash state ---------------------------------------------
 
 STEPS = st.tuples(
     st.sampled_from(["replace", "append", "rewrite", "unlink and rename"]),
@@ -177,7 +178,9 @@ STEPS = st.tuples(
 def test_the_verdict_equals_that_of_brute_force(
     steps: list[tuple[str, int, list[str], bool]], model: str
 ) -> None:
-    """`f` must hold a version since the last report, and `log` must keep what was reported."""
+    """`f` must be no older than its last reported version, and `log` must keep what
+    was reported.
+    """
     disk = crash_state_of({"f": b"old", "log": b"first"}).mount()
     root = disk.nodes[ROOT].entries
     versions, reported = [b"old"], [(0, 0, b"first")]
@@ -218,7 +221,7 @@ def test_the_verdict_equals_that_of_brute_force(
     assert not verdict.not_judged
 
 
-# --- programs that follow no pattern --------------------------------------------------------------
+# --- Programs that follow no pattern -------------------------------------------------------------
 
 NAMES = st.sampled_from(["a", "b", "d", "d/a", "d/b", "e", "e/a", "d/e", "d/e/a"])
 MODES = st.sampled_from(["wb", "ab", "r+b"])

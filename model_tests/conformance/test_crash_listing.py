@@ -28,7 +28,7 @@ ALL = (*SIMPLE, "truncate", "fdatasync", "sync", "move", "failed fsync")
 def runs(
     draw: st.DrawFn, kinds: tuple[str, ...], sizes: tuple[int, ...] = (3, 4096, 5000)
 ) -> Recorder:
-    """Draw a few calls on a few files."""
+    """Generate a few system calls on a few files."""
     start = {"a": b"a" * draw(st.sampled_from(sizes)), "b": b"bb"}
     disk = crash_state_of(start | ({"d/x": b"x"} if "move" in kinds else {})).mount()
     root = disk.nodes[ROOT].entries

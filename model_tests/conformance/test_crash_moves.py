@@ -1,4 +1,4 @@
-"""The verdicts of `lychgate crash` on programs that destroy a file which they have read."""
+"""Test the verdicts of `lychgate crash` on programs that read a file and then destroy it."""
 
 from __future__ import annotations
 
@@ -64,7 +64,9 @@ PROGRAMS = {
 def test_the_exit_code_follows_the_evidence(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """Each program ends with a sync of everything, so its exit is no early report."""
+    """Each program syncs everything at its end, so that its exit does not report success
+    too early.
+    """
     program, (code, says) = PROGRAMS[name]
     files = tmp_path / "files"
     files.mkdir()

@@ -1,4 +1,4 @@
-"""Enumeration of crash states: against brute force, counts, bounds, mounting, writing out (F1)."""
+"""Compare the enumeration of crash states with brute force, and test its bounds (F1)."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from lychgate_conformance.crash.state_sets import SetLimits
 
 STEPWISE = find_model("posix-min")
 
-# --- random programs ------------------------------------------------------------------------------
+# --- Random programs -----------------------------------------------------------------------------
 
 NAMES = st.sampled_from("fgh")
 STEPS = st.one_of(
@@ -46,7 +46,7 @@ STEPS = st.one_of(
 
 
 def play(steps: list[tuple[object, ...]], unit: int = 4096) -> Recorder:
-    """Do what is possible of the steps on a disk with one durable file."""
+    """Apply the steps to a disk with one durable file, and skip those that are impossible."""
     disk = crash_state_of({"f": b"base"}).mount(unit)
     entries = disk.nodes[ROOT].entries
     for number, (kind, *words) in enumerate(steps):
@@ -77,7 +77,9 @@ def play(steps: list[tuple[object, ...]], unit: int = 4096) -> Recorder:
 @settings(max_examples=250, deadline=None)
 @given(st.lists(STEPS, max_size=8))
 def test_the_free_order_is_every_subset(steps: list[tuple[object, ...]]) -> None:
-    """F1: products of versions, sizes and bindings give what all subsets give."""
+    """Combining versions, sizes and names gives the same crash states as trying all
+    subsets (F1).
+    """
     disk = play(steps)
     if len(disk.log) > 13:
         return
@@ -109,8 +111,7 @@ def _durable_at(disk: Recorder, op: SizeSet) -> bool:
 @settings(max_examples=250, deadline=None)
 @given(st.lists(STEPS, max_size=8))
 def test_the_journal_is_every_legal_subset(steps: list[tuple[object, ...]]) -> None:
-    """F1: where every growth is into a block that a crash may leave unallocated, the ext4 model is
-    the rule of crash-semantics §3 applied to all subsets."""
+    """The ext4 model agrees with brute force, unless a file grows inside a durable block (F1)."""
     disk = play(steps)
     if len(disk.log) > 13 or grows_inside_a_durable_block(disk):
         return
@@ -120,7 +121,7 @@ def test_the_journal_is_every_legal_subset(steps: list[tuple[object, ...]]) -> N
 
 
 def test_small_units_tear_where_pages_do_not() -> None:
-    """F1: a device that writes 512 bytes whole, in place of 4096."""
+    """The device may write only 512 bytes atomically, in place of 4096 (F1)."""
     for knob, tears in (("", False), ("+512", True)):
         model = find_model(f"posix-min{knob}")
         disk = crash_state_of({"f": b"a" * 600}).mount(model.unit)
@@ -131,15 +132,15 @@ def test_small_units_tear_where_pages_do_not() -> None:
 
 
 def test_single_bytes_tear_in_any_way() -> None:
-    """F1: a unit of one byte gives every mixture of old and new."""
+    """A unit of one byte allows every mixture of old and new bytes (F1)."""
     model = find_model("posix-min+1")
     disk = crash_state_of({"f": b"aaaa"}).mount(model.unit)
     disk.write(disk.nodes[ROOT].entries["f"], 0, b"bbbb")
     assert len(set(crash_states_after(disk, model).states())) == 16
 
 
-def test_knobs_are_put_behind_a_name() -> None:
-    """F1: several at a time; what does not exist is named."""
+def test_options_follow_the_name_of_a_model() -> None:
+    """A model's name may have several options, and an error names an unknown one (F1)."""
     model = find_model("xfs+512+garbage+lying")
     assert (model.name, model.unit, len(model.fills)) == ("xfs+512+garbage+lying", 512, 2)
     assert model.lying_flush
@@ -152,7 +153,7 @@ def test_knobs_are_put_behind_a_name() -> None:
 @settings(max_examples=150, deadline=None)
 @given(st.lists(STEPS, max_size=7))
 def test_a_bounded_set_is_part_of_the_whole(steps: list[tuple[object, ...]]) -> None:
-    """F1: what replaces a set that is too large invents nothing, and says that it is partial."""
+    """A sample of a large set contains only real crash states, and says that it is partial (F1)."""
     disk = play(steps)
     for name in ("portable", "ext4-ordered", "xfs", "btrfs"):
         model = find_model(name)
@@ -167,7 +168,7 @@ def test_a_bounded_set_is_part_of_the_whole(steps: list[tuple[object, ...]]) -> 
         assert cached_state(disk) in set(cut.states())
 
 
-# --- the portable model, exactly ------------------------------------------------------------------
+# --- The exact crash states of the portable model ------------------------------------------------
 
 
 def contents(disk: Recorder, name: str = "f", **limits: int) -> set[object]:
@@ -177,7 +178,9 @@ def contents(disk: Recorder, name: str = "f", **limits: int) -> set[object]:
 
 
 def test_portable_has_every_prefix_and_the_same_length_as_nuls() -> None:
-    """D28: the last write may be torn at any byte, or its length come without its bytes."""
+    """The last write may be torn at any byte, or its new size may survive without its
+    bytes (D28).
+    """
     disk = crash_state_of({"f": b"old"}).mount()
     disk.write(disk.nodes[ROOT].entries["f"], 3, b"NEW")
     expected = {b"old" + b"NEW"[:n] for n in range(4)} | {b"old" + bytes(n) for n in range(4)}
@@ -185,7 +188,7 @@ def test_portable_has_every_prefix_and_the_same_length_as_nuls() -> None:
 
 
 def test_an_earlier_write_of_the_same_unit_comes_along_or_not_at_all() -> None:
-    """F1: the page cache writes pages; only the last write can be torn inside one."""
+    """The cache writes whole pages, so only the last write to a page can be torn (F1)."""
     disk = crash_state_of({"f": b""}).mount()
     inode = disk.nodes[ROOT].entries["f"]
     disk.write(inode, 0, b"ab")
@@ -204,14 +207,16 @@ def test_an_earlier_write_of_the_same_unit_comes_along_or_not_at_all() -> None:
 
 
 def test_an_overwrite_may_be_torn_between_old_and_new() -> None:
-    """D32: the mark is written in place."""
+    """This matters for the dirty flag, which is overwritten in place (D32)."""
     disk = crash_state_of({"f": b"oldold"}).mount()
     disk.write(disk.nodes[ROOT].entries["f"], 0, b"NEW")
     assert contents(disk) == {b"oldold", b"Nldold", b"NEdold", b"NEWold"}
 
 
 def test_what_this_inode_held_before_may_come_back() -> None:
-    """D29: truncate, append without its bytes: zeros or the old bytes."""
+    """After a truncation, an append whose data is lost shows either zeros or the old
+    bytes (D29).
+    """
     disk = crash_state_of({"f": b"line\ntorn"}).mount()
     inode = disk.nodes[ROOT].entries["f"]
     disk.truncate(inode, 5)
@@ -223,7 +228,7 @@ def test_what_this_inode_held_before_may_come_back() -> None:
 
 
 def test_hidden_bytes_are_carried_to_the_next_mount() -> None:
-    """D29: a crash state knows what its files hold beyond their end."""
+    """A crash state remembers the bytes that lie beyond the end of each file (D29)."""
     disk = crash_state_of({"f": b"a"}).mount()
     disk.write(disk.nodes[ROOT].entries["f"], 1, b"bc")
     (short,) = [i for i in crash_states_after(disk, PORTABLE).states() if i.get("f") == b"a"]
@@ -234,7 +239,9 @@ def test_hidden_bytes_are_carried_to_the_next_mount() -> None:
 
 
 def test_a_rename_inside_a_directory_is_atomic_and_two_names_are_not() -> None:
-    """F1."""
+    """A crash leaves the state before or after a rename, but separate changes are
+    independent (F1).
+    """
     disk = crash_state_of({"f": b"1", "g": b"2"}).mount()
     disk.rename(ROOT, "g", ROOT, "f")
     assert {tuple(i.files().items()) for i in crash_states_after(disk, PORTABLE).states()} == {
@@ -245,7 +252,7 @@ def test_a_rename_inside_a_directory_is_atomic_and_two_names_are_not() -> None:
 
 
 def test_a_file_is_lost_with_its_directory() -> None:
-    """D22: every directory on the way must be durable in its parent."""
+    """A file survives only if every directory on its path is durable in its parent (D22)."""
     disk = Recorder()
     parent = disk.create(ROOT, "d", OpKind.DIR).number
     inode = disk.create(parent, "f").number
@@ -257,7 +264,7 @@ def test_a_file_is_lost_with_its_directory() -> None:
 
 
 def test_lost_pages_reach_no_image_until_they_are_rewritten() -> None:
-    """W9: a failed fsync, then one that succeeds without writing."""
+    """After a failed fsync, the next one succeeds without writing the lost pages (W9)."""
     disk = crash_state_of({"f": b"old"}).mount()
     inode = disk.nodes[ROOT].entries["f"]
     disk.write(inode, 3, b"new")
@@ -270,7 +277,9 @@ def test_lost_pages_reach_no_image_until_they_are_rewritten() -> None:
 
 
 def test_a_lost_directory_entry_never_comes() -> None:
-    """D19: the directory's fsync failed and lost it; the next one succeeds without writing."""
+    """After a failed directory fsync, the next one succeeds without writing the lost
+    entry (D19).
+    """
     disk = crash_state_of({}).mount()
     disk.create(ROOT, "f")
     disk.sync_failed(ROOT, lost_names=frozenset(("f",)))
@@ -280,8 +289,8 @@ def test_a_lost_directory_entry_never_comes() -> None:
 
 
 @pytest.mark.parametrize("unit, count", [(4096, 3), (2, 9)])
-def test_the_torn_unit_is_a_knob(unit: int, count: int) -> None:
-    """F1: with small units every subset of them may be written."""
+def test_the_torn_unit_is_an_option(unit: int, count: int) -> None:
+    """With small units, any subset of them may reach the disk (F1)."""
     disk = crash_state_of({"f": b"aaaa"}).mount(unit)
     inode = disk.nodes[ROOT].entries["f"]
     disk.write(inode, 0, b"bbbb")
@@ -290,11 +299,11 @@ def test_the_torn_unit_is_a_knob(unit: int, count: int) -> None:
     assert len(list(crash_states_after(disk, model).states())) == count
 
 
-# --- counts and bounds ----------------------------------------------------------------------------
+# --- Counts and bounds ---------------------------------------------------------------------------
 
 
-def test_images_are_deduplicated_and_both_counts_are_told() -> None:
-    """F1: before, legal choices; after, distinct contents."""
+def test_images_are_deduplicated_and_both_counts_are_reported() -> None:
+    """The result counts the legal choices, and also the distinct states that they give (F1)."""
     disk = crash_state_of({"f": b"same"}).mount()
     inode = disk.nodes[ROOT].entries["f"]
     for _ in range(3):
@@ -304,7 +313,7 @@ def test_images_are_deduplicated_and_both_counts_are_told() -> None:
 
 
 def test_a_set_over_the_bound_is_partial_and_says_what_was_tried() -> None:
-    """F1: never silently cut."""
+    """The enumerator never leaves out crash states silently (F1)."""
     disk = crash_state_of({}).mount()
     for number in range(12):
         disk.create(ROOT, f"f{number}")
@@ -316,8 +325,8 @@ def test_a_set_over_the_bound_is_partial_and_says_what_was_tried() -> None:
     assert {0, 1, 2, 10, 11, 12} <= seen
 
 
-def test_torn_lengths_over_the_bound_are_sampled_and_told() -> None:
-    """F1."""
+def test_torn_lengths_over_the_bound_are_sampled_and_reported() -> None:
+    """The result says how many of the torn lengths were tried (F1)."""
     disk = crash_state_of({"f": b""}).mount()
     disk.write(disk.nodes[ROOT].entries["f"], 0, b"x" * 3000)
     cut = crash_states_after(disk, PORTABLE, limits=SetLimits(torn_max=10))
@@ -326,7 +335,7 @@ def test_torn_lengths_over_the_bound_are_sampled_and_told() -> None:
 
 
 def test_a_torn_write_touches_its_own_file_only() -> None:
-    """F1: two files with equal bytes; only one of them was written."""
+    """Two files have equal bytes, but only one of them was written (F1)."""
     disk = crash_state_of({"f": b"xyz"}).mount()
     disk.write(disk.create(ROOT, "g").number, 0, b"xyz")
     cut = crash_states_after(disk, PORTABLE, limits=SetLimits(states_max=0, sample=5))
@@ -334,7 +343,7 @@ def test_a_torn_write_touches_its_own_file_only() -> None:
 
 
 def test_torn_writes_in_two_files_are_taken_one_at_a_time_unless_asked() -> None:
-    """F1."""
+    """By default only one file is torn in each crash state, and the result says so (F1)."""
     disk = crash_state_of({"f": b"", "g": b""}).mount()
     for name in "fg":
         disk.write(disk.nodes[ROOT].entries[name], 0, b"xyz")
@@ -344,11 +353,11 @@ def test_torn_writes_in_two_files_are_taken_one_at_a_time_unless_asked() -> None
     assert len(list(both.states())) == 7 * 7 and len(list(one.states())) == 9 + 2 * 3 * 4
 
 
-# --- crash states ---------------------------------------------------------------------------------
+# --- Crash states as values ----------------------------------------------------------------------
 
 
 def test_an_image_is_written_out_and_mounted_alike(tmp_path: Path) -> None:
-    """F1: names, types, bytes and hard links survive both."""
+    """Names, types, bytes and hard links survive both conversions (F1)."""
     disk = crash_state_of({"d/f": b"1", "way": Symlink("d/f"), "e": DIRECTORY}).mount()
     directory = disk.nodes[ROOT].entries["d"]
     disk.link(directory, "g", disk.nodes[directory].entries["f"])
@@ -362,8 +371,8 @@ def test_an_image_is_written_out_and_mounted_alike(tmp_path: Path) -> None:
     assert (target / "d/f").stat().st_mode & 0o777 == 0o600
 
 
-def test_equal_images_have_one_digest_and_others_have_not() -> None:
-    """F1: the canonical form is names, types and bytes."""
+def test_only_equal_images_have_the_same_digest() -> None:
+    """The digest depends on names, types and bytes, and not on their order (F1)."""
     first, same = crash_state_of({"a": b"1", "b": b""}), crash_state_of({"b": b"", "a": b"1"})
     assert first == same and first.digest() == same.digest()
     others: list[dict[str, Content]] = [

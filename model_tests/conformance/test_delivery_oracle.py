@@ -1,4 +1,4 @@
-"""The oracle of the delivery queue: what it allows, and what it does not."""
+"""Test which histories of a delivery queue the suite's oracle accepts, and which it rejects."""
 
 from __future__ import annotations
 
@@ -118,28 +118,28 @@ BAD: dict[str, list[QueueCall]] = {
 
 @pytest.mark.parametrize("name", GOOD)
 def test_what_may_be_seen(name: str) -> None:
-    """L1, L4, L5, L6, L7, L8."""
+    """The oracle accepts each correct history (L1, L4, L5, L6, L7, L8)."""
     found = outcomes(GOOD[name], RULES)
     assert not isinstance(found, QueueViolation), str(found)
 
 
 @pytest.mark.parametrize("name", BAD)
 def test_what_may_not_be_seen(name: str) -> None:
-    """L1, L4, L5, L7, L8: the last call is the one that is named."""
+    """The oracle rejects each wrong history, and names its last call (L1, L4, L5, L7, L8)."""
     found = outcomes(BAD[name], RULES)
     assert isinstance(found, QueueViolation) and found.did == BAD[name][-1]
     assert "cannot follow from" in str(found)
 
 
-def test_claims_weaken_the_rules() -> None:
-    """Without an order any item may be claimed; without receipts an old one is as good."""
+def test_weaker_capabilities_weaken_the_rules() -> None:
+    """Without an order, any item may be claimed. Without receipts, an old receipt is valid."""
     any_order = Capabilities(claim_order="any", receipts=False)
     for name in ("another order", "an old receipt"):
         assert not isinstance(outcomes(BAD[name], any_order), QueueViolation)
 
 
 def test_times_that_are_not_known_allow_both() -> None:
-    """L5: where a lease may have run out, the item may be claimed or not."""
+    """If a lease may have expired, a claim may or may not return the item (L5)."""
     about = (NOW + 40, NOW + 60)
     for result in (None, claimed(1, 2, NOW + 95)):
         history = [put(1), did(TAKE, claimed(1)), QueueCall(TAKE, about, Fate.RETURNED, result)]
@@ -147,7 +147,9 @@ def test_times_that_are_not_known_allow_both() -> None:
 
 
 def test_states_stay_few() -> None:
-    """Each look settles what nobody had an answer of."""
+    """Each read settles the calls with an unknown outcome, so the possible states do
+    not multiply.
+    """
     history: list[QueueCall] = []
     for n in range(1, 9):
         history += [maybe(Enqueue(b"p%d" % n)), did(LOOK, tuple(map(item, range(1, n + 1))))]

@@ -1,4 +1,4 @@
-"""The delivery profile: the engine and the controls keep what they claim, at every level."""
+"""The engine's delivery queue and the suite's correct queues pass the delivery cases."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ FEW = (
     *("L0-QPUT-001", "L0-QCLAIM-003", "L0-QEND-005", "L0-QEND-007", "L0-QSEQ-002"),
     *("L1-QOPEN-001", "L1-QLOCK-001", "L1-QLOCK-002", "L1-QLOCK-003", "L1-QKILL-002"),
 )
-"""Cases of every kind, for adapters whose queue is tried in full elsewhere."""
+"""These are cases of every kind, for adapters whose queue is fully tested elsewhere."""
 ROOM = ("L0-QROOM-001", "L0-QROOM-002", "L0-QROOM-003", "L0-QROOM-006", "L0-QROOM-009")
 FEW_INTERRUPTIONS = ("L2-QCUT-003", "L3-QCRASH-004", "L4-QOPEN-105", "L4-QPUT-106", "L5-QCLOSE-107")
 MORE = int(os.environ.get("LYCHGATE_EXAMPLES", "100")) > 100
-"""Every case of every queue; without it, of each queue those that another has not."""
+"""If this is set, every queue runs every case. Otherwise the queues share the cases."""
 
 
 def ids_of(*levels: int) -> tuple[str, ...]:
@@ -52,8 +52,8 @@ def need_strace() -> None:
 
 
 @pytest.mark.parametrize("level", [0, pytest.param(1, marks=pytest.mark.slow)])
-def test_the_engine_keeps_every_claim(level: int) -> None:
-    """L1 to L12, in process and over restarts, kills and locks; nothing is left untried."""
+def test_the_engine_has_every_capability_that_it_declares(level: int) -> None:
+    """The engine passes every case of levels 0 and 1 that applies to it."""
     report = run(load_target("delivery", in_process=True), Options(levels=(level,)))
     assert [it.case.id for it in report.results] == list(ids_of(level))
     others = [it.case.id for it in report.results if it.verdict is not Verdict.PASS]
@@ -62,15 +62,15 @@ def test_the_engine_keeps_every_claim(level: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("case_id", ids_of(2, 3, 4, 5) if MORE else FEW_INTERRUPTIONS)
-def test_the_engine_survives_kills_crashes_and_faults(case_id: str) -> None:
-    """L2, L4, L5, L7, L10, L11, L12."""
+def test_the_engine_survives_kills_crashes_and_errors(case_id: str) -> None:
+    """The engine passes the cases of levels 2 to 5 (L2, L4, L5, L7, L10, L11, L12)."""
     need_strace()
     report = run(load_target("delivery"), Options(case_ids=(case_id,)))
     assert all(map(is_well, report.results)), trouble(report)
 
 
 @pytest.mark.parametrize("spec", QUEUES)
-def test_other_queues_keep_what_they_claim(spec: str) -> None:
+def test_other_queues_have_the_capabilities_that_they_declare(spec: str) -> None:
     """The suite asks for no more than the contract says (L1, L3, L6, L7, L9)."""
     ids = ids_of(0, 1) if MORE else FEW + ROOM
     report = run(load_target(spec, in_process=True), Options(case_ids=ids))
@@ -80,8 +80,8 @@ def test_other_queues_keep_what_they_claim(spec: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("spec", QUEUES if MORE else QUEUES[1:])
-def test_other_queues_survive_kills_crashes_and_faults(spec: str) -> None:
-    """L2, L4, L11: no false alarm on a queue that is not the engine's."""
+def test_other_queues_survive_kills_crashes_and_errors(spec: str) -> None:
+    """The suite raises no false alarm on a correct queue with another design (L2, L4, L11)."""
     need_strace()
     few = ("L3-QCRASH-002", "L4-QSHORT-001", "L4-QPUT-106")
     report = run(load_target(spec), Options(case_ids=ids_of(2, 3, 4) if MORE else few))
@@ -96,13 +96,13 @@ def node_queue() -> Command:
 
 
 def test_a_queue_in_another_language() -> None:
-    """L1, L3, L5, L8: a queue and its adapter in Node.js."""
+    """A queue and its adapter in Node.js pass (L1, L3, L5, L8)."""
     report = run(load_command(node_queue()), Options(case_ids=FEW))
     assert [it.verdict for it in report.results] == [Verdict.PASS] * len(FEW), trouble(report)
 
 
 def test_the_engine_over_stdio() -> None:
-    """L1, L3, L5, L8: the same ids, through the adapter in Python."""
+    """The engine passes the same cases through the Python adapter (L1, L3, L5, L8)."""
     ids = ids_of(0, 1) if MORE else FEW[2:7]
     report = run(load_command(python_adapter(ENGINE)), Options(case_ids=ids))
     assert [it.verdict for it in report.results] == [Verdict.PASS] * len(ids), trouble(report)
@@ -111,7 +111,7 @@ def test_the_engine_over_stdio() -> None:
 def test_a_clock_that_cannot_be_set_is_waited_for(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """L5: a queue on the system's clock is tried all the same."""
+    """The suite also tests a queue that uses the system's clock (L5)."""
     text = f"from {ENGINE.replace(':', ' import ')}\nclass Plain(Engine):\n    clock = None\n"
     (tmp_path / "plain_queue.py").write_text(text)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
@@ -120,7 +120,7 @@ def test_a_clock_that_cannot_be_set_is_waited_for(
 
 
 def test_smoke_knows_queues() -> None:
-    """A queue's adapter is smoked with the calls of a queue."""
+    """`smoke` tests a queue's adapter with the calls of a queue."""
     for command in (python_adapter(ENGINE), node_queue()):
         result = smoke(command)
         assert [it.message for it in result.outcomes if it.verdict not in ("ok", "left out")] == []
@@ -128,7 +128,7 @@ def test_smoke_knows_queues() -> None:
 
 
 def test_a_mutant_shows_over_stdio_as_well() -> None:
-    """L8: the same id fails, and the message has both values."""
+    """The same case fails, and the message shows the wrong value (L8)."""
     mutant = find_mutant("queue-last-reason")
     assert mutant is not None
     report = run(load_command(python_adapter(mutant.spec)), Options(case_ids=("L0-QEND-005",)))
@@ -137,7 +137,7 @@ def test_a_mutant_shows_over_stdio_as_well() -> None:
 
 
 def test_a_task_store_is_not_asked_for_a_queue() -> None:
-    """Cases of the other profile are not part of a run, and not supported when named."""
+    """A run omits the cases of the other profile. If one is requested, it is not supported."""
     report = run(load_target("nil"), Options(levels=(0,)))
     assert {it.case.profile for it in report.results} == {"tasks"}
     report = run(load_target("nil"), Options(case_ids=("L0-QPUT-001",)))
@@ -145,7 +145,7 @@ def test_a_task_store_is_not_asked_for_a_queue() -> None:
 
 
 def test_the_commands_take_a_queue(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Conform, replay, expect and list, as for a task store."""
+    """`conform`, `replay` and `expect` work for a queue as they do for a task store."""
     case, reports, known = "L0-QEND-005", tmp_path / "reports", str(tmp_path / "known.json")
     how = ("--case", case, "--report", str(reports))
     assert main(("conform", "delivery", *how)) == 0

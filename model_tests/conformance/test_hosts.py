@@ -1,4 +1,4 @@
-"""Hosts, context and runner: time limits, kills, and nothing left behind."""
+"""The processes that host a backend obey time limits, and none outlives its case."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
 
 
 def alive(pid: int) -> bool:
-    """Whether a process runs; one that ended and was not looked at does not."""
+    """Return True if the process is running. A zombie does not count."""
     try:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
     except (FileNotFoundError, ProcessLookupError):
@@ -66,14 +66,14 @@ def test_a_call_that_hangs_is_inconclusive_and_its_process_ends(hangs: str, tmp_
 def test_a_case_without_a_budget_has_its_own_time_and_no_more(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """With a budget it has its share, and the time of one call beyond."""
+    """With a budget, a case gets its share, and at least the time limit of one call."""
     monkeypatch.setattr(time, "monotonic", lambda: 1000.0)
     assert CaseClock(1.0).left() == 1.0
     assert CaseClock(1.0, call_limit_s=30.0, share_s=5.0).left() == 30.0
 
 
 def test_every_process_of_a_case_ends_with_it() -> None:
-    """Idle, busy, forked and unrelated ones alike."""
+    """This holds for idle, busy, forked and unrelated processes."""
     pids: list[int] = []
     sessions: list[int] = []
 
@@ -99,7 +99,7 @@ def test_every_process_of_a_case_ends_with_it() -> None:
 
 @pytest.mark.timed
 def test_a_forked_child_that_hangs_ends_with_its_case(hangs: str) -> None:
-    """Even when the process that forked it had to be killed."""
+    """This holds even if the suite had to kill the process that forked the child."""
     pids: list[int] = []
 
     def forks(context: Context) -> None:
@@ -115,7 +115,7 @@ def test_a_forked_child_that_hangs_ends_with_its_case(hangs: str) -> None:
 
 
 def wait_for_the_end_of_sessions(leaders: list[int]) -> None:
-    """Each process of the suite begins a session; nothing of it may be left."""
+    """Wait until no process is left in the sessions that these processes have started."""
 
     def left() -> list[str]:
         found = []
@@ -134,7 +134,7 @@ def wait_for_the_end_of_sessions(leaders: list[int]) -> None:
     assert left() == []
 
 
-def test_a_defect_of_a_case_is_the_suites_and_not_the_backends() -> None:
+def test_a_bug_in_a_case_is_not_blamed_on_the_backend() -> None:
     def defect(context: Context) -> None:
         raise KeyError("oops")
 
@@ -222,8 +222,10 @@ def test_an_error_keeps_what_the_suite_asks_of_it() -> None:
     assert error.code == "storage"
 
 
-def test_exit_codes_tell_the_worst() -> None:
-    """Not knowing never hides a failure, and trying nothing is no success."""
+def test_the_exit_code_reports_the_worst_verdict() -> None:
+    """An inconclusive case never hides a failure, and a run without any tested case is not
+    a pass.
+    """
     codes = {
         (): ExitCode.INCONCLUSIVE,
         (Verdict.PASS, Verdict.NOT_SUPPORTED, Verdict.SKIPPED): ExitCode.CONFORMANT,

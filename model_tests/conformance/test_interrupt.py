@@ -1,4 +1,4 @@
-"""Ctrl-C and SIGTERM during a run over stdio: a valid partial report, and nothing left behind."""
+"""After Ctrl-C or SIGTERM, a run writes a valid partial report and leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ WAIT_S = 120.0
 def test_an_interrupted_run_reports_what_it_did(
     number: signal.Signals, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """F3: exit code 130, a report that says it is not whole, no process, no directory of a case."""
+    """The exit code is 130, the report says that it is partial, and no process or directory stays
+    (F3).
+    """
     cases, report = tmp_path / "cases", tmp_path / "report"
     words = ["conform", "--level", "0", "--path", str(cases), "--report", str(report), "--"]
     process = subprocess.Popen(

@@ -1,4 +1,4 @@
-"""docs/json-store.md: each version of the program fails as the page says."""
+"""Each version of the program in docs/json-store.md fails in the way that the page says."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ needs_strace = pytest.mark.skipif(
 
 
 def programs() -> list[Program]:
-    """The program after each block of the page: later definitions replace earlier ones."""
+    """Return the program as it is after each code block. Later definitions replace earlier ones."""
     found: list[Program] = []
     names: Program = {"fcntl": fcntl, "json": json, "os": os, "tempfile": tempfile}
     for block in re.findall(r"(?ms)^```python\n(.*?)^```$", PAGE.read_text(encoding="utf-8")):
@@ -48,7 +48,7 @@ def path(tmp_path: Path) -> Path:
 
 
 def _left(program: Program, crash_states: CrashStates, *, after_return: bool) -> set[str]:
-    """What a power cut may leave of the file."""
+    """Return the contents that a power cut may leave in the file."""
     path = Path("f.json")
     path.write_text(json.dumps(OLD))
     states = crash_states(lambda: program["save"](path, NEW), after_return=after_return)
@@ -69,7 +69,7 @@ def _left(program: Program, crash_states: CrashStates, *, after_return: bool) ->
 def test_power_cuts(
     version: int, may_be_empty: bool, may_be_old_after_return: bool, crash_states: CrashStates
 ) -> None:
-    """Failures 1 to 3 (D12)."""
+    """This test shows failures 1 to 3 of the page (D12)."""
     program = programs()[version]
     assert ("" in _left(program, crash_states, after_return=False)) == may_be_empty
     after = _left(program, crash_states, after_return=True)
@@ -77,7 +77,7 @@ def test_power_cuts(
 
 
 def _before_rename(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]) -> None:
-    """Another process does something right before the first rename."""
+    """Run `action` just before the first rename, as another process might."""
     rename = os.replace
 
     def replace(*args: Any) -> None:
@@ -91,7 +91,7 @@ def _before_rename(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]
 def test_two_processes_share_the_temporary_file(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Failure 4."""
+    """This test shows failure 4 of the page."""
     for version, works in ((DURABLE, False), (OWN_NAMES, True)):
         save = programs()[version]["save"]
         _before_rename(monkeypatch, partial(save, path, OLD))
@@ -104,7 +104,7 @@ def test_two_processes_share_the_temporary_file(
 
 
 def test_an_update_is_lost(path: Path) -> None:
-    """Failure 5: another process updates between the read and the save."""
+    """In failure 5, another process updates the file between our read and our save."""
     update = programs()[UPDATES]["update"]
 
     def change(value: dict[str, Any]) -> None:
@@ -117,7 +117,9 @@ def test_an_update_is_lost(path: Path) -> None:
 
 @pytest.mark.parametrize(("version", "excludes"), [(LOCKED, False), (OWN_LOCK, True)])
 def test_the_lock(version: int, excludes: bool, path: Path) -> None:
-    """Failure 6: a process that comes after a save locks another inode than one that waited."""
+    """In failure 6, a process that arrives after a save locks a different inode than one that
+    waited.
+    """
     lock_path = path if version == LOCKED else path.with_suffix(".lock")
     lock_path.touch()
     with open(lock_path) as waited:
@@ -134,7 +136,7 @@ def test_the_lock(version: int, excludes: bool, path: Path) -> None:
 
 @pytest.mark.parametrize(("version", "left"), [(OWN_LOCK, 1), (FINAL, 0)])
 def test_a_full_disk(version: int, left: int, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Failure 7: what a failed save leaves behind."""
+    """In failure 7, a failed save leaves its temporary file behind."""
 
     def fsync(fd: int) -> None:
         raise OSError(errno.ENOSPC, "no space left")

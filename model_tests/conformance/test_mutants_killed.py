@@ -1,6 +1,6 @@
-"""Each mutant fails the cases that it names; the controls fail none.
+"""Each mutant fails the cases that it names, and the correct stores fail none.
 
-A case that does not end, or an error of the suite, kills nothing.
+A case that hangs, or an error of the suite itself, does not count as catching a mutant.
 """
 
 from __future__ import annotations
@@ -16,7 +16,10 @@ from mutants.trial import try_mutant
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", every_mutant(), ids=lambda it: it.name)
 def test_mutant_is_killed(mutant: Mutant) -> None:
-    """Each promise that a mutant breaks is noticed; `./dev mutants suite` shows the matrix."""
+    """The suite notices each guarantee that a mutant breaks.
+
+    `./dev mutants suite` shows them all.
+    """
     trial = try_mutant(mutant)
     if trial.untried:
         pytest.skip(trial.untried)

@@ -1,4 +1,4 @@
-"""`./dev mutants suite`: scores, survivors, cases without a mutant, exit codes."""
+"""Test the scores and exit codes of `./dev mutants suite`, and that every case has a mutant."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_there_are_enough_mutants_and_some_in_other_languages() -> None:
 
 @pytest.mark.parametrize("mutant", every_mutant(), ids=lambda it: it.name)
 def test_every_patch_fits_its_source(mutant: Mutant) -> None:
-    """A store that was changed leaves no mutant behind."""
+    """If a store's source changes, each mutant's patch must still apply to it."""
     if mutant.program:
         assert mutant.source() != LANGUAGES[mutant.name.partition("-")[0]].source()
     else:

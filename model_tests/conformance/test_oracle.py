@@ -1,4 +1,4 @@
-"""The oracle: which histories are allowed, what a crash leaves (D16, D17, D26, D29, D34, W12)."""
+"""Test which histories and crash results the oracle allows (D16, D17, D26, D29, D34, W12)."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def allowed(history: Iterable[Did], rules: Rules = RULES) -> bool:
 
 
 def test_what_was_added_is_listed_in_order() -> None:
-    """D16."""
+    """A list must show all records in order, unless the backend declares no order (D16)."""
     adds = [did(0, 1, AddDead(A)), did(2, 3, AddDead(B))]
     assert allowed([*adds, did(4, 5, ListDead(), (A, B))])
     assert not allowed([*adds, did(4, 5, ListDead(), (B, A))])
@@ -63,14 +63,14 @@ def test_what_was_added_is_listed_in_order() -> None:
     ("limit", "offset", "page"), [(1, 1, (B,)), (0, 0, ()), (None, 2, (C,)), (5, 9, ())]
 )
 def test_pages(limit: int | None, offset: int, page: tuple[KnownDead, ...]) -> None:
-    """D16."""
+    """A page must contain exactly the records that limit and offset select (D16)."""
     adds = [did(i, i, AddDead(record)) for i, record in enumerate((A, B, C))]
     assert allowed([*adds, did(9, 9, ListDead(limit, offset), page)])
     assert not allowed([*adds, did(9, 9, ListDead(limit, offset), (A, B, C))])
 
 
-def test_overlapping_adds_may_stand_in_either_order_but_not_in_both() -> None:
-    """D31."""
+def test_overlapping_adds_may_appear_in_either_order_but_not_in_both() -> None:
+    """Once a list has shown one order, later lists must show the same (D31)."""
     adds = [did(0, 9, AddDead(A)), did(1, 8, AddDead(B), worker=1)]
     assert allowed([*adds, did(10, 11, ListDead(), (A, B))])
     assert allowed([*adds, did(10, 11, ListDead(), (B, A))])
@@ -79,7 +79,7 @@ def test_overlapping_adds_may_stand_in_either_order_but_not_in_both() -> None:
 
 
 def test_find_gives_the_newest_and_removal_takes_all() -> None:
-    """D26."""
+    """These rules apply to several records with the same id (D26)."""
     adds = [did(0, 0, AddDead(A)), did(1, 1, AddDead(A2))]
     assert allowed([*adds, did(2, 2, FindDead("a"), A2)])
     assert not allowed([*adds, did(2, 2, FindDead("a"), A)])
@@ -90,7 +90,7 @@ def test_find_gives_the_newest_and_removal_takes_all() -> None:
 
 
 def test_a_call_in_flight_may_have_happened_or_not() -> None:
-    """D17."""
+    """A call with an unknown outcome may take effect, but cannot change other records (D17)."""
     flight = did(2, 5, AddDead(B), fate=Fate.MAYBE)
     history = [did(0, 1, AddDead(A)), flight]
     assert allowed([*history, did(6, 7, ListDead(), (A,))])
@@ -99,7 +99,7 @@ def test_a_call_in_flight_may_have_happened_or_not() -> None:
 
 
 def test_what_was_read_as_absent_after_its_failure_does_not_appear_later() -> None:
-    """D29."""
+    """The first read after a failed add settles whether it happened (D29)."""
     failed = did(0, 1, AddDead(A), fate=Fate.MAYBE)
     seen, unseen = did(2, 3, ListDead(), (A,)), did(2, 3, ListDead(), ())
     assert allowed([failed, unseen, replace(unseen, begun=4, ended=5)])
@@ -108,7 +108,7 @@ def test_what_was_read_as_absent_after_its_failure_does_not_appear_later() -> No
 
 
 def test_a_call_that_certainly_failed_left_nothing() -> None:
-    """D17, D19."""
+    """No read may show the record of an add that failed with a definite error (D17, D19)."""
     failed = did(0, 1, AddDead(A), fate=Fate.FAILED)
     assert allowed([failed, did(2, 3, ListDead(), ())])
     assert not allowed([failed, did(2, 3, ListDead(), (A,))])
@@ -122,17 +122,17 @@ def test_the_first_call_that_cannot_be_explained_is_named() -> None:
 
 
 def test_a_history_of_which_too_little_is_known_is_given_up() -> None:
-    """The search is bounded; it never takes the machine with it."""
+    """The search is bounded, so that it cannot exhaust the machine's memory."""
     adds = [did(i, i, AddDead(KnownDead(str(i), "x")), fate=Fate.MAYBE) for i in range(30)]
     with pytest.raises(oracle.TooMany):
         oracle.outcomes(adds, RULES)
 
 
-# --- waiting tasks ----------------------------------------------------------------------------
+# --- Waiting tasks -------------------------------------------------------------------------------
 
 
-def test_tasks_belong_to_whoever_added_them_until_he_is_gone() -> None:
-    """W2, W7."""
+def test_tasks_belong_to_the_worker_that_added_them_until_it_ends() -> None:
+    """Another worker sees the tasks only after their owner has ended (W2, W7)."""
     history = [did(0, 0, Begin()), did(0, 0, Begin(), worker=1), did(1, 1, AddTask("t", "x"))]
     mine, none = (("t", "x", None),), ()
     assert allowed(
@@ -146,7 +146,7 @@ def test_tasks_belong_to_whoever_added_them_until_he_is_gone() -> None:
 
 
 def test_a_removal_does_not_reach_the_same_id_of_another() -> None:
-    """W12."""
+    """If two workers each have a task with the same id, a removal affects only one (W12)."""
     history = [
         did(0, 0, Begin()),
         did(0, 0, Begin(), worker=1),
@@ -162,7 +162,7 @@ def test_a_removal_does_not_reach_the_same_id_of_another() -> None:
 
 
 def test_one_id_in_two_files_comes_back_once_as_either() -> None:
-    """W12."""
+    """After a restart, the task appears once, with either payload (W12)."""
     both = frozenset(oracle.KnownTask(n, "t", f"v{n}", None) for n in range(2))
     states = [StoreState(tasks=both)]
     assert {it.pending for it in views(states, RULES)} == {
@@ -172,7 +172,7 @@ def test_one_id_in_two_files_comes_back_once_as_either() -> None:
 
 
 def test_workers_that_open_at_once_each_take_a_part() -> None:
-    """W2, W11."""
+    """The workers may divide the orphaned tasks in any way, but no task goes to both (W2, W11)."""
     start = StoreState(tasks=frozenset({oracle.KnownTask(n, f"t{n}", "x", None) for n in range(2)}))
     opens = [did(0, 5, Begin(alone=False), worker=8), did(0, 5, Begin(alone=False), worker=9)]
     first, second = (("t0", "x", None),), (("t1", "x", None),)
@@ -186,18 +186,18 @@ def test_workers_that_open_at_once_each_take_a_part() -> None:
 
 
 def test_a_batch_of_due_tasks_may_be_any_part() -> None:
-    """Q11."""
+    """A claim may return any subset of the due tasks, but no unknown task (Q11)."""
     rules = Rules(pending_scope="due_unclaimed")
     history = [did(0, 0, AddTask("t", "x")), did(1, 1, AddTask("u", "x"))]
     assert allowed([*history, did(2, 2, ListPending(), (("u", "x", None),))], rules)
     assert not allowed([*history, did(2, 2, ListPending(), (("v", "x", None),))], rules)
 
 
-# --- crashes ----------------------------------------------------------------------------------
+# --- Crashes -------------------------------------------------------------------------------------
 
 
 def test_a_host_crash_may_lose_what_was_not_durable_yet_and_nothing_else() -> None:
-    """W3, D17."""
+    """Every durable change must survive (W3, D17)."""
     history = [did(0, 1, AddDead(A)), did(2, 3, AddTask("t", "x")), did(4, 5, AddTask("u", "x"))]
     states = after_host_crash(history, RULES, durable=lambda it: it.ended <= 3)
     seen = views(states, RULES)
@@ -207,7 +207,7 @@ def test_a_host_crash_may_lose_what_was_not_durable_yet_and_nothing_else() -> No
 
 
 def test_after_a_host_crash_a_read_binds_nothing_that_was_not_acknowledged() -> None:
-    """D34."""
+    """A record that was read but never acknowledged may be lost (D34)."""
     flight = did(0, 9, AddDead(A), fate=Fate.MAYBE)
     history = [flight, did(1, 2, ListDead(), (A,), worker=1)]
     states = after_host_crash(history, RULES, durable=lambda it: True)
@@ -215,7 +215,7 @@ def test_after_a_host_crash_a_read_binds_nothing_that_was_not_acknowledged() -> 
 
 
 def test_what_was_seen_absent_stays_absent_after_a_host_crash() -> None:
-    """D29: an add that failed, and that a later read of the whole store did not show."""
+    """A failed add cannot reappear once a read that would have shown it did not (D29)."""
     failed = did(0, 1, AddDead(A), fate=Fate.MAYBE)
     for read, left in (
         (did(2, 3, ListDead(), ()), {()}),
@@ -223,13 +223,13 @@ def test_what_was_seen_absent_stays_absent_after_a_host_crash() -> None:
         (did(2, 3, ListDead(), (A,)), {(), (A,)}),
         (did(2, 3, ListDead(limit=0), ()), {(), (A,)}),
         (did(2, 3, FindDead("b"), None), {(), (A,)}),
-        (did(1, 3, ListDead(), ()), {(), (A,)}),  # it began before the add had ended
+        (did(1, 3, ListDead(), ()), {(), (A,)}),  # This read began before the add had ended.
     ):
         states = after_host_crash([failed, read], RULES, durable=lambda it: True)
         assert {it.dead for it in states} == left, read
 
 
-# --- the search itself ------------------------------------------------------------------------
+# --- The search itself ---------------------------------------------------------------------------
 
 OPERATIONS: st.SearchStrategy[oracle.Operation] = st.sampled_from(
     [AddDead(A), AddDead(B), RemoveDead(frozenset("a")), ListDead(), FindDead("a")]
@@ -238,7 +238,7 @@ OPERATIONS: st.SearchStrategy[oracle.Operation] = st.sampled_from(
 
 @st.composite
 def histories(draw: st.DrawFn) -> list[Did]:
-    """Up to five calls with any overlaps, fates and results."""
+    """Generate up to five calls with any overlaps, outcomes and results."""
     found = []
     for worker in range(draw(st.integers(1, 5))):
         begun = draw(st.integers(0, 8))
@@ -256,7 +256,7 @@ def histories(draw: st.DrawFn) -> list[Did]:
 
 
 def brute_force(history: list[Did]) -> set[StoreState]:
-    """Every subset of the unsure calls, every order that respects time."""
+    """Try every subset of the uncertain calls, in every order that agrees with real time."""
     sure = [it for it in history if it.fate is Fate.RETURNED]
     unsure = [it for it in history if it.fate is Fate.MAYBE]
     ends: set[StoreState] = set()
@@ -277,6 +277,6 @@ def brute_force(history: list[Did]) -> set[StoreState]:
 @settings(max_examples=150, deadline=None)
 @given(histories())
 def test_the_search_finds_what_trying_everything_finds(history: list[Did]) -> None:
-    """The oracle's search against its definition."""
+    """The oracle's search must agree with its definition."""
     found = oracle.outcomes(history, RULES)
     assert (set() if isinstance(found, Violation) else set(found)) == brute_force(history)

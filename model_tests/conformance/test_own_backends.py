@@ -1,4 +1,4 @@
-"""The engine's own backends keep what they claim: every level on Disk, aio.Disk and Nil."""
+"""The engine's own backends Disk, aio.Disk and Nil pass every level that applies to them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ AREAS = [
 ]
 QUIET = (Verdict.PASS, Verdict.NOT_SUPPORTED)
 FEWER = Bounds(states_max=1000, again_max=150)
-"""Of each recording; `lychgate conform disk` takes more."""
+"""These bounds apply to each recording. `lychgate conform disk` uses larger ones."""
 
 
 def trouble(report: Report) -> list[str]:
@@ -29,7 +29,7 @@ def trouble(report: Report) -> list[str]:
 
 @pytest.mark.parametrize("area", AREAS)
 def test_disk(area: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """D1 to D34, W1 to W14, F2, as far as the levels reach; every case is claimed but Nil's."""
+    """Disk supports and passes every case, except those for Nil (D1 to D34, W1 to W14, F2)."""
     if area[1] in "234" and strace_path() is None:
         pytest.skip("needs strace: install the package of that name")
     ids = tuple(case.id for case in all_cases() if case.id[:-4] == area)
@@ -42,7 +42,7 @@ def test_disk(area: str, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_aio_disk() -> None:
-    """D31: asyncio tasks in place of threads, and a fork."""
+    """The cases use asyncio tasks in place of threads, and one of them forks (D31)."""
     ids = ("L1-THR-001", "L1-THR-004", "L1-THR-005", "L1-FORK-001", "L1-KILL-001", "L0-SEQ-002")
     report = run(load_target("lychgate.aio:Disk.open"), Options(case_ids=ids))
     assert [it.verdict for it in report.results] == [Verdict.PASS] * len(ids), trouble(report)
@@ -57,7 +57,7 @@ def test_aio_disk() -> None:
     ],
 )
 def test_plain_stores(store: str, case_ids: tuple[str, ...]) -> None:
-    """F2: `put`, `get`, `delete` and `list`, or `push` and `pop`, are enough."""
+    """A store needs only `put`, `get`, `delete` and `list`, or `push` and `pop` (F2)."""
     if strace_path() is None:
         pytest.skip("needs strace: install the package of that name")
     target = load_target(f"examples.plain_sqlite:{store}")
@@ -74,7 +74,7 @@ def test_a_plain_queue_without_files_is_not_read_from_files(tmp_path: Path) -> N
         claims = {"uses_path": False}
 
         def __init__(self, path: str) -> None:
-            """Every path names the same queue."""
+            """Ignore the path, so that every path names the same queue."""
 
         def push(self, text: str) -> None:
             items.append(text)
@@ -91,7 +91,7 @@ def test_a_plain_queue_without_files_is_not_read_from_files(tmp_path: Path) -> N
 
 
 def test_nil() -> None:
-    """D4."""
+    """Nil passes exactly the cases for a backend that stores nothing (D4)."""
     report = run(load_target("nil"), Options())
     assert trouble(report) == []
     passed = [it.case.id for it in report.results if it.verdict is Verdict.PASS]

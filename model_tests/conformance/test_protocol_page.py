@@ -1,4 +1,4 @@
-"""docs/protocol.md: every conversation in it is held, and its adapter passes `smoke`."""
+"""Every conversation in docs/protocol.md really happens, and the page's adapter passes `smoke`."""
 
 from __future__ import annotations
 
@@ -29,8 +29,11 @@ QUEUE = "examples.sqlite_queue:SqliteQueue"
 
 
 @pytest.mark.parametrize("number", range(len(TALKS)))
-def test_a_shown_conversation_is_held(number: int, tmp_path: Path) -> None:
-    """D2, D30, L1: the shipped adapter gives the shown replies; times and `…` are anything."""
+def test_a_shown_conversation_really_happens(number: int, tmp_path: Path) -> None:
+    """The example adapter gives the replies that the page shows.
+
+    Times and `…` match anything (D2, D30, L1).
+    """
     lines = [line for line in TALKS[number].splitlines() if line]
     backend = QUEUE if '"profile":"delivery"' in TALKS[number] else STORE
     sent = [json.loads(line[2:]) for line in lines if line.startswith("→ ")]
@@ -69,7 +72,7 @@ def alike(got: Any, shown: Any, name: str = "") -> bool:
 
 @pytest.fixture
 def page_adapter(tmp_path: Path) -> Command:
-    """The adapter in the page, as a program."""
+    """Return the command that runs the adapter which the page shows."""
     (code,) = re.findall(r"^```python\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)
     program = tmp_path / "page_adapter.py"
     program.write_text(code, encoding="utf-8")
@@ -77,7 +80,7 @@ def page_adapter(tmp_path: Path) -> Command:
 
 
 def test_the_adapter_in_the_page_works(page_adapter: Command, tmp_path: Path) -> None:
-    """D2: somebody who copies it has a conformant adapter."""
+    """A reader who copies the adapter gets a conformant one (D2)."""
     result = smoke(page_adapter, base=str(tmp_path))
     assert [it.message for it in result.outcomes if it.verdict not in ("ok", "left out")] == []
     ids = ("L0-ADD-005", "L0-DEAD-011", "L0-SEQ-001", "L0-TEXT-003", "L1-KILL-001")
@@ -87,7 +90,7 @@ def test_the_adapter_in_the_page_works(page_adapter: Command, tmp_path: Path) ->
 
 
 def rows(first: str) -> dict[str, list[str]]:
-    """The table whose first header is `first`: name in the first column, the other cells."""
+    """Find the table whose first header is `first`. Map each name in that column to its row."""
     table = TEXT.partition(f"\n| {first} |")[2].partition("\n\n")[0]
     found = {}
     for line in table.splitlines()[2:]:
@@ -98,7 +101,7 @@ def rows(first: str) -> dict[str, list[str]]:
 
 
 def test_the_tables_are_those_of_the_suite() -> None:
-    """F3: claims with their defaults, features, verbs, error codes and findings."""
+    """The page lists the real capabilities, defaults, features, error codes and findings."""
     defs = load("protocol-1").document["$defs"]
     for header, capabilities in (("capability", STDIO), ("capability of a queue", QUEUE_CLAIMS)):
         shown = {name: cells[0].split(",")[0] for name, cells in rows(header).items()}
@@ -121,13 +124,13 @@ def defaults(capabilities: Capabilities) -> dict[str, str]:
 
 
 def test_every_verb_is_in_the_page() -> None:
-    """F3: what a schema has and nobody documents does not ship."""
+    """The page must document every request that the schema defines."""
     for name in load("protocol-1").document["$defs"]:
         if name.endswith(".request"):
             assert f"`{name.removesuffix('.request')}`" in TEXT, name
 
 
 def test_findings_lead_to_headings() -> None:
-    """F3: the page that a finding names has that heading."""
+    """The heading to which a finding links exists in the page."""
     headings = {it.lower().replace(" ", "-") for it in re.findall(r"^## (.+)$", TEXT, re.MULTILINE)}
     assert {anchor for _, anchor in FINDINGS.values()} <= headings

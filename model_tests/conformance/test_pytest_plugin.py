@@ -1,4 +1,4 @@
-"""The pytest plugin: inert without its option, the same ids everywhere, one fixture to override."""
+"""The pytest plugin runs the suite's cases as tests, and does nothing without its option."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def lychgate_backend():
 
 
 def run_pytest(where: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    """pytest with this plugin and xdist and no other, in a directory of its own."""
+    """Run pytest in a separate directory, with only this plugin and xdist."""
     plugins = ["-p", "lychgate_conformance.plugin", "-p", "xdist.plugin", "-p", "no:cacheprovider"]
     return subprocess.run(
         [sys.executable, "-m", "pytest", "-W", "error", *plugins, *words],
@@ -99,7 +99,7 @@ def test_a_failure_shows_the_case_and_its_replay(project: Path) -> None:
 
 
 def test_all_forms_of_the_report_say_the_same(project: Path) -> None:
-    """The answer, the faults, and the capabilities that no case has used."""
+    """Each form has the summary, the bugs, and the optional methods that no case has called."""
     backend, ids = "lychgate_conformance.mutants:first-wins", ("L0-ADD-005", "L0-OPT-001")
     cases = [f"--case={it}" for it in ids]
     assert main(["conform", backend, *cases, "--jobs=1", "--report", str(project)]) == 1
@@ -115,7 +115,7 @@ def test_all_forms_of_the_report_say_the_same(project: Path) -> None:
 
 
 def test_the_fixture_can_be_overridden(project: Path) -> None:
-    """What is not supported is skipped; what is claimed and not measured fails, unless allowed."""
+    """An unsupported case is skipped. An unmeasured case fails, unless an option allows it."""
     (project / "conftest.py").write_text(OVERRIDE)
     which = "L0-ADD-001 or DMG-001 or L1-KILL-001"
     words = ("--lychgate-backend=disk", "-k", which, "-rs")
@@ -127,8 +127,8 @@ def test_the_fixture_can_be_overridden(project: Path) -> None:
 
 
 @pytest.mark.slow
-def test_an_adapter_its_claims_and_its_known_failures(project: Path) -> None:
-    """In several processes, with one answer at the end. A known failure that passes fails."""
+def test_an_adapter_with_capabilities_and_known_failures(project: Path) -> None:
+    """Several processes produce one summary. A known failure that passes counts as a failure."""
     known = [("L0-ADD-005", "issue 12"), ("L0-ADD-001", "issue 13")]
     failures = [{"id": case_id, "reason": why} for case_id, why in known]
     said = {"schema": SCHEMA, "backend": "theirs", "failures": failures}

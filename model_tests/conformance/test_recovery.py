@@ -1,4 +1,4 @@
-"""A checker that repairs files: power is cut during its recovery as well (F1)."""
+"""If a checker repairs files, `lychgate crash` also cuts the power during that recovery (F1)."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ directory = os.open(".", os.O_RDONLY)
 """
 
 ADD = PUT + 'put("journal", "{journal}")\nprint("added", flush=True)'
-"""Says in a journal what is to be done. The next process that reads the counter does it."""
+"""This program writes a change to a journal. The next reader of the counter applies it."""
 
 READ = (
     PUT
@@ -45,7 +45,7 @@ if value not in ([15] if os.environ["LYCHGATE_REPORTED"] else [10, 15]):
 )
 
 ADDS = READ.format(recovered='int(open("counter").read()) + int(open("journal").read())')
-"""Done twice, this adds twice: the fault."""
+"""This recovery has a bug: if it runs twice, it adds the number twice."""
 SETS = READ.format(recovered='open("journal").read()')
 
 
@@ -70,7 +70,8 @@ def test_a_recovery_that_must_not_run_twice(place: Path, capfd: pytest.CaptureFi
     out = capfd.readouterr().out
     assert out.startswith("The checker says: the counter is 20\n")
     assert "Then the checker begins to recover" in out and "Power is cut again after call" in out
-    for options in (["--recoveries", "0"], []):  # without the second power cut, without the fault
+    # The test passes without the second power cut, and also without the bug.
+    for options in (["--recoveries", "0"], []):
         Path("counter").write_text("10")
         Path("journal").unlink()
         checker = ADDS if options else SETS
@@ -106,7 +107,7 @@ for line in sys.stdin:
 
 
 def test_the_rollback_of_sqlite(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    """In its default journal mode, with a checker that stays."""
+    """SQLite runs in its default journal mode, and one checker process judges all states."""
     assert main(_crash(place, SQLITE, ROWS, "--json", "--stays", "--states", "400")) == 0
     found = json.loads(capfd.readouterr().out)
     assert found["crash_states"] > 100 and found["during_recovery"] > 10
@@ -127,7 +128,7 @@ os.splice(reading, os.open("f", os.O_WRONLY), 1)
 
 
 def test_a_checker_that_always_rejects(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    """Then it is the checker, or the program without a power cut: no verdict."""
+    """The checker or the program is wrong even without a power cut, so there is no verdict."""
     assert main(_crash(place, ADD.format(journal=5), "raise SystemExit('no such table')")) == 2
     assert "rejects the files without a power cut: no such table" in capfd.readouterr().err
 

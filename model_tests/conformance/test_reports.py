@@ -1,4 +1,4 @@
-"""Reports, and what is done with them: HTML, JUnit, expectations, replay."""
+"""Test the HTML, JUnit and JSON reports, the list of known failures, and `lychgate replay`."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ IDS = ("L0-ADD-001", "L0-DEAD-005", "L0-DMG-001")
 
 @pytest.fixture(scope="module")
 def report() -> Report:
-    """One case that passes, one that fails, one that is not supported."""
+    """Return a report with one passed, one failed and one unsupported case."""
     return run(load_target(NEWEST_FIRST), Options(case_ids=IDS))
 
 
 class Page(HTMLParser):
-    """Checks that tags are closed in order; collects ids, rows, links and outside addresses."""
+    """This parser checks that tags are balanced, and collects ids, rows and links."""
 
     VOID = ("meta", "input", "br")
 
@@ -65,8 +65,10 @@ class Page(HTMLParser):
         assert self.open.pop() == tag
 
 
-def test_the_page_is_whole_and_alone(report: Report) -> None:
-    """One file: every case, the digest, the claims, the data; nothing from elsewhere."""
+def test_the_page_is_complete_and_self_contained(report: Report) -> None:
+    """One file contains every case, the digest, the capabilities and the data, and
+    loads nothing.
+    """
     text = as_html(report)
     page = Page(text)
     assert page.open == [] and len(set(page.ids)) == len(page.ids)
@@ -99,7 +101,7 @@ def hostile(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
 
 
 def test_what_a_backend_says_cannot_change_a_report(hostile: str, tmp_path: Path) -> None:
-    """F3: markup, NUL and lone surrogates in an error text."""
+    """An error message may contain markup, NUL and lone surrogates (F3)."""
     found = run(load_target(hostile), Options(case_ids=("L0-REM-002",)))
     assert Page(as_html(found)).rows == {"L0-REM-002": "fail"}
     assert "<script>alert" not in as_html(found)
@@ -116,11 +118,11 @@ def test_junit(report: Report) -> None:
     assert cases == {"L0-ADD-001": [], "L0-DEAD-005": ["failure"], "L0-DMG-001": ["skipped"]}
 
 
-def test_json_is_by_its_schema(report: Report) -> None:
+def test_json_follows_its_schema(report: Report) -> None:
     assert load("report-1").problem(json.loads(json.dumps(as_json(report)))) is None
 
 
-# --- commands -----------------------------------------------------------------------------------
+# --- Commands ------------------------------------------------------------------------------------
 
 
 @pytest.fixture
@@ -139,7 +141,7 @@ def test_recommendations_are_marked(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"schema": "other"}', "\0", "[" * 100_000])
-def test_what_is_no_report_is_one_line(
+def test_a_file_that_is_not_a_report_gives_one_line(
     text: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     path = tmp_path / "r.json"
@@ -156,7 +158,9 @@ def test_replay_runs_what_failed(saved: Path, capsys: pytest.CaptureFixture[str]
     assert "FAIL  L0-DEAD-005" in out and "every case ended as in the report" in out
 
 
-def test_replay_notices_another_end(saved: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_replay_notices_a_different_verdict(
+    saved: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     said = json.loads(saved.read_text())
     said["results"][0]["verdict"] = "fail"
     saved.write_text(json.dumps(said))
@@ -203,8 +207,8 @@ def test_expected_failures(saved: Path, tmp_path: Path, capsys: pytest.CaptureFi
     assert json.loads(known.read_text())["failures"] == []
 
 
-def test_another_fault_in_a_known_case_is_new() -> None:
-    """A known failure is a fault, not a case."""
+def test_another_bug_in_a_known_case_is_new() -> None:
+    """A known failure covers one bug, and not every failure of its case."""
     target = load_target(NEWEST_FIRST)
     for signature, code in (("", 0), ("dead tasks: another fault", 1)):
         known = {"L0-DEAD-005": Known("issue 12", signature)}
@@ -212,8 +216,11 @@ def test_another_fault_in_a_known_case_is_new() -> None:
         assert (found.results[0].known, int(found.exit_code)) == (code == 0, code)
 
 
-def test_each_fault_of_a_case_counts(report: Report) -> None:
-    """A fault is shown in full once. A list that knows the first one does not cover the second."""
+def test_each_bug_of_a_case_counts(report: Report) -> None:
+    """Each bug is shown in full once.
+
+    Knowing the first bug of a case does not excuse the second.
+    """
     failed = next(it for it in report.results if it.signature)
     other = next(it.case for it in report.results if it.case.level == 0 and it is not failed)
     both = replace(failed, message="'a' lost\nanother bug: it died", signature="lost\ndied")
@@ -225,7 +232,7 @@ def test_each_fault_of_a_case_counts(report: Report) -> None:
     assert Known("", both.signature).covers("died") and not Known("", "lost").covers(both.signature)
 
 
-def test_a_signature_tells_faults_apart_and_not_runs() -> None:
+def test_a_signature_tells_bugs_apart_and_not_runs() -> None:
     lost = "process kill: killed before pwrite64(/tmp/world-{n}/log), call {n}: 'a' lost\nmore {n}"
     one, two = (signature_of(lost.format(n=it), exact=False) for it in (3, 41))
     assert one == two != signature_of(lost.replace("lost", "twice").format(n=3), exact=False)
@@ -235,8 +242,8 @@ def test_a_signature_tells_faults_apart_and_not_runs() -> None:
     assert signature_of(made.format(4), True) == signature_of(made.format(5), True)
 
 
-def test_the_report_opens_with_the_answer(report: Report) -> None:
-    """The same in every form; a case that is not supported says nothing."""
+def test_the_report_opens_with_the_summary(report: Report) -> None:
+    """Every form has the same summary, to which an unsupported case adds nothing."""
     (fault,) = bugs_of(report.results)
     assert (fault.guarantee, fault.case_ids) == ("calls", ("L0-DEAD-005",))
     answer = headline(report.results)
@@ -252,8 +259,8 @@ def test_every_form_shows_a_partial_pass(report: Report) -> None:
         assert "3 of 9 faults" in text and "safe in what was tried" in text
 
 
-def test_quick_answers_for_each_guarantee() -> None:
-    """Every guarantee has a case among the few, in both profiles; the report names them."""
+def test_quick_covers_each_guarantee() -> None:
+    """`--quick` has a case for every guarantee in both profiles, and the report lists its cases."""
     for profile, more in (("tasks", {"races"}), ("delivery", set[str]())):
         ids = [it.id for it in select(Options(profile=profile, quick=True))]
         wanted = {"calls", "process kill", "power cut", "failed calls, full disk", "restarts"}
@@ -281,23 +288,22 @@ def test_a_list_of_known_failures_that_is_wrong(
     assert said in capsys.readouterr().err
 
 
-# --- claims and budgets -------------------------------------------------------------------------
+# --- Capabilities and budgets --------------------------------------------------------------------
 
 
-def test_a_claim_of_less_than_the_backend_does_is_reported() -> None:
-    """D2, U2: the store keeps the caller's ids, whatever it says."""
+def test_an_understated_capability_is_reported() -> None:
+    """The store keeps the caller's ids, although it declares that it does not (D2, U2)."""
     target = load_command(python_adapter(STORE, "caller_ids=no", "list_order=any"))
     report = run(target, Options(case_ids=("L0-ADD-001",), probe=True))
     assert {"caller_ids", "list_order"} <= {it.capability for it in report.understated}
-    assert "any_text" not in {
-        it.capability for it in report.understated
-    }  # SQLite takes no surrogates
+    # SQLite rejects lone surrogates.
+    assert "any_text" not in {it.capability for it in report.understated}
     assert "It claims less than it does: caller_ids=yes" in as_text(report)
     assert report.exit_code == 0
 
 
 def test_a_budget_ends_a_run(capsys: pytest.CaptureFixture[str]) -> None:
-    """What was not begun is inconclusive, and the run with it."""
+    """Cases that never began are inconclusive, and so is the run."""
     report = run(load_target(CONTROL), Options(levels=(0,), budget_s=1e-9))
     assert {it.verdict for it in report.results} == {Verdict.INCONCLUSIVE}
     assert report.exit_code == 2 and "the budget of" in as_text(report)

@@ -1,4 +1,4 @@
-"""docs/results.md is in the form that its command writes; nothing is measured here."""
+"""docs/results.md has the form that `./dev results` writes. These tests measure no store."""
 
 from __future__ import annotations
 
@@ -29,7 +29,9 @@ def held(version: str | None) -> ListedStore:
 
 
 def test_the_page_lists_every_store_and_every_level() -> None:
-    """D17, F1: `./dev results --verify` finds nothing missing; the page is made of the data."""
+    """`./dev results --verify` finds nothing missing, and the page agrees with its data
+    (D17, F1).
+    """
     assert results_page.problems(PAGE) == []
     assert dev(["results", "--verify", str(PAGE)]) == 0
 
@@ -55,7 +57,7 @@ def test_what_is_missing_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[
 
 
 def test_a_finding_is_worded_as_an_observation() -> None:
-    """D17: what may be left after which calls, and the command that shows it again."""
+    """A finding says what a crash may leave after which calls, and how to reproduce it (D17)."""
     text = results_page.render({"stores": results_page.stores_data([held("0.9")])})
     assert "after `open; dead:a`, dead 'a' lost.<br>`x`" in text
     assert "[loses tasks](#litequeue-litequeue) (not promised)" in text
@@ -63,7 +65,7 @@ def test_a_finding_is_worded_as_an_observation() -> None:
 
 @pytest.mark.parametrize(("store", "is_broken"), [("huey_store:File", False), (NAME, True)])
 def test_a_failed_call_breaks_only_what_is_documented(store: str, is_broken: bool) -> None:
-    """F2: a package that promises no durable writes promises nothing for failed calls."""
+    """A package that does not promise durable writes promises nothing about failed calls (F2)."""
     wrong = Observation("L4-TASK-001", "a failed call", "fail", "dead 'a' lost", "open", "", "x")
     spec = f"{NAME.rpartition('.')[0]}.{store.rpartition('.')[2]}"
     found = replace(held("1.0"), spec=spec, observations=(wrong,), beyond=())
@@ -72,7 +74,7 @@ def test_a_failed_call_breaks_only_what_is_documented(store: str, is_broken: boo
     assert ("(not promised)" in text) != is_broken
 
 
-def test_a_case_without_an_answer_is_not_safe() -> None:
+def test_a_case_without_a_verdict_is_not_safe() -> None:
     silent = Observation("L4-SHORT-001", "a short write", "inconclusive", "no answer", "", "", "x")
     found = replace(held("1.0"), observations=(silent,), beyond=())
     text = results_page.render({"stores": results_page.stores_data([found])})
@@ -85,7 +87,7 @@ def test_a_store_that_is_not_installed_is_listed_as_such() -> None:
 
 
 def test_one_part_can_be_replaced_alone(tmp_path: Path) -> None:
-    """What was not measured stays; what is read again is what was written."""
+    """Rewriting one part of the page keeps the other parts."""
     page = tmp_path / "page.md"
     stores = results_page.stores_data([held("0.9")])
     results_page.write(page, {"stores": stores})
@@ -96,7 +98,7 @@ def test_one_part_can_be_replaced_alone(tmp_path: Path) -> None:
 
 
 def test_one_store_can_be_measured_alone() -> None:
-    """The others stay, and the page says which ones were measured when."""
+    """The other stores keep their results, and the page says when each one was measured."""
     before = results_page.read(PAGE)["stores"]
     after = results_page.stores_data([replace(held("0.10"), measured="Later.")], before)
     versions = {it["spec"]: it["version"] for it in before["held"]}

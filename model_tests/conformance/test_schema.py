@@ -1,4 +1,6 @@
-"""The schemas of the protocol and their validator, which knows what they use and nothing else."""
+"""Test the JSON schemas of the protocol, and the small validator that supports only
+their keywords.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,7 @@ PROTOCOL = load("protocol-1")
 
 
 def subschemas(schema: Any) -> Iterator[dict[str, Any]]:
-    """A schema and everything in it that is a schema."""
+    """Yield a schema and all schemas that are nested in it."""
     yield schema
     for keyword in ("properties", "$defs"):
         for inner in schema.get(keyword, {}).values():
@@ -32,7 +34,7 @@ def subschemas(schema: Any) -> Iterator[dict[str, Any]]:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_schemas_use_what_the_validator_knows(name: str) -> None:
-    """A keyword that nobody checks would be a promise that nobody keeps."""
+    """The validator would silently ignore a keyword that it does not know."""
     document = load(name).document
     for schema in subschemas(document):
         assert set(schema) <= set(KEYWORDS) | NOTES
@@ -46,7 +48,9 @@ def test_every_keyword_is_used() -> None:
 
 
 def test_every_verb_has_a_request_and_a_result() -> None:
-    """D2: the seven calls, what is optional, and the verbs of the other profiles."""
+    """This covers the seven methods, the optional ones, and the calls of the other
+    profiles (D2).
+    """
     names = PROTOCOL.document["$defs"]
     requests = {it.removesuffix(".request") for it in names if it.endswith(".request")}
     results = {it.removesuffix(".result") for it in names if it.endswith(".result")}
@@ -59,7 +63,7 @@ def test_every_verb_has_a_request_and_a_result() -> None:
         assert set(names[f"{verb}.request"]["required"]) == wanted, verb
 
 
-def test_claims_and_error_codes_are_those_of_the_suite() -> None:
+def test_capabilities_and_error_codes_are_those_of_the_suite() -> None:
     names = PROTOCOL.document["$defs"]
     assert list(names["capabilities"]["properties"]) == list(capability_names())
     for name, schema in names["capabilities"]["properties"].items():

@@ -148,7 +148,7 @@ def test_the_set_up_of_a_server_leaves_no_child(
     assert main(["conform", "nil", "--start-limit", "2", *server]) == 3
     assert said in capsys.readouterr().err
     deadline = time.monotonic() + 30
-    while processes_below(tmp_path):  # A killed process takes a moment to go.
+    while processes_below(tmp_path):  # A killed process takes a moment to disappear.
         assert time.monotonic() < deadline
         time.sleep(0.01)
 

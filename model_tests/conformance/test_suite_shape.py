@@ -1,4 +1,4 @@
-"""The suite as a list: ids, citations, mutants."""
+"""Check the list of cases itself: its ids, its citations of requirements, and its mutants."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LAST = {"D": 41, "W": 16, "U": 18, "Q": 14, "L": 16, "F": 3}
 
 
 def test_no_case_was_taken_out_or_renamed() -> None:
-    """An id means the same for ever: `case_ids.txt` only grows."""
+    """Users refer to cases by id, so `case_ids.txt` may only grow."""
     listed = IDS.read_text().split()
     assert listed == sorted(listed)
     present = [case.id for case in all_cases()]
@@ -61,8 +61,8 @@ def test_every_mutant_says_what_is_wrong_with_it() -> None:
     )
 
 
-def test_what_is_needed_can_be_claimed() -> None:
-    """The engine's own backends reach every case but one."""
+def test_every_case_applies_to_some_backend() -> None:
+    """Each case applies to at least one of the engine's backends, or to a close variant of one."""
     queue = merge(STORE, Engine.claims)
     counts_retries = merge(queue, {"attempts": "retries"})
     for case in all_cases():
@@ -75,7 +75,7 @@ def test_what_is_needed_can_be_claimed() -> None:
     assert [it.id for it in all_cases() if it.unmet(STORE) and "disk_layout" not in it.needs] != []
 
 
-def test_a_backend_that_claims_nothing_is_asked_for_nothing_it_cannot_do() -> None:
+def test_a_backend_without_capabilities_gets_no_case_that_needs_one() -> None:
     modest = Capabilities(survives_restart=False, survives_process_kill=False, multi_process=False)
     for case in all_cases():
         if case.unmet(modest) is None:

@@ -1,4 +1,4 @@
-"""The table of levels 2 to 5 has no hole, and its samples are even."""
+"""The table that generates levels 2 to 5 is complete, and its samples are spread evenly."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def test_a_sample_leaves_no_large_gap(size: int, count: int, seed: int) -> None:
 
 
 @given(st.lists(st.integers(1, 30), min_size=1, max_size=8), st.integers())
-def test_the_first_faults_reach_every_word(sizes: list[int], seed: int) -> None:
+def test_the_first_injected_errors_reach_every_operation(sizes: list[int], seed: int) -> None:
     faults = [
         Fault("", (str(word), str(site)), word)
         for word, size in enumerate(sizes)
@@ -88,7 +88,7 @@ def test_the_first_faults_reach_every_word(sizes: list[int], seed: int) -> None:
 @pytest.mark.skipif(strace_path() is None, reason="needs strace: install that package")
 @pytest.mark.parametrize("boot", [0, 1], ids=["kill", "power cut"])
 def test_a_sample_of_crash_states_uses_its_whole_allowance(boot: int, tmp_path: Path) -> None:
-    """SQLite overwrites pages, and has many moments with equal files. Neither may use it up."""
+    """SQLite has many moments with identical files, and duplicates must not use up the sample."""
     target = load_target("lychgate_conformance.adapters.sqlite_store:Rollback")
     explorer = Explorer(target, tmp_path, Bounds())
     try:

@@ -1,4 +1,4 @@
-"""The adapters of other people's stores: what their pages say is there, and the mapping works."""
+"""The adapters for other people's stores work, and each describes itself for docs/results.md."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SHORT = (
 @pytest.mark.slow
 @pytest.mark.parametrize("store", [it for it in all_stores() if not it.peer.server], ids=spec)
 def test_mapping_keeps_the_contract(store: type[Listed]) -> None:
-    """D2, D12, D16, D26, W2: a small part of levels 0 and 1, on every store and setting."""
+    """Every store and setting passes a small part of levels 0 and 1 (D2, D12, D16, D26, W2)."""
     if store.peer.version is None:
         pytest.skip(
             f"{store.peer.distribution} is not installed: .venv/bin/pip install -e .[peers]"
@@ -29,7 +29,7 @@ def test_mapping_keeps_the_contract(store: type[Listed]) -> None:
 
 
 def test_every_store_says_what_its_mapping_is() -> None:
-    """The page needs words for each, and a reason for each case that is left out."""
+    """The page needs a description of each store, and a reason for each case that is left out."""
     known = {case.id for case in all_cases()}
     assert len({(it.peer.name, it.peer.setting) for it in all_stores()}) == len(all_stores()) >= 12
     for store in all_stores():

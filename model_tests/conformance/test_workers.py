@@ -1,4 +1,4 @@
-"""Cases that run at the same time (`--jobs`), and how the time that is left is estimated."""
+"""Test running cases in parallel with `--jobs`, and the estimate of the remaining time."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_a_worker_that_dies_takes_one_case_with_it() -> None:
 
 
 def test_the_estimate_of_the_time_left_is_steady() -> None:
-    """For a backend that is slower than most, and slowest where calls fail."""
+    """The backend is slower than usual, and slowest in the cases with injected errors."""
     target = load_target("disk")
     cases = [it for it in all_cases() if it.unmet(target.capabilities) is None]
     takes = [3 * one * (2 if level == 4 else 1) for level, one in enumerate(Forecast.USUAL_S)]
@@ -70,7 +70,7 @@ def test_the_estimate_of_the_time_left_is_steady() -> None:
 
 
 def test_a_backend_of_this_process_alone_is_run_here(tmp_path: Path) -> None:
-    """No other process could load it."""
+    """The backend is a lambda, which no other process could import."""
     from lychgate_conformance.mutants.stores.control import Control
 
     target = load_target(lambda **options: Control(**options))

@@ -1,4 +1,4 @@
-"""Sound stores whose threads take turns, as those of Go and Java do: no run is like another."""
+"""These correct stores make their calls from changing threads, as programs in Go and Java do."""
 
 import random
 from concurrent.futures import ThreadPoolExecutor

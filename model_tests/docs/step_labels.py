@@ -1,8 +1,8 @@
-"""Step identity: the engine's steps, the spec's actions and the labels of the docs are one set.
+"""Compare the names of steps in the engine, in the specification and in docs/steps.md.
 
-This module reads docs/steps.md, and compares it with the engine's steps and with the actions that
-SANY finds in the spec. A module is made of the engine's steps if docs/steps.md names it; others,
-which compose or abstract them, may have actions of their own.
+SANY, the parser of TLA+, finds the actions of the specification. Only the modules that
+docs/steps.md names must consist of the engine's steps. Other modules combine or abstract those
+steps, and may have actions of their own.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from lychgate_tools.tlc.toolchain import Toolchain
 
 
 def spec_actions(tools: Toolchain, spec: Spec, manifest: SpecManifest) -> dict[str, set[str]]:
-    """Per module of the spec, the actions that the behaviour of some model of the design has.
+    """Return the actions of each module, as used by the models that are expected to hold.
 
-    Not of rejected designs: a step that only they have is none of the spec.
+    An action that only a rejected design uses is not part of the specification.
     """
     modules = spec.modules()
     behaviours: dict[str, set[str]] = {}
@@ -41,10 +41,10 @@ def spec_actions(tools: Toolchain, spec: Spec, manifest: SpecManifest) -> dict[s
 
 @dataclass(frozen=True)
 class Labels:
-    """docs/steps.md: steps with module and call, and the actions that are no step."""
+    """The steps that docs/steps.md lists, and the actions that it declares not to be steps."""
 
-    steps: Mapping[str, tuple[str, str]]  # step -> module, call
-    others: frozenset[str]  # actions
+    steps: Mapping[str, tuple[str, str]]  # This maps each step to its module and system call.
+    others: frozenset[str]
 
 
 def read_labels(path: Path) -> Labels:
@@ -68,7 +68,7 @@ def differences(
     labels: Labels,
     unmodelled: Mapping[str, str],
 ) -> list[str]:
-    """What is not the same in engine, spec and docs, one line each."""
+    """Return one line for each difference between the engine, the specification and the page."""
     problems: list[str] = []
     homes: dict[str, set[str]] = {}
     for module, actions in spec.items():

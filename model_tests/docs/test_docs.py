@@ -1,11 +1,11 @@
-"""The pages cannot drift: blocks run, commands and links exist, every public name is documented.
+"""Keep the pages true: their examples run, their links work, and they name everything public.
 
-Rules for a page
-  * A `python` block runs by itself, in a directory that all blocks of its page share.
-  * A `console` block runs its `$` lines; the lines between must appear in their output, in order,
-    where `...` stands for anything and any number for a number.
-  * A block that the tests cannot run has the comment `<!-- not run by the tests: why -->` in front
-    of it; a line of one ends with `# not run by the tests: why`.
+The tests treat the code blocks of a page as follows:
+* A `python` block runs as a program of its own. All blocks of a page share one directory.
+* In a `console` block, each line that begins with `$` runs. The lines after it must appear in its
+  output, in order. `...` matches any text, and a number matches any number.
+* A block that the tests cannot run follows the comment `<!-- not run by the tests: why -->`. A
+  single line that they cannot run ends with `# not run by the tests: why`.
 """
 
 from __future__ import annotations
@@ -27,12 +27,13 @@ from tools.programs import PROGRAM_OF, PROGRAMS, executable, parse
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md"))]
-FIRST = ("README", "quickstart", "first-counterexample")  # of the newcomer; `--all` runs the rest
+# A newcomer reads these pages first. Only `./test --all` runs the blocks of the others.
+FIRST = ("README", "quickstart", "first-counterexample")
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 NOT_RUN = re.compile(r"<!-- not run by the tests: [^>]{5,} -->\s*\Z")
 NOT_RUN_LINE = re.compile(r"# not run by the tests: .{5,}")
 EXIT = re.compile(r"# exit (\d)$")
-DOCTOR_CODES = {0, 1, 2}  # the machine's file system decides
+DOCTOR_CODES = {0, 1, 2}  # The exit code of `doctor` depends on the machine's file system.
 
 
 @dataclass(frozen=True)
@@ -61,7 +62,7 @@ def blocks(page: Path) -> list[Block]:
 
 
 def commands(block: Block) -> list[tuple[str, list[str]]]:
-    """The `$` lines of a console block, each with the lines of output under it."""
+    """Return the `$` lines of a console block, each with the lines of output under it."""
     found: list[tuple[str, list[str]]] = []
     for line in block.text.splitlines():
         if line.startswith("$ "):
@@ -72,7 +73,7 @@ def commands(block: Block) -> list[tuple[str, list[str]]]:
     return found
 
 
-# --- running ------------------------------------------------------------------------------------
+# --- Running the blocks --------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -81,7 +82,7 @@ def commands(block: Block) -> list[tuple[str, list[str]]]:
     ids=lambda page: page.name,
 )
 def test_every_block_runs(page: Path, tmp_path: Path) -> None:
-    """D2, D5, U1: what the pages show works as shown."""
+    """The examples in the pages work as shown (D2, D5, U1)."""
     for block in blocks(page):
         assert block.kind in KINDS, f"{page.name}:{block.line}: a block of kind {block.kind!r}"
         if not block.is_run:
@@ -106,7 +107,7 @@ def _run_command(block: Block, command: str, expected: list[str], directory: Pat
     where = f"{block.page.name}:{block.line}: {command}"
     assert words[0] in PROGRAMS, f"{where}: not a command that a test may run"
     done = _run(executable(words), directory)
-    said = EXIT.search(command)  # "# exit 1": what is shown is a failure
+    said = EXIT.search(command)  # A comment such as "# exit 1" says that the command fails.
     codes = {int(said[1])} if said else DOCTOR_CODES if words[1] == "doctor" else {0}
     assert done.returncode in codes, f"{where}\n{done.stdout}"
     left = done.stdout.splitlines()
@@ -119,7 +120,7 @@ def _run_command(block: Block, command: str, expected: list[str], directory: Pat
 
 
 def _pattern(line: str) -> re.Pattern[str]:
-    """A line of shown output as what a real one must match."""
+    """Return the pattern that a real line of output must match for this shown line."""
     text = re.escape(re.sub(r"\s+", " ", line.strip()))
     text = text.replace(re.escape("..."), ".*").replace(r"\ ", r"\s+")
     return re.compile(r"\s*" + re.sub(r"\d[\d,]*(\\\.\d+)?", r"[\\d,.]+", text))
@@ -138,7 +139,7 @@ def _run(command: list[str], directory: Path) -> subprocess.CompletedProcess[str
 
 
 def test_shown_output_is_matched_loosely_in_numbers_only() -> None:
-    """D33: the comparison of shown and real output notices a word that differs."""
+    """The comparison of shown and real output notices a word that differs."""
     assert _pattern("ok   fsync takes 158 µs (median of 7)").fullmatch(
         "ok fsync takes 4,211.5 µs (median of 9)"
     )
@@ -146,7 +147,7 @@ def test_shown_output_is_matched_loosely_in_numbers_only() -> None:
     assert not _pattern("ok fsync takes 158 µs").fullmatch("ok fsync took 158 µs")
 
 
-# --- commands -----------------------------------------------------------------------------------
+# --- Commands ------------------------------------------------------------------------------------
 
 
 def _shown_commands() -> list[tuple[str, str]]:
@@ -165,7 +166,7 @@ def _shown_commands() -> list[tuple[str, str]]:
 
 @pytest.mark.parametrize(("page", "command"), _shown_commands())
 def test_every_shown_command_line_is_valid(page: str, command: str) -> None:
-    """F3: subcommand and options of every command line in the pages exist."""
+    """Every subcommand and option that a page shows exists."""
     words = shlex.split(command.partition(" -- ")[0], comments=True)
     if words[1:] in (["--help"], ["--version"]):
         return
@@ -174,21 +175,21 @@ def test_every_shown_command_line_is_valid(page: str, command: str) -> None:
         return  # The prose only names the command.
     try:
         parse(words)
-    except SystemExit as ended:  # --help
+    except SystemExit as ended:  # The option --help exits.
         assert ended.code == 0
 
 
 def test_every_command_is_in_the_pages() -> None:
-    """F3: a command that nobody documents does not ship."""
+    """Every command must be documented."""
     shown = {shlex.split(command, comments=True)[1] for _, command in _shown_commands()}
     assert not set(PROGRAM_OF) - shown
 
 
-# --- links and names ----------------------------------------------------------------------------
+# --- Links and names -----------------------------------------------------------------------------
 
 
 def _anchors(page: Path) -> set[str]:
-    """Headings as GitHub names them."""
+    """Return the anchors that GitHub generates for the headings of a page."""
     prose = FENCE.sub("", page.read_text(encoding="utf-8"))
     headings = re.findall(r"^#+ (.+)$", prose, re.MULTILINE)
     return {
@@ -199,7 +200,7 @@ def _anchors(page: Path) -> set[str]:
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_links_lead_somewhere(page: Path) -> None:
-    """F3: every relative link names a file of the repository, and a heading of it."""
+    """Every relative link names a file of the repository, and its anchor names a heading."""
     prose = FENCE.sub("", page.read_text(encoding="utf-8"))
     for target in re.findall(r"\]\(([^)\s]+)\)", prose):
         if re.match(r"[a-z]+:", target):
@@ -214,15 +215,15 @@ def _text(name: str) -> str:
     return (ROOT / "docs" / name).read_text(encoding="utf-8")
 
 
-def test_decisions_stand_in_the_order_of_their_numbers() -> None:
-    """F3: a new decision goes to the end."""
+def test_decisions_are_numbered_in_order() -> None:
+    """A new decision goes at the end, with the next number."""
     numbers = [int(it) for it in re.findall(r"(?m)^## (\d+)\. ", _text("decisions.md"))]
     assert numbers == list(range(1, len(numbers) + 1))
     assert len(re.findall(r"(?m)^## ", _text("decisions.md"))) == len(numbers)
 
 
 def test_public_names_are_in_the_guide() -> None:
-    """D2, D5: everything that `lychgate` and `lychgate.aio` export is in these pages."""
+    """The user's pages name everything that `lychgate` and `lychgate.aio` export (D2, D5)."""
     guide = "".join(map(_text, ("guide.md", "databases.md", "delivery-queue.md")))
     missing = [name for name in lychgate.__all__ if not re.search(rf"\b{name}\b", guide)]
     missing += [f"aio.{name}" for name in getattr(aio, "__all__", ()) if f"aio.{name}" not in guide]
@@ -230,14 +231,14 @@ def test_public_names_are_in_the_guide() -> None:
 
 
 def test_facade_is_in_the_guide() -> None:
-    """D2: every method of the facade has its line."""
+    """The guide's table has a row for every method of a backend (D2)."""
     guide = _text("guide.md")
     for name in (*vars(Backend), "tick", "sync", "stats", "close"):
         assert name.startswith("_") or f"| `{name}(" in guide, name
 
 
 def _counters() -> set[str]:
-    """The name of every counter and size in `stats()`, from the source of the engine."""
+    """Return the name of every value in `stats()`, as found in the engine's source."""
     engine = ROOT / "reference" / "lychgate"
     found: set[str] = set()
     for path in engine.rglob("*.py"):
@@ -250,7 +251,7 @@ def _counters() -> set[str]:
 
 
 def test_the_table_of_counters_is_complete() -> None:
-    """D33: the operator's guide has every counter under its real name, and no other."""
+    """The operator's guide lists every counter under its real name, and no others (D33)."""
     table = _text("operator.md").partition("| counter |")[2].partition("\n\n")[0]
     rows = re.findall(r"(?m)^\| ((?:`\w+`(?:, )?)+) \|", table)
     names = [name for row in rows for name in re.findall(r"`(\w+)`", row)]
@@ -259,7 +260,7 @@ def test_the_table_of_counters_is_complete() -> None:
 
 
 def test_counters_have_their_documented_names(tmp_path: Path) -> None:
-    """D33: what a failing store makes a queue count is in the table."""
+    """The table contains the counters that a real queue reports when its store fails (D33)."""
     documented = set(re.findall(r"`(\w+)`", _text("operator.md")))
 
     class Failing(Disk):
@@ -284,7 +285,7 @@ def test_counters_have_their_documented_names(tmp_path: Path) -> None:
 
 
 def _spec_names() -> set[str]:
-    """Modules, models, definitions, constants and variables of the spec."""
+    """Return the names of the specification's modules, models, definitions and constants."""
     known: set[str] = set()
     for path in (ROOT / "spec").rglob("*"):
         if path.suffix in (".tla", ".cfg"):
@@ -297,7 +298,7 @@ def _spec_names() -> set[str]:
 
 
 def test_names_of_the_spec_exist() -> None:
-    """D20: every model, module and property that the pages name is in the spec."""
+    """Every model, module and property that the pages name exists in the specification (D20)."""
     named = {
         name
         for page in ("decisions.md", "guide.md")
@@ -311,7 +312,7 @@ def test_names_of_the_spec_exist() -> None:
 
 
 def test_every_module_is_in_the_tour() -> None:
-    """D20: no module of the spec goes unexplained."""
+    """The tour links to every module of the specification (D20)."""
     tour = _text("spec-tour.md")
     missing = {path.name for path in (ROOT / "spec").rglob("*.tla") if f"/{path.name})" not in tour}
     assert not missing
@@ -320,7 +321,7 @@ def test_every_module_is_in_the_tour() -> None:
 KINDS = frozenset({"python", "console", "ini", "tla", "protocol", "wal", "dead", "names", "lock"})
 
 
-# --- words --------------------------------------------------------------------------------------
+# --- Words ---------------------------------------------------------------------------------------
 
 CODE = re.compile(r"(?ms)^```.*?^```$|^    [^\n]*$")
 _PRIVATE = (
@@ -335,13 +336,13 @@ PRIVATE_IN_CODE = re.compile(rf"\b({_PRIVATE})\b", re.IGNORECASE)
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_pages_use_standard_terms(page: Path) -> None:
-    """F3: names in code may be older than the page; its sentences may not."""
+    """Names in code may be older than the page; its sentences may not (F3)."""
     text = re.sub(r"`[^`\n]*`|\]\([^)]*\)", "", CODE.sub("", page.read_text(encoding="utf-8")))
     assert [found[0] for found in PRIVATE.finditer(text)] == []
 
 
 def test_messages_help_and_comments_use_standard_terms() -> None:
-    """F3: module headers, messages and help texts have readers, too."""
+    """Module headers, messages and help texts have readers, too (F3)."""
     found = []
     for root in ("reference", "conformance", "tools"):
         for path in sorted((ROOT / root).rglob("*.py")):

@@ -1,4 +1,4 @@
-"""Plain TLC does with the example of docs/file-system-spec.md what the page says."""
+"""Plain TLC gives the results that docs/file-system-spec.md describes for its example."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The examples of docs/formats.md, decoded by the engine and encoded again, to the byte."""
+"""The engine decodes each example of docs/formats.md, and encodes it to the same bytes."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def examples(kind: str) -> list[str]:
 
 
 class Raw:
-    """The codec whose name and bytes an example carries."""
+    """This codec writes back the name and the bytes that an example contains."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -54,7 +54,7 @@ class Raw:
 
 @pytest.mark.parametrize("text", examples("wal"))
 def test_wal_lines(text: str) -> None:
-    """W1: every example is a valid line, and the engine writes exactly these bytes."""
+    """Every example is a valid line, and the engine writes exactly these bytes (W1)."""
     line = text.encode("utf-8")
     assert is_valid(line + b"\n")
     record = parse_wal(line[9:])
@@ -70,7 +70,9 @@ def test_wal_lines(text: str) -> None:
 
 @pytest.mark.parametrize("text", examples("dead"))
 def test_dead_lines(text: str) -> None:
-    """D8, D30: the same for dead tasks; the keys of the page's table are the keys of the line."""
+    """Each example survives a round trip, and has the keys that the page's table lists
+    (D8, D30).
+    """
     line = text.encode("ascii")
     assert is_valid(line + b"\n")
     dead = parse_dead(JSON, line[9:])
@@ -82,7 +84,7 @@ def test_dead_lines(text: str) -> None:
 
 
 def test_names() -> None:
-    """D6, D7: every example is a name that the engine would give."""
+    """Every example is a name that the engine would give (D6, D7)."""
     wal, data, staging, lock = examples("names")
     assert is_wal_name("deferred-", wal)
     assert wal == wal_name("deferred-", "20260101", 4242, bytes.fromhex("0123456789abcdef"))
@@ -90,8 +92,10 @@ def test_names() -> None:
     assert staging == temporary_name(data) and VERSION == "0"
 
 
-def test_marks() -> None:
-    """D32: both marks, 64 bytes each, blanks up to the newline."""
+def test_flags() -> None:
+    """The clean flag and the dirty flag each have 64 bytes, padded with spaces before the newline
+    (D32).
+    """
     clean, unfinished = examples("lock")
     assert clean_flag(clean.removeprefix("clean ")) == clean.encode("ascii").ljust(63) + b"\n"
     assert unfinished.encode("ascii").ljust(63) + b"\n" == DIRTY_FLAG
@@ -99,7 +103,7 @@ def test_marks() -> None:
 
 
 def test_numbers() -> None:
-    """D25: the limits of the page are those of the engine."""
+    """The limits of the page are those of the engine (D25)."""
     assert f"{LINE_BYTES_MAX:,} bytes" in PAGE
     assert f"0 to {LINE_BYTES_MAX - len(seal(b'')):,}" in PAGE
     assert f"at most {ERROR_TEXT_MAX:,} characters" in PAGE

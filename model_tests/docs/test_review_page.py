@@ -14,13 +14,13 @@ PAGE = (Path(__file__).parents[2] / "docs" / "review.md").read_text(encoding="ut
 
 
 def rows() -> list[list[str]]:
-    """Lessons, cases and mutants of each question."""
+    """Return the cells of each question: its text, lessons, cases and mutants."""
     found = re.findall(r"(?m)^\| [A-Z].*\? ?.*\|$", PAGE)
     return [[cell.strip() for cell in row.strip("|").split("|")] for row in found]
 
 
-def test_cases_and_faults_exist() -> None:
-    """D20: a question without a check is an opinion."""
+def test_cases_and_mutants_exist() -> None:
+    """Every question names a lesson, a case and a mutant that demonstrate it (D20)."""
     assert len(rows()) >= 24
     cases = {it.id for it in all_cases()}
     faults = {it.name for it in MUTANTS} | {it.name for it in all_mutants()}

@@ -1,5 +1,7 @@
-"""What a TLA+ user finds who has none of our tools: folders in which plain TLC runs every model,
-and every claim as a theorem of the module that it is about."""
+"""A TLA+ user needs none of our tools to read and check the specification.
+
+Plain TLC runs every model in its folder, and each checked property is a theorem of its module.
+"""
 
 from __future__ import annotations
 
@@ -27,14 +29,14 @@ def _models_in(folder: Path) -> list[manifest.TlcModel]:
 
 
 def test_each_root_module_has_a_configuration_of_its_name() -> None:
-    """Plain TLC and the editor run `Name.tla` with `Name.cfg`, and take no further options."""
+    """By default, plain TLC and the editor run `Name.tla` with `Name.cfg` and no other options."""
     named = [model for model in MODELS if Path(model.config).stem == model.module]
     assert {model.module for model in named} == {model.module for model in MODELS}
     assert all(model.time_class == "quick" and model.deadlock for model in named)
 
 
 def test_each_configuration_lies_next_to_its_module() -> None:
-    """The editor offers no others."""
+    """The editor offers only the configurations in the module's own folder."""
     paths = SPEC.paths()
     assert not [
         it.name for it in MODELS if (SPEC.root / it.config).parent != paths[it.module].parent
@@ -87,7 +89,7 @@ def test_plain_tlc_runs_in_a_folder(folder: Path, tmp_path: Path) -> None:
 
 
 def test_every_small_model_is_quick() -> None:
-    """CI runs the quick models, so a small model of another class would be left out for nothing."""
+    """CI runs only the quick models, so it would needlessly skip a small model of another class."""
     for model in MODELS:
         is_small = (model.distinct or 0) <= QUICK_STATES_MAX
         assert model.time_class == ("quick" if is_small else "full"), model.name
@@ -101,12 +103,14 @@ def test_each_configuration_belongs_to_one_model() -> None:
 
 
 def test_each_model_has_run_to_its_end() -> None:
-    """CI does not run the large models. Without recorded numbers, nobody has seen one hold."""
+    """CI does not run the large models, so their recorded numbers are the evidence that
+    they ran.
+    """
     assert not [model.name for model in MODELS if not (model.distinct or model.trace_length)]
 
 
-def test_each_claim_is_a_theorem() -> None:
-    """What TLC checks of a model that holds stands in a module as `THEOREM Spec => []Claim`."""
+def test_each_checked_property_is_a_theorem() -> None:
+    """Each property of a model that holds appears in a module as `THEOREM Spec => []Property`."""
     modules = SPEC.modules()
     source = Source(modules)
     theorems = {
@@ -124,6 +128,6 @@ def test_each_claim_is_a_theorem() -> None:
 
 
 def test_no_identifier_is_a_joined_string() -> None:
-    """A model value cannot be part of one, which would rule out symmetry. Use `Id`."""
+    """A joined string cannot contain a model value, which rules out symmetry. Use `Id` instead."""
     joined = re.compile(r'"\s*\\o\b|\\o\s*"')
     assert not [name for name, text in SPEC.modules().items() if joined.search(text)]

@@ -1,5 +1,8 @@
-"""What a reader of the specification relies on: a name has one meaning in all modules, and no step
-of a store depends on what the observer remembers."""
+"""Check two things that a reader of the specification relies on.
+
+A name has the same meaning in all modules. No step of a store reads the history variables, which
+exist only to state the guarantees.
+"""
 
 from __future__ import annotations
 
@@ -16,12 +19,13 @@ from lychgate_tools.tlc import sany, toolchain
 
 ROOT = Path(__file__).resolve().parents[2]
 MODULES = Spec(ROOT / "spec").modules()
-USUAL = {"Init", "Next", "Spec", "FairSpec", "Fairness", "TypeOK", "vars"}  # in all of TLA+
+# Every TLA+ specification uses these names.
+USUAL = {"Init", "Next", "Spec", "FairSpec", "Fairness", "TypeOK", "vars"}
 DECLARED = re.compile(r"(?m)^(?:CONSTANT|VARIABLE)S?\s+(\w+(?:\s*,\s*\w+)*)")
 
 
 def shared_names() -> dict[str, set[str]]:
-    """Each name that several modules define or declare, with these modules."""
+    """Map each name that several modules define or declare to those modules."""
     homes = defaultdict(set)
     for module, source in MODULES.items():
         declared = re.findall(r"\w+", " ".join(DECLARED.findall(without_comments(source))))
@@ -31,7 +35,7 @@ def shared_names() -> dict[str, set[str]]:
 
 
 def test_a_shared_name_has_one_written_meaning() -> None:
-    """A new use of a name fails here, until somebody has compared it with the meaning."""
+    """A new use of a name fails here, until its author has compared it with the listed meaning."""
     page = (ROOT / "docs" / "spec-names.md").read_text(encoding="utf-8")
     listed = [
         (name, set(modules.split(", ")))
@@ -43,7 +47,7 @@ def test_a_shared_name_has_one_written_meaning() -> None:
 
 
 def _readers_of_history(root: str, steps: str) -> set[str]:
-    """The definitions that read a variable of `History`, other than to update one."""
+    """Return the definitions that read a variable of `History`, other than to update one."""
     parsed = sany.parse(toolchain.find(), MODULES, root)
     history = parsed.named("History")
     assert history is not None
@@ -82,5 +86,5 @@ def _readers_of_history(root: str, steps: str) -> set[str]:
     ],
 )
 def test_no_store_reads_the_observer(root: str, steps: str, outsiders: set[str]) -> None:
-    """The engine has no such memory. Callers know what they did and what they were told."""
+    """The engine has no such memory. Only callers know what they did and what was acknowledged."""
     assert _readers_of_history(root, steps) == outsiders

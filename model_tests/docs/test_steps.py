@@ -1,4 +1,4 @@
-"""Step identity: steps of the engine, actions of the spec and labels of the docs are one set."""
+"""A step has the same name in the engine, in the specification and in docs/steps.md."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 def test_engine_spec_and_docs_agree() -> None:
-    """A step that one of the three lacks, or calls by another name, is named."""
+    """The failure names each step that one of the three lacks or calls by another name."""
     spec = Spec(ROOT / "spec")
     known = manifest.load(spec)
     problems = differences(
@@ -63,8 +63,8 @@ LABELS = Labels(
 REASONS = {"MakeDir": "once"}
 
 
-def test_agreement_is_silence() -> None:
-    """Modules without a step of the engine may call their actions as they like."""
+def test_agreement_gives_no_difference() -> None:
+    """A module without any step of the engine may name its actions freely."""
     assert differences(ENGINE, SPEC, LABELS, REASONS) == []
 
 
@@ -96,7 +96,7 @@ def test_a_name_stands_for_one_call() -> None:
 
 
 def test_every_call_of_the_delivery_queue_has_its_name(tmp_path: Path) -> None:
-    """The run meets each step that the page lists for the delivery queue."""
+    """The run takes each step that the page lists for the delivery queue."""
     fs = FaultyFs()
     (tmp_path / "queue.manifest.tmp").touch()
     for _ in range(2):

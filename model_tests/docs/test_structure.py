@@ -24,7 +24,7 @@ PACKAGES = {
 
 
 def _modules() -> dict[str, Path]:
-    """Every module of the three packages, by its dotted name."""
+    """Map the dotted name of every module of the three packages to its file."""
     found = {}
     for package in PACKAGES.values():
         for path in package.rglob("*.py"):
@@ -34,7 +34,7 @@ def _modules() -> dict[str, Path]:
 
 
 def _imported(path: Path, modules: dict[str, Path]) -> Iterator[str]:
-    """The modules that a file imports, at its top or inside a function."""
+    """Yield the modules that a file imports, at its top or inside a function."""
     for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
@@ -45,7 +45,7 @@ def _imported(path: Path, modules: dict[str, Path]) -> Iterator[str]:
 
 
 def cycle(graph: dict[str, set[str]]) -> list[str]:
-    """Some import cycle, or nothing."""
+    """Return one import cycle, or an empty list if there is none."""
     try:
         TopologicalSorter(graph).prepare()
     except CycleError as error:
@@ -55,7 +55,7 @@ def cycle(graph: dict[str, set[str]]) -> list[str]:
 
 
 def test_no_import_cycles() -> None:
-    """A module can be read after those that it imports, and there is a first one."""
+    """Without cycles, a reader can study each module after those that it imports."""
     modules = _modules()
     graph = {name: set(_imported(path, modules)) & set(modules) for name, path in modules.items()}
     assert len(graph) > 300

@@ -1,4 +1,4 @@
-"""The house rules that a machine can check. A rule that is broken names file and line."""
+"""Check the house rules that a program can check. Each failure names the file and the line."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ROOT = Path(__file__).resolve().parents[2]
 ROOTS = ("reference", "conformance", "tools")
 
 OUTSIDE = {"os", "time", "random", "socket", "subprocess", "tempfile", "shutil", "fcntl", "secrets"}
-"""What a decision of the engine may not depend on: the world comes in through the port."""
+"""The engine may reach the system only through its ports, so it must not import these modules."""
 OUTSIDE_ALLOWED = {
     "disk/os_fs.py": "the port on the real system",
     "aio/threads.py": "hears of forks, and lets its threads run",
@@ -31,14 +31,15 @@ OUTSIDE_ALLOWED = {
     "sql/postgres.py": "ends a wait that its driver does not limit",
 }
 OPTIONAL = {
-    "pytest": {"plugin.py", "runner/pytest_items.py", "no_skips.py"},  # loaded by pytest itself
-    "markdown_it": {"site/build.py"},  # loaded by `./dev site` alone
-    "psycopg": {"sql/postgres.py"},  # loaded for a PostgreSQL URL alone
-    "pymysql": {"sql/mariadb.py"},  # loaded for a MariaDB URL alone
+    # Only pytest loads these files.
+    "pytest": {"plugin.py", "runner/pytest_items.py", "no_skips.py"},
+    "markdown_it": {"site/build.py"},  # Only `./dev site` loads this file.
+    "psycopg": {"sql/postgres.py"},  # Only a PostgreSQL URL loads this file.
+    "pymysql": {"sql/mariadb.py"},  # Only a MariaDB URL loads this file.
 }
 MARKS = re.compile(r"\b(?:TO" + r"DO|FIX" + r"ME|X" + r"XX|NotImplemented" + r"Error)\b")
 IDS = re.compile(r"\b(?:[DWUQF]\d{1,2}|L(?:[6-9]|1\d))\b(?![-\w])")
-"""Requirement ids as they are cited. L0 to L5 are also levels of the suite: not looked at."""
+"""This matches a requirement id. It skips L0 to L5, which are also the levels of the suite."""
 
 
 def _sources(*directories: str) -> list[Path]:
@@ -51,7 +52,7 @@ def _sources(*directories: str) -> list[Path]:
 
 
 def _inside(path: Path) -> str:
-    """A path as seen from its package: `core/lock.py`."""
+    """Return a path relative to its package, such as `core/lock.py`."""
     return "/".join(path.relative_to(ROOT).parts[2:])
 
 
@@ -95,8 +96,8 @@ def _imports(path: Path) -> Iterator[tuple[int, str]]:
             yield node.lineno, node.module or ""
 
 
-def test_the_engine_meets_the_world_in_one_place() -> None:
-    """Decisions and codecs are plain functions; only the port and the clock touch the system."""
+def test_the_engine_reaches_the_system_only_through_its_ports() -> None:
+    """Only the ports touch the system, so that tests can simulate everything else."""
 
     def problems() -> Iterator[str]:
         for path in _sources("reference"):
@@ -110,7 +111,9 @@ def test_the_engine_meets_the_world_in_one_place() -> None:
 
 
 def test_imports_go_one_way() -> None:
-    """Engine ← suite ← tools ← maintainers' tools, and nothing but the standard library besides."""
+    """The order is engine ← suite ← tools ← dev, and other imports come from the
+    standard library.
+    """
     not_installed = {"dev", "examples", "mutants"}
     above = {
         "reference": {"lychgate_conformance", "lychgate_tools", *not_installed},
@@ -163,7 +166,7 @@ def test_cited_requirements_exist() -> None:
 
 
 def test_every_built_requirement_is_cited() -> None:
-    """D, W, U and F are built: the spec or a package names each of them."""
+    """The specification or a package cites each requirement of the groups D, W, U and F."""
     built = {name for name in _requirements() if name[0] in "DWUF"}
     files = [*_packages(), *(ROOT / "spec").rglob("*.tla")]
     cited = set(IDS.findall("\n".join(_text(path) for path in files)))
@@ -171,7 +174,9 @@ def test_every_built_requirement_is_cited() -> None:
 
 
 def test_no_generic_names_reach_site_packages() -> None:
-    """The roots hold only our three installed packages and what stays in the checkout."""
+    """The source roots contain only our three installed packages, and those that are
+    not installed.
+    """
     loose = [
         str(path.relative_to(ROOT))
         for root in (*ROOTS, "spec", "model_tests")

@@ -1,4 +1,4 @@
-"""The wheel: what it puts into site-packages, and that it works away from the checkout."""
+"""The wheel installs only our packages, and works outside the checkout."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_three_packages_and_nothing_else(wheel: Path) -> None:
-    """Generic names must not reach anybody's site-packages; the spec goes along."""
+    """No generic name may reach a user's site-packages. The specification is included."""
     names = zipfile.ZipFile(wheel).namelist()
     tops = {name.partition("/")[0] for name in names}
     packages = {"lychgate", "lychgate_conformance", "lychgate_tools"}

@@ -1,6 +1,6 @@
-"""`python bad_adapter.py FAULT`: an adapter with one fault, for tests of what the suite says of it.
+"""`python bad_adapter.py NAME` runs an adapter that makes one mistake, which the suite must name.
 
-Everything that is not the fault is right: a dictionary that forgets everything with its process.
+Apart from that mistake the adapter is correct. It keeps its tasks in a dictionary in memory.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ FOREVER_S = 3600.0
 
 
 class Bad:
-    """The adapter; `fault` is the word of the command line."""
+    """The adapter. `fault` is the name of its mistake, from the command line."""
 
     def __init__(self, fault: str) -> None:
         self.fault = fault
@@ -54,7 +54,8 @@ class Bad:
             new = message["task_id"] or f"t{time.monotonic_ns()}"
             tasks[new] = {name: message[name] for name in ("task", "publish_at")}
             if self.fault == "lies" and "opaque" in json.dumps(message["task"]):
-                raise ValueError("it cannot be stored")  # and it is
+                # This is a lie, because the task was stored.
+                raise ValueError("it cannot be stored")
             return new
         if verb == "remove_task":
             if self.fault == "dies":
@@ -79,7 +80,7 @@ class Bad:
         return {"files": ["log"]}
 
     def add(self, path: str) -> None:
-        """What goes wrong within `add_task`."""
+        """Make the mistakes that happen inside `add_task`."""
         match self.fault:
             case "hangs":
                 time.sleep(FOREVER_S)
@@ -92,7 +93,7 @@ class Bad:
                 raise TimeoutError("locked")
 
     def reply(self, message: Any) -> list[bytes]:
-        """The lines that answer a request: one, where all is well."""
+        """Return the lines of the reply to a request. A correct reply has exactly one."""
         try:
             line = {"id": message["id"], "ok": self.answer(message)}
         except (ValueError, KeyError) as error:
@@ -138,7 +139,7 @@ def main(fault: str) -> int:
     adapter = Bad(fault)
     for line in sys.stdin:
         if fault == "forks" and adapter.stores:
-            os.fork()  # both go on, and both answer
+            os.fork()  # Both processes continue, and both reply.
             fault = "forked"
         for out in adapter.reply(json.loads(line)):
             os.write(1, out if fault == "endless" and out[:1] == b"x" else out + b"\n")
