@@ -30,9 +30,9 @@ from lychgate_tools.operate.dead.records import (
     Json,
     Ref,
     cursor_of,
+    digest_of_dead,
     from_export,
     key_of,
-    mark_of_dead,
     parse_cursor,
     to_export,
 )
@@ -184,7 +184,7 @@ def test_a_codec_of_the_program(
 class Told:
     """A store that says what is called, and stops where it is told to."""
 
-    shown = pasted = afterwards = "told"
+    shown = pasted = "told"
     damaged = 0
 
     def __init__(self, count: int, stop_at: int = -1, stop: type[BaseException] = OSError) -> None:
@@ -393,6 +393,6 @@ def test_a_line_of_an_export_is_the_record(
     stored = parse_dead(AS_STORED, body)
     assert stored is not None
     again = from_export(json.dumps(to_export(stored)))
-    assert again == stored and mark_of_dead(again) == mark_of_dead(stored)
-    record = DeadRecord(stored, Ref(mark_of_dead(stored), 0, 0))
+    assert again == stored and digest_of_dead(again) == digest_of_dead(stored)
+    record = DeadRecord(stored, Ref(digest_of_dead(stored), 0, 0))
     assert parse_cursor(cursor_of(record)) == key_of(record)

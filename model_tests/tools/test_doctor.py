@@ -46,7 +46,7 @@ def test_json(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
 def test_a_directory_that_is_not_there(tmp_path: Path) -> None:
     """F1, D22: it would be made; the nearest one above is tried, and stays as it was."""
     found = _by_name(examine(str(tmp_path / "a" / "b")))
-    assert "2 to be made" in found["path"].text
+    assert f"will create it below {tmp_path}," in found["path"].text
     assert found["rename"].state == OK
     assert list(tmp_path.iterdir()) == []
 
@@ -147,7 +147,7 @@ def test_leftovers(tmp_path: Path) -> None:
     (tmp_path / "notes.txt").touch()
     found = _by_name(examine(str(tmp_path)))
     text = found["store 'deferred-'"].text
-    assert "no owner" in text and "staging" in text and "left unfinished" in text
+    assert "no owner" in text and "temporary file" in text and "left unfinished" in text
     assert found["store 'deferred-'"].state == NOTE
     assert "notes.txt" in found["other files"].text
 
@@ -160,7 +160,7 @@ def test_a_store_under_change(tmp_path: Path) -> None:
         with open(tmp_path / "deferred-dead_tasks.lock", "r+b") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             check = _by_name(examine(str(tmp_path)))["store 'deferred-'"]
-    assert "works on it now" in check.text and "staging" not in check.text
+    assert "holds its lock now" in check.text and "temporary file" not in check.text
 
 
 def test_things_in_the_place_of_files(tmp_path: Path) -> None:

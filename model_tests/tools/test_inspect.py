@@ -79,7 +79,7 @@ def test_json_and_codes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> N
     assert "give --as NAME" in capsys.readouterr().out
     assert main(["inspect", "--json", "--as", Path(SEGMENT).name, str(path)]) == 1
     told = json.loads(capsys.readouterr().out)
-    assert told["kind"] == "segment" and told["rows"][-1]["what"] == "no record"
+    assert told["kind"] == "segment" and told["rows"][-1]["what"] == "bad record"
     assert "torn" in told["rows"][-1]["detail"]
     assert main(["inspect", str(tmp_path / "nowhere")]) == 3
     assert main(["inspect"]) == 4
@@ -87,7 +87,7 @@ def test_json_and_codes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> N
     assert main(["inspect", str(path)]) == 1
     path.write_bytes(made([])["q/queue.manifest"][:30])
     assert main(["inspect", str(path)]) == 1
-    assert "no manifest" in capsys.readouterr().out
+    assert "bad manifest" in capsys.readouterr().out
 
 
 def test_files_of_the_disk_backend(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,1 +1,1 @@
-"""Operators check a directory, look into files and handle dead-letter tasks here."""
+"""These commands let an operator check a directory, look into files and handle dead tasks."""

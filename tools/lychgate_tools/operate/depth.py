@@ -1,13 +1,12 @@
-"""`lychgate depth STORE`: how many tasks wait in a store, and for how long (U17).
+"""`lychgate depth STORE` prints how many tasks wait in a store, and for how long (U17).
 
-It works from any process, while others enqueue and run tasks. It starts no worker and writes
-nothing. If it cannot read or understand a file, it warns and exits with 1.
+It starts no worker and writes nothing, so it is safe while other processes enqueue and run tasks.
+If it cannot read or understand a file, the count may be too low, so it warns and exits with 1.
 """
 
 from __future__ import annotations
 
 import argparse
-import os
 
 from lychgate import ConfigError, LychgateError, Sql
 from lychgate.backend import Depth
@@ -19,8 +18,9 @@ from lychgate.disk.os_fs import OsFs
 from lychgate.disk.tasks import Role, Tasks
 from lychgate.stats import Stats
 from lychgate.threads import OsThreads
+from lychgate_tools.operate.directory import require_directory
 from lychgate_tools.options import duration_or_zero
-from lychgate_tools.ui import ExitCode, UserError, plain, print_json
+from lychgate_tools.ui import ExitCode, UserError, print_json
 
 EXAMPLE = "lychgate depth storage --late 60"
 
@@ -28,13 +28,13 @@ EXAMPLE = "lychgate depth storage --late 60"
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("store", metavar="STORE", help="a directory, or the URL of a database")
     parser.add_argument(
-        "--prefix", default=PREFIX, help="prefix of a disk store (default: %(default)s)"
+        "--prefix", default=PREFIX, help="the prefix of the file names (default: %(default)s)"
     )
     parser.add_argument(
         "--late",
         type=duration_or_zero,
         metavar="DURATION",
-        help="exit with 1 if a due task has waited longer",
+        help="exit with 1 if a task has been due for longer than this",
     )
 
 
@@ -44,10 +44,9 @@ def run(args: argparse.Namespace) -> int:
         if "://" in args.store:
             with Sql(args.store, pool_size=1) as backend:
                 found = backend.depth()
-        elif os.path.isdir(args.store):
-            found = _depth_on_disk(args.store, args.prefix, stats)
         else:
-            raise UserError(f"there is no directory {plain(args.store)}", ExitCode.USAGE)
+            require_directory(args.store)
+            found = _depth_on_disk(args.store, args.prefix, stats)
     except ConfigError as error:
         raise UserError(str(error), ExitCode.USAGE) from error
     except LychgateError as error:
@@ -58,7 +57,7 @@ def run(args: argparse.Namespace) -> int:
     else:
         age = "" if found.oldest_s is None else f", the oldest for {found.oldest_s:,.1f} s"
         print(f"waiting: {found.waiting:,}\ndue: {found.due:,}{age}")
-    is_incomplete = bool(stats.snapshot())  # Reading counts only the files that it has left out.
+    is_incomplete = bool(stats.snapshot())  # A read changes a counter only when it skips a file.
     return ExitCode.SHORT if is_late or is_incomplete else ExitCode.OK
 
 

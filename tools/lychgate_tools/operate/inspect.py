@@ -1,13 +1,11 @@
-"""`lychgate inspect FILE`: explains any file of the engine, damaged ones too, and never writes.
+"""`lychgate inspect FILE` explains any file of the disk backend or the delivery queue.
 
-    delivery queue   segment, queue.manifest, queue.format, queue.lock (and their .tmp)
-    disk backend     WAL, dead tasks, staging, lock file
+The name of a file says what kind it is. For a renamed file, the user gives the original name with
+`--as NAME`, or the command guesses the kind from the first bytes. A segment of the delivery queue
+needs its original name, because the checksum of each record covers the number of the segment.
 
-What a file is, its name says; a file under another name is told by `--as NAME`, or guessed by its
-first bytes. A segment's records are valid only where they were written, so its name matters. The
-file is opened for reading, no other file is looked at, and payloads are shown, never decoded.
-
-Exit code 0: all of it makes sense; 1: something does not, and the table says where.
+The command reads only this one file, never writes, and shows payloads without decoding them. It
+exits with 1 if a part of the file is damaged or foreign, and the table says which part.
 """
 
 from __future__ import annotations
@@ -38,7 +36,7 @@ from lychgate.delivery.format import (
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, USED_FLAG, parse_segment_name
 from lychgate.disk.foreign import DELIVERY_FILE, OTHER_VERSION, RAGE_LOG, is_task_of_rage
 from lychgate.disk.format import WalAdd, parse_wal, record_id
-from lychgate_tools.operate.lines import lines_of
+from lychgate_tools.operate.lines import TORN_DEAD_TASK, lines_of
 from lychgate_tools.ui import ExitCode, UserError, print_json, table
 
 EXAMPLE = "lychgate inspect outbox/segment-00000000000000000001.log"
@@ -49,13 +47,15 @@ _FOREIGN = {
     "segment of another delivery queue": re.compile(DELIVERY_FILE),
 }
 _LEFT_ALONE = "lychgate cannot read this; open it with the program that wrote it"
+_UNKNOWN = "this is not a file of lychgate, or it was renamed and needs --as NAME"
+_TORN_WAL_LINE = "it has no newline, because its write has not finished; readers skip it"
 _SHOWN_BYTES = 40
 _CHUNK_BYTES = 1024 * 1024
 
 
 @dataclass(frozen=True)
 class Row:
-    """One thing in the file. `ok` is False for what makes no sense."""
+    """One part of a file. `ok` is False if the part is damaged or foreign."""
 
     offset: int
     size: int
@@ -65,8 +65,10 @@ class Row:
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", metavar="FILE", help="the file")
-    parser.add_argument("--as", dest="name", metavar="NAME", help="original name of a renamed file")
+    parser.add_argument("file", metavar="FILE", help="a file of a store or of a delivery queue")
+    parser.add_argument(
+        "--as", dest="name", metavar="NAME", help="the original name, if the file was renamed"
+    )
 
 
 def run(args: argparse.Namespace) -> int:
@@ -79,12 +81,12 @@ def run(args: argparse.Namespace) -> int:
         print(f"{args.file}: {kind}")
         shown = ((row.offset, row.size, row.what, row.detail) for row in rows)
         print(table(("offset", "bytes", "what", "detail"), shown))
-        print(f"{len(bad)} of {len(rows)} make no sense" if bad else "all of it makes sense")
+        print(f"records that could not be parsed: {len(bad)} of {len(rows)}")
     return ExitCode.SHORT if bad else ExitCode.OK
 
 
 def explain(path: Path, name: str) -> tuple[str, list[Row]]:
-    """What kind of file it is, and what is in it. Raises UserError if it cannot be read."""
+    """Return the kind of a file and its parts. Raises UserError if it cannot be read."""
     try:
         with path.open("rb") as file:
             kind = kind_of(name, file.read(_CHUNK_BYTES))
@@ -94,7 +96,8 @@ def explain(path: Path, name: str) -> tuple[str, list[Row]]:
             return kind, [Row(0, path.stat().st_size, "foreign", _LEFT_ALONE, False)]
         data = path.read_bytes()
     except OSError as error:
-        raise UserError(f"cannot read {path}: {error.strerror}", ExitCode.FAULT) from error
+        hint = "name one readable file of the store"
+        raise UserError(f"cannot read {path}: {error.strerror}; {hint}", ExitCode.FAULT) from error
     if kind == "segment":
         return kind, list(_segment(data, parse_segment_name(name)))
     if kind == "manifest":
@@ -103,12 +106,12 @@ def explain(path: Path, name: str) -> tuple[str, list[Row]]:
         ok = data == FORMAT_MARKER
         return kind, [Row(0, len(data), "marker" if ok else "not the marker", shown(data), ok)]
     if kind == "lock file":
-        return kind, [_mark(data)]
-    return kind, [Row(0, len(data), "unknown", shown(data), False)]
+        return kind, [_dirty_flag(data)]
+    return kind, [Row(0, len(data), "unknown", f"{_UNKNOWN}: {shown(data)}", False)]
 
 
 def kind_of(name: str, start: bytes) -> str:
-    """By the name if it says so, else by the first bytes."""
+    """Recognise the kind of a file by its name, or else by its first bytes."""
     plain = name.removesuffix(".tmp")
     if parse_segment_name(plain) is not None:
         return "segment"
@@ -137,7 +140,7 @@ def kind_of(name: str, start: bytes) -> str:
 
 
 def shown(data: bytes) -> str:
-    """The first bytes as text, everything unprintable escaped."""
+    """Return the first bytes as text, with unprintable characters escaped."""
     text = ascii(data[:_SHOWN_BYTES].decode("latin-1"))[1:-1]
     return text + ("…" if len(data) > _SHOWN_BYTES else "")
 
@@ -147,9 +150,8 @@ def shown(data: bytes) -> str:
 
 def _segment(data: bytes, place: tuple[int, int] | None) -> Iterator[Row]:
     if place is None:
-        yield Row(
-            0, len(data), "segment", "which one? records are bound to it: give --as NAME", False
-        )
+        detail = "its checksums depend on its original name; give --as NAME"
+        yield Row(0, len(data), "segment", detail, False)
         return
     at, event = 0, 0
     while at < len(data):
@@ -160,20 +162,20 @@ def _segment(data: bytes, place: tuple[int, int] | None) -> Iterator[Row]:
             yield Row(at, found.size, found.kind.name.lower(), detail, not gap)
             at, event = at + found.size, found.event
             continue
-        behind = later(data, at, *place)
-        end = len(data) if behind is None else behind
-        yield Row(at, end - at, "no record", _bad(found, behind), False)
+        next_record = later(data, at, *place)
+        end = len(data) if next_record is None else next_record
+        yield Row(at, end - at, "bad record", _bad(found, next_record), False)
         at, event = end, 0
     if not data:
-        yield Row(0, 0, "empty", "a segment that was made and not written yet")
+        yield Row(0, 0, "empty", "the segment was created, but has no record yet")
 
 
-def _bad(found: Bad, behind: int | None) -> str:
-    if behind is not None:
-        return f"{found.what}; a record follows at {behind}: corruption, no crash leaves this"
+def _bad(found: Bad, next_record: int | None) -> str:
+    if next_record is not None:
+        return f"{found.what}; a crash cannot cause this, because a record follows at {next_record}"
     if found.foreign:
         return found.what
-    return f"{found.what}; nothing follows: torn, a recovery of the last segment drops it"
+    return f"{found.what}; if this is the last segment, the record is torn and recovery removes it"
 
 
 def _record(record: Record) -> str:
@@ -181,11 +183,11 @@ def _record(record: Record) -> str:
     if record.kind is Kind.ITEM:
         item = parse_item(record.body)
         if item is None:
-            return f"{where}, a body that makes no sense"
+            return f"{where}, its body could not be parsed"
         reason = f", reason {shown(item.reason)}" if item.reason else ""
         return (
-            f"{where}, {item.state.name.lower()}, attempts {item.attempts}, until "
-            f"{item.until_ms} ms{reason}, payload of {len(item.payload)}: {shown(item.payload)}"
+            f"{where}, {item.state.name.lower()}, attempts {item.attempts}, until {item.until_ms} "
+            f"ms{reason}, {len(item.payload)}-byte payload: {shown(item.payload)}"
         )
     if record.kind is Kind.CLAIM and (claim := parse_claim(record.body)) is not None:
         return f"{where}, attempt {claim[0]}, until {claim[1]} ms ({claim[2]} ms)"
@@ -199,36 +201,37 @@ def _record(record: Record) -> str:
 def _manifest(data: bytes) -> Row:
     found = parse_manifest(data)
     if isinstance(found, str):
-        return Row(0, len(data), "no manifest", f"{found}: {shown(data)}", False)
+        return Row(0, len(data), "bad manifest", f"{found}: {shown(data)}", False)
     end = f"at least to byte {found.offset} of segment {found.segment}" if found.segment else ""
     log = f"its log goes {end}" if end else "its log may be empty"
-    detail = f"generation {found.generation}, {log}, numbers up to {found.high}"
-    return Row(0, len(data), "manifest", f"{detail} were given")
+    detail = f"generation {found.generation}, {log}, the highest item number is {found.high}"
+    return Row(0, len(data), "manifest", detail)
 
 
 # --- the disk backend -------------------------------------------------------------------------
 
 
-def _mark(data: bytes) -> Row:
+def _dirty_flag(data: bytes) -> Row:
     text = data.decode("latin-1").strip()
     if text.startswith("clean ") and len(data) == len(DIRTY_FLAG):
-        return Row(0, len(data), "mark", f"the last change ended well, in boot {text[6:]}")
+        return Row(0, len(data), "dirty flag", f"clean: the last change ended in boot {text[6:]}")
     known = data in (b"", DIRTY_FLAG, USED_FLAG)
-    what = "in use, or the last holder died, failed, or lost power" if known else shown(data)
-    return Row(0, len(data), "mark", what, known)
+    what = "dirty: a process is using the files, or the last one did not finish"
+    return Row(0, len(data), "dirty flag", what if known else shown(data), known)
 
 
 def _lines(path: Path, kind: str) -> Iterator[Row]:
     with path.open("rb") as file:
         for offset, length, body, is_torn in lines_of(file):
             if is_torn:
-                yield Row(offset, length, "torn line", "no newline; the next add cuts it", False)
+                detail = _TORN_WAL_LINE if kind == "WAL" else TORN_DEAD_TASK
+                yield Row(offset, length, "torn line", detail, False)
             elif body is not None and (what := _line(body, kind)) is not None:
                 yield Row(offset, length, *what)
             elif body is not None:
                 yield Row(offset, length, "foreign line", f"{_LEFT_ALONE}: {shown(body)}", False)
             else:
-                detail = "the checksum or the form is wrong; skipped"
+                detail = "its checksum is missing or wrong, so readers skip it"
                 yield Row(offset, length, "bad line", detail, False)
 
 

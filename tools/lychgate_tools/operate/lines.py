@@ -1,4 +1,4 @@
-"""Reads the lines of a log or a dead-letter file together with their places, for people."""
+"""Reads the lines of a WAL or a dead-task file with their offsets, so that damage can be shown."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from typing import BinaryIO, NamedTuple
 
 from lychgate.core.lines import CHUNK_BYTES, HEADER_BYTES, LINE_BYTES_MAX, body_of, is_valid
+
+TORN_DEAD_TASK = "it has no newline, because its write has not finished; the next add removes it"
 
 
 class Line(NamedTuple):
@@ -18,7 +20,7 @@ class Line(NamedTuple):
 
 
 def lines_of(file: BinaryIO) -> Iterator[Line]:
-    """Yield the lines of a file from its start. One that cannot be valid is not kept in memory."""
+    """Yield the lines of a file from its start. A line that cannot be valid is not buffered."""
     offset = file.seek(0)
     while piece := file.readline(CHUNK_BYTES):
         line, length = bytearray(piece), len(piece)

@@ -1,10 +1,7 @@
-"""`lychgate sql print|apply|status`: the tables of the SQL backend (Q3).
+"""`lychgate sql print|apply|status` manages the tables of the SQL backend (Q3).
 
-The backend runs no DDL, so that its role needs no rights to do so. A role that may make tables runs
-`apply`, or gives what `print` shows to their own migrations.
-
-Exit codes: 0 the tables are as this version wants them; 1 they are not, or are newer; 3 the
-database cannot be reached or refuses; 4 usage.
+The backend never creates or alters tables, so the application's database role needs no right to do
+so. An administrator runs `apply`, or adds the output of `print` to the application's migrations.
 """
 
 from __future__ import annotations
@@ -23,20 +20,27 @@ EXAMPLE = """lychgate sql apply sqlite:///tasks.db
   lychgate sql print --engine postgres --after-version 0
   lychgate sql status 'mariadb://db.example/shop?read_default_file=/home/ada/.my.cnf'
 
-Leave passwords out of URLs: PostgreSQL reads PGPASSWORD and ~/.pgpass, MariaDB the file that its
-URL names. Without a URL the command takes the one in LYCHGATE_SQL_URL."""
+Leave passwords out of URLs. PostgreSQL reads them from PGPASSWORD or ~/.pgpass, and MariaDB from
+the file that read_default_file names.
+
+The exit code is 1 if the tables are missing or have another version, and 3 if the database cannot
+be used."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("action", choices=("print", "apply", "status"), help="what to do")
-    parser.add_argument("url", nargs="?", help="the database (default: LYCHGATE_SQL_URL)")
-    parser.add_argument("--engine", choices=ENGINES, help="with print: database engine")
+    parser.add_argument(
+        "action",
+        choices=("print", "apply", "status"),
+        help="print the SQL statements, create or upgrade the tables, or check their version",
+    )
+    parser.add_argument("url", nargs="?", help="the database's URL (default: $LYCHGATE_SQL_URL)")
+    parser.add_argument("--engine", choices=ENGINES, help="with print: write SQL for this database")
     parser.add_argument(
         "--after-version",
         type=int,
         default=0,
         metavar="VERSION",
-        help="with print: only changes after this version",
+        help="with print: print only the changes after this version of the tables",
     )
 
 
@@ -46,7 +50,8 @@ def run(args: argparse.Namespace) -> int:
         if args.action == "print":
             return _print(args, url)
         if url is None:
-            raise UserError("name a database, such as sqlite:///tasks.db", ExitCode.USAGE)
+            hint = "add its URL, such as sqlite:///tasks.db, or set LYCHGATE_SQL_URL"
+            raise UserError(f"no database was named; {hint}", ExitCode.USAGE)
         driver = driver_of(url, os.path.abspath)
         return _apply(args, driver) if args.action == "apply" else _status(args, driver)
     except ConfigError as error:
@@ -60,7 +65,7 @@ def run(args: argparse.Namespace) -> int:
 def _print(args: argparse.Namespace, url: str | None) -> int:
     engine = args.engine or (driver_of(url, os.path.abspath).name if url else "sqlite")
     if not 0 <= args.after_version <= VERSION:
-        raise UserError(f"--after-version is a version from 0 to {VERSION}", ExitCode.USAGE)
+        raise UserError(f"--after-version must be a version from 0 to {VERSION}", ExitCode.USAGE)
     found = statements(engine, args.after_version)
     if args.json:
         print_json(
@@ -76,9 +81,10 @@ def _apply(args: argparse.Namespace, driver: Driver) -> int:
     if args.json:
         print_json({"database": driver.shown, "before": before, "version": after})
     elif before == after:
-        print(f"{driver.shown}: version {after}, nothing to do")
+        print(f"{driver.shown}: the tables already have version {after}, so nothing was changed")
     else:
-        print(f"{driver.shown}: version {after}, was {before}")
+        done = f"upgraded from version {before} to" if before else "created with version"
+        print(f"{driver.shown}: the tables were {done} {after}")
     return ExitCode.OK
 
 
@@ -87,10 +93,11 @@ def _status(args: argparse.Namespace, driver: Driver) -> int:
     if args.json:
         print_json({"database": driver.shown, "version": found, "wanted": VERSION})
     elif found == VERSION:
-        print(f"{driver.shown}: version {found}, as wanted")
+        print(f"{driver.shown}: the tables are up to date, with version {found}")
     elif found > VERSION:
-        print(f"{driver.shown}: version {found}, this program knows {VERSION}: upgrade lychgate")
+        known = f"this program knows only version {VERSION}"
+        print(f"{driver.shown}: the tables have version {found}, but {known}; upgrade lychgate")
     else:
-        what = f"version {found}, not {VERSION}" if found else "no tables"
-        print(f"{driver.shown}: {what}; run {apply_command(driver)}")
+        what = f"have the old version {found}" if found else "do not exist"
+        print(f"{driver.shown}: the tables {what}; run {apply_command(driver)}")
     return ExitCode.OK if found == VERSION else ExitCode.SHORT

@@ -1,1 +1,1 @@
-"""`lychgate dead` lists, retries and removes dead-letter tasks while workers go on."""
+"""`lychgate dead` lists, retries and removes dead tasks while the workers keep running."""

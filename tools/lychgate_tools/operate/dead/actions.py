@@ -1,10 +1,9 @@
-"""The actions of `lychgate dead`: one function for each, from a store to an exit code.
+"""Implements the actions of `lychgate dead`. Each takes a store and returns an exit code.
 
-Rules of this file
-  * stdout has the result: tables for people, with `--json` one JSON object a line, in ASCII. What
-    is told about the result (where the next page begins, how much was done) goes to stderr.
-  * What changes says with `--dry-run` what it would change, and changes exactly the records that it
-    has seen.
+The result goes to stdout: a table, or with `--json` one JSON object on each line. Remarks, such as
+where the next page begins, go to stderr, so that a program can read stdout as it is.
+
+An action changes only the records that it has read, because workers may add others meanwhile.
 """
 
 from __future__ import annotations
@@ -28,9 +27,9 @@ from lychgate_tools.operate.dead.records import (
     Ref,
     context_text,
     cursor_of,
+    digest_of_dead,
     from_export,
     key_of,
-    mark_of_dead,
     parse_cursor,
     time_text,
     to_export,
@@ -47,7 +46,7 @@ _RESTORE_BYTES_MAX = 4 * 1024 * 1024
 
 
 def list_(store: DeadLetters, args: argparse.Namespace) -> int:
-    """A page, oldest first. For `find`, the filter has the text."""
+    """Print one page, oldest first. This also serves `find`, whose text is part of the filter."""
     after = parse_cursor(args.cursor) if args.cursor else None
     wanted = (
         record
@@ -62,15 +61,15 @@ def list_(store: DeadLetters, args: argparse.Namespace) -> int:
     elif shown:
         print(table(_HEADERS, (_row(record.dead) for record in shown)))
     if len(page) > len(shown):
-        _say(f"more: --cursor {cursor_of(shown[-1])}")
+        _say(f"For the next page, add --cursor {cursor_of(shown[-1])}")
     elif not page:
-        _say("none")
+        _say("No dead tasks were found.")
     _warn_damaged(store)
     return ExitCode.OK
 
 
 def show(store: DeadLetters, args: argparse.Namespace) -> int:
-    """Every record of the ids, in the order of the store: the last of an id counts."""
+    """Print every record with one of the ids, in the order in which they were stored."""
     left = set(args.ids)
     for record in _seen(store, "reading"):
         if record.dead.task_id in args.ids:
@@ -83,7 +82,7 @@ def show(store: DeadLetters, args: argparse.Namespace) -> int:
 
 
 def count(store: DeadLetters, args: argparse.Namespace) -> int:
-    """How many records, all together or by class."""
+    """Print the number of records, in total or for each task class or error class."""
     by: Counter[str] = Counter()
     for record in _seen(store, "counting"):
         if args.filter(record.dead):
@@ -101,7 +100,7 @@ def count(store: DeadLetters, args: argparse.Namespace) -> int:
 
 
 def verify(store: DeadLetters, args: argparse.Namespace) -> int:
-    """Every record: its checksum and its content. Never writes."""
+    """Check the checksum and the content of every record, and write nothing."""
     found = []
     with Progress("verifying", unit="findings") as progress:
         for finding in store.verify():
@@ -112,7 +111,7 @@ def verify(store: DeadLetters, args: argparse.Namespace) -> int:
             _line({"where": it.where, "offset": it.offset, "bytes": it.size, "what": it.what})
         else:
             print("\n".join(wrapped(f"{it.where}:{it.offset}: {it.size} bytes: {it.what}")))
-    _say(f"damaged: {len(found)}" if found else "every record is sound")
+    _say(f"damaged records: {len(found)}" if found else "No record is damaged.")
     return ExitCode.SHORT if found else ExitCode.OK
 
 
@@ -120,7 +119,7 @@ def verify(store: DeadLetters, args: argparse.Namespace) -> int:
 
 
 def retry(store: DeadLetters, args: argparse.Namespace) -> int:
-    """Requeue a snapshot."""
+    """Requeue the chosen dead tasks, and report what became of them."""
     chosen = groups(store, args.filter, frozenset(args.ids))
     left = set(args.ids) - {group.task_id for group in chosen}
     if args.dry_run:
@@ -134,7 +133,7 @@ def retry(store: DeadLetters, args: argparse.Namespace) -> int:
         if args.json:
             _line({"task_id": task_id, "fresh_id": fresh, "why": why or None})
         elif fresh is None:
-            progress.message(f"{plain(task_id)} stays: {plain(why)}")
+            progress.message(f"{plain(task_id)} was not retried: {plain(why)}")
 
     work = Retry(store, args.codec, args.rate, told)
     tally = work.tally
@@ -142,18 +141,20 @@ def retry(store: DeadLetters, args: argparse.Namespace) -> int:
         with Progress("retrying", len(chosen), "tasks") as progress:
             work.run(chosen)
     finally:
-        _say(f"requeued: {tally.requeued} of {len(chosen)}; {store.afterwards}")
-        if tally.not_retriable or tally.gone:
-            _say(f"{tally.not_retriable} not retriable, {tally.gone} already removed")
-        if tally.left:
-            _say(f"{tally.left} requeued, but not removed from the dead tasks because of an error")
-        if tally.twice:
-            _say(f"{tally.twice} removed by somebody else meanwhile; they may run twice")
+        _say(f"requeued: {tally.requeued} of {len(chosen)}")
+        for what, number in (
+            ("still dead, because they cannot be retried", tally.not_retriable),
+            ("skipped, because another process had removed them", tally.gone),
+            ("requeued but also still dead, because an error stopped their removal", tally.left),
+            ("may run twice, because another process removed them meanwhile", tally.twice),
+        ):
+            if number:
+                _say(f"{what}: {number}")
     return _missing(left) or (ExitCode.SHORT if tally.not_retriable else ExitCode.OK)
 
 
 def remove(store: DeadLetters, args: argparse.Namespace) -> int:
-    """Every record of the ids."""
+    """Remove every record with one of the ids."""
     ids = frozenset(args.ids)
     found = [_named(it) for it in _seen(store, "reading") if it.dead.task_id in ids]
     left = set(ids) - {task_id for task_id, _ in found}
@@ -161,13 +162,13 @@ def remove(store: DeadLetters, args: argparse.Namespace) -> int:
 
 
 def purge(store: DeadLetters, args: argparse.Namespace) -> int:
-    """Every record that the filters name."""
+    """Remove every record that matches the filters."""
     found = [_named(it) for it in _seen(store, "reading") if args.all or args.filter(it.dead)]
     return _drop(store, found, args)
 
 
 def _named(record: DeadRecord) -> tuple[str, Ref]:
-    return record.dead.task_id, record.ref  # not the whole of it: there may be millions
+    return record.dead.task_id, record.ref  # Millions of whole records may not fit in memory.
 
 
 def _drop(store: DeadLetters, found: list[tuple[str, Ref]], args: argparse.Namespace) -> int:
@@ -194,7 +195,7 @@ def _would(what: str, ids: list[str], args: argparse.Namespace) -> int:
 
 
 def export(store: DeadLetters, args: argparse.Namespace) -> int:
-    """All that the filters name, in the order of the store."""
+    """Write the records that match the filters as JSON lines, in the order of the store."""
     number = 0
     with _output(args.write) as out:
         for record in _seen(store, "exporting"):
@@ -207,7 +208,7 @@ def export(store: DeadLetters, args: argparse.Namespace) -> int:
 
 @contextmanager
 def _output(name: str | None) -> Iterator[TextIO]:
-    """Standard output, or a file that is there when it is complete."""
+    """Yield stdout, or a temporary file that gets the given name only once it is complete."""
     if name is None:
         yield sys.stdout
         return
@@ -224,14 +225,15 @@ def _output(name: str | None) -> Iterator[TextIO]:
             os.unlink(made)
             raise
     except LychgateError:
-        raise  # of the store, and an OSError as well
+        raise  # An error of the store may be an OSError too, but it is not about the output.
     except OSError as error:
-        raise UserError(f"cannot write {name}: {error.strerror}; name another --write") from error
+        hint = "give --write a path that you can write"
+        raise UserError(f"cannot write {name}: {error.strerror}; {hint}") from error
 
 
 def import_(store: DeadLetters, args: argparse.Namespace) -> int:
-    """What an export holds and the store has not: doing it again changes nothing."""
-    present = Counter(mark_of_dead(record.dead) for record in _seen(store, "reading"))
+    """Add the exported records that the store lacks, so that an import can be repeated safely."""
+    present = Counter(digest_of_dead(record.dead) for record in _seen(store, "reading"))
     batch: list[DeadTask] = []
     size = added = known = wrong = 0
 
@@ -247,14 +249,14 @@ def import_(store: DeadLetters, args: argparse.Namespace) -> int:
         for number, text in enumerate(lines, start=1):
             try:
                 dead = from_export(text)
-                mark = mark_of_dead(dead)
+                digest = digest_of_dead(dead)
                 store.check(dead)
             except (Refused, ValueError) as error:
                 wrong += 1
-                progress.message(f"{args.file}:{number}: {error}")
+                progress.message(f"{args.file}:{number}: this line was skipped: {error}")
                 continue
-            if present[mark]:
-                present[mark] -= 1
+            if present[digest]:
+                present[digest] -= 1
                 known += 1
             else:
                 batch.append(dead)
@@ -266,7 +268,7 @@ def import_(store: DeadLetters, args: argparse.Namespace) -> int:
     if args.json:
         _line({"added": added, "present": known, "wrong": wrong, "dry_run": args.dry_run})
     would = "would be added" if args.dry_run else "added"
-    _say(f"{would}: {added}; there already: {known}; wrong lines: {wrong}")
+    _say(f"{would}: {added}; already present: {known}; invalid lines: {wrong}")
     return ExitCode.SHORT if wrong else ExitCode.OK
 
 
@@ -276,7 +278,8 @@ def _input(name: str) -> AbstractContextManager[TextIO]:
     try:
         return open(name, encoding="utf-8", errors="surrogateescape")
     except OSError as error:
-        raise UserError(f"cannot read {name}: {error.strerror}", ExitCode.USAGE) from error
+        hint = "name a file that `lychgate dead export` has written"
+        raise UserError(f"cannot read {name}: {error.strerror}; {hint}", ExitCode.USAGE) from error
 
 
 # --- showing ----------------------------------------------------------------------------------
@@ -322,19 +325,20 @@ def _say(text: str) -> None:
 
 def _missing(ids: set[str]) -> int:
     for task_id in sorted(ids):
-        _say(f"no dead task has the id {plain(task_id)}")
+        _say(f"No dead task has the id {plain(task_id)}; `lychgate dead list` shows the ids.")
     return ExitCode.SHORT if ids else ExitCode.OK
 
 
 def _warn_damaged(store: DeadLetters) -> int:
     if store.damaged:
-        _say(f"{store.damaged} damaged records left out; this says where they are:")
-        print(f"lychgate dead verify {store.pasted}", file=sys.stderr)  # whole, to be copied
+        _say(f"damaged records that were skipped: {store.damaged}. To locate them, run:")
+        # The command is not wrapped, so that the operator can copy it.
+        print(f"lychgate dead verify {store.pasted}", file=sys.stderr)
     return store.damaged
 
 
 def _seen(store: DeadLetters, doing: str) -> Iterator[DeadRecord]:
-    """The records, with progress."""
+    """Yield the records of the store, and show the progress."""
     with Progress(doing, unit="records") as progress:
         for number, record in enumerate(store.records(), start=1):
             if number % 100 == 0:

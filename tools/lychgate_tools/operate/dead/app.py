@@ -12,22 +12,23 @@ from lychgate_tools.ui import ExitCode, UserError
 
 
 def load_codec(spec: str) -> Codec:
-    """The codec that is named, or the one in the module, or JSON. Raises UserError."""
+    """Return the named codec, else the module's only codec, else JSON. Raises UserError."""
     module_name, _, path = spec.partition(":")
     if os.getcwd() not in sys.path:
-        sys.path.insert(0, os.getcwd())  # where the user's program is
+        sys.path.insert(0, os.getcwd())  # The user's program is usually in this directory.
     try:
         found: object = importlib.import_module(module_name)
         for name in filter(None, path.split(".")):
             found = getattr(found, name)
-    except Exception as error:  # foreign code
+    except Exception as error:  # The user's module may raise anything.
         what = f"{type(error).__name__}: {error}".splitlines()[0]
         hint = "run the command where your program can import it, or set PYTHONPATH"
         raise UserError(f"cannot load {spec}: {what}; {hint}", ExitCode.USAGE) from error
     if path:
         codec = _codec(found)
         if codec is None:
-            raise UserError(f"{spec} has no name, dumps and loads: it is no codec", ExitCode.USAGE)
+            hint = "name an object that has `name`, `dumps` and `loads`"
+            raise UserError(f"{spec} is not a codec; {hint}", ExitCode.USAGE)
         return codec
     codecs = {name: codec for name, it in vars(found).items() if (codec := _codec(it))}
     if len({id(codec) for codec in codecs.values()}) > 1:

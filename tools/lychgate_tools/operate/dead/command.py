@@ -1,10 +1,7 @@
-"""`lychgate dead ACTION STORE`: an operator's view of the dead tasks, while workers run.
+"""`lychgate dead ACTION STORE` lets an operator handle dead tasks while the workers keep running.
 
-STORE is the directory of a disk backend, or the URL of an SQL one. What each action does is in
-`actions.py`; here is the command line, and what an error of the engine means at a terminal.
-
-Exit codes: 0 done; 1 something asked for is not there, cannot be retried, or is damaged; 3 the
-store cannot be reached or fails; 4 usage; 130 interrupted, what was begun brought to its end.
+This file reads the command line and turns the engine's errors into exit codes. `actions.py` does
+the work. STORE is the directory of a disk backend, or the URL of an SQL backend.
 """
 
 from __future__ import annotations
@@ -29,8 +26,11 @@ EXAMPLE = """lychgate dead list storage --class 'shop.*' --since 7d
   lychgate dead retry sqlite:///tasks.db --all --rate 20 --dry-run
   lychgate dead export storage --write dead.jsonl
 
-Times are ages (90m, 36h, 7d), dates (2026-11-30T12:00, UTC unless it says otherwise) or seconds
-since the epoch. --class and --error are patterns (*, ?), and may be given several times."""
+A TIME is an age (90m, 36h, 7d), a date (2026-11-30T12:00, by default in UTC), or seconds since the
+Unix epoch. --class and --error take patterns with * and ?, and you can repeat them.
+
+The exit code is 1 if a record is missing, is damaged or cannot be retried, 3 if the store
+cannot be used, and 4 if the command line is wrong."""
 
 _ACTIONS: dict[str, tuple[Callable[[DeadLetters, argparse.Namespace], int], str, str]] = {
     "list": (actions.list_, "list dead tasks, oldest first", "list storage --limit 20"),
@@ -40,9 +40,9 @@ _ACTIONS: dict[str, tuple[Callable[[DeadLetters, argparse.Namespace], int], str,
     "retry": (actions.retry, "requeue dead tasks with new ids", "retry storage --all"),
     "remove": (actions.remove, "remove dead tasks by id", "remove storage ID"),
     "purge": (actions.purge, "remove dead tasks by filter", "purge storage --until 90d"),
-    "export": (actions.export, "write dead tasks as JSON lines", "export storage --write F"),
-    "import": (actions.import_, "store exported tasks that are missing", "import storage F"),
-    "verify": (actions.verify, "check every record; changes nothing", "verify storage"),
+    "export": (actions.export, "write dead tasks as JSON lines", "export storage --write FILE"),
+    "import": (actions.import_, "add exported tasks that the store lacks", "import storage FILE"),
+    "verify": (actions.verify, "look for damaged records, and change nothing", "verify storage"),
 }
 _DECODES = ("show", "find", "retry")
 _FILTERED = ("list", "find", "count", "retry", "purge", "export")
@@ -61,38 +61,48 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
             action.add_argument(
                 "--app",
                 metavar="MODULE[:CODEC]",
-                help="module of your program with the codec of its tasks",
+                help="load the codec of your tasks from this module of your program",
             )
         if name in _CHANGES:
             action.add_argument(
                 "--dry-run", action="store_true", help="print what would change, and change nothing"
             )
         action.add_argument(
-            "--prefix", default=PREFIX, help="prefix of a disk store (default: %(default)s)"
+            "--prefix", default=PREFIX, help="the prefix of the file names (default: %(default)s)"
         )
 
 
 def _add_own(action: argparse.ArgumentParser, name: str) -> None:
     if name in ("show", "remove"):
-        action.add_argument("ids", metavar="ID", nargs="+", help="task ids")
+        action.add_argument("ids", metavar="ID", nargs="+", help=f"the id of a task to {name}")
     if name == "retry":
-        action.add_argument("ids", metavar="ID", nargs="*", help="task ids, instead of filters")
-        action.add_argument("--rate", type=float, metavar="N", help="at most N tasks a second")
+        action.add_argument("ids", metavar="ID", nargs="*", help="the id of a task to retry")
+        action.add_argument(
+            "--rate", type=float, metavar="N", help="retry at most N tasks a second"
+        )
     if name == "find":
-        action.add_argument("text", metavar="TEXT", help="text in id, class, error or context")
+        action.add_argument(
+            "text", metavar="TEXT", help="the text to find in the id, class, error or arguments"
+        )
     if name in ("retry", "purge"):
         action.add_argument("--all", action="store_true", help=f"{name} every dead task")
     if name in ("list", "find"):
-        action.add_argument("--limit", type=int, default=50, metavar="N", help="tasks in a page")
-        action.add_argument("--cursor", default="", help="continue after the previous page")
+        action.add_argument(
+            "--limit", type=int, default=50, metavar="N", help="show at most N tasks (default: 50)"
+        )
+        action.add_argument(
+            "--cursor", default="", help="continue after the page that printed this cursor"
+        )
     if name == "count":
         action.add_argument(
-            "--by", choices=("class", "error"), help="count by task class or by error"
+            "--by", choices=("class", "error"), help="count by task class or by error class"
         )
     if name == "export":
-        action.add_argument("--write", metavar="FILE", help="write to FILE, not to standard output")
+        action.add_argument(
+            "--write", metavar="FILE", help="write to FILE instead of standard output"
+        )
     if name == "import":
-        action.add_argument("file", metavar="FILE", help="exported file; - for standard input")
+        action.add_argument("file", metavar="FILE", help="an export, or - for standard input")
 
 
 def _add_filters(action: argparse.ArgumentParser) -> None:
@@ -103,7 +113,7 @@ def _add_filters(action: argparse.ArgumentParser) -> None:
             metavar="PATTERN",
             action="append",
             default=[],
-            help=f"only tasks with this {'class' if name == 'classes' else 'class of error'}",
+            help=f"only tasks whose {'task' if name == 'classes' else 'error'} class matches",
         )
     action.add_argument("--since", metavar="TIME", help="only tasks that failed at or after TIME")
     action.add_argument("--until", metavar="TIME", help="only tasks that failed before TIME")
@@ -139,17 +149,18 @@ def _filter(args: argparse.Namespace) -> Filter:
 
 
 def _check(args: argparse.Namespace) -> None:
-    """What the parser cannot know. Nothing is changed that was not asked for."""
+    """Reject options that are invalid or ambiguous, before anything is changed."""
     wrong = None
     if args.action in ("retry", "purge"):
         ids = getattr(args, "ids", [])
         if not (ids or args.filter or args.all):
-            wrong = f"name {'ids or ' if args.action == 'retry' else ''}filters, or say --all"
+            by = "ids, filters" if args.action == "retry" else "filters"
+            wrong = f"no tasks were chosen; choose them with {by} or --all"
         elif (ids and (args.filter or args.all)) or (args.all and args.filter):
             wrong = "--all, filters and ids exclude each other"
     if args.action == "retry" and args.rate is not None and not 0 < args.rate < 1e9:
-        wrong = "--rate is a number of tasks a second, more than 0"
+        wrong = "--rate must be more than 0 and less than a billion tasks a second"
     if args.action in ("list", "find") and args.limit < 1:
-        wrong = "--limit is at least 1"
+        wrong = "--limit must be at least 1"
     if wrong is not None:
         raise UserError(f"{wrong} (see lychgate dead {args.action} --help)", ExitCode.USAGE)

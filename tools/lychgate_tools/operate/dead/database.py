@@ -1,10 +1,9 @@
-"""The dead tasks of the SQL backend, for commands that run next to its workers.
+"""Gives `lychgate dead` access to the dead tasks of an SQL backend whose workers keep running.
 
-Rules of this file
-  * Rows are read in pages by their number, which only grows: one short transaction each, and what
-    was added after the first is not met.
-  * Changes of dead tasks come one after the other, as the backend's do (`lock_dead`).
-  * A requeued task belongs to nobody, so that the next worker that claims has it.
+Rows are read in pages, each in a short transaction, so that no worker waits for the command. Row
+numbers only grow, so a read leaves out later rows by stopping at the highest number that it saw at
+its start. Changes take the backend's own lock (`lock_dead`). A requeued task has no owner, so any
+worker can claim it.
 """
 
 from __future__ import annotations
@@ -23,15 +22,16 @@ from lychgate.sql.schema import check, version_of
 from lychgate.sql.statements import DEAD_COLUMNS, Statements
 from lychgate_tools.operate.dead.records import (
     AS_STORED,
+    NOT_A_DEAD_TASK,
     BadRecord,
     DeadRecord,
     Ref,
-    fault,
-    mark_of_dead,
+    digest_of_dead,
+    problem_of,
 )
 
 _PAGE = 200
-"""Rows in one transaction, and values in one IN list."""
+"""The most rows that one transaction reads, and the most values in one IN list."""
 
 _COLUMNS = f"id, {DEAD_COLUMNS}"
 _TABLE = "lychgate_dead_tasks"
@@ -40,8 +40,6 @@ _INT_MAX = 2**63 - 1
 
 class SqlDeadLetters:
     """The dead-task table of one database."""
-
-    afterwards = "workers take them up with their next claims"
 
     def __init__(self, url: str) -> None:
         self._url = url
@@ -82,7 +80,7 @@ class SqlDeadLetters:
     def verify(self) -> Iterator[BadRecord]:
         for row in self._all():
             record = _record(row)
-            what = "no dead task of this version" if record is None else fault(record.dead)
+            what = NOT_A_DEAD_TASK if record is None else problem_of(record.dead)
             if what is not None:
                 yield BadRecord(f"{self.shown} {_TABLE}", row[0], len(bytes(row[4])), what)
 
@@ -120,7 +118,7 @@ class SqlDeadLetters:
         self._backend.add_task(task, None, task_id)
 
     def sync(self) -> None:
-        """Nothing: what a call returned for is durable."""
+        """Do nothing, because `add_task` has committed its transaction."""
 
     def close(self) -> None:
         if self._backend is not None:
@@ -131,13 +129,13 @@ class SqlDeadLetters:
 def _record(row: Row) -> DeadRecord | None:
     try:
         dead = dead_task(AS_STORED, row[1:])
-        return DeadRecord(dead, Ref(mark_of_dead(dead), int(row[0]), 0))
+        return DeadRecord(dead, Ref(digest_of_dead(dead), int(row[0]), 0))
     except (Refused, TypeError, ValueError):
-        return None  # somebody else wrote it
+        return None  # Another program or version wrote this row.
 
 
 def _values(dead: DeadTask) -> DeadRow:
-    """A record as the columns take it. Raises Refused."""
+    """Convert a dead task to the values of its columns. Raises Refused."""
     codec, data = encode_value(AS_STORED, dead.context)
     if dead.attempts > _INT_MAX:
         raise Refused(f"attempts must be at most {_INT_MAX}")

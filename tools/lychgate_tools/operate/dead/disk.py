@@ -1,13 +1,12 @@
-"""The dead tasks of the disk backend, for commands that run next to its workers.
+"""Gives `lychgate dead` access to the dead tasks of a disk backend whose workers keep running.
 
-Rules of this file
-  * Records are read from a snapshot, as the engine reads them (`DeadTasks.snapshot`): a list
-    of a million records keeps no worker waiting.
-  * Changes go through the engine's own `DeadTasks` and `Tasks`, and have their guarantees.
-  * The WAL files of dead workers are left to the next start of a worker: a command that took them
-    over would have them in its hands while that worker starts.
-  * Nothing is made or written by a command that only reads, but for an empty lock file where there
-    is none; `verify` does without that as well.
+Records are read from a snapshot (`DeadTasks.snapshot`), so listing a million of them keeps no
+worker waiting. Changes go through the engine's own `DeadTasks` and `Tasks`, and therefore have
+the engine's guarantees.
+
+The command never adopts the WAL of a dead worker, because no worker could run those tasks while
+the command holds them. An action that only reads writes nothing, except that it creates a missing
+lock file. `verify` does not even do that.
 """
 
 from __future__ import annotations
@@ -41,27 +40,28 @@ from lychgate.stats import Stats
 from lychgate.threads import OsThreads
 from lychgate_tools.operate.dead.records import (
     AS_STORED,
+    NOT_A_DEAD_TASK,
     BadRecord,
     DeadRecord,
     Ref,
-    fault,
-    mark_of,
+    digest_of,
+    problem_of,
 )
-from lychgate_tools.operate.lines import Line, lines_of
+from lychgate_tools.operate.directory import require_directory
+from lychgate_tools.operate.lines import TORN_DEAD_TASK, Line, lines_of
 from lychgate_tools.ui import ExitCode, UserError
 
-_SYNC_S = 3600.0  # `sync` says when; a batch must not wait for a clock
+_SYNC_S = 3600.0  # The command calls `sync` after each batch, so it needs no periodic fsync.
 
 _NO_LOCK = frozenset({errno.EROFS, errno.EACCES, errno.EPERM})
-"""What a lock file says that this user may only read."""
+"""Opening the lock file fails with these errors if this user may only read the store."""
 
 
 class DiskDeadLetters:
     """The dead-task store of one path and prefix."""
 
-    afterwards = "a worker takes them up when it next starts on this directory"
-
     def __init__(self, path: str, prefix: str) -> None:
+        require_directory(path)
         self._fs = OsFs()
         self._directory = self._fs.resolve(path)
         name = dead_data_name(check_prefix(prefix))
@@ -70,22 +70,22 @@ class DiskDeadLetters:
         self._live = self._fs.resolve(f"{self._directory}/{name}")
         self._lock_path = self._fs.resolve(f"{self._directory}/{dead_lock_name(prefix)}")
         threads, stats = OsThreads(), Stats()
-        if os.path.isdir(self._directory):
-            self._check_files(prefix, stats)
+        self._check_files(prefix, stats)
         if not os.path.isfile(self._live):
             raise UserError(
-                f"no dead tasks in {path}: there is no file {name}; another --prefix?",
+                f"there is no store in {path!r}, because it has no file {name}; check the path, "
+                "or give the store's --prefix",
                 ExitCode.USAGE,
             )
         self._dead = DeadTasks(self._fs, threads, self._live, self._lock_path, stats)
-        # As a worker that has started already, this adopts no log and keeps its own until the end.
+        # This role adopts no WAL by itself, and keeps its own WAL until the command closes it.
         self._tasks = Tasks(self._fs, threads, self._directory, prefix, _SYNC_S, stats, Role.WORKER)
         self._snapshot: Snapshot | None = None
         self.damaged = 0
 
     def _check_files(self, prefix: str, stats: Stats) -> None:
         """Reject a foreign store, and report a deleted file, before the lock file is touched."""
-        with suppress(OSError):  # The command reports it if it needs what could not be read here.
+        with suppress(OSError):  # If the action needs an unreadable file, it reports that itself.
             for other in check_names(self._fs, self._directory, prefix):
                 stats.report("foreign_files", not_understood(other))
         with suppress(OSError):
@@ -108,7 +108,7 @@ class DiskDeadLetters:
             raise UserError(deleted(self._live), ExitCode.FAULT)
 
     def _unlocked_snapshot(self) -> Snapshot:
-        """Open the file without the lock. A change at the same time may make this fail."""
+        """Open the file without the lock. A concurrent change may make this fail."""
         with Reporting("reading", self._live):
             fd = self._fs.open(self._live, OpenMode.READ)
             size = self._fs.status(fd).size
@@ -123,7 +123,7 @@ class DiskDeadLetters:
                 self.damaged += 1
                 continue
             self._tasks.ids.observe(dead.task_id)
-            yield DeadRecord(dead, Ref(mark_of(line.body), line.offset, line.length))
+            yield DeadRecord(dead, Ref(digest_of(line.body), line.offset, line.length))
 
     def load(self, ref: Ref) -> DeadRecord | None:
         assert self._snapshot is not None, "load follows records"
@@ -138,14 +138,13 @@ class DiskDeadLetters:
                 yield BadRecord(self._live, line.offset, line.length, what)
         if self._snapshot is not None and self._snapshot.end < self._snapshot.size:
             _, end, size = self._snapshot
-            what = "torn line: no newline; the next add cuts it"
-            yield BadRecord(self._live, end, size - end, what)
+            yield BadRecord(self._live, end, size - end, f"torn line: {TORN_DEAD_TASK}")
 
     # --- changes ------------------------------------------------------------------------------
 
     def remove(self, refs: Sequence[Ref]) -> int:
-        marks = {ref.mark for ref in refs}
-        return self._dead.drop(lambda line: mark_of(body_of(line)) in marks) if marks else 0
+        digests = {ref.digest for ref in refs}
+        return self._dead.drop(lambda line: digest_of(body_of(line)) in digests) if digests else 0
 
     def check(self, dead: DeadTask) -> None:
         dead_line(AS_STORED, dead)
@@ -179,6 +178,6 @@ def _lines(snapshot: Snapshot | None) -> Iterator[Line]:
 
 def _wrong(body: bytes | None) -> str | None:
     if body is None:
-        return "bad line: its checksum is not that of its content"
+        return "bad line: its checksum does not match its content"
     dead = parse_dead(AS_STORED, body)
-    return "foreign line: no dead task of this version" if dead is None else fault(dead)
+    return f"foreign line: {NOT_A_DEAD_TASK}" if dead is None else problem_of(dead)

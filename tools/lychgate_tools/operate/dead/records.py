@@ -1,12 +1,13 @@
-"""A dead task as an operator's commands see it: as it is stored, with a place and a name.
+"""Identifies, orders, filters, exports and imports the records of dead tasks.
 
-Rules of this file
-  * Nothing is lost on the way through: a context is kept as its bytes and its codec's name, and is
-    only decoded, as JSON and never as anything else, to be shown.
-  * A record's *mark* is a digest of its bytes. It names the record wherever it lies, so that a
-    command changes the records that it has seen and no other, whatever was added since.
-  * Records are in order of (time of death, mark). No change of a store moves a record in that
-    order, so the key of the last one shown is a place to go on from.
+A *context* holds the name and the arguments of a task. It is kept as its bytes and the name of its
+codec, so that an export and an import lose nothing even if the codec is unknown.
+
+A record is identified by a digest of its bytes, because a compaction changes its offset. A command
+can therefore remove exactly the records that it has read, whatever workers have added since.
+
+Lists are ordered by the time of failure and then by the digest. No change to the store moves a
+record in that order, so the key of the last record on a page is a stable cursor.
 """
 
 from __future__ import annotations
@@ -26,6 +27,8 @@ from lychgate.disk.format import dead_line
 from lychgate.records import ERROR_TEXT_MAX, JSON, check_id, decode_value, public_name, whole
 from lychgate_tools.ui import ExitCode, UserError
 
+NOT_A_DEAD_TASK = "this version of lychgate cannot read it as a dead task"
+
 
 @dataclass(frozen=True, slots=True)
 class Json:
@@ -38,7 +41,7 @@ class Json:
 
 
 class _AsStored:
-    """JSON contexts as their bytes, so that what is stored again is what was stored."""
+    """A codec that keeps JSON as its bytes, so that a record is written back unchanged."""
 
     name = JSON.name
 
@@ -47,7 +50,7 @@ class _AsStored:
 
     def loads(self, data: bytes) -> object:
         if b"\n" in data:
-            raise ValueError("a line cannot hold it as it is")
+            raise ValueError("the JSON contains a newline, which a line cannot hold")
         JSON.loads(data)
         return Json(data)
 
@@ -56,22 +59,22 @@ AS_STORED = _AsStored()
 
 
 class Ref(NamedTuple):
-    """Which record: its mark, and where it was seen (byte offset and length, or a row)."""
+    """The digest of a record, and where it was read: a byte offset and a length, or a row."""
 
-    mark: bytes
+    digest: bytes
     place: int
     size: int
 
 
 class DeadRecord(NamedTuple):
-    """A dead task and which record it is."""
+    """A dead task, and the reference to its record."""
 
     dead: DeadTask
     ref: Ref
 
 
 class BadRecord(NamedTuple):
-    """What `verify` found wrong: where, in a file or table, and what."""
+    """A damaged record that `verify` found in a file or a table."""
 
     where: str
     offset: int
@@ -80,30 +83,28 @@ class BadRecord(NamedTuple):
 
 
 class DeadLetters(Protocol):
-    """The dead tasks of one backend, for commands that run next to its workers."""
+    """The dead tasks of one backend, as the actions of `lychgate dead` use them."""
 
     shown: str
     pasted: str
     """The store as a command line names it, quoted and without secrets."""
-    afterwards: str
-    """When workers find tasks that were requeued."""
     damaged: int
-    """Lines or rows that the last `records` passed over."""
+    """The number of damaged lines or rows that the last call of `records` skipped."""
 
     def records(self) -> Iterator[DeadRecord]:
-        """The records of this moment, in the order of the store."""
+        """Yield the records that exist now, in the order in which they were stored."""
 
     def load(self, ref: Ref) -> DeadRecord | None:
-        """A record of the last `records` again; None when it is gone."""
+        """Read a record from the last call of `records` again. Return None if it is gone."""
 
     def remove(self, refs: Sequence[Ref]) -> int:
-        """Drop exactly these records; how many there were. Durable when it returns."""
+        """Remove exactly these records durably, and return how many of them still existed."""
 
     def check(self, dead: DeadTask) -> None:
         """Raise Refused for a record that this store cannot hold."""
 
     def restore(self, batch: Sequence[DeadTask]) -> None:
-        """Store records as they are. Durable when it returns."""
+        """Store the records durably and unchanged."""
 
     def add_task(self, codec: Codec, task_id: str, task: object) -> None:
         """Store a task that any worker may run at once. Raises Refused."""
@@ -112,30 +113,30 @@ class DeadLetters(Protocol):
         """Make what `add_task` has stored durable."""
 
     def verify(self) -> Iterator[BadRecord]:
-        """What is wrong with the records of this moment; changes nothing."""
+        """Yield the damaged records, and change nothing."""
 
     def close(self) -> None: ...
 
 
-def mark_of(body: bytes) -> bytes:
-    """The mark of a record with these bytes."""
+def digest_of(body: bytes) -> bytes:
+    """Return the digest of a record with these bytes."""
     return blake2b(body, digest_size=8).digest()
 
 
-def mark_of_dead(dead: DeadTask) -> bytes:
-    """The same of a record as the engine writes it today: equal in every store. Raises Refused."""
-    return mark_of(dead_line(AS_STORED, dead)[9:-1])
+def digest_of_dead(dead: DeadTask) -> bytes:
+    """Return the digest that a dead task has in every kind of store. Raises Refused."""
+    return digest_of(dead_line(AS_STORED, dead)[9:-1])
 
 
-def fault(dead: DeadTask) -> str | None:
-    """What is wrong with a record that could be parsed."""
+def problem_of(dead: DeadTask) -> str | None:
+    """Say what is wrong with a record that could be parsed, or return None."""
     times = (dead.failed_at, 0.0 if dead.enqueued_at is None else dead.enqueued_at)
     if not all(math.isfinite(time) for time in times):
-        return "a time is no finite number"
+        return "one of its times is not a finite number"
     if dead.attempts < 0:
         return "the number of attempts is negative"
     if isinstance(dead.context, Undecodable) and dead.context.codec == JSON.name:
-        return "the context says that it is JSON, and is not"
+        return "its context is labelled as JSON, but is not valid JSON"
     return None
 
 
@@ -145,31 +146,32 @@ Key = tuple[float, bytes]
 
 
 def key_of(record: DeadRecord) -> Key:
-    """The place of a record in the order of all lists."""
+    """Return the key by which lists sort a record."""
     time = record.dead.failed_at
-    return (time if math.isfinite(time) else 0.0, record.ref.mark)
+    return (time if math.isfinite(time) else 0.0, record.ref.digest)
 
 
 def cursor_of(record: DeadRecord) -> str:
-    """The key as text, for `--cursor`."""
-    time, mark = key_of(record)
-    return f"{time!r}-{mark.hex()}"
+    """Return the sort key of a record as text, for `--cursor`."""
+    time, digest = key_of(record)
+    return f"{time!r}-{digest.hex()}"
 
 
 def parse_cursor(text: str) -> Key:
-    """The key behind a cursor. Raises UserError."""
-    time, _, mark = text.rpartition("-")
+    """Return the sort key that a cursor stands for. Raises UserError."""
+    time, _, digest = text.rpartition("-")
     try:
-        return float(time), bytes.fromhex(mark)
+        return float(time), bytes.fromhex(digest)
     except ValueError:
         raise UserError(
-            f"{text!r} is no cursor: take the one that the page before ended with", ExitCode.USAGE
+            f"{text!r} is not a cursor; copy the one at the end of the previous page",
+            ExitCode.USAGE,
         ) from None
 
 
 @dataclass(frozen=True)
 class Filter:
-    """Which records are meant; everything that is given must hold."""
+    """Chooses the records that meet every given condition."""
 
     classes: tuple[str, ...] = ()
     errors: tuple[str, ...] = ()
@@ -203,8 +205,7 @@ def _one_of(name: str, patterns: tuple[str, ...]) -> bool:
 
 
 def context_text(dead: DeadTask, codec: Codec) -> str:
-    """A context for people: JSON as it reads, what the codec knows as Python shows it, anything
-    else in base64 behind its codec's name."""
+    """Format a context as JSON, else as the repr of what the codec decodes, else as base64."""
     context = dead.context
     if isinstance(context, Json):
         try:
@@ -219,7 +220,7 @@ def context_text(dead: DeadTask, codec: Codec) -> str:
 
 
 def to_export(dead: DeadTask) -> dict[str, object]:
-    """One line of an export. The context as JSON if that gives the same bytes back."""
+    """Return one line of an export. It has the context as JSON if that preserves its bytes."""
     fields: dict[str, object] = {
         "task_id": dead.task_id,
         "task_class": dead.task_class,
@@ -247,13 +248,13 @@ def _reads_back(context: Json) -> bool:
 
 
 def from_export(text: str) -> DeadTask:
-    """The dead task of a line of an export. Raises ValueError, which says what is wrong."""
+    """Parse one line of an export. Raises a ValueError that says what is wrong."""
     try:
         fields = json.loads(text)
     except (ValueError, RecursionError):
-        raise ValueError("no JSON") from None
+        raise ValueError("it is not valid JSON") from None
     if not isinstance(fields, dict):
-        raise ValueError("no JSON object")
+        raise ValueError("it is not a JSON object")
     dead = DeadTask(
         task_id=check_id(fields.get("task_id")),
         task_class=_text(fields, "task_class"),
@@ -273,16 +274,16 @@ def from_export(text: str) -> DeadTask:
 def _text(fields: dict[str, object], name: str) -> str:
     value = fields.get(name)
     if not isinstance(value, str):
-        raise ValueError(f"{name} is no text")
+        raise ValueError(f"{name} is missing or is not a string")
     return value
 
 
 def _time(fields: dict[str, object], name: str) -> float:
     value = fields.get(name)
     if isinstance(value, bool) or not isinstance(value, (int, float)):
-        raise ValueError(f"{name} is no number")
-    if not abs(value) < 1e300:  # also an integer that no float can hold
-        raise ValueError(f"{name} is no time in seconds")
+        raise ValueError(f"{name} is missing or is not a number")
+    if not abs(value) < 1e300:  # This also rejects NaN, and integers that no float can hold.
+        raise ValueError(f"{name} is not a valid time in seconds")
     return float(value)
 
 
@@ -299,7 +300,7 @@ _UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800}
 
 
 def parse_time(text: str, now: float) -> float:
-    """A time: an age (`90m`, `36h`, `7d`), a date, or seconds since the epoch. Raises UserError."""
+    """Parse an age (`36h`, `7d`), a date or a Unix time into a Unix time. Raises UserError."""
     if text[-1:] in _UNITS and text[:-1].replace(".", "", 1).isdecimal():
         return now - float(text[:-1]) * _UNITS[text[-1]]
     try:
@@ -312,15 +313,15 @@ def parse_time(text: str, now: float) -> float:
         found = datetime.fromisoformat(text)
     except ValueError:
         raise UserError(
-            f"{text!r} is no time: give an age (36h, 7d), a date (2026-11-30, UTC unless it says "
-            "otherwise) or seconds since the epoch",
+            f"{text!r} is not a time; give an age (36h, 7d), a date (2026-11-30, by default in "
+            "UTC) or seconds since the Unix epoch",
             ExitCode.USAGE,
         ) from None
     return (found if found.tzinfo else found.replace(tzinfo=UTC)).timestamp()
 
 
 def time_text(time: float) -> str:
-    """A time for people."""
+    """Format a Unix time as a date and time in UTC."""
     try:
         return datetime.fromtimestamp(time, UTC).strftime("%Y-%m-%d %H:%M:%SZ")
     except (ValueError, OverflowError, OSError):

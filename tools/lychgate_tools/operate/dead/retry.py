@@ -1,15 +1,17 @@
-"""`lychgate dead retry`: requeue dead tasks from the command line (U4, U8).
+"""`lychgate dead retry` requeues dead tasks from the command line (U4, U8).
 
-`lychgate/queue/requeue.py` makes the successor of a dead task, and derives its id, so a second
-operator or a repeated command stores the same task. This module chooses the tasks, keeps the rate
-and counts the results. It adds a batch, syncs, and only then removes the records that it has read.
+`lychgate/queue/requeue.py` makes the *successor* of a dead task, which is the new task that does
+its work. The successor's id is derived from the dead task, so a second operator or a repeated
+command stores the same task. Unlike `retry_all` in that file, this module limits the rate, keeps
+only one payload in memory, and removes only the records that it has read. A task that fails again
+while the command runs therefore stays dead, and is not retried a second time.
 
-Rules of this file
-  * The snapshot is taken once. A task that is dead-lettered again meanwhile is not met a second
-    time, and a record that was added later is not removed.
-  * An interrupt or an error ends the batch in hand in the same order before it goes on. If the
-    command is killed in between, a task is in both places and may run twice. It is never in none.
-  * A worker decides whether it knows a task. One that no worker knows is dead-lettered again (U6).
+The command adds a batch of successors, syncs them, and only then removes their dead records. After
+an interrupt or an error, it still syncs and removes what it has added. If it is killed in between,
+a task is in both places and may run twice, but it is never lost.
+
+The command does not check that a task's function exists. If no worker can load the task, it
+becomes a dead task again (U6).
 """
 
 from __future__ import annotations
@@ -25,10 +27,10 @@ from lychgate.records import decode_value
 from lychgate_tools.operate.dead.records import DeadLetters, Filter, Json, Ref
 
 BATCH_MIN = 500
-"""Tasks between two removals at least; each removal on disk copies what is left of the store."""
+"""The smallest batch without a rate. Each removal on disk copies the rest of the file."""
 
 BATCH_S = 2.0
-"""Seconds that a batch takes at least where a rate makes it slow."""
+"""With a rate, a batch lasts for about this many seconds, unless very many tasks are left."""
 
 
 @dataclass(slots=True)
@@ -41,7 +43,7 @@ class TaskRecords:
 
 
 def groups(store: DeadLetters, wanted: Filter, ids: frozenset[str]) -> list[TaskRecords]:
-    """The dead tasks of this moment whose newest record is wanted, oldest first."""
+    """Return the dead tasks that have one of the ids or match the filter, oldest first."""
     found: dict[str, TaskRecords] = {}
     for record in store.records():
         dead = record.dead
@@ -59,9 +61,9 @@ class RetryCounts:
 
     requeued: int = 0
     not_retriable: int = 0
-    gone: int = 0  # somebody else removed them first
-    twice: int = 0  # the same, after they were added: they may run twice
-    left: int = 0  # added, and not removed from the dead tasks, because that failed
+    gone: int = 0  # Another process removed them before we added their successors.
+    twice: int = 0  # Another process removed them afterwards, so they may run twice.
+    left: int = 0  # Their successors were added, but their records are not removed yet.
 
 
 def successor_of(dead: DeadTask, codec: Codec, now: float) -> NewTask:
@@ -72,16 +74,16 @@ def successor_of(dead: DeadTask, codec: Codec, now: float) -> NewTask:
     elif isinstance(value, Undecodable):
         value = decode_value(codec, value.codec, value.data)
         if isinstance(value, Undecodable) and value.codec not in ("", codec.name):
-            hint = "name the module of your program that has it: --app MODULE:CODEC"
+            hint = "load it from your program with --app MODULE:CODEC"
             raise NotRetriable(f"its context needs the codec {value.codec!r}; {hint}")
     return successor(replace(dead, context=value), now, codec)
 
 
 class Retry:
-    """One run over a snapshot.
+    """Retries a list of dead tasks, and counts the results in `tally`.
 
-    `told` is called for each task with its id and the fresh one, or with the reason why there is
-    none.
+    It calls `told(dead_id, new_id, reason)` for each task. If the task was not retried, `new_id`
+    is None and `reason` says why.
     """
 
     def __init__(
@@ -100,7 +102,7 @@ class Retry:
         self.tally = RetryCounts()
 
     def run(self, chosen: list[TaskRecords]) -> None:
-        """Requeue them, one after the other."""
+        """Requeue the chosen tasks in batches."""
         self._start = time.monotonic()
         while chosen:
             size = self._batch_size(len(chosen))
@@ -116,23 +118,23 @@ class Retry:
                 self._remove(added)
 
     def _batch_size(self, left: int) -> int:
-        """A share of what is left, so that all copies together cost no more than the first few.
+        """Return half of what is left, so that all copies together are only as large as the file.
 
-        With a rate the share is small: a task must not be in both places for long.
+        With a rate the batch is smaller, because its tasks are in both places until it ends.
         """
         if self._rate is None:
             return max(BATCH_MIN, left // 2)
         return max(1, min(BATCH_MIN, int(self._rate * BATCH_S)), left // 16)
 
     def _add(self, group: TaskRecords) -> tuple[str | None, str]:
-        """Add a successor for each distinct record. Return the newest one's id, or why none."""
+        """Add a successor for each distinct record. Return the newest id, or None and a reason."""
         if self._rate is not None:
             time.sleep(max(0.0, self._start + self._done / self._rate - time.monotonic()))
         self._done += 1
         records = [record for ref in group.refs if (record := self._store.load(ref))]
         if not records:
             self.tally.gone += 1
-            return None, "somebody else has removed it"
+            return None, "another process has removed it"
         try:
             tasks = [successor_of(record.dead, self._codec, time.time()) for record in records]
             for task_id, value in {task.task_id: task.value for task in tasks}.items():

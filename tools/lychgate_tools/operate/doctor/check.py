@@ -1,16 +1,16 @@
-"""The result of one check of `lychgate doctor`."""
+"""Defines the result of one check of `lychgate doctor`."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
 OK, NOTE, WARNING, FAILS, UNKNOWN = "ok", "note", "warning", "FAILS", "unknown"
-"""States of a check. A warning does not change the verdict."""
+"""These are the states of a check. A note or a warning does not change the exit code."""
 
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """What was looked at, how it stands, and a sentence. What is not well says how to fix it."""
+    """The name and state of a check, what it found, and the suggested fix for a problem."""
 
     name: str
     state: str

@@ -1,12 +1,8 @@
-"""`lychgate doctor PATH`: do the guarantees of the disk backend hold in this directory (F1)?
+"""`lychgate doctor PATH` checks whether the disk backend's guarantees hold in a directory (F1).
 
-It tries each assumption that can be tried from here (probe.py), says what the file system is
-(system.py) and what lies there already (files.py). It leaves nothing behind and takes
-no lock on anybody's file.
-
-Exit codes: 0 it can; 1 something breaks a guarantee; 2 that could not be found out (a network file
-system, say). Each line that is not `ok` is followed by what to do.
-What no program can find out: whether the device tells the truth about its write cache.
+It tests the system calls that the engine relies on (probe.py), identifies the file system
+(system.py), and looks at the files that are already there (files.py). It leaves nothing behind and
+locks no file of a store. It cannot tell whether the device really writes its cache on an fsync.
 """
 
 from __future__ import annotations
@@ -19,17 +15,20 @@ from dataclasses import asdict
 from lychgate_tools.operate.doctor.check import FAILS, OK, UNKNOWN, WARNING, Check
 from lychgate_tools.ui import ExitCode, UserError, colour, plain, print_json
 
-EXAMPLE = "lychgate doctor /srv/queue"
+EXAMPLE = """lychgate doctor /srv/queue
+
+The exit code is 1 if a guarantee does not hold, and 2 if the command cannot tell, for example on a
+network file system."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("path", metavar="PATH", help="the directory; it may be missing")
+    parser.add_argument("path", metavar="PATH", help="the store's directory, which need not exist")
 
 
 def run(args: argparse.Namespace) -> int:
     if "://" in args.path:
-        hint = f"ask about a database with: lychgate sql status {shlex.quote(args.path)}"
-        raise UserError(f"this command looks at directories; {hint}", ExitCode.USAGE)
+        hint = f"to check a database, run: lychgate sql status {shlex.quote(args.path)}"
+        raise UserError(f"doctor checks only directories; {hint}", ExitCode.USAGE)
     checks = examine(args.path)
     code, verdict = judge(checks)
     if args.json:
@@ -56,14 +55,14 @@ def run(args: argparse.Namespace) -> int:
 
 
 def examine(path: str) -> list[Check]:
-    """Every check that can be made here, in order."""
+    """Run every check that is possible at this path, and return the results in order."""
     if sys.platform == "win32":
         return [
             Check(
                 "system",
                 FAILS,
                 "Windows has no flock and cannot fsync a directory",
-                "use Linux, macOS or a BSD (WSL 2 with its own ext4 disk is Linux)",
+                "use Linux, macOS or a BSD, or WSL 2 with its own ext4 disk",
             )
         ]
     from lychgate_tools.operate.doctor import files, foreign, probe, system
@@ -79,13 +78,14 @@ def examine(path: str) -> list[Check]:
 
 
 def judge(checks: list[Check]) -> tuple[ExitCode, str]:
-    """The exit code and the sentence of the last line."""
+    """Return the exit code, and the verdict for the last line of the output."""
     failed = [check.name for check in checks if check.state == FAILS]
     if failed:
-        return ExitCode.SHORT, f"guarantees do not hold: {', '.join(failed)}"
+        return ExitCode.SHORT, f"the guarantees do not hold; failed checks: {', '.join(failed)}"
     unknown = [check.name for check in checks if check.state == UNKNOWN]
     if unknown:
-        return ExitCode.INCONCLUSIVE, f"not known whether the guarantees hold: {', '.join(unknown)}"
+        names = ", ".join(unknown)
+        return ExitCode.INCONCLUSIVE, f"the guarantees may not hold; inconclusive checks: {names}"
     warned = [check.name for check in checks if check.state == WARNING]
-    but = f"; look at: {', '.join(warned)}" if warned else ""
+    but = f"; warnings: {', '.join(warned)}" if warned else ""
     return ExitCode.OK, f"the guarantees hold, as far as a program can tell{but}"

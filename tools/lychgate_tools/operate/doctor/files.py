@@ -1,7 +1,7 @@
-"""Checks the files in a store's directory: stores by prefix, leftovers, files of other programs.
+"""Checks the files in a directory: the store of each prefix, leftovers, and unrelated files.
 
-Reads names, sizes and the dirty flag. Takes no lock: a start that meets one leaves the file to
-the next start. Who holds which lock is read from /proc/locks, as far as this process may see it.
+This reads only names, sizes and the dirty flag. It takes no lock, because a worker does not adopt a
+WAL that is locked. It learns from /proc/locks which files other processes have locked.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from lychgate_tools.operate.doctor.check import FAILS, NOTE, OK, WARNING, Check
 from lychgate_tools.operate.doctor.foreign import foreign_files
 
 _NAME = re.compile(
-    rf"(.*)(?:dead_tasks(?:(?P<lock>\.lock)|(?P<staging>-{VERSION}\.tmp)|(?P<data>-{VERSION}))"
+    rf"(.*)(?:dead_tasks(?:(?P<lock>\.lock)|(?P<temporary>-{VERSION}\.tmp)|(?P<data>-{VERSION}))"
     rf"|(?P<wal>{VERSION}-\d{{8}}-\d+-[0-9a-f]{{16}}))",
     re.ASCII | re.DOTALL,
 )
@@ -26,16 +26,16 @@ _NAMED_MAX = 5
 
 
 _Files = dict[str, list[os.stat_result]]
-"""The files of one prefix: `lock`, `data`, `staging`, `wal`."""
+"""The files of one prefix by their kind: `lock`, `data`, `temporary` or `wal`."""
 
 
 def look(directory: str) -> list[Check]:
-    """One check per store, one for everything else."""
+    """Return a check for each store, for each unsafe or foreign file, and for all other files."""
     try:
         names = sorted(os.listdir(directory))
     except OSError as error:
         fix = "let this user read the directory"
-        return [Check("files", FAILS, f"cannot be listed: {error.strerror}", fix)]
+        return [Check("files", FAILS, f"the directory cannot be listed: {error.strerror}", fix)]
     owners = {0, os.geteuid(), os.stat(directory).st_uid}
     stores: dict[str, _Files] = {}
     foreign: list[str] = []
@@ -51,8 +51,8 @@ def look(directory: str) -> list[Check]:
             wrong = _distrust(path, found, owners)
         except FileNotFoundError:
             if not os.path.islink(path):
-                continue  # a worker has just removed it
-            wrong = "a link that leads nowhere", f"rm {shlex.quote(path)}"
+                continue  # A worker has removed the file since we listed the directory.
+            wrong = "it is a symlink whose target does not exist", f"rm {shlex.quote(path)}"
         except OSError as error:
             wrong = f"{error.strerror}", f"look at it: ls -l {shlex.quote(path)}"
         if wrong is not None:
@@ -65,21 +65,22 @@ def look(directory: str) -> list[Check]:
     if foreign:
         shown = ", ".join(repr(name) for name in foreign[:_NAMED_MAX])
         more = f" and {len(foreign) - _NAMED_MAX:,} more" if len(foreign) > _NAMED_MAX else ""
-        checks.append(Check("other files", NOTE, f"left alone: {shown}{more}"))
+        checks.append(Check("other files", NOTE, f"the disk backend leaves alone {shown}{more}"))
     return checks
 
 
 def _distrust(path: str, found: os.stat_result, owners: set[int]) -> tuple[str, str] | None:
-    """What is wrong with a file at one of the store's names, and how to fix it."""
+    """Return why a file of the store is unsafe and the suggested fix, or None if it is safe."""
     shown = shlex.quote(path)
     if not stat.S_ISREG(found.st_mode):
-        return "not a regular file, where the store has one", f"mv {shown} {shown}.moved"
+        return "the store needs a regular file with this name", f"mv {shown} {shown}.moved"
     if os.path.islink(path) and os.lstat(path).st_uid not in owners:
-        return "a link that another user put here", f"rm {shown}"
+        return "it is a symlink that another user created", f"rm {shown}"
     if found.st_uid not in owners:
         return f"it belongs to user {found.st_uid}, who can change it", f"move it away: {shown}"
     if found.st_nlink > 1:
-        return "it has a second name, and changes with it", f"find it: find / -samefile {shown}"
+        fix = f"find the other name, and replace it by a copy: find / -samefile {shown}"
+        return "it has a second hard link, through which it can be changed", fix
     if found.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
         return "other users may change it", f"chmod go-w {shown}"
     return None
@@ -91,20 +92,20 @@ def _describe(directory: str, prefix: str, store: _Files, locked: frozenset[int]
         parts.append(f"{store['data'][0].st_size:,} bytes of dead tasks")
     busy = any(file.st_ino in (locked or ()) for file in store["lock"])
     if busy:
-        parts.append("somebody works on it now")
+        parts.append("a process holds its lock now")
     elif store["lock"]:
-        parts.append(_mark(os.path.join(directory, f"{prefix}dead_tasks.lock")))
-    if store["staging"] and not busy:
+        parts.append(_describe_flag(os.path.join(directory, f"{prefix}dead_tasks.lock")))
+    if store["temporary"] and not busy:
         state = NOTE
-        parts.append("an unfinished copy (staging), which the next copy replaces")
+        parts.append("a temporary file was left, which the next compaction replaces")
     if store["wal"]:
         parts.append(_describe_wals(store["wal"], locked))
         if locked is not None and any(wal.st_ino not in locked for wal in store["wal"]):
             state = NOTE
     if store["data"] and not store["lock"]:
         state = WARNING
-        parts.append("no lock file: restored from a copy, or the lock was deleted")
-        fix = "keep clean-up jobs away from here; the next change makes a new lock file"
+        parts.append("the lock file is missing, so it was deleted or left out of a backup")
+        fix = "keep clean-up jobs away from this directory; the store creates a new lock file"
     return Check(f"store {prefix!r}", state, "; ".join(parts), fix)
 
 
@@ -116,30 +117,30 @@ def _describe_wals(wals: list[os.stat_result], locked: frozenset[int] | None) ->
     orphans = sum(wal.st_ino not in locked for wal in wals)
     if not orphans:
         return text
-    return f"{text}, {orphans:,} with no owner in sight: the next start takes them over"
+    return f"{text}, of which {orphans:,} with no owner, which a worker will adopt"
 
 
-def _mark(path: str) -> str:
-    """What the lock file says (docs/formats.md)."""
+def _describe_flag(path: str) -> str:
+    """Say what the dirty flag in a lock file means (docs/formats.md)."""
     try:
         with open(path, "rb") as file:
-            mark = file.read(len(DIRTY_FLAG) + 1)
+            flag = file.read(len(DIRTY_FLAG) + 1)
         with open("/proc/sys/kernel/random/boot_id", encoding="ascii") as file:
             boot = file.read().strip()
     except OSError:
         return "its dirty flag cannot be read"
-    if mark.split() == [b"clean", boot.encode("ascii")]:
-        return "finished and durable"
-    if mark.startswith(b"clean "):
-        return "last changed before this boot: the next change copies it first"
-    return "a change was left unfinished: the next change copies it first"
+    if flag.split() == [b"clean", boot.encode("ascii")]:
+        return "the last change is finished and durable"
+    if flag.startswith(b"clean "):
+        return "the host has restarted, so the next change first copies the dead-task file"
+    return "a change was left unfinished, so the next change first copies the dead-task file"
 
 
 def _locked_inodes() -> frozenset[int] | None:
-    """The inodes that somebody holds a flock on, None where the system does not say.
+    """Return the inodes on which a process holds a flock, or None if the system does not say.
 
-    `1: FLOCK  ADVISORY  WRITE 708 08:01:1234 0 EOF`: the device is not compared, because some file
-    systems give another one here than in stat.
+    A line of /proc/locks reads `1: FLOCK  ADVISORY  WRITE 708 08:01:1234 0 EOF`. We ignore the
+    device, because some file systems report different device numbers there and in stat.
     """
     found: set[int] = set()
     try:

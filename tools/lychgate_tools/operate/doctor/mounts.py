@@ -12,7 +12,7 @@ _OCTAL = re.compile(r"\\([0-7]{3})")
 
 @dataclass(frozen=True, slots=True)
 class Mount:
-    """A mounted file system: where, of which kind, from what, and how."""
+    """A mounted file system, as one line of mountinfo describes it."""
 
     point: str
     kind: str
@@ -22,7 +22,7 @@ class Mount:
 
 
 def parse_mountinfo(lines: Iterable[str]) -> list[Mount]:
-    """The mounts in the order of the file; lines of another form are left out.
+    """Return the mounts in the order of their lines. Skip a line that is not of this form:
 
     36 35 98:0 /mnt1 /mnt2 rw,noatime master:1 - ext3 /dev/root rw,errors=continue
     """
@@ -37,17 +37,17 @@ def parse_mountinfo(lines: Iterable[str]) -> list[Mount]:
 
 
 def _joined(of_mount: str, of_super: str) -> str:
-    """Both lists of options, each option once."""
+    """Join the options of the mount and of its superblock, without duplicates."""
     return ",".join(dict.fromkeys(filter(None, [*of_mount.split(","), *of_super.split(",")])))
 
 
 def _plain(field: str) -> str:
-    r"""Blanks, tabs, newlines and backslashes stand as \040, \011, \012, \134."""
+    r"""Decode the octal escapes that mountinfo uses, such as \040 for a space."""
     return _OCTAL.sub(lambda match: chr(int(match.group(1), 8)), field)
 
 
 def mount_of(path: str) -> Mount | None:
-    """The mount that an existing path is on, None where the system does not say."""
+    """Return the mount that contains an existing path, or None if the system does not say."""
     try:
         with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as file:
             mounts = parse_mountinfo(file)
@@ -56,9 +56,10 @@ def mount_of(path: str) -> Mount | None:
         return None
     real = os.path.realpath(path)
     above = [mount for mount in mounts if _is_above(mount.point, real)]
-    # A later mount hides an earlier one on the same point; the device number settles the rest.
+    # We prefer the path's own device, and then the longest mount point.
     same = [mount for mount in above if mount.device == f"{os.major(device)}:{os.minor(device)}"]
-    nearest = sorted(same or above, key=lambda mount: len(mount.point))  # stable
+    # The sort is stable, so the later of two mounts on one point wins, as it does in the kernel.
+    nearest = sorted(same or above, key=lambda mount: len(mount.point))
     return nearest[-1] if nearest else None
 
 

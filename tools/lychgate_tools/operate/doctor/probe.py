@@ -1,7 +1,7 @@
-"""Trying the assumptions (F1) in a directory of our own, made next to the store and removed again.
+"""Tests the system calls that the engine relies on (F1), in a temporary directory.
 
-Each probe is a function of that directory that returns a sentence, or raises `ProbeFailed`. What
-the system rejects (`OSError`) is broken as well: the engine would meet the same refusal.
+Each probe takes that directory, and either returns a sentence about what works or raises
+`ProbeFailed`. An `OSError` also fails the probe, because the engine would get the same error.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _FIX = "keep the store on a local file system such as ext4, XFS or Btrfs"
 _PREFIX = ".lychgate-doctor-"
 _CHILD_TIMEOUT_S = 20.0
 _FSYNCS = 7
-_F_FULLFSYNC = 51  # <sys/fcntl.h> of macOS
+_F_FULLFSYNC = 51  # The value is from <sys/fcntl.h> of macOS.
 
 
 class ProbeFailed(Exception):
@@ -33,17 +33,17 @@ class ProbeFailed(Exception):
 
 
 class NotTried(Exception):
-    """It could not be tried."""
+    """A probe could not be run, so its result is unknown."""
 
 
 def probe(place: StorePlace) -> list[Check]:
-    """The checks that need to write. Nothing stays behind."""
+    """Run the probes in a new subdirectory, and remove it afterwards."""
     directory = os.path.join(place.directory, f"{_PREFIX}{os.getpid()}-{secrets.token_hex(4)}")
     try:
         os.mkdir(directory, 0o700)
     except OSError as error:
         fix = f"let this user write into {place.directory}, or run this as the user of the program"
-        return [Check("probe", FAILS, f"no directory can be made here: {error.strerror}", fix)]
+        return [Check("probe", FAILS, f"a test directory cannot be made: {error.strerror}", fix)]
     try:
         return [_try(name, attempt, directory) for name, attempt in PROBES.items()]
     finally:
@@ -95,11 +95,11 @@ def _flock_here(directory: str) -> str:
         if not _takes(one):
             raise ProbeFailed("a lock on a new file was rejected")
         if _takes(other):
-            raise ProbeFailed("two descriptions of one file hold the same lock at once")
+            raise ProbeFailed("a file that was opened twice can be locked twice at once")
         fcntl.flock(one, fcntl.LOCK_UN)
         if not _takes(other):
-            raise ProbeFailed("a lock that was given back cannot be taken")
-    return "excludes a second description of the file"
+            raise ProbeFailed("a lock that was released cannot be taken again")
+    return "a file that was opened twice can be locked only once"
 
 
 _CHILD = """
@@ -139,7 +139,7 @@ def _ask_child(fd: int, child: subprocess.Popen[str]) -> str:
     assert child.stdin is not None and child.stdout is not None
     answers: list[str] = []
     _takes(fd)
-    for _ in range(2):  # once while we hold the lock, once after
+    for _ in range(2):  # The child tries while we hold the lock, and again after we release it.
         try:
             child.stdin.write("try\n")
             child.stdin.flush()
@@ -152,14 +152,14 @@ def _ask_child(fd: int, child: subprocess.Popen[str]) -> str:
     if answers[0] == "held":
         raise ProbeFailed("two processes hold the same lock at once")
     if answers[1] == "busy" or _takes(fd):
-        raise ProbeFailed("a lock that one process gave back cannot be taken by another")
+        raise ProbeFailed("a lock that one process released cannot be taken by another")
     child.kill()
     child.wait(timeout=_CHILD_TIMEOUT_S)
     for _ in range(100):
         if _takes(fd):
-            return "excludes a second process, and is free when that process is killed"
+            return "a lock excludes other processes, and is released when its holder is killed"
         time.sleep(0.01)
-    raise ProbeFailed("the lock of a killed process stays taken")
+    raise ProbeFailed("the lock of a killed process is not released")
 
 
 # --- files and names --------------------------------------------------------------------------
@@ -185,11 +185,11 @@ def _append(directory: str) -> str:
         os.write(fd, b"new\n")
         if os.pread(fd, 100, 0) != b"one\ntwo\nnew\n":
             raise ProbeFailed("what was appended after a truncation reads back differently")
-    return "write to the end, truncate, read back"
+    return "a file reads back correctly after an append and a truncation"
 
 
 def _rename(directory: str) -> str:
-    old, new = os.path.join(directory, "staging"), os.path.join(directory, "live")
+    old, new = os.path.join(directory, "temporary"), os.path.join(directory, "live")
     for path, text in ((new, b"before"), (old, b"after")):
         with _opened(path) as fd:
             os.write(fd, text)
@@ -200,8 +200,8 @@ def _rename(directory: str) -> str:
         if os.path.exists(old):
             raise ProbeFailed("after a rename the old name is still there")
         if os.pread(before, 100, 0) != b"before":
-            raise ProbeFailed("a file that was replaced lost its bytes for those who had it open")
-    return "replaces a file; processes that had the old one open keep it"
+            raise ProbeFailed("a process that has a replaced file open can no longer read it")
+    return "a rename replaces a file, and a process that has the old file open can still read it"
 
 
 def _fsync_file(directory: str) -> str:
@@ -220,7 +220,7 @@ def _fsync_directory(directory: str) -> str:
     for path in (directory, os.path.dirname(directory)):
         with _opened(path, os.O_RDONLY | os.O_DIRECTORY) as fd:
             _fsync(fd)
-    return "a directory can be fsynced, and so can the one it is in"
+    return "a directory and its parent can be fsynced"
 
 
 PROBES: dict[str, Callable[[str], str]] = {
