@@ -18,7 +18,7 @@ from tools.programs import main
 @pytest.mark.slow
 @pytest.mark.timed
 def test_the_specification_allows_a_history_with_every_fault(url: str, tmp_path: Path) -> None:
-    history = soak(url, Plan(tasks=60, workers=2, faults=4), tmp_path / "journal")
+    history = soak(url, Plan(tasks=60, workers=2, disruptions=4), tmp_path / "journal")
     judge(history, RULES)
 
     # The history is rich enough that the judge could have rejected it.

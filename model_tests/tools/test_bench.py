@@ -106,8 +106,8 @@ def test_peers_take_part(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
     ("arguments", "says"),
     [
         (["dead-ad"], "did you mean dead-add?"),
-        (["--size", "3"], "whole number from 100 on"),
-        (["--count", "x"], "whole number from 1 on"),
+        (["--size", "3"], "whole number of at least 100"),
+        (["--count", "x"], "whole number of at least 1"),
     ],
 )
 def test_bad_input(arguments: list[str], says: str, capsys: pytest.CaptureFixture[str]) -> None:
@@ -147,5 +147,5 @@ def test_a_child_reports_its_own_peak(tmp_path: Path) -> None:
     """F3: peak memory is the child's, and a child that fails is a one-line error."""
     write_dead(tmp_path, 120)
     assert in_child("page", str(tmp_path)).peak_bytes > 1_000_000
-    with pytest.raises(UserError, match="the measuring child"):
+    with pytest.raises(UserError, match="the child process that measures"):
         in_child("remove", str(tmp_path), "no such id")

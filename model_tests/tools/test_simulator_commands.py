@@ -87,8 +87,8 @@ def test_an_interrupt_leaves_a_whole_summary(
         (["mutants", "engine", "--jobs", "0"], "at least 1"),
         (["mutants", "spec"], "invalid choice"),
         (["replay"], "name a report, a plan, or a mutant"),
-        (["replay", "{"], "no plan"),
-        (["replay", "{}"], "no plan"),
+        (["replay", "{"], "not a valid plan"),
+        (["replay", "{}"], "not a valid plan"),
         (["replay", "--mutant", "nobody"], "no mutant named 'nobody'"),
     ],
 )
@@ -107,7 +107,7 @@ def test_mutants_are_told_in_a_table(capsys: pytest.CaptureFixture[str]) -> None
     names = ["no-tail-repair", "no-wal-fsync"]
     assert main(["mutants", "engine", *names, "--quick"]) == ExitCode.OK
     text = capsys.readouterr().out
-    assert "D11" in text and "W3" in text and "2 of 2 mutants killed" in text
+    assert "D11" in text and "W3" in text and "mutants caught: 2 of 2" in text
     assert main(["mutants", "engine", *names, "--json", "--quick", "--jobs", "2"]) == ExitCode.OK
     said = as_json(capsys)
     assert [row["mutant"] for row in said["mutants"]] == names
@@ -118,7 +118,7 @@ def test_mutants_are_told_in_a_table(capsys: pytest.CaptureFixture[str]) -> None
 def test_mutants_not_tried_and_survivors_fall_short(capsys: pytest.CaptureFixture[str]) -> None:
     """A budget that is over, or a search too short to find anything, is no success."""
     assert main(["mutants", "engine", "shared-descriptor", "--budget", "1e-9"]) == ExitCode.SHORT
-    assert "1 were not tried" in capsys.readouterr().out
+    assert "mutants not tried: 1" in capsys.readouterr().out
     assert main(["mutants", "engine", "shared-descriptor", "--search", "1e-9"]) == ExitCode.SHORT
     assert "SURVIVES: shared-descriptor" in capsys.readouterr().out
 

@@ -195,7 +195,7 @@ def test_a_finding_is_shrunk_and_replayed_by_one_command() -> None:
     assert any("Write" in entry for entry in said)
     assert any("the host crashes and leaves state" in entry for entry in said)
     with pytest.raises(
-        LookupError, match="no state .* is left by this crash"
+        LookupError, match="this crash cannot leave the state"
     ):  # the engine never leaves that crash state
         replay(small.plan, SimulatedEngine(), said.append)
 

@@ -1,14 +1,16 @@
-"""The maintainers' tools. They are not installed, and run in a checkout as `./dev NAME`.
+"""These are the maintainers' tools. They are not installed, and run in a checkout as `./dev NAME`.
 
     cli          lists the commands
     main_job     is what `./run` starts
     simulator/   crashes the engine and its mutants at every step on a simulated disk
-    machine      runs a Hypothesis machine that is the twin of a TLA+ module
+    machine      runs a Hypothesis machine that is derived from a TLA+ module
     walk/        takes every edge of TLC's state graphs on the engine
+    history/     decides whether the specification allows a recorded history of the queue
     litmus/      compares real file systems with the file-system models
+    crash/       runs `lychgate crash` on well-known programs, and measures its speed
     bench/, soak/   measure the engine, and test a database under load
     results/, site/, diagram, page   generate pages
-    contracts    lets CrossHair confirm the contracts of the plain functions
+    contracts    lets CrossHair check the contracts of the functions without side effects
 
 These tools may import the three installed packages, which import nothing from here.
 """

@@ -1,7 +1,6 @@
-"""A pytest plugin for continuous integration: a test that was skipped is a failure.
+"""This pytest plugin (`-p dev.no_skips`) makes the run fail if any test was skipped.
 
-Loaded with `-p dev.no_skips`; a skip hides what nobody looked at, so where everything
-can be installed nothing may be left out.
+Continuous integration can install everything, so a skip there would only hide a missing check.
 """
 
 from __future__ import annotations
@@ -19,4 +18,4 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     for report in terminalreporter.stats.get("skipped", []):
-        terminalreporter.write_line(f"SKIPPED, and nothing may be here: {report.nodeid}", red=True)
+        terminalreporter.write_line(f"SKIPPED, which is not allowed: {report.nodeid}", red=True)

@@ -1,4 +1,4 @@
-"""Work on names one after the other, or several at a time in processes of their own."""
+"""Applies a function to a list of names, in this process or in several, within a time budget."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ R = TypeVar("R")
 def each(
     names: Sequence[T], work: Callable[[T], R], jobs: int, budget_s: float | None
 ) -> Iterator[R]:
-    """What `work` gives for each name, as it is done; no name is begun after the budget.
+    """Yield the result of `work` for each name when it is ready. Start none after `budget_s`.
 
-    With more than one job, `work` is a function that another process can import.
+    With more than one job, `work` must be a function that another process can import.
     """
     assert jobs >= 1
     deadline = time.monotonic() + (math.inf if budget_s is None else budget_s)

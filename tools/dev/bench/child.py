@@ -1,8 +1,8 @@
-"""The jobs that `./dev bench` measures in a process of their own, for their peak memory.
+"""Runs one job of `./dev bench` in a process of its own, so that its peak memory can be measured.
 
     python -m dev.bench.child JOB PATH [ID]
 
-Prints one JSON object. Opening is off the clock, except in the job that measures it.
+It prints one JSON object. The time to open the store counts only in the jobs that measure it.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from dev.bench.measure import peak_bytes
 from lychgate import DeliveryQueue, Disk, Queue, Sql
 
 PAGE = 50
-SEGMENTS_MAX = 256  # of a delivery queue with a big log
+SEGMENTS_MAX = 256  # A delivery queue needs this many segments for the largest log.
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -31,7 +31,7 @@ def main(arguments: Sequence[str]) -> int:
         return _say(time.perf_counter() - start)
     with Disk(path) as disk:
         if job == "open":
-            disk.read_tasks([])  # a worker takes over what others have left
+            disk.read_tasks([])  # The first call on tasks adopts the orphaned WALs.
         else:
             start = time.perf_counter()
         if job == "remove":

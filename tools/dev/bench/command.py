@@ -1,7 +1,7 @@
-"""`./dev bench`: the engine's costs as ratios to bare reference points, measured in one run.
+"""`./dev bench` measures the engine next to bare system calls and other queues, in the same run.
 
-It prints what it measured and where, and asserts nothing: times differ between machines, and so do
-the ratios, with the time that the disk takes for an fsync.
+It prints what it measured and on which machine. It asserts nothing, because times differ between
+machines, and even the ratios depend on how long the disk takes for an fsync.
 """
 
 from __future__ import annotations
@@ -59,30 +59,31 @@ BENCHES: dict[str, Callable[[Plan], list[Figure]]] = {
 SIZE = 1_000_000
 COUNT = 1000
 _BYTES_A_RECORD = 300
-_COPIES = 4  # of the biggest store that exist at one time
+_COPIES = 4  # This many copies of the largest store may exist at once.
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(BENCHES))
+    parser.add_argument(
+        "names", nargs="*", metavar="NAME", help=f"run only these benchmarks: {', '.join(BENCHES)}"
+    )
     parser.add_argument(
         "--path",
         metavar="DIR",
-        help="measure on this disk (a temporary directory "
-        "is made in DIR and removed; default: the system's one)",
+        help="measure in a temporary directory inside DIR (default: the system's own)",
     )
     parser.add_argument(
         "--size",
         type=_at_least_100,
         default=SIZE,
         metavar="N",
-        help="records of the big stores (default %(default)s)",
+        help="put N records into the large stores (default: %(default)s)",
     )
     parser.add_argument(
         "--count",
         type=_at_least_1,
         default=COUNT,
         metavar="N",
-        help="calls of each small operation (default %(default)s)",
+        help="call each small operation N times (default: %(default)s)",
     )
 
 
@@ -96,14 +97,14 @@ def _at_least_1(text: str) -> int:
 
 def _whole(text: str, least: int) -> int:
     if not text.isascii() or not text.isdigit() or int(text) < least:
-        raise argparse.ArgumentTypeError(f"{text!r} is no whole number from {least} on")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number of at least {least}")
     return int(text)
 
 
 def run(args: argparse.Namespace) -> int:
     for name in args.names:
         if name not in BENCHES:
-            raise unknown("bench", name, BENCHES)
+            raise unknown("benchmark", name, BENCHES)
     names = args.names or list(BENCHES)
     try:
         with tempfile.TemporaryDirectory(prefix="lychgate-bench-", dir=args.path) as directory:
@@ -119,7 +120,7 @@ def _check_space(directory: str, names: list[str], size: int) -> None:
     free = shutil.disk_usage(directory).free
     if free < wanted:
         raise UserError(
-            f"{free // 1_000_000:,} MB are free, {wanted // 1_000_000:,} MB are needed: "
+            f"{wanted // 1_000_000:,} MB are needed, but only {free // 1_000_000:,} MB are free; "
             "give a smaller --size or another --path",
             ExitCode.INCONCLUSIVE,
         )
@@ -129,7 +130,7 @@ def _measure(directory: Path, names: list[str], args: argparse.Namespace) -> int
     where = surroundings(str(directory), [shlex.quote(word) for word in _words(args)])
     results: list[tuple[str, Figure]] = []
     missing: dict[str, str] = {}
-    with Progress("bench", total=len(names), unit="benches") as progress:
+    with Progress("measuring", total=len(names), unit="benchmarks") as progress:
         for done, name in enumerate(names):
             note = partial(_note, progress, done, name)
             plan = Plan(directory, args.size, args.count, note)
@@ -140,7 +141,7 @@ def _measure(directory: Path, names: list[str], args: argparse.Namespace) -> int
     mount = mount_of(str(directory))
     notes = [f"{name}: {text}" for name, text in missing.items()]
     if mount is not None and mount.kind in ("tmpfs", "ramfs"):
-        notes.append(f"{mount.kind} is memory, an fsync costs nothing: name a disk with --path")
+        notes.append(f"{mount.kind} is in memory, so an fsync is free; name a disk with --path")
     if args.json:
         rows = [{"bench": name, **asdict(result)} for name, result in results]
         print_json({"where": where, "results": rows, "notes": notes})
@@ -154,7 +155,7 @@ def _note(progress: Progress, done: int, name: str, text: str) -> None:
 
 
 def _words(args: argparse.Namespace) -> list[str]:
-    """The command line as it counts, defaults included."""
+    """Return the arguments that repeat this run, including the defaults."""
     place = ["--path", args.path] if args.path else []
     return [*args.names, *place, "--size", str(args.size), "--count", str(args.count)]
 

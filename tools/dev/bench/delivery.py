@@ -1,12 +1,12 @@
-"""The delivery queue next to bare calls on the same bytes (bench `delivery`).
+"""Compares the delivery queue with bare system calls on the same bytes (`./dev bench delivery`).
 
-    enqueue      next to write and fsync of as many bytes
-    recovery     `size` records read and judged after a clean end, next to reading the files
-    peak memory  of that, next to opening a queue with the same items and nothing else in its log
-    compaction   all items into a new generation, next to copying their bytes and an fsync
+    measured                                     compared with
+    an enqueue                                   a write and an fsync of as many bytes
+    a recovery of `size` records                 reading the files
+    the peak memory of that recovery             a queue whose log has only the waiting items
+    a compaction                                 copying the bytes, and an fsync
 
-Both sides handle the same bytes, so each ratio is one per byte as well. The big log is that of a
-queue that was in use: its items were claimed and acked, but for the last ones.
+The large log looks like that of a queue in use: all but its last items were claimed and acked.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from lychgate.disk.os_fs import OsFs
 PAYLOAD = b"x" * 100
 _ROUNDS = 3
 _WAITING = 1000
-_GOAL = 1.2  # the design's: enqueue within so many times write and fsync
+_GOAL = 1.2  # An enqueue should take at most this many times as long as a write and an fsync.
 
 
 def delivery(plan: Plan) -> list[Figure]:
@@ -78,7 +78,7 @@ def _body() -> bytes:
 
 
 def write_queue(directory: Path, waiting: int, done: int = 0) -> Path:
-    """A queue that ended cleanly: items that were claimed and acked, then some that wait."""
+    """Write a queue that was closed cleanly, with `done` acked items and `waiting` other ones."""
     directory.mkdir()
     number, data = 1, bytearray()
     for event, (kind, sequence, body) in enumerate(_history(waiting, done), start=1):
@@ -123,7 +123,7 @@ def _recovery(plan: Plan, base: Path) -> list[Figure]:
     return [
         found.row(f"recovery, {records}, {amount}", "reading the files"),
         Figure(
-            f"peak memory of it, {records}",
+            f"peak memory of the recovery, {records}",
             peak,
             f"the same {waiting:,} items alone",
             least,
@@ -152,7 +152,7 @@ def _compaction(plan: Plan, base: Path) -> Figure:
 
 
 def _copier(data: bytes, path: Path) -> Side:
-    """Reading a file of these bytes, and writing them to a new one."""
+    """Return a side that copies a file with these bytes, and fsyncs the copy."""
     source = path.with_suffix(".old")
     source.write_bytes(data)
 

@@ -1,12 +1,11 @@
-"""Compares the cost of rejected designs with the chosen ones, as bare system calls (bench
-`designs`).
+"""Compares the cost of rejected designs with that of the chosen ones (`./dev bench designs`).
 
-    compaction   journal and overwrite in place, next to copy and rename      (D21, decision 6)
-    add          a second fsync, between truncation and append, next to one   (D29, decision 4)
-    add          an fsync of the directory as well                           (D32, decision 1)
-    add          eight writers with a second lock for the fsync              (decision 14)
+    a compaction by journal, instead of by rename                    (D21, decision 6)
+    an add with a second fsync between truncation and append         (D29, decision 4)
+    an add that also fsyncs the directory                            (D32, decision 1)
+    eight writers that share fsyncs under a second lock              (decision 14)
 
-Only the calls that reach the disk are made: what the designs share is left out.
+It makes only the bare system calls that reach the disk, because the designs share everything else.
 """
 
 from __future__ import annotations
@@ -57,17 +56,17 @@ def _sync_directory(path: Path) -> None:
 
 
 def _by_rename(base: Path, source: Path) -> None:
-    """What DeadTasks does: staging, fsync, rename, fsync of the directory."""
-    fd = os.open(base / "staging", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    """Compact as the engine does: copy to a temporary file, fsync, rename, fsync the directory."""
+    fd = os.open(base / "temporary", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     read_files(source, into=fd)
     os.fsync(fd)
     os.close(fd)
-    os.rename(base / "staging", base / "live")
+    os.rename(base / "temporary", base / "live")
     _sync_directory(base)
 
 
 def _by_journal(base: Path, source: Path) -> None:
-    """What Journal does: journal and its name durable, overwrite, make the journal void, unlink."""
+    """Compact as Journal.tla does: make a journal durable, overwrite, and discard the journal."""
     journal = os.open(base / "journal", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     live = os.open(base / "live", os.O_WRONLY | os.O_CREAT, 0o600)
     read_files(source, into=journal)
@@ -101,7 +100,7 @@ def _adder(base: Path, truncate: bool = False, directory: bool = False) -> Side:
 
 
 def _writers(plan: Plan, second_lock: bool) -> float:
-    """Seconds for each add of eight writers, which poll for locks as processes do (D14)."""
+    """Return the seconds for each add of eight writers that poll for locks (D14)."""
     synced = 0
 
     def add() -> None:
@@ -128,4 +127,4 @@ def _lock(fd: int, is_needed: Callable[[], bool] = lambda: True) -> None:
             return fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             time.sleep(seconds)
-            seconds = max(0.95 * seconds, 0.05 * FIRST_PAUSE_SECONDS)  # The core pauses so, too.
+            seconds = max(0.95 * seconds, 0.05 * FIRST_PAUSE_SECONDS)  # The core does the same.

@@ -1,9 +1,7 @@
-"""Benchmarks of the store under load: many callers, and many retries.
+"""Measures the store under load: with many callers, and with many dead tasks to retry.
 
-Rules of this file
-  * A row is time next to time, so less is better.
-  * Peers are as in `peers.py`. Their durable puts make one fsync each, and so does a caller of
-    `add_task` who is alone.
+Each row divides one time by another, so a smaller ratio is better. The peers are set up as in
+`peers.py`. Each of their durable puts makes one fsync, as a lone caller of `add_task` does.
 """
 
 from __future__ import annotations
@@ -42,7 +40,7 @@ def _rounds(plan: Plan, most: int = _ROUNDS) -> int:
 
 
 def callers(plan: Plan) -> list[Figure]:
-    """Callers that add tasks at the same time, next to other queues and next to one thread."""
+    """Measure concurrent callers that add tasks, next to other queues and next to one thread."""
     found: list[Figure] = []
     with scratch(plan, "callers") as base:
         for number in CALLERS:
@@ -54,7 +52,7 @@ def callers(plan: Plan) -> list[Figure]:
 
 
 def _next_to_peers(plan: Plan, base: Path, callers: int) -> Iterator[Figure]:
-    """`add_task` next to the fastest of the peers in each round. The peers always get threads."""
+    """Compare `add_task` with the fastest peer of each round. The peers always use threads."""
     base.mkdir()
     seconds: dict[str, list[float]] = {}
     with Disk(base / "own", PREFIX, 0) as disk:
@@ -84,7 +82,7 @@ def _next_to_peers(plan: Plan, base: Path, callers: int) -> Iterator[Figure]:
 
 
 async def _in_loop(place: Path, callers: int, calls: int) -> float:
-    """Seconds for each durable `add_task` of so many asyncio tasks."""
+    """Return the seconds for each durable `add_task` when `callers` asyncio tasks call it."""
     each = max(1, calls // callers)
 
     async def add() -> None:
@@ -92,14 +90,14 @@ async def _in_loop(place: Path, callers: int, calls: int) -> float:
             await disk.add_task(TASK)
 
     async with await aio.Disk.open(place, PREFIX, 0) as disk:
-        await disk.add_task(TASK)  # takes over the file of the last round
+        await disk.add_task(TASK)  # This adopts the WAL of the last round before the timing begins.
         start = time.perf_counter()
         await asyncio.gather(*(add() for _ in range(callers)))
         return (time.perf_counter() - start) / (each * callers)
 
 
 def _threads(plan: Plan, place: Path) -> Iterator[Figure]:
-    """`add_dead_task` of 64 threads next to one; a time-out would end the run."""
+    """Compare `add_dead_task` in 64 threads with one thread. A lock timeout ends the run."""
     waits: list[float] = []
     with Disk(place) as disk:
         add = dead_adder(disk)
@@ -119,7 +117,7 @@ def _threads(plan: Plan, place: Path) -> Iterator[Figure]:
 
 
 def retry_all(plan: Plan) -> list[Figure]:
-    """The cost for each retried dead task, in a large store next to a small one."""
+    """Measure the time for each retried dead task, in a large store and in a small one."""
     many, few = max(2, plan.size * 64 // 1000), max(1, plan.size * 4 // 1000)
     plan.note(f"retrying {many:,} dead tasks")
     rounds = _rounds(plan, _BIG_ROUNDS)
@@ -129,7 +127,7 @@ def retry_all(plan: Plan) -> list[Figure]:
 
 
 def _retry(base: Path, size: int) -> float:
-    """Seconds for each dead task of a store that are all retried."""
+    """Retry all of `size` dead tasks, and return the seconds for each."""
     place = base / f"retry-{len(list(base.iterdir()))}"
     place.mkdir()
     tasks = Registry()
@@ -153,4 +151,4 @@ def _retry(base: Path, size: int) -> float:
 
 
 def _work() -> None:
-    """A task that does nothing."""
+    """Do nothing, as the task that is retried."""

@@ -1,10 +1,10 @@
-"""Measuring for `./dev bench`: two things in turn, medians, and where they were measured.
+"""Compares two *sides* for `./dev bench`. A side is a function that returns the seconds it took.
 
-Rules
-  * A ratio comes from one run on one machine: both sides take turns in rounds, and the ratio is the
-    median over the rounds, so that a load that comes and goes hits both. Nothing asserts a time.
-  * A side is a function that gives the seconds it took. What it needs before is off the clock.
-  * Peak memory is a child's: VmHWM where /proc has it, which starts anew at exec; else ru_maxrss.
+The sides take turns in rounds, and the ratio is the median over the rounds, so a load that comes
+and goes slows down both. A side does its preparation before it starts its clock.
+
+Peak memory is measured in a child process. It comes from VmHWM in /proc, because an exec resets
+that value, and from ru_maxrss on other systems.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class Figure:
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """Medians of both sides in seconds, and the median ratio of the rounds."""
+    """The median seconds of both sides, and the median ratio of the rounds."""
 
     first: float
     second: float
@@ -61,7 +61,7 @@ class Comparison:
 
 
 def timed(action: Callable[[], object]) -> Side:
-    """A side that is all on the clock."""
+    """Return a side that times the whole of `action`."""
 
     def side() -> float:
         start = time.perf_counter()
@@ -72,7 +72,7 @@ def timed(action: Callable[[], object]) -> Side:
 
 
 def compare(first: Side, second: Side, rounds: int, each: int = 1) -> Comparison:
-    """Run both sides in turn, `each` times a round; every second round begins with the other."""
+    """Run each side `each` times in every round. The sides alternate in going first."""
     assert rounds > 0 and each > 0
     times: tuple[list[float], list[float]] = ([], [])
     ratios: list[float] = []
@@ -90,7 +90,7 @@ def compare(first: Side, second: Side, rounds: int, each: int = 1) -> Comparison
 
 
 def together(action: Callable[[], object], callers: int, calls: int) -> tuple[float, list[float]]:
-    """Seconds for each of the calls of so many threads, and how long each caller waited."""
+    """Spread calls over `callers` threads. Return the seconds per call, and each call's wait."""
     start: list[float] = []
     ready = threading.Barrier(callers, lambda: start.append(time.perf_counter()))
 
@@ -108,7 +108,7 @@ def together(action: Callable[[], object], callers: int, calls: int) -> tuple[fl
 
 @dataclass(frozen=True, slots=True)
 class ChildRun:
-    """What a child says of its one job."""
+    """The time and the peak memory that a child process reports for its job."""
 
     seconds: float
     peak_bytes: int
@@ -120,13 +120,13 @@ def in_child(job: str, *arguments: str) -> ChildRun:
     done = subprocess.run(command, capture_output=True, text=True, timeout=CHILD_TIMEOUT_S)
     if done.returncode != 0:
         last = done.stderr.strip().splitlines()[-1:] or [f"exit code {done.returncode}"]
-        raise UserError(f"the measuring child for {job!r} failed: {last[0]}")
+        raise UserError(f"the child process that measures {job!r} failed: {last[0]}")
     said = json.loads(done.stdout)
     return ChildRun(float(said["seconds"]), int(said["peak_bytes"]))
 
 
 def at_once(processes: int, *arguments: str, **env: str) -> tuple[float, list[Any]]:
-    """Run Python so many times: seconds from the first start to the last end, and what each said.
+    """Run Python in several processes. Return the seconds that all took, and each one's report.
 
     A child prints a line when it is ready, and waits for one. Then it works, and prints a JSON
     object with `start` and `end`.
@@ -147,7 +147,7 @@ def at_once(processes: int, *arguments: str, **env: str) -> tuple[float, list[An
 
 
 def peak_bytes() -> int:
-    """The most memory that this process has held at one time."""
+    """Return the most memory that this process has held at one time."""
     try:
         with open("/proc/self/status", encoding="ascii", errors="replace") as file:
             for line in file:
@@ -163,7 +163,7 @@ def peak_bytes() -> int:
 
 
 def surroundings(directory: str, arguments: Sequence[str]) -> dict[str, str]:
-    """What a reader needs to judge the numbers."""
+    """Describe the machine and the command, which a reader needs in order to judge the numbers."""
     mount = mount_of(directory)
     return {
         "machine": f"{_cpu()}, {os.cpu_count()} cores, {platform.machine()}",
@@ -177,7 +177,7 @@ def surroundings(directory: str, arguments: Sequence[str]) -> dict[str, str]:
 
 
 def version_of(package: str) -> str | None:
-    """The installed version of a distribution, None without one."""
+    """Return the installed version of a distribution, or None."""
     try:
         return version(package)
     except PackageNotFoundError:

@@ -1,6 +1,6 @@
-"""Other Python queues next to the engine, with default settings and durable (bench `peers`).
+"""Compares the engine with other Python queues, its *peers* (`./dev bench peers`).
 
-The peers are an optional extra. These settings make each of their puts durable:
+The peers are an optional extra. Each runs with its defaults, and with these durable settings:
 
     persist-queue  FIFOSQLiteQueue(auto_commit=True): WAL journal, SQLite's own synchronous=FULL
     litequeue      LiteQueue; its PRAGMA synchronous=NORMAL is set to FULL
@@ -20,14 +20,14 @@ from dev.bench.measure import Figure, compare, timed, version_of
 from dev.bench.store import PREFIX, TASK, Plan, dead_adder, scratch
 from lychgate import Disk
 
-INSTALL = "not installed: .venv/bin/pip install -e .[bench]"
+INSTALL = "install them with .venv/bin/pip install -e .[bench]"
 
 
 class PeerMissing(Exception):
     """A peer is not installed."""
 
 
-def _import(module: str) -> Any:  # the peers have no types
+def _import(module: str) -> Any:  # The peers have no type annotations.
     try:
         return importlib.import_module(module)
     except ImportError as error:
@@ -62,7 +62,7 @@ PEERS: dict[str, tuple[str, Callable[[Path, bool], Callable[[], object]]]] = {
 
 
 def peers(plan: Plan) -> list[Figure]:
-    """The engine's calls next to those of the peers; PeerMissing when none is there."""
+    """Compare the engine with each installed peer. Raise PeerMissing if none is installed."""
     results: list[Figure] = []
     missing: list[str] = []
     with scratch(plan, "peers") as base:
@@ -85,7 +85,7 @@ def peers(plan: Plan) -> list[Figure]:
                     label = f"{name} {version_of(name)} {verb}, {setting}"
                     results.append(times.row(what, label, goal=1.0))
     if not results:
-        raise PeerMissing(INSTALL)
+        raise PeerMissing(f"the other queues are missing; {INSTALL}")
     if missing:
-        plan.note(f"{', '.join(missing)} {INSTALL}")
+        plan.note(f"some queues are missing ({', '.join(missing)}); {INSTALL}")
     return results

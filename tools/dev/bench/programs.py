@@ -1,11 +1,12 @@
-"""`lychgate crash` on programs of other people (bench `crash`).
+"""Measures the speed of `lychgate crash` on ordinary programs (`./dev bench crash`).
 
-    the first finding for a program of ten lines        next to 3 s
-    a crash state and a checker that is started anew    next to a bare start of the same checker
-    a crash state and a checker that stays              next to the same bare start
-    a program recorded                                  next to the same under plain strace
+    measured                                            compared with
+    the first finding for a program of five lines       the goal of 3 s
+    a crash state, with a new checker for each          starting that checker alone
+    a crash state, with a checker that keeps running    the same start
+    recording a program                                 the same program under plain strace
 
-A rate for each second of processor time says what an idle machine does: two checkers run at a time.
+Two checkers run at a time. The rate for each second of processor time depends less on other load.
 """
 
 from __future__ import annotations
@@ -51,9 +52,11 @@ _FIRST_S = 3.0
 
 
 def crash(plan: Plan) -> list[Figure]:
-    """All four, in a directory of its own."""
+    """Make all four measurements."""
     if strace_path() is None:
-        raise PeerMissing("strace is not installed: it records the program")
+        raise PeerMissing(
+            "strace is not installed; install it, for example with apt install strace"
+        )
     rounds = min(_ROUNDS, plan.count)
     files = plan.directory / "files"
     files.mkdir()
@@ -64,7 +67,7 @@ def crash(plan: Plan) -> list[Figure]:
         done = run_command([sys.executable, "-S", "-c", _INSERT], files, len)
         listing = Listing(Timeline(done.replay, PORTABLE), _STATES)
         some = [Question(state, done.reports(cut.at)) for cut, state in listing]
-        for name, words, goal in (("started anew", _ANEW, 300), ("that stays", _STAYS, 1000)):
+        for name, words, goal in (("started anew", _ANEW, 300), ("kept running", _STAYS, 1000)):
             plan.note(f"a checker {name}")
             found.append(_checked(name, words, goal, some, rounds))
         plan.note("a recording")
@@ -104,7 +107,7 @@ def _checked(
         nonlocal busy
         before = _cpu_s()
         with CommandChecker(words, Path(), stays=words is _STAYS) as checker:
-            checker.problem(some[0])  # it has started
+            checker.problem(some[0])  # This waits until the checker has started.
             begun = time.perf_counter()
             for _, answer in checker.answers(enumerate(islice(crash_states, _STATES))):
                 assert not answer.problem, answer.problem
@@ -147,7 +150,7 @@ def _recorded(files: Path, rounds: int) -> Figure:
 
 
 def _afresh(action: Callable[[], object]) -> Callable[[], float]:
-    """Without the database that the last round has left."""
+    """Return a side that first deletes the database of the last round."""
 
     def side() -> float:
         Path("shop.db").unlink(missing_ok=True)
@@ -157,6 +160,6 @@ def _afresh(action: Callable[[], object]) -> Callable[[], float]:
 
 
 def _cpu_s() -> float:
-    """Processor time of this process and of those that it has waited for."""
+    """Return the processor time of this process and of its finished children."""
     used = [resource.getrusage(it) for it in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)]
     return sum(it.ru_utime + it.ru_stime for it in used)

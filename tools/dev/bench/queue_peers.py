@@ -1,4 +1,4 @@
-"""Tasks from their enqueue to their stored outcome, next to other queues (bench `queue-peers`).
+"""Times tasks from enqueue to stored outcome, next to other queues (`./dev bench queue-peers`).
 
 One caller enqueues tasks that do nothing, one at a time. Then one worker runs them all. Every
 enqueue is durable when it returns, and every commit is fsynced. The peers do different work:
@@ -176,5 +176,5 @@ def peers(plan: Plan) -> list[Figure]:
                 ):
                     found.append(compare(ours, theirs, _ROUNDS).row(what, f"{peer} ({version})"))
     if not found:
-        raise PeerMissing(f"huey, procrastinate and pgqueuer are {INSTALL}")
+        raise PeerMissing(f"huey, procrastinate and pgqueuer are missing; {INSTALL}")
     return found

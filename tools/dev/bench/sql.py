@@ -1,12 +1,10 @@
-"""The SQL backend (bench `sql`): claims from a large backlog, and by eight processes at once.
+"""Measures how the SQL backend hands out claims (`./dev bench sql`).
 
-    a batch of claims from `size` tasks, next to the same from 1,000: an index makes it 1
-    `size` tasks, 8,000 at most, claimed and ended by several processes, next to one: their batches
-    are disjoint, or the bench fails
+It compares a batch of claims among `size` tasks with one among 1,000. The index should make them
+equally fast. It then lets up to eight processes claim and finish at most 8,000 tasks, compares them
+with one process, and fails if a task is claimed twice. Each is `python -m dev.bench.sql URL`.
 
-On SQLite, and on PostgreSQL and MariaDB where a server can be started here.
-
-    python -m dev.bench.sql URL       one of the processes
+It runs on SQLite, and also on PostgreSQL and MariaDB if their servers are installed.
 """
 
 from __future__ import annotations
@@ -51,7 +49,7 @@ def engines() -> list[str]:
 
 
 def sql(plan: Plan) -> list[Figure]:
-    """Both comparisons on each engine that is here."""
+    """Make both comparisons on each database that can run here."""
     found: list[Figure] = []
     for engine in engines():
         with new_places(engine, plan) as places:
@@ -62,7 +60,7 @@ def sql(plan: Plan) -> list[Figure]:
 
 @contextmanager
 def new_places(engine: str, plan: Plan) -> Iterator[Iterator[str]]:
-    """URLs of fresh databases with their tables."""
+    """Yield an endless supply of URLs of new databases that have the tables."""
     if engine in SERVERS:
         with SERVERS[engine]() as server:
             yield (_made(server.new_schema()) for _ in counter())
@@ -104,7 +102,7 @@ def _claimer(worker: Sql) -> Side:
         claimed = worker.pending_tasks()
         seconds = time.perf_counter() - start
         assert claimed, "there is a backlog"
-        worker.set_running(False)  # off the clock: all goes back
+        worker.set_running(False)  # This gives the tasks back, after the clock has stopped.
         return seconds
 
     return side
@@ -131,11 +129,12 @@ def _processes(engine: str, plan: Plan, places: Iterator[str]) -> list[Figure]:
 
 
 def _drained(url: str, processes: int, count: int) -> float:
-    """Seconds from the first claim to the last; raises unless each task was claimed once."""
+    """Return the seconds from the first claim to the last. Each task must be claimed once."""
     seconds, said = at_once(processes, "-m", __name__, url)
     ids = [task_id for it in said for task_id in it["ids"]]
     if len(ids) != count or len(set(ids)) != count:
-        raise UserError(f"{count} tasks, {len(ids)} claims of {len(set(ids))} tasks: not disjoint")
+        found = f"{len(ids)} claims covered {len(set(ids))} of {count} tasks"
+        raise UserError(f"each task should be claimed once, but {found}; please report this bug")
     return seconds
 
 

@@ -1,4 +1,4 @@
-"""How soon a worker starts a task that another process enqueues (bench `start-peers`, U10).
+"""Measures how soon a worker starts another process's task (`./dev bench start-peers`, U10).
 
 Each queue has one worker process, which is idle, and its own defaults. The enqueuer sends the time
 of the monotonic clock, which all processes share, and the task prints how long ago that was.
@@ -16,7 +16,7 @@ from contextlib import ExitStack
 from importlib import import_module
 
 from dev.bench.measure import Figure, version_of
-from dev.bench.peers import PeerMissing
+from dev.bench.peers import INSTALL, PeerMissing
 from dev.bench.store import Plan, scratch
 from lychgate import Disk, Queue, Registry, Sql
 from lychgate.sql.options import driver_of
@@ -28,7 +28,7 @@ _STARTS = 10
 
 
 def note(sent: float) -> None:
-    """The task."""
+    """Print how long ago this task was enqueued."""
     print(time.monotonic() - sent, flush=True)
 
 
@@ -65,7 +65,7 @@ QUEUES = {"lychgate": _own, "huey": _huey, "procrastinate": _procrastinate}
 
 
 def _starts(name: str, place: str) -> list[float]:
-    """Seconds from enqueues to starts, the first one left out."""
+    """Return the seconds from each enqueue to its start. The warm-up is left out."""
     enqueue = QUEUES[name](place, False)
     work = f"import {__name__} as it; it.QUEUES[{name!r}]({place!r}, True)"
     command = [sys.executable, "-c", work]
@@ -84,7 +84,7 @@ def _starts(name: str, place: str) -> list[float]:
 
 
 def peers(plan: Plan) -> list[Figure]:
-    """The engine's three kinds of store next to a peer; PeerMissing when none is there."""
+    """Compare each kind of store with a peer. Raise PeerMissing if no peer is installed."""
     results = []
     with scratch(plan, "starts") as base, ExitStack() as stack:
         url = f"sqlite:///{base}/own.db"
@@ -116,5 +116,5 @@ def peers(plan: Plan) -> list[Figure]:
                 )
             )
     if not results:
-        raise PeerMissing("huey and procrastinate are missing")
+        raise PeerMissing(f"huey and procrastinate are missing; {INSTALL}")
     return results

@@ -1,10 +1,8 @@
-"""Benchmarks of the disk store, each next to bare system calls.
+"""Measures the disk store next to bare system calls.
 
-Rules
-  * A bench is a function of a `Plan` that gives `Figure`s; it works inside `plan.directory` alone.
-  * The reference point does the least that gives the same durability, in the same language, on the
-    same disk, with the same bytes.
-  * Big stores are made from lines of the engine's own format, written without the engine.
+A benchmark takes a `Plan`, works only inside `plan.directory`, and returns `Figure`s. Its reference
+does the least that gives the same durability, in Python, on the same disk and with the same bytes.
+Large stores are written directly in the engine's format, because adding each record would be slow.
 """
 
 from __future__ import annotations
@@ -37,7 +35,7 @@ DEAD = DeadTask("0" * 37, "mail.send", 21, CONTEXT, "ConnectionError", str(ERROR
 
 _EACH = 25
 _CHUNK_BYTES = 1024 * 1024
-_BIG_ROUNDS = 3  # of what takes seconds a time
+_BIG_ROUNDS = 3  # An operation that takes seconds gets only this many rounds.
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,13 +43,13 @@ class Plan:
     """How much to measure, and where. `note` shows what is under way."""
 
     directory: Path
-    size: int  # records of a big store
-    count: int  # calls of a small operation
+    size: int  # A large store has this many records.
+    count: int  # A small operation is called this often.
     note: Callable[[str], None]
 
     @property
     def each(self) -> int:
-        """Calls of one side before it is the other's turn."""
+        """Return how many calls one side makes before it is the other's turn."""
         return min(_EACH, self.count)
 
     @property
@@ -61,7 +59,7 @@ class Plan:
 
 @contextmanager
 def scratch(plan: Plan, name: str) -> Iterator[Path]:
-    """A directory of its own for one bench."""
+    """Yield a directory for one benchmark, and remove it afterwards."""
     path = plan.directory / name
     path.mkdir()
     try:
@@ -78,7 +76,7 @@ def task_id(number: int) -> str:
 
 
 def write_dead(directory: Path, records: int) -> Path:
-    """A dead-task store with this many records; its path."""
+    """Write a dead-task file with this many records, and return its path."""
     directory.mkdir(exist_ok=True)
     path = directory / dead_data_name(PREFIX)
     body = (
@@ -88,12 +86,12 @@ def write_dead(directory: Path, records: int) -> Path:
     )
     _write(path, records, lambda number: (body % (task_id(number), number)).encode("ascii"))
     with Disk(directory):
-        pass  # makes the lock file and its mark, so that the next one to come copies nothing
+        pass  # This leaves a clean flag in the lock file, so the next worker copies nothing.
     return path
 
 
 def write_wal(path: Path, records: int, publish_at: int = 0) -> None:
-    """A WAL file with this many live tasks, as a dead process leaves it."""
+    """Write a WAL with this many waiting tasks, as a dead worker would leave it."""
     body = 'add:%s:%d:{"task":"mail.send","args":["ada@example.org",%d],"kwargs":{}}'
     _write(path, records, lambda n: (body % (task_id(n), publish_at, n)).encode("ascii"))
 
@@ -108,7 +106,7 @@ def _write(path: Path, records: int, body: Callable[[int], bytes]) -> None:
 
 
 def _bare_durable(path: Path, data: bytes) -> Side:
-    """open, flock, write, fsync, close: the least that a durable locked append can do."""
+    """Return a side with the least calls of a durable append under a lock."""
 
     def action() -> None:
         fd = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -125,7 +123,7 @@ def dead_adder(disk: Disk) -> Callable[[], None]:
 
 
 def dead_add(plan: Plan) -> list[Figure]:
-    """add_dead_task next to its bare system calls, and in a big store next to a small one."""
+    """Compare `add_dead_task` with bare system calls, and a large store with a small one."""
     big_size = max(1, plan.size // 10)
     with scratch(plan, "dead-add") as base:
         plan.note(f"making a store of {big_size:,} records")
@@ -146,20 +144,20 @@ def dead_add(plan: Plan) -> list[Figure]:
         with_bare.row(
             "add_dead_task",
             "open, flock, write, fsync, close of the same bytes",
-            note=f"{over * 1e6:.0f} µs above it",
+            note=f"the engine adds {over * 1e6:.0f} µs",
         ),
         with_encoding.row("encoding the record, and these five calls", "the five calls"),
         with_small.row(
             f"add_dead_task, {big_size:,} records",
             "add_dead_task, small store",
             goal=1.05,
-            note="cost independent of the store's size",
+            note="the cost should not depend on the size of the store",
         ),
     ]
 
 
 def wal_add(plan: Plan) -> list[Figure]:
-    """add_task, batched and durable, next to a bare write and a bare write with fsync."""
+    """Compare `add_task`, with batched and with immediate fsyncs, with bare system calls."""
     with scratch(plan, "wal-add") as base:
         bare_fd = os.open(base / "bare", os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
         try:
@@ -191,7 +189,7 @@ def _wal_add(plan: Plan, base: Path, batched: Disk, each: Disk, bare_fd: int) ->
         beside_write.row(
             "add_task, batched fsync",
             "write to an open file",
-            note="a process crash loses nothing, a host crash at most fsync_frequency",
+            note="a kill loses nothing, and a power cut at most the last fsync_frequency seconds",
         ),
         beside_durable.row(
             "add_task, batched fsync",
@@ -205,7 +203,7 @@ def _wal_add(plan: Plan, base: Path, batched: Disk, each: Disk, bare_fd: int) ->
 
 
 def _copy_side(source: Path, target: Path) -> Side:
-    """`cp` and an fsync of the copy, which is taken away off the clock."""
+    """Return a side that times `cp` and an fsync of the copy, and then deletes the copy."""
 
     def action() -> None:
         subprocess.run(["cp", "--", str(source), str(target)], check=True)
@@ -222,7 +220,7 @@ def _copy_side(source: Path, target: Path) -> Side:
 
 
 def _compare_compaction(base: Path, data: Path, size: int) -> tuple[Comparison, int]:
-    """Compactions that drop one record each, next to copies; and their peak memory."""
+    """Compare removals of one record with plain copies. Also return their peak memory."""
     peaks: list[int] = []
     numbers = iter(range(size // 2, size))
 
@@ -235,7 +233,7 @@ def _compare_compaction(base: Path, data: Path, size: int) -> tuple[Comparison, 
 
 
 def compaction(plan: Plan) -> list[Figure]:
-    """remove_dead_tasks on a big store next to cp and fsync of its file; memory; lock time-out."""
+    """Compare a removal from a large store with `cp` and an fsync, and measure its memory."""
     small_size = max(10, plan.size // 10)
     with scratch(plan, "compaction") as base:
         plan.note(f"making a store of {plan.size:,} records")
@@ -264,8 +262,7 @@ def compaction(plan: Plan) -> list[Figure]:
 
 
 def lock_timeout(plan: Plan) -> list[Figure]:
-    """How long an add waits for a removal, and the store size at which the add would time out
-    (D14, D40)."""
+    """Measure how long an add waits for a removal, and estimate when it times out (D14, D40)."""
     with scratch(plan, "lock-timeout") as base:
         plan.note(f"making a store of {plan.size:,} records")
         data = write_dead(base / "big", plan.size)
@@ -284,7 +281,7 @@ def lock_timeout(plan: Plan) -> list[Figure]:
             slowest / seconds,
         ),
         Figure(
-            "bytes of a store from which a removal makes an add time out",
+            "size of a store at which a removal makes an add time out",
             rate * WAIT_SECONDS,
             "bytes compacted in this run",
             size_bytes,
@@ -297,7 +294,7 @@ def lock_timeout(plan: Plan) -> list[Figure]:
 
 
 def _adds_during(job: str, store: Path, *arguments: str) -> tuple[float, float]:
-    """Seconds of the slowest add while another process does a job, and seconds of the job."""
+    """Add records while a child does a job. Return the seconds of the slowest add and the job."""
     with Disk(store) as disk, ThreadPoolExecutor(1) as pool:
         add, slowest = dead_adder(disk), 0.0
         child = pool.submit(in_child, job, str(store), *arguments)
@@ -310,7 +307,7 @@ def _adds_during(job: str, store: Path, *arguments: str) -> tuple[float, float]:
 
 
 def first_page(plan: Plan) -> list[Figure]:
-    """list_dead_tasks(limit=50) of a big store next to the same of a small one."""
+    """Compare the first page of `list_dead_tasks` in a large store and in a small one."""
     small_size = max(PAGE, plan.size // 1000)
     with scratch(plan, "first-page") as base:
         plan.note(f"making a store of {plan.size:,} records")
@@ -344,7 +341,7 @@ def first_page(plan: Plan) -> list[Figure]:
 
 
 def reads(plan: Plan) -> list[Figure]:
-    """What a long list costs somebody who adds (D36), and a look-up next to reading the file."""
+    """Measure how much a long list delays an add (D36), and compare a find with a plain read."""
     listed = max(10, plan.size // 10)
     with scratch(plan, "reads") as base:
         plan.note(f"making stores of {plan.size:,} and {listed:,} records")
@@ -382,7 +379,7 @@ def read_files(*paths: Path, into: int | None = None) -> None:
 
 
 def recovery(plan: Plan) -> list[Figure]:
-    """Opening a backend over a big orphan WAL next to reading that file."""
+    """Compare adopting a large WAL with reading that file."""
     with scratch(plan, "recovery") as base:
         plan.note(f"making a WAL of {plan.size:,} records")
         orphan = base / "orphan"
@@ -405,6 +402,6 @@ def recovery(plan: Plan) -> list[Figure]:
         times.row(
             f"opening over an orphan WAL of {plan.size:,} tasks",
             f"reading its {size_bytes / 1e6:.0f} MB (in the page cache)",
-            note=f"{per_byte:.1f} ns per byte, the durable copy into the own file included",
+            note=f"{per_byte:.1f} ns per byte, including the durable copy to the new WAL",
         ),
     ]

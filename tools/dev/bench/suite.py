@@ -1,12 +1,13 @@
-"""The conformance suite itself (bench `suite`): how fast it kills, looks at images and records.
+"""Measures the speed of the conformance suite itself (`./dev bench suite`).
 
-    a kill before a call, and a look at what is there   next to a bare start, the words, SIGKILL
-    an image looked at by a long-lived adapter          next to the same adapter on an empty store
-    a script recorded under strace                      next to the same script without
-    a schedule of level 5, one worker stopped           next to the same words one after the other
+    measured                                     compared with
+    killing a worker and checking its store      starting it, making the calls, and a bare SIGKILL
+    checking a crash state in a running adapter  checking an empty store in the same adapter
+    recording a script under strace              the same script without strace
+    a level 5 schedule that pauses a worker      the same calls, one after the other
 
-Each for the disk backend in a process of Python's, and for the example adapter in C where there is
-a C compiler: that one is all suite and next to no backend.
+Each is measured for the disk backend. If there is a C compiler, each is also measured for the
+example adapter in C, which is so fast that nearly all of its time is the suite's own.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ _LIMIT_S = 60.0
 
 
 def suite(plan: Plan) -> list[Figure]:
-    """All four for each adapter."""
+    """Make all four measurements for each adapter."""
     rounds = min(_ROUNDS, plan.count)
     found: list[Figure] = []
     for name, target in _targets(plan.directory):
@@ -91,9 +92,9 @@ def _kill(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitSta
     note = f"{1 / found.first:,.0f} kills a second"
     goal = 1.5 if target.command is None else None
     return Figure(
-        f"{name}: a kill and a look",
+        f"{name}: a kill and a check",
         found.first,
-        "start, the words, SIGKILL",
+        "start, the calls, SIGKILL",
         found.second,
         found.ratio,
         goal=goal,
@@ -102,7 +103,7 @@ def _kill(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitSta
 
 
 def _bare(pool: HostPool, directory: Path) -> None:
-    """A process starts, does the words of the script and is killed."""
+    """Start a process, let it make the calls of the script, and kill it."""
     host = pool.take()
     try:
         _words(host.ask, directory)
@@ -155,7 +156,7 @@ def _look(name: str, target: Target, explorer: Explorer, rounds: int, stack: Exi
     checkers = [Checker(target, SCRIPT) for _ in range(2)]
     for checker in checkers:
         stack.callback(checker.end)
-        checker.outcome(crash_state_of({}))  # it has started
+        checker.outcome(crash_state_of({}))  # This waits until the checker has started.
 
     def many(checker: Checker, images: Iterator[CrashState]) -> float:
         checker.forget()
@@ -176,9 +177,9 @@ def _look(name: str, target: Target, explorer: Explorer, rounds: int, stack: Exi
     empty = cycle([crash_state_of({"store/other": bytes([it])}) for it in range(_IMAGES)])
     found = compare(looks, partial(many, checkers[1], empty), rounds)
     core = rounds * _IMAGES / max(busy, 0.01)
-    note = f"{1 / found.first:,.0f} images a second, {core:,.0f} a second of processor time"
+    note = f"{1 / found.first:,.0f} crash states a second, {core:,.0f} a second of processor time"
     return Figure(
-        f"{name}: an image looked at",
+        f"{name}: a crash state checked",
         found.first,
         "an empty store",
         found.second,
@@ -188,13 +189,13 @@ def _look(name: str, target: Target, explorer: Explorer, rounds: int, stack: Exi
 
 
 def _cpu_s(pid: int) -> float:
-    """Processor time of this process and of another one, in seconds."""
+    """Return the processor time of this process and of another one, in seconds."""
     fields = Path(f"/proc/{pid}/stat").read_text("ascii", "replace").rpartition(")")[2].split()
     return time.process_time() + (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def _images(explorer: Explorer) -> list[CrashState]:
-    """Different images of kills within the script."""
+    """Return the distinct states that a kill during the script may leave."""
     kills = explorer.examine(SCRIPT, explorer.run(SCRIPT), boot=0)
     return list({state: None for _, state in Listing(kills.timeline, kills.bounds.states_max)})
 
@@ -203,7 +204,7 @@ def _stop(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitSta
     runner = ScheduleRunner(target, pool, lambda: _LIMIT_S)
     stack.callback(runner.end)
     for schedule in (_STOPPED, _UNSTOPPED):
-        runner.play(schedule)  # everybody has started
+        runner.play(schedule)  # This starts all workers before the timing begins.
     first = timed(lambda: runner.play(_STOPPED))
     second = timed(lambda: runner.play(_UNSTOPPED))
     found = compare(first, second, rounds)
@@ -211,7 +212,7 @@ def _stop(name: str, target: Target, pool: HostPool, rounds: int, stack: ExitSta
     return Figure(
         f"{name}: a schedule",
         found.first,
-        "the words in order",
+        "the calls in order",
         found.second,
         found.ratio,
         note=note,

@@ -1,4 +1,4 @@
-"""How well workers share a backlog (bench `spread`), and what delayed tasks cost (`delayed`)."""
+"""Measures how workers share a backlog (`spread`), and what delayed tasks cost (`delayed`)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""`./dev explore`: every schedule, crash and fault of the engine, up to stated bounds.
+"""`./dev explore` tries every schedule, crash and injected error on the engine, within bounds.
 
-Parts of the campaign share a budget; what one of them leaves goes to the next. An interrupt ends
-the part under way, and what was done up to then is printed as it would have been at the end.
+The parts of the campaign share one time budget. After Ctrl-C, the command stops the current part
+and still prints the summary of what it has done.
 """
 
 from __future__ import annotations
@@ -31,12 +31,14 @@ from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json
 
 EXAMPLE = """./dev explore --budget 600
   ./dev explore --part kills --part rotation --model ext4 --json
-  ./dev explore --workload two;0;add:a/remove:p --preemptions 2
-  ./dev explore --workload new;0;add:a --mutant no-fsync-data
+  ./dev explore --workload 'two;0;add:a/remove:p' --preemptions 2
+  ./dev explore --workload 'new;0;add:a' --mutant no-fsync-data
   ./dev explore --throughput
 
-exit codes:
-  0 nothing found   1 a guarantee is violated   4 usage   130 interrupted (the summary is whole)"""
+A workload names the starting files, fsync_frequency, and the steps. A slash separates workers, a
+bar separates threads, and a comma separates steps.
+
+The exit code is 1 if a guarantee is violated."""
 _SHRINK_S = 60.0
 _COUNTS = ("workloads", "runs", "steps", "states", "choices", "images", "distinct", "recoveries")
 
@@ -47,14 +49,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="NAME",
-        help=f"only this part (repeatable): {', '.join(part.name for part in PARTS)}",
+        help=f"explore only this part (repeatable): {', '.join(part.name for part in PARTS)}",
     )
     parser.add_argument(
         "--workload",
         action="append",
         default=[],
         metavar="TEXT",
-        help="this workload in the place of parts (repeatable): start;frequency;steps",
+        help="explore this workload, written as start;frequency;steps, and no part (repeatable)",
     )
     parser.add_argument(
         "--model",
@@ -73,35 +75,35 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=duration,
         default=60.0,
         metavar="DURATION",
-        help="time for everything (default: 60)",
+        help="stop after this time (default: 60 seconds)",
     )
     parser.add_argument(
-        "--seed", metavar="N", type=int, default=1, help="seed of the order of workloads"
+        "--seed", metavar="N", type=int, default=1, help="shuffle the workloads with this seed"
     )
     parser.add_argument(
-        "--distinct", action="store_true", help="count distinct crash states; needs memory"
+        "--distinct", action="store_true", help="count distinct crash states, which needs memory"
     )
-    only = "with --workload only: "
-    parser.add_argument("--preemptions", type=int, default=2, help=f"{only}at most (default: 2)")
+    only = "with --workload: "
+    for option, default, what in (
+        ("--preemptions", 2, "interrupt running threads at most N times (default: %(default)s)"),
+        ("--kills", 0, "kill at most N processes (default: %(default)s)"),
+        ("--depth", 1, "cut the power N times in a row (default: %(default)s)"),
+        ("--lock-attempts", ATTEMPTS, "time out after N attempts (default: %(default)s)"),
+        ("--rotate-bytes", ROTATE_NEVER, "rotate a WAL at N bytes (default: never)"),
+    ):
+        parser.add_argument(option, metavar="N", type=int, default=default, help=only + what)
     parser.add_argument(
-        "--kills", metavar="N", type=int, default=0, help=f"{only}processes killed, at most"
-    )
-    parser.add_argument("--depth", type=int, default=1, help=f"{only}crashes in a row")
-    parser.add_argument(
-        "--inject-errors", action="store_true", help=f"{only}every fault of every call"
-    )
-    parser.add_argument(
-        "--revive", default="", metavar="STEPS", help=f"{only}what a new process does after a kill"
-    )
-    parser.add_argument(
-        "--lock-attempts", type=int, default=ATTEMPTS, help=f"{only}until a call times out"
+        "--inject-errors", action="store_true", help=f"{only}make each call fail in every way"
     )
     parser.add_argument(
-        "--rotate-bytes", type=int, default=ROTATE_NEVER, help=f"{only}size at which a WAL rotates"
+        "--revive",
+        default="",
+        metavar="STEPS",
+        help=f"{only}run STEPS in a new process after a kill",
     )
     parser.add_argument("--mutant", metavar="NAME", help="explore this mutant of the engine")
     parser.add_argument(
-        "--throughput", action="store_true", help="only measure how many crash states a core checks"
+        "--throughput", action="store_true", help="only measure the crash states checked a second"
     )
 
 
@@ -135,7 +137,7 @@ def run(args: argparse.Namespace) -> int:
                 if not args.json:
                     progress.clear()
                     print(_line(result), flush=True)
-        except KeyboardInterrupt:  # between two parts, or while a run is being made smaller
+        except KeyboardInterrupt:  # It came between two parts, or while a finding was shrunk.
             return _report(args, results, len(parts), True)
     interrupted = any(result.interrupted for result in results)
     return _report(args, results, len(parts), interrupted)
@@ -148,7 +150,7 @@ def _parts(args: argparse.Namespace) -> list[CampaignPart]:
 
 
 def _part(workload: Workload, args: argparse.Namespace) -> CampaignPart:
-    """A part with one workload in it."""
+    """Return a part that consists of this one workload."""
     find_start(workload.start)
     return CampaignPart(
         str(workload),
@@ -168,10 +170,12 @@ def _part(workload: Workload, args: argparse.Namespace) -> CampaignPart:
 def _rate() -> int:
     rates = measure()
     print(
-        f"{rates.images:,} crash states, {rates.recoveries:,} recoveries; judged per second and"
-        f" core:\n  {rates.first_pass:,.0f} at first, {rates.remembered:,.0f} with all recoveries"
-        f" known, {rates.cold:,.0f} without memory\n"
-        f"  (an empty loop runs {rates.loops:.1f} million times a second)"
+        f"The workload has {rates.images:,} crash states, which need {rates.recoveries:,} "
+        "recoveries. Each second, one core checks:\n"
+        f"  {rates.first_pass:,.0f} crash states while the cache of recoveries fills,\n"
+        f"  {rates.remembered:,.0f} once it is full, and\n"
+        f"  {rates.cold:,.0f} without the cache.\n"
+        f"For comparison, an empty loop runs {rates.loops:.1f} million times a second here."
     )
     return ExitCode.OK
 
@@ -200,36 +204,36 @@ def _report(
         for finding in found:
             print(f"VIOLATED {finding.text}\n  workload {finding.plan.workload}")
             if finding.plan.fault is not None:
-                print(f"  fault {finding.plan.fault}")
+                print(f"  injected error: {finding.plan.fault}")
             replay(finding.plan, finding.plan.engine(), print)
             print(f"replay: {command(finding.plan)}")
-        words = f"{totals['images']:,} crash states, {len(results)} of {planned} parts"
+        words = f"parts explored: {len(results)} of {planned}; crash states: {totals['images']:,}"
         if args.distinct:
-            words += f", {totals['distinct']:,} of them different"
-        verdict = f"{len(found)} violations" if found else "every guarantee holds"
-        print(f"{words}: {colour(verdict, 'bad' if found else 'good')}")
+            words += f", of which {totals['distinct']:,} distinct"
+        verdict = f"violations: {len(found)}" if found else "every guarantee holds"
+        print(f"{words}; {colour(verdict, 'bad' if found else 'good')}")
         if interrupted:
-            print(f"interrupted; {planned - len(results)} parts were not begun")
+            print(f"The command was interrupted. Parts not begun: {planned - len(results)}")
     if interrupted:
         return ExitCode.INTERRUPTED
     return ExitCode.SHORT if found else ExitCode.OK
 
 
 def _line(result: PartResult) -> str:
-    """One part in one line, and a line for everything that was left out."""
+    """Format one line for a part, and one more for each thing that it left out."""
     totals = result.totals
     words = (
-        f"{result.part.name:22} {totals.workloads:6} workloads {totals.runs:8} runs "
-        f"{totals.images:10} crash states {totals.recoveries:8} recoveries "
-        f"{len(totals.findings):3} findings {result.seconds:7.1f} s"
+        f"{result.part.name:23} workloads: {totals.workloads:<6} runs: {totals.runs:<8} "
+        f"crash states: {totals.images:<10} recoveries: {totals.recoveries:<8} "
+        f"findings: {len(totals.findings):<3} {result.seconds:7.1f} s"
     )
     if totals.distinct:
-        words += f"\n    {totals.distinct} crash states differ in content from all before"
+        words += f"\n    {totals.distinct} crash states differ in content from all earlier ones"
     return words + "".join(f"\n    PARTIAL: {text}" for text in result.partial)
 
 
 def _fields(result: PartResult) -> dict[str, object]:
-    """One part as a JSON value."""
+    """Return the result of one part as a JSON object."""
     totals = result.totals
     return {
         "part": result.part.name,

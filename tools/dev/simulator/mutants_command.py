@@ -1,10 +1,8 @@
-"""`./dev mutants engine`: inject faults into the engine, and see the simulator find every one.
+"""`./dev mutants engine` puts deliberate bugs into the engine, and lets the simulator find them.
 
-A mutant is led by default: its entry names the part, the workload and the steps that are known to
-show it. With `--search` it gets no hint and all parts are gone through. The finding is shrunk, and
-`lychgate replay --mutant NAME` shows it step by step. A mutant that survives is exit code 1, and so
-is an engine that fails in one of the same runs. `./dev mutants suite` does
-the same to the conformance suite.
+By default the simulator explores only the run that each mutant names. With `--search` it explores
+the whole campaign without that hint. `lychgate replay --mutant NAME` shows the shrunk finding step
+by step. `./dev mutants suite` tests the conformance suite in the same way.
 """
 
 from __future__ import annotations
@@ -24,27 +22,28 @@ from lychgate_tools.simulator.replay import command
 from lychgate_tools.ui import ExitCode, Progress, colour, print_json, table
 
 EXAMPLE = """./dev mutants engine
-  ./dev mutants engine no-tail-repair ghost-inode --json
+  ./dev mutants engine no-tail-repair no-dir-fsync --json
   ./dev mutants engine --search 60 --jobs 2
   ./dev mutants suite --level 0 --level 1 --jobs 2
   ./dev mutants suite --quick --json
 
-`suite`: backends with one injected fault each, in Python and over stdio in other languages, on the
-cases that they name; then backends without a fault. A case that no mutant fails and
-that has no reason to stay counts as a survivor.
+A mutant is a program with one deliberate bug. `engine` lets the simulator find bugs in the engine.
+`suite` runs conformance cases on broken backends, and then on correct ones. It also fails if a
+case catches no mutant and has no stated reason to exist.
 
 exit codes:
-  0 every mutant is killed, no control is   1 a survivor, or a false alarm
-  2 some could not be tried here, or the budget ended first   4 usage"""
+  0  all mutants were caught, and no correct backend was reported
+  1  a mutant survived, a correct backend was reported, or `engine` ran out of time
+  2  `suite` could not try some mutants on this machine, or ran out of time"""
 
 _REQUIREMENT = re.compile(r"\b[DWUF]\d+\b")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "what", choices=["engine", "suite"], help="mutants of the engine, or of the suite"
+        "what", choices=["engine", "suite"], help="test the simulator, or the conformance suite"
     )
-    parser.add_argument("names", nargs="*", metavar="NAME", help="only these mutants")
+    parser.add_argument("names", nargs="*", metavar="NAME", help="try only these mutants")
     parser.add_argument(
         "--budget", type=duration, metavar="DURATION", help="start no mutant after this time"
     )
@@ -53,19 +52,26 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=duration,
         default=0.0,
         metavar="DURATION",
-        help="engine: no hints, search all parts for so long per mutant",
-    )
-    parser.add_argument("--seed", metavar="N", type=int, default=1, help="seed of a search")
-    parser.add_argument(
-        "--level", metavar="N", type=int, action="append", default=[], help="suite: only this level"
+        help="with engine: search the whole campaign, without hints, this long for each mutant",
     )
     parser.add_argument(
-        "--jobs", type=positive, default=1, metavar="N", help="processes (default: 1)"
+        "--seed", metavar="N", type=int, default=1, help="with --search: shuffle with this seed"
+    )
+    parser.add_argument(
+        "--level",
+        metavar="N",
+        type=int,
+        action="append",
+        default=[],
+        help="with suite: try only the mutants of this level (repeatable)",
+    )
+    parser.add_argument(
+        "--jobs", type=positive, default=1, metavar="N", help="use N processes (default: 1)"
     )
     parser.add_argument(
         "--quick",
         action="store_true",
-        help="engine: runs as they are found, not the smallest; suite: one case for each mutant",
+        help="with engine: do not shrink the findings; with suite: run one case for each mutant",
     )
 
 
@@ -96,7 +102,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _try(name: str, search: float, seed: int, quick: bool) -> dict[str, Any]:
-    """One mutant, and what the engine without it shows in the same run."""
+    """Search for one mutant, and check that the correct engine passes the same run."""
     mutant = find_mutant(name)
     kill = free(mutant, search, seed) if search else led(mutant)
     alarm = None if search else control(mutant)
@@ -120,7 +126,7 @@ def _try(name: str, search: float, seed: int, quick: bool) -> dict[str, Any]:
     }
 
 
-_HEADERS = ("mutant", "breaks", "killed by", "part", "crash states", "seconds", "shortest schedule")
+_HEADERS = ("mutant", "breaks", "caught by", "part", "crash states", "seconds", "shortest schedule")
 
 
 def _row(it: dict[str, Any]) -> tuple[object, ...]:
@@ -140,14 +146,15 @@ def _print(rows: list[dict[str, Any]], left: int) -> None:
     print(table(_HEADERS, map(_row, rows)))
     for it in rows:
         for text in it["false_alarms"]:
-            print(colour(f"FALSE ALARM: the engine itself, led like {it['mutant']}: {text}", "bad"))
+            alarm = f"FALSE ALARM: the correct engine fails the run of {it['mutant']}: {text}"
+            print(colour(alarm, "bad"))
         if not it["killed"]:
             print(colour(f"SURVIVES: {it['mutant']}: {it['about']}", "bad"))
             if it["finding"]:
                 print(f"  The run failed for another reason: {it['finding']}")
     killed, states = sum(it["killed"] for it in rows), sum(it["images"] for it in rows)
-    print(f"{killed} of {len(rows)} mutants killed, after {states:,} crash states in all")
+    print(f"mutants caught: {killed} of {len(rows)}; crash states: {states:,}")
     if left:
-        print(f"{left} were not tried")
+        print(f"mutants not tried: {left}")
     if rows:
-        print(f"step by step, for any of them: lychgate replay --mutant {rows[0]['mutant']}")
+        print(f"To see one step by step, run: lychgate replay --mutant {rows[0]['mutant']}")

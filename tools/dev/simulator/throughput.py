@@ -1,8 +1,8 @@
-"""How many crash states a second and core are judged: with recovery remembered, and without.
+"""Measures how many crash states one core checks in a second, with and without the cache.
 
-Judged means: enumerated, built, recovered (or its recovery remembered by what it looked at) and
-held against the oracle. Seconds are CPU seconds of this process, so that what else the machine does
-counts as little as it can; `loops` is a plain Python loop in the same run, to compare machines by.
+To check a crash state is to enumerate it, build it, recover it or find its recovery in the cache,
+and compare the outcome with the oracle. The times are processor times, so that other load on the
+machine matters little. An empty Python loop is timed too, so that machines can be compared.
 """
 
 from __future__ import annotations
@@ -30,22 +30,22 @@ _LOOPS = 1_000_000
 
 @dataclass(frozen=True, slots=True)
 class Rates:
-    """Crash states a second and core."""
+    """The measured rates, in crash states for each second of processor time."""
 
     images: int
     recoveries: int
     first_pass: float
-    """Recovery is remembered from the first crash state on."""
+    """The rate while the cache of recoveries fills."""
     remembered: float
-    """All recoveries are known."""
+    """The rate when every recovery is in the cache."""
     cold: float
-    """Every crash state is recovered, as a whole."""
+    """The rate when every crash state is recovered as a whole."""
     loops: float
-    """Million iterations of an empty loop a second."""
+    """The millions of iterations of an empty loop in a second."""
 
 
 def measure(workload: str = WORKLOAD) -> Rates:
-    """Judge every crash state of a workload, three times."""
+    """Check the crash states of a workload with an empty cache, a full cache, and no cache."""
     target = SimulatedEngine()
     with target.constants():
         sets = _state_sets(target, workload)
@@ -56,7 +56,7 @@ def measure(workload: str = WORKLOAD) -> Rates:
         random.Random(1).shuffle(pool)
         began = time.process_time()
         for state, oracle in pool[:_COLD]:
-            assert not verdict(oracle, recovery.once(state), True), "the engine is sound here"
+            assert not verdict(oracle, recovery.once(state), True), "the engine has a bug"
         cold = time.process_time() - began
     loops = _LOOPS / 1e6 / timeit.timeit(timer=time.process_time, number=_LOOPS)
     cold_rate = min(_COLD, len(pool)) / cold
@@ -78,11 +78,11 @@ def _state_sets(target: SimulatedEngine, workload: str) -> list[tuple[CrashState
 def _judge_all(
     sets: list[tuple[CrashStates, StoreOracle]], recovery: Recoverer
 ) -> tuple[int, float]:
-    """How many crash states there were, and the seconds that they took."""
+    """Check all crash states. Return their number and the processor time in seconds."""
     began = time.process_time()
     count = 0
     for found, oracle in sets:
         for state in found.states():
             count += 1
-            assert not verdict(oracle, recovery.outcome(state), True), "the engine is sound here"
+            assert not verdict(oracle, recovery.outcome(state), True), "the engine has a bug"
     return count, time.process_time() - began

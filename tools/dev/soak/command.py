@@ -2,7 +2,7 @@
 
 In each round, a producer enqueues tasks that are delayed, share keys, fail, or kill their worker,
 and retries dead tasks. Meanwhile workers are killed, stopped and frozen, and lose their
-connections. The faults then end, the workers empty the queue, and the judge reads the history.
+connections. Afterwards the workers empty the queue, and the judge reads the history.
 
 The exit code is 0 if the specification allows every history, and 1 if it rejects one. It is 2 if
 no server can be started here, and 3 if the database cannot be reached or is not empty.
@@ -41,13 +41,13 @@ EXAMPLE = """./dev soak
   ./dev soak --engine mariadb --workers 8 --rounds 20
   ./dev soak 'postgresql://app@db.example/test'
 
-Without a URL a server is started in a temporary directory. The tables must be empty."""
+Without a URL, the command starts a server in a temporary directory. The tables must be empty."""
 
 RULES = events.Rules(crashes_max=LIMITS.crashes_max)
-FAULTS = (signal.SIGKILL, signal.SIGSTOP, signal.SIGUSR1, signal.SIGTERM)
-FAULT_EVERY_S = 0.7
+DISRUPTIONS = (signal.SIGKILL, signal.SIGSTOP, signal.SIGUSR1, signal.SIGTERM)
+DISRUPTION_EVERY_S = 0.7
 PATIENCE_S = 120.0
-"""After the last fault, the workers have this many seconds to empty the queue."""
+"""After the last disruption, the workers have this many seconds to empty the queue."""
 
 CLOCK_SLACK_S = 0.1
 """The queue converts a time to the database's clock, which it knows only roughly."""
@@ -59,12 +59,14 @@ class Plan:
 
     tasks: int = 200
     workers: int = 3
-    faults: int = 12
+    disruptions: int = 12
     seed: int = 0
 
 
 class Fleet:
     """The worker processes. One that has ended is replaced."""
+
+    """Starts the worker processes, and replaces each one that ends."""
 
     def __init__(self, url: str, journal: Journal, size: int) -> None:
         self._url = url
@@ -80,7 +82,7 @@ class Fleet:
         while time.monotonic() < end:
             for name, process in list(self._processes.items()):
                 if process.poll() is not None:
-                    self._bury(name)
+                    self._record_exit(name)
                 elif name in self._thaw_at and self._thaw_at[name] <= time.monotonic():
                     del self._thaw_at[name]
                     process.send_signal(signal.SIGCONT)
@@ -93,16 +95,16 @@ class Fleet:
                 )
             time.sleep(0.02)
 
-    def hit(self, chance: random.Random, fault: signal.Signals) -> None:
+    def hit(self, chance: random.Random, disruption: signal.Signals) -> None:
         """Send a signal to a worker that has started, and is not frozen."""
         while not (names := self._at_work()):
             self.keep_up(0.1)
         name = chance.choice(names)
-        if fault == signal.SIGTERM:
+        if disruption == signal.SIGTERM:
             self._journal.record(events.Stopping(name, LIMITS.grace))
-        elif fault == signal.SIGSTOP:
+        elif disruption == signal.SIGSTOP:
             self._thaw_at[name] = time.monotonic() + chance.uniform(0.5, 2.5) * LEASE_S
-        self._processes[name].send_signal(fault)
+        self._processes[name].send_signal(disruption)
 
     def close(self) -> None:
         for process in self._processes.values():
@@ -114,7 +116,7 @@ class Fleet:
         started = [name for name in self._processes if f'"worker": "{name}"' in said]
         return [name for name in started if name not in self._thaw_at]
 
-    def _bury(self, name: str) -> None:
+    def _record_exit(self, name: str) -> None:
         if self._processes.pop(name).returncode > 0:
             raise UserError(f"worker {name} has failed; its error is above", ExitCode.SHORT)
         # The server may still commit what the process has sent to it.
@@ -125,7 +127,7 @@ def _produce(queue: Queue, journal: Journal, plan: Plan) -> None:
     chance = random.Random(plan.seed)
     doomed: list[tuple[str, str]] = []
     for number in range(plan.tasks):
-        time.sleep(plan.faults * FAULT_EVERY_S / plan.tasks)
+        time.sleep(plan.disruptions * DISRUPTION_EVERY_S / plan.tasks)
         label = f"t{number}"
         delay = chance.choice([None, None, chance.uniform(0.2, 1.5)])
         key = chance.choice([None, None, None, None, "k", "l"])
@@ -166,16 +168,16 @@ def _rows_in(url: str, table: str) -> int:
 def soak(url: str, plan: Plan, path: Path) -> list[events.Event]:
     """Make one history in a database with empty tables. Raise SqlError and UserError."""
     if _rows_in(url, "lychgate_tasks") or _rows_in(url, "lychgate_dead_tasks"):
-        raise UserError("there are tasks in this database: name one that is empty")
+        raise UserError("this database already has tasks; name one whose tables are empty")
     path.touch()
     journal, chance, backend = Journal(path), random.Random(plan.seed), Sql(url)
     with Queue(backend, registry=TASKS) as queue:
         with ThreadPoolExecutor(1) as pool, closing(Fleet(url, journal, plan.workers)) as fleet:
             fleet.hit(chance, signal.SIGCONT)  # This waits for the first worker.
             producer = pool.submit(_produce, queue, journal, plan)
-            for turn in range(plan.faults):
-                fleet.keep_up(chance.uniform(0, 2 * FAULT_EVERY_S))
-                fleet.hit(chance, FAULTS[turn % len(FAULTS)])
+            for turn in range(plan.disruptions):
+                fleet.keep_up(chance.uniform(0, 2 * DISRUPTION_EVERY_S))
+                fleet.hit(chance, DISRUPTIONS[turn % len(DISRUPTIONS)])
             deadline = time.monotonic() + PATIENCE_S
             while not producer.done() or _rows_in(url, "lychgate_tasks"):
                 if time.monotonic() > deadline:
@@ -199,15 +201,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--engine",
         choices=("sqlite", *SERVERS),
         default="postgres",
-        help="without a URL: database engine (default: %(default)s)",
+        help="without a URL: use this kind of database (default: %(default)s)",
     )
     defaults = {"rounds": 3, **asdict(Plan())}
     for name, what in (
-        ("rounds", "histories to make and to judge"),
-        ("tasks", "tasks in each round"),
-        ("workers", "processes at a time"),
-        ("faults", "kills, freezes, dropped connections and stops in each round"),
-        ("seed", "for what is left to chance"),
+        ("rounds", "make and judge N histories"),
+        ("tasks", "enqueue N tasks in each round"),
+        ("workers", "run N workers at a time"),
+        ("disruptions", "kill, freeze, disconnect or stop a worker N times in each round"),
+        ("seed", "make the random choices with this seed"),
     ):
         parser.add_argument(
             f"--{name}",
@@ -220,7 +222,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     if min(args.rounds, args.tasks, args.workers) < 1 or args.disruptions < 0:
-        raise UserError("a soak needs at least a round, a task and a worker", ExitCode.USAGE)
+        wrong = "--rounds, --tasks and --workers must be at least 1, and --disruptions at least 0"
+        raise UserError(wrong, ExitCode.USAGE)
     counts: Counter[str] = Counter()
     rejection = None
     try:

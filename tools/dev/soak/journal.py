@@ -1,4 +1,4 @@
-"""The file to which all processes of a soak append what they see, and its history.
+"""Keeps the journal to which all processes of a soak append events, and turns it into a history.
 
 A line has the time, the name of an event, and its fields. The processes share a machine, so their
 monotonic clock orders the lines. Two kinds of lines are not events: `Id` gives the label of a task
@@ -63,10 +63,10 @@ class Journal:
 
 
 def _times_at_risk(signs_of_life: list[float]) -> Iterator[float]:
-    """Yield moments of which one lies in every claim that the database may have interrupted.
+    """Yield moments such that every claim that may have expired contains one of them.
 
-    Such a claim has lasted for a whole lease without a heartbeat. So the faults that the judge
-    hears of are measured, and include those of a machine that is merely overloaded.
+    Such a claim has lasted for a whole lease without a heartbeat. The judge thus learns of every
+    measured silence, including one that an overloaded machine has caused.
     """
     for earlier, later in pairwise(sorted(signs_of_life)):
         if later - earlier > LEASE_S / 2:

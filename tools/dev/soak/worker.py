@@ -1,4 +1,4 @@
-"""The worker process of a soak, and its task: `python -m dev.soak.worker JOURNAL NAME`.
+"""Runs one worker of a soak, as `python -m dev.soak.worker JOURNAL NAME`, and defines its task.
 
 LYCHGATE_SQL_URL names the database, because other users of a machine can read a command line.
 SIGUSR1 makes the worker drop all its connections, whatever they are doing.
@@ -80,7 +80,7 @@ def work(url: str, journal: Journal, name: str) -> None:
 
     def intercept(step: str, transaction: Callable[[], T]) -> T:
         began = time.monotonic()
-        if step == "leave" and failed:  # A claim whose answer was lost is now interrupted.
+        if step == "leave" and failed:  # A claim whose result was lost is now interrupted.
             journal.record(Silent(name))
             journal.record(Heard(name))
         try:

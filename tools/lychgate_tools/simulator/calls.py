@@ -1,4 +1,4 @@
-"""Facade calls as values: what a step of a workload is made of."""
+"""Turns each step of a workload into calls of the backend's public methods (its facade)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Violated(Exception):
 
 @dataclass(frozen=True, slots=True)
 class FacadeCall:
-    """One call of the facade."""
+    """One call of a public method of the backend."""
 
     kind: str
     key: str = ""
@@ -30,7 +30,7 @@ class FacadeCall:
 
 
 Calls = Generator[FacadeCall, object, None]
-"""Yields calls, is sent their results or thrown their errors."""
+"""A generator that yields calls. The run sends it each result, or throws each error into it."""
 
 
 class _Handoff:
@@ -49,7 +49,7 @@ class _Handoff:
 
 
 def calls_of(step: WorkloadStep, serial: int) -> Calls:
-    """The facade calls of a plain step; a call that fails ends the step."""
+    """Yield the calls of one step. A call that fails ends the step."""
     if step.kind == "giveup":
         handoff = _Handoff()
         give_up(handoff, step.key, None, None, "", serial)
@@ -62,10 +62,10 @@ def calls_of(step: WorkloadStep, serial: int) -> Calls:
     elif step.kind == "reopen":
         try:
             yield FacadeCall("close")
-        except GeneratorExit:  # perhaps at exit, when the names below are gone
+        except GeneratorExit:  # At interpreter exit, the names below may be gone already.
             raise
         except (LychgateError, CancelledError):
-            pass  # closed all the same
+            pass  # The backend is closed even if `close` fails.
         yield FacadeCall("open")
     else:
         yield FacadeCall(step.kind, step.key, serial)

@@ -1,8 +1,8 @@
-"""Campaigns: which workloads are explored, with which bounds, for how long.
+"""Defines the campaign: which workloads `./dev explore` tries, within which bounds.
 
-A campaign has parts. A part generates all its workloads of length 1, then 2, and so on; within one
-length they come in a seeded order, so that what a budget cuts off is not always the same end. Each
-part tells how many workloads it finished of how many there are, and is PARTIAL when it was cut.
+The campaign consists of parts. A part tries all its workloads of length 1, then those of length 2,
+and so on. It shuffles the workloads of one length, so that with another seed a time budget cuts off
+other workloads. A part that was cut short is reported as PARTIAL, with what it left out.
 """
 
 from __future__ import annotations
@@ -31,31 +31,32 @@ from lychgate_tools.simulator.workload import (
 
 _STARTS = tuple(STARTS)
 _FEW_STARTS = ("two", "torn-old", "orphan")
-_SMALL_WAL = 35  # bytes: the second record makes the file too large
+_SMALL_WAL = 35  # With this limit in bytes, the second record causes a rotation.
 
 
 @dataclass(frozen=True, slots=True)
 class CampaignPart:
-    """One kind of workload."""
+    """One family of workloads: all sequences of `alphabet`, spread over processes and threads."""
 
     name: str
     alphabet: tuple[str, ...]
     shapes: tuple[tuple[int, ...], ...]
+    """Each shape gives the number of threads in each process."""
     starts: tuple[str, ...] = _STARTS
     frequency: float = 0.0
     bounds: ExplorerBounds = ExplorerBounds()
     faults: tuple[int, ...] | None = ()
-    """Errors that are injected: none by default, every one that a call can give when None."""
+    """The errno values to inject. None means every error that each call can return."""
     rotate_bytes: int = ROTATE_NEVER
     length_max: int = 3
     lock_attempts: int = 3
     knob: str = ""
-    """What is put behind the name of the model (`crash.models.KNOBS`)."""
+    """A suffix for the name of the file-system model (`crash.models.KNOBS`)."""
     only: Workload | None = None
-    """The one workload of a part that somebody asked for by name."""
+    """If this is set, the part consists of this one workload."""
 
     def workloads(self, length: int) -> Iterator[Workload]:
-        """All workloads of one length."""
+        """Return all workloads with this number of steps."""
         if self.only is not None:
             return iter((self.only,))
         return generate(self.alphabet, length, self.shapes, self.starts, self.frequency)
@@ -73,7 +74,7 @@ _LARGER = (2, 1), (1, 1, 1)
 _CLOCK = "tick", "wait", "set-back", "reopen"
 _BYTES = ExplorerBounds(limits=SetLimits(states_max=300, sample=50))
 _BESIDE = ExplorerBounds(preemptions=1, kills=1)
-_FAULTS_SMALL = "add:a", "add:b", "remove:p", "task:t", "done:t", "list"
+_ERRORS_SMALL = "add:a", "add:b", "remove:p", "task:t", "done:t", "list"
 _NEW, _TWO = ("new",), ("new", "two")
 
 PARTS: tuple[CampaignPart, ...] = (
@@ -97,8 +98,8 @@ PARTS: tuple[CampaignPart, ...] = (
     _Part("second-crash", ALL_STEPS, _ALONE, bounds=ExplorerBounds(depth=2), length_max=2),
     _Part("fork", _FORK_STEPS, _ALONE, (*_TWO, "old"), bounds=_ONE),
     _Part("fork-kills", _FORK_STEPS, _ALONE, _TWO, bounds=_BESIDE, length_max=2),
-    _Part("fibers", DEAD_STEPS, _TWO_THREADS, _FEW_STARTS),
-    _Part("fibers-wal", WAL_STEPS, _TWO_THREADS, _FEW_STARTS),
+    _Part("threads", DEAD_STEPS, _TWO_THREADS, _FEW_STARTS),
+    _Part("threads-wal", WAL_STEPS, _TWO_THREADS, _FEW_STARTS),
     _Part("workers", DEAD_STEPS, _TWO_PROCESSES, _FEW_STARTS),
     _Part(
         "time-outs", DEAD_STEPS, ((2,), (1, 1), (2, 1)), _FEW_STARTS, bounds=_ONE, lock_attempts=1
@@ -108,8 +109,8 @@ PARTS: tuple[CampaignPart, ...] = (
     _Part("workers-wal", WAL_STEPS, _TWO_PROCESSES, _FEW_STARTS, bounds=_ONE),
     _Part("workers-wal-batched", WAL_STEPS, _TWO_PROCESSES, _FEW_STARTS, 0.5, _ONE),
     _Part("workers-hand", HAND_STEPS, _TWO_PROCESSES, _FEW_STARTS, bounds=_ONE),
-    _Part("workers-and-fibers", DEAD_STEPS, _LARGER, ("two", "old"), bounds=_ONE, length_max=4),
-    _Part("workers-and-fibers-wal", WAL_STEPS, _LARGER, ("two",), bounds=_ONE, length_max=4),
+    _Part("workers-and-threads", DEAD_STEPS, _LARGER, ("two", "old"), bounds=_ONE, length_max=4),
+    _Part("workers-and-threads-wal", WAL_STEPS, _LARGER, ("two",), bounds=_ONE, length_max=4),
     _Part("kills", ALL_STEPS, _ALONE, bounds=_KILLED, length_max=2),
     _Part("kills-beside-workers", DEAD_STEPS, _TWO_PROCESSES, _FEW_STARTS, bounds=_BESIDE),
     _Part(
@@ -123,27 +124,27 @@ PARTS: tuple[CampaignPart, ...] = (
         bounds=_ONE,
         rotate_bytes=_SMALL_WAL,
     ),
-    _Part("faults", ALL_STEPS, _ALONE, faults=None),
-    _Part("faults-batched", (*WAL_STEPS, "wait"), _ALONE, frequency=0.5, faults=None),
+    _Part("errors", ALL_STEPS, _ALONE, faults=None),
+    _Part("errors-batched", (*WAL_STEPS, "wait"), _ALONE, frequency=0.5, faults=None),
     _Part(
-        "faults-small-units",
-        _FAULTS_SMALL,
+        "errors-small-units",
+        _ERRORS_SMALL,
         _ALONE,
         ("aligned", "edge"),
         faults=(errno.EIO,),
         knob="+512",
     ),
-    _Part("faults-rotation", WAL_STEPS, _ALONE, _FEW_STARTS, faults=None, rotate_bytes=_SMALL_WAL),
-    _Part("faults-workers", ALL_STEPS, _TWO_PROCESSES, _FEW_STARTS, bounds=_ONE, faults=_HARD),
-    _Part("faults-fibers", ALL_STEPS, _TWO_THREADS, _FEW_STARTS, bounds=_ONE, faults=_HARD),
-    _Part("faults-kills", ALL_STEPS, _ALONE, bounds=_KILLED, faults=_HARD, length_max=2),
+    _Part("errors-rotation", WAL_STEPS, _ALONE, _FEW_STARTS, faults=None, rotate_bytes=_SMALL_WAL),
+    _Part("errors-workers", ALL_STEPS, _TWO_PROCESSES, _FEW_STARTS, bounds=_ONE, faults=_HARD),
+    _Part("errors-threads", ALL_STEPS, _TWO_THREADS, _FEW_STARTS, bounds=_ONE, faults=_HARD),
+    _Part("errors-kills", ALL_STEPS, _ALONE, bounds=_KILLED, faults=_HARD, length_max=2),
 )
-"""Everything that a nightly run goes through."""
+"""These are all parts of the campaign, in the order in which they run."""
 
 
 @dataclass(slots=True)
 class PartResult:
-    """What became of one part."""
+    """What the exploration of one part did and found."""
 
     part: CampaignPart
     target: SimulatedEngine
@@ -155,7 +156,7 @@ class PartResult:
 
     @property
     def partial(self) -> list[str]:
-        """What was left out; empty when nothing was."""
+        """Return what was left out, which is nothing if the part was explored completely."""
         cut = [
             f"{self.finished.get(n, 0)} of {planned} workloads of length {n}"
             for n, planned in self.planned.items()
@@ -168,22 +169,22 @@ class PartResult:
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """How parts are to be explored."""
+    """The settings that all parts of one exploration share."""
 
     model: Model = PORTABLE
     seed: int = 1
-    """Of the order in which the workloads of one length come."""
+    """The seed that shuffles the workloads of each length."""
     target: str = ENGINE
     distinct: set[int] | None = None
-    """Where crash states that differ in content are counted, if they are."""
+    """If this is set, it collects a hash of each crash state, to count the distinct ones."""
     watch: Callable[[PartResult], None] = lambda _result: None
-    """Is told after every workload."""
+    """This is called after every workload."""
 
 
 def run_part(
     part: CampaignPart, search: Search, seconds: float, workloads_max: int | None = None
 ) -> PartResult:
-    """Explore one part until it is done, out of time, interrupted, or at what it looks for."""
+    """Explore one part until it is done, runs out of time, is interrupted, or meets `stop_at`."""
     target = SimulatedEngine(search.target, part.lock_attempts, part.rotate_bytes)
     bounds = replace(part.bounds, seconds=seconds)
     model = find_model(search.model.name + part.knob)
@@ -214,7 +215,7 @@ def run_part(
 def run_parts(
     parts: Sequence[CampaignPart], search: Search, seconds: float
 ) -> Iterator[PartResult]:
-    """Explore parts one after another; what one of them leaves of its time goes to the others."""
+    """Explore the parts in order. Time that one part does not use goes to the later ones."""
     deadline = time.monotonic() + seconds
     for number, part in enumerate(parts):
         left = max(0.0, deadline - time.monotonic())
@@ -225,7 +226,7 @@ def run_parts(
 
 
 def find_part(name: str) -> CampaignPart:
-    """The part of this name; ValueError when there is none."""
+    """Return the part with this name, or raise ValueError."""
     for part in PARTS:
         if part.name == name:
             return part

@@ -1,12 +1,13 @@
-"""Asks the suite's oracle whether results about dead tasks are possible.
+"""Asks the conformance suite's oracle whether the results about dead tasks are possible.
 
-Rules of this file
-  * There is one oracle: a list, a find, a count or a crash state is allowed when `oracle.outcomes`
-    can put the calls of the run into an order that explains it. Nothing here decides; a
-    contradiction is only given the name by which findings, mutants and plans know it.
-  * A read binds what comes after it until the host crashes, or a failed sync has taken back what
-    the kernel had (`binding` is false then); beyond that it says only what was absent (D29, D34).
-  * A call that is still under way may have happened or not.
+A result or a crash state is allowed if `oracle.outcomes` can put the calls of the run into an order
+that explains it. A call that is still running may have taken effect or not. This file decides
+nothing itself, so that there is only one oracle. It only gives each contradiction a name, such as
+`acknowledged-add-lost`, by which a mutant says how it must fail.
+
+Normally a read is *binding*: a record that it has shown must still be there later. After a power
+cut, or after a failed fsync has dropped data from the page cache, a record that was never durable
+may be gone. `binding` is then False, and a read only proves what was absent (D29, D34).
 """
 
 from __future__ import annotations
@@ -31,12 +32,12 @@ def _back(record: suite.KnownDead) -> Record:
 
 
 def listed(change: Change, shown: Sequence[Record]) -> Did:
-    """A list of the whole store that has returned."""
+    """Describe for the oracle a call of `list_dead_tasks` that has returned."""
     return _read(change, suite.ListDead(), tuple(map(_word, shown)))
 
 
 def found(change: Change, key: str, record: Record | None) -> Did:
-    """A find that has returned."""
+    """Describe for the oracle a call of `find_dead_task` that has returned."""
     return _read(change, suite.FindDead(key), None if record is None else _word(record))
 
 
@@ -45,12 +46,12 @@ def _read(change: Change, operation: suite.Operation, result: object) -> Did:
 
 
 def history(model: StoreOracle, binding: bool) -> Iterator[Did]:
-    """The calls on the dead tasks so far; reads at full strength only as far as they bind."""
+    """Yield the calls on dead tasks so far. A read that does not bind shows only absences."""
     since = model.host_crash if binding else model.time + 1
     changes = [
         _did(model, it, suite.AddDead(_word(record)))
         for record, it in model.adds
-        if it.start > 0  # the others are in the state at first
+        if it.start > 0  # The other records were there before the run began.
     ]
     for key, removals in model.removals.items():
         operation = suite.RemoveDead(frozenset((key,)))
@@ -66,8 +67,10 @@ def _did(model: StoreOracle, change: Change, operation: suite.Operation) -> Did:
 
 
 def possible(model: StoreOracle, binding: bool, *reads: Did) -> frozenset[tuple[Record, ...]]:
-    """What the store may hold now, oldest record first; empty when the run, with these further
-    reads, contradicts itself."""
+    """Return each list of records that the store may hold now, given these further reads.
+
+    The result is empty if no order of the calls explains what they returned.
+    """
     first = StoreState(tuple(map(_word, model.first)))
     states = suite.outcomes([*history(model, binding), *reads], _RULES, (first,))
     if isinstance(states, Violation):
@@ -76,7 +79,7 @@ def possible(model: StoreOracle, binding: bool, *reads: Did) -> frozenset[tuple[
 
 
 def state_contradiction(model: StoreOracle, shown: Sequence[Record], binding: bool) -> str:
-    """What is wrong with what a new process sees; empty when nothing is."""
+    """Return what is wrong with the records that a new process sees, or ""."""
     allowed = model.possible.get(binding)
     if allowed is None:
         allowed = model.possible[binding] = possible(model, binding)
@@ -86,14 +89,14 @@ def state_contradiction(model: StoreOracle, shown: Sequence[Record], binding: bo
 def list_contradiction(
     model: StoreOracle, read: Did, shown: Sequence[Record], binding: bool
 ) -> str:
-    """What is wrong with a list that has returned."""
+    """Return what is wrong with the result of `list_dead_tasks`, or ""."""
     if possible(model, binding, read):
         return ""
     return _name(model, shown, possible(model, binding))
 
 
 def find_contradiction(model: StoreOracle, read: Did, record: Record | None, binding: bool) -> str:
-    """What is wrong with a find that has returned."""
+    """Return what is wrong with the result of `find_dead_task`, or ""."""
     if possible(model, binding, read):
         return ""
     assert isinstance(read.operation, suite.FindDead)
@@ -108,7 +111,7 @@ def find_contradiction(model: StoreOracle, read: Did, record: Record | None, bin
 
 
 def count_contradiction(model: StoreOracle, change: Change, key: str, binding: bool) -> str:
-    """What is wrong with the count that a removal, noted as finished, has given."""
+    """Return what is wrong with the count that a finished removal has returned, or ""."""
     if possible(model, binding):
         return ""
     return f"wrong-count: {change.count} for {key}"
@@ -120,7 +123,7 @@ def count_contradiction(model: StoreOracle, change: Change, key: str, binding: b
 def _name(
     model: StoreOracle, shown: Sequence[Record], allowed: frozenset[tuple[Record, ...]]
 ) -> str:
-    """The name of a contradiction between what was shown and what is allowed."""
+    """Name the contradiction between the records that were shown and those that are allowed."""
     if len(set(shown)) != len(shown):
         twice = next(it for place, it in enumerate(shown) if it in shown[:place])
         return f"duplicate-record: {twice}"
@@ -136,7 +139,7 @@ def _name(
 
 
 def _why_hidden(model: StoreOracle, record: Record, allowed: frozenset[tuple[Record, ...]]) -> str:
-    """Why a record must not be there; empty when it may."""
+    """Return why a record must not be visible, or "" if it may be."""
     adds = [add for known, add in model.adds if known == record]
     if not adds:
         return "alien-record"

@@ -1,19 +1,18 @@
-"""All schedules, crash points, crash states and faults of a workload, up to stated bounds.
+"""Tries all schedules, crash points, crash states and injected errors of a workload, within bounds.
 
-    run       replay a prefix of choices, then go on with choice 0; every other choice that the
-              bounds allow becomes a prefix of its own
-    crash     in every new state: every crash state of the model, recovered and judged by the
-              oracle; and the end of all processes without a host crash
-    depth 2   from some of these crash states: recovery and a short workload, crashed at every step
-              again
+The explorer replays a prefix of choices, and then always takes choice 0. Every other choice that
+the bounds allow becomes a new prefix. In each new state it kills all processes, and it also cuts
+the power. It recovers every crash state, and asks the oracle whether the outcome is allowed. With
+depth 2, it runs a short workload on some of those crash states, and crashes that at every step too.
 
-Rules of this file
-  * A state that was reached before with at least as much budget is not gone into again. States are
-    equal when every object's history, every worker's history and the oracle's are.
-  * The set of crash states is enumerated once for each set of object histories, recovery is run
-    once for each content, and every distinct outcome is judged for every state.
-  * A run that waits for its fault is the run without one, which was judged before it.
-  * What a bound cuts is counted and named in `Totals.partial`.
+Three things keep this fast:
+  * It skips a state that it has reached before with at least as many preemptions and kills left.
+    Two states are equal if the histories of all files, all workers and the oracle are equal.
+  * It enumerates the crash states once for each history of the files, and recovers each content
+    once. It still judges every distinct outcome in every state.
+  * It does not judge a run before its injected error, because the run without one was judged.
+
+Whatever a bound cuts off is counted in `Totals.partial`, so that a report can say what was skipped.
 """
 
 from __future__ import annotations
@@ -40,36 +39,36 @@ from lychgate_tools.simulator.workload import ThreadSteps, Workload
 
 ANY = "any"
 
-_Seen = dict[tuple[object, ...], tuple[int, int]]  # states, with the preemptions and kills left
+_Seen = dict[tuple[object, ...], tuple[int, int]]  # A state has its preemptions and kills left.
 _SETS_MAX = 50_000
-"""Remembered sets of crash states; beyond it memory is given back and work may be done again."""
+"""The cache of crash states is cleared at this size, which saves memory but repeats some work."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExplorerBounds:
-    """How far exploration goes."""
+    """The limits of an exploration."""
 
     preemptions: int = 2
     kills: int = 0
     depth: int = 1
-    """Crashes in a row: 2 crashes the recovery as well."""
+    """The number of power cuts in a row. With 2, the recovery is crashed as well."""
     second_states: int = 2
-    """Crash states per crash point from which depth 2 starts (distinct outcomes first)."""
+    """The number of crash states at each crash point from which depth 2 continues."""
     seconds: float = 1e9
     limits: SetLimits = SetLimits()
     revival: ThreadSteps = ()
     """What a new process does after a kill."""
     stop_at: str = ""
-    """The kind of finding after which there is nothing more to look for; `ANY` for every kind."""
+    """The exploration stops at the first finding of this kind. `ANY` matches every kind."""
     focus: frozenset[str] = frozenset()
-    """Steps before which a thread is preempted or killed; empty for all. A narrower search."""
+    """If this is not empty, a thread is preempted or killed only before these steps."""
     second: str = "list,pending,add:z,list"
     """What the first process does after a host crash, when `depth` is 2."""
 
 
 @dataclass(slots=True)
 class Totals:
-    """What was done."""
+    """The counts and the findings of an exploration."""
 
     workloads: int = 0
     runs: int = 0
@@ -79,7 +78,7 @@ class Totals:
     images: int = 0
     """Crash states, summed over the distinct sets of crash states."""
     distinct: int = 0
-    """Crash states that differ in content from all that were counted before; 0 if nobody counts."""
+    """The crash states with a content that was not seen before, or 0 if they are not counted."""
     recoveries: int = 0
     partial: Counter[str] = field(default_factory=Counter)
     findings: list[EngineFinding] = field(default_factory=list)
@@ -98,14 +97,13 @@ class EngineFinding:
 
 
 class Enough(Exception):
-    """What was looked for was found."""
+    """The exploration has found the kind of finding at which it should stop."""
 
 
 class EngineExplorer:
-    """Explores workloads of one target under one model.
+    """Explores workloads of the engine or of one mutant, under one file-system model.
 
-    `distinct` gets a hash of every crash state's names and contents; several explorers may share
-    it.
+    It adds a hash of each crash state to `distinct`, which several explorers may share.
     """
 
     def __init__(
@@ -133,7 +131,7 @@ class EngineExplorer:
     # --- workloads --------------------------------------------------------------------------------
 
     def explore(self, workload: Workload, faults: Iterable[SimulatedFault] = ()) -> None:
-        """One workload: without a fault, then with each. The first finding of each kind is kept."""
+        """Explore a workload without errors, then with each. Keep one finding of each kind."""
         self.totals.workloads += 1
         plans = [self._plan(workload, fault) for fault in (None, *faults)]
         with self.target.constants(), suppress(Enough):
@@ -160,7 +158,7 @@ class EngineExplorer:
 
     @property
     def is_over(self) -> bool:
-        """Nothing more is to be explored: the time is over, or what was looked for was found."""
+        """Return True if the time is over, or if a finding of the kind `stop_at` was made."""
         return self.out_of_time or self._is_found
 
     @property
@@ -168,9 +166,9 @@ class EngineExplorer:
         return time.monotonic() > self._deadline
 
     def _phase(self, plan: RunPlan, reboot: Reboot | None) -> None:
-        """All schedules of one phase: the plan's workload, or what follows a crash."""
+        """Try all schedules of the plan's workload, or of the steps that follow a reboot."""
         seen: _Seen = {}
-        todo: deque[bytes] = deque((b"",))  # first in, first out: few preemptions first
+        todo: deque[bytes] = deque((b"",))  # In this order, runs with few preemptions come first.
         while todo:
             if self.out_of_time:
                 self.totals.partial["out of time"] += 1
@@ -180,7 +178,8 @@ class EngineExplorer:
             run, choices = SimulatedRun(self.target, plan, reboot), list[int]()
             try:
                 for spent in self._follow(run, prefix, choices, seen):
-                    if not run.workers[0].fs.awaits_fault:  # else the run without it was here
+                    # Until its error is injected, this run repeats the run without an error.
+                    if not run.workers[0].fs.awaits_fault:
                         self._judge(plan, run, tuple(choices))
                     todo.extend(bytes([*choices, it]) for it in self._alternatives(run, spent))
                 run.check_end()
@@ -192,7 +191,7 @@ class EngineExplorer:
     def _follow(
         self, run: SimulatedRun, prefix: bytes, choices: list[int], seen: _Seen
     ) -> Iterator[int]:
-        """Take the prefix, then go on with 0. Yields the preemptions so far in every new state."""
+        """Take the prefix and then choice 0. In each new state, yield the preemptions so far."""
         spent = 0
         while True:
             able = run.enabled()
@@ -253,7 +252,7 @@ class EngineExplorer:
                     self._phase(plan.then(phase), (example, oracle))
 
     def _outcomes(self, run: SimulatedRun) -> dict[RecoveryOutcome, CrashState]:
-        """The distinct outcomes of all crash states of this moment, each with an example."""
+        """Return the distinct outcomes of a power cut now, each with one of its crash states."""
         key = (run.depth, run.start, frozenset(run.start.hidden.items())), run.disk_key()
         known = self._sets.get(key)
         if known is not None:
@@ -291,7 +290,7 @@ class EngineExplorer:
 
 
 def verdict(oracle: StoreOracle, outcome: RecoveryOutcome, host_crashed: bool) -> str:
-    """What is wrong with an outcome after a crash; empty when nothing is."""
+    """Return what is wrong with the outcome of a recovery, or ""."""
     if outcome.error:
         return outcome.error
     return (

@@ -1,8 +1,7 @@
-"""Every fault of a workload: each call fails in every way that it can, once and from then on.
+"""Lists the errors to inject into a workload: each call fails in every way that it can.
 
-The calls are found by one run without a fault; the sweep then goes through them in order. It is
-complete for workloads of one worker with one thread, where a call has a number of its own; with
-several workers it strikes the calls of the first one.
+One run without errors finds the calls. The list is complete for one worker with one thread, because
+the number of a call then identifies it. With several workers, only calls of the first one fail.
 """
 
 from __future__ import annotations
@@ -25,14 +24,14 @@ from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import Workload
 
 _LASTING = (errno.EIO, errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EMFILE)
-"""Errors of a system that is in trouble for good: from then on every call may fail."""
+"""These errors may persist, so the sweep also lets every later call fail with them."""
 
 _HEADER = 9
-"""Bytes before a line's body: a short write may end just before or after it."""
+"""The bytes before the body of a line. A short write is tried on both sides of this edge."""
 
 
 def calls_made(target: SimulatedEngine, workload: Workload) -> list[tuple[str, int, str]]:
-    """The calls of the first worker in a run without faults: name, bytes moved, step."""
+    """Return the name, size and step of each call that the first worker makes without errors."""
     made: list[tuple[str, int]] = []
     with target.constants():
         run = SimulatedRun(target, RunPlan(workload))
@@ -50,7 +49,7 @@ def faults_of(
     errors: tuple[int, ...] | None = None,
     focus: frozenset[str] = frozenset(),
 ) -> Iterator[SimulatedFault]:
-    """All faults of a workload, or those with one of these errors, in one of these steps, only."""
+    """Yield the errors to inject. `errors` limits the errno values, and `focus` the steps."""
     if errors == ():
         return
     for number, (name, size, step) in enumerate(calls_made(target, workload), 1):
@@ -86,7 +85,7 @@ def _variants(number: int, name: str, code: int, size: int) -> Iterator[Simulate
 
 
 def _cancellations(number: int, name: str) -> Iterator[SimulatedFault]:
-    """The caller is cancelled during a call that takes effect, or that fails unseen."""
+    """Yield cancellations of the caller, during a call that succeeds and during one that fails."""
     yield SimulatedFault(number, cancels=True)
     if name in SYNC_CALLS:
         for loss in Loss:
@@ -96,5 +95,5 @@ def _cancellations(number: int, name: str) -> Iterator[SimulatedFault]:
 
 
 def _lengths(size: int) -> list[int]:
-    """The short lengths worth trying (crash-semantics §6)."""
+    """Return the lengths of a short read or write that lie at the edges of a line's parts."""
     return sorted({k for k in (0, 1, _HEADER - 1, _HEADER, size - 1) if 0 <= k < size})

@@ -1,17 +1,16 @@
-"""Faults of simulated calls, and the errors that each call can return.
+"""Describes an injected error, and lists the errors that each system call can return.
 
-    errno      the call fails and has done nothing, except that a write may first have taken `keep`
-               bytes (it then returns them, and the next call of its kind fails), and that a failed
-               sync may lose what was dirty
-    short      `code` 0 with `keep`: the read or write is short, and that is all
-    loss       for syncs: what the failure does to what was dirty (crash-semantics §6)
-    cancels    the caller is cancelled during the call: the call takes effect or fails as above, but
-               the program gets the cancellation and learns neither result nor error
+A `SimulatedFault` is one of these:
+  * An error (`code`). The call fails without an effect, with two exceptions. A write may first
+    return after `keep` bytes, and the next write then fails. A failed fsync may lose the data that
+    was not yet durable, as `loss` says.
+  * A short read or write (`keep`, with `code` 0). It transfers fewer bytes, and reports no error.
+  * A cancellation (`cancels`). The call succeeds or fails as above, but the caller gets the
+    cancellation, and learns neither the result nor the error.
 
-Why the engine must survive each of them: requirement F2, and W9 for failed syncs. A file system
-that reports a lost write only at the *next* sync (ext4 with data=journal, crash-semantics §6) lies
-at the first one: that is the tier of lying flushes (`crash/models.py`), which no program can
-survive.
+Real systems do all of these, so the engine must survive them (F2, W9). Some file systems, such as
+ext4 with data=journal, report a lost write only at the *next* fsync. No program can survive that,
+so it is left to the file-system models with lying flushes (`crash/models.py`).
 """
 
 from __future__ import annotations
@@ -25,33 +24,33 @@ NEVER = 1 << 62
 
 
 class Loss(enum.Enum):
-    """What a failed sync does to what was dirty."""
+    """What a failed fsync does to the data that was not yet durable."""
 
-    KEPT = "kept"  # still dirty: a later sync writes it
-    CLEAN = "clean"  # counted as clean: the cache shows it, no later sync writes it (ext4, xfs)
-    REVERTED = "reverted"  # gone from the cache too (btrfs)
+    KEPT = "kept"  # The data stays dirty, so a later fsync writes it.
+    CLEAN = "clean"  # The cache still shows the data, but no fsync will write it (ext4, xfs).
+    REVERTED = "reverted"  # The data disappears from the cache too (btrfs).
 
 
 class Lasting(enum.Enum):
-    """How long a fault lasts."""
+    """How long an injected error lasts."""
 
     ONCE = "once"
-    CALL = "call"  # every later call of the same name as well
-    ALL = "all"  # every later call
+    CALL = "call"  # Every later call with the same name fails too.
+    ALL = "all"  # Every later call fails too.
 
 
 @dataclass(frozen=True, slots=True)
 class SimulatedFault:
-    """One fault of one process."""
+    """One error that is injected into one process."""
 
     at: int
-    """The number of the call that it strikes, from 1, counted per process."""
+    """The number of the call that fails. Each process counts its calls from 1."""
     code: int = 0
     keep: int = 0
     lasting: Lasting = Lasting.ONCE
     loss: Loss = Loss.CLEAN
     lost: int = -1
-    """Which dirty units or names a sync loses: a bit for each in order, -1 for all."""
+    """A bit mask of the dirty blocks or names that a failed fsync loses. -1 means all of them."""
     cancels: bool = False
 
     def __str__(self) -> str:
@@ -86,10 +85,10 @@ CALL_ERRORS: dict[str, tuple[int, ...]] = {
     "list_dir": (*_PATH, errno.EMFILE, errno.ENFILE),
     "sleep": (),
 }
-"""Every error that a call of the port can give for reasons outside the program (F2)."""
+"""Each call of the port can return these errors for reasons outside the program (F2)."""
 
 SHORT_CALLS = frozenset(("read", "append", "overwrite"))
-"""Calls that may do less than they were asked to."""
+"""These calls may transfer fewer bytes than they were asked to."""
 
 SYNC_CALLS = frozenset(("fsync", "fsync_dir"))
-"""Calls whose failure may lose what was dirty."""
+"""If one of these calls fails, data that was not yet durable may be lost."""

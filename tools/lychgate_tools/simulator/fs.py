@@ -1,12 +1,10 @@
-"""`SimFs`: the engine's `Fs` port on a simulated disk, one object per process.
+"""`SimFs` implements the engine's port `Fs` on a simulated disk. Each process has its own.
 
-Rules of this file
-  * A method checks three things in this order: is the process alive, does a fault strike this call,
-    would the system reject it. Only then it changes anything.
-  * Randomness and process ids are functions of the boot, the process and a count, so that a run is
-    the same every time and two processes never draw the same bytes.
-  * `sleep` moves no clock: what a run writes must not depend on who waited for whom. The clock is
-    moved by the run.
+Before a method changes anything, it checks that the process is alive, that no error is injected
+into this call, and that a real system would accept the call.
+
+Runs must be repeatable. Random bytes therefore depend only on the boot, the process and a counter.
+`sleep` does not move the clock, because what a run writes must not depend on who waited for whom.
 """
 
 from __future__ import annotations
@@ -42,19 +40,19 @@ class SimFs:
         self._alive = True
         self._fault: SimulatedFault | None = None
         self._strikes_at = NEVER
-        self._looks_at = NEVER  # calls before this one need no second look
+        self._looks_at = NEVER  # Calls with a lower number skip the checks in `_enter`.
         self.struck = ""
-        """The call that the fault has struck, empty as long as it has not."""
+        """The name of the call into which the error was injected, or "" before that call."""
         self.calls = 0
         self.seen: set[int] = set()
-        """Inodes whose bytes or size this process has looked at."""
+        """The inodes whose bytes or size this process has read."""
         self._on_call: Callable[[str, int], None] | None = None
         machine.processes.append(self)
 
     # --- the life of a process ------------------------------------------------------------------
 
     def inject(self, fault: SimulatedFault | None) -> None:
-        """Let one fault strike this process."""
+        """Arrange that a later call of this process fails."""
         self._fault = fault
         self._strikes_at = NEVER if fault is None else fault.at
         self._looks_at = min(self._looks_at, self._strikes_at)
@@ -62,16 +60,16 @@ class SimFs:
 
     @property
     def awaits_fault(self) -> bool:
-        """Whether a fault was injected and has not struck yet."""
+        """Return True if an error is to be injected, and its call has not come yet."""
         return self._fault is not None and not self.struck
 
     def kill(self) -> None:
-        """SIGKILL: descriptors are closed, locks are freed, and nothing else happens."""
+        """Act as SIGKILL does: close the descriptors, release the locks, and do nothing else."""
         self.end()
         self.close_all()
 
     def fork(self, closes: bool = True) -> SimFs:
-        """A child with copies of all descriptors; `closes`: its at-fork hook drops them at once."""
+        """Return a child process. It shares our descriptors unless it `closes` them at the fork."""
         child = SimFs(self._machine)
         if not closes:
             for fd, description in self._fds.items():
@@ -86,21 +84,21 @@ class SimFs:
 
     @property
     def is_cancelled(self) -> bool:
-        """Whether the caller was cancelled during the last call."""
+        """Return True if the caller was cancelled during the last call."""
         fault = self._fault
         return fault is not None and fault.cancels and self.calls == fault.at
 
     @property
     def faulty(self) -> bool:
-        """Whether a fault was injected."""
+        """Return True if an error was or will be injected into this process."""
         return self._fault is not None
 
     def has(self, description: object) -> bool:
-        """Whether a description is open here."""
+        """Return True if this process has a descriptor for this open file description."""
         return any(found is description for found in self._fds.values())
 
     def descriptors(self) -> dict[int, Description]:
-        """What is open here, for code that looks at a run."""
+        """Return the open descriptors, so that a test or a page can show them."""
         return dict(self._fds)
 
     def path_of(self, fd: int) -> str:
@@ -108,11 +106,11 @@ class SimFs:
         return self._fds[fd].path if fd in self._fds else ""
 
     def open_descriptors(self) -> int:
-        """How many descriptors are open: none may leak."""
+        """Return the number of open descriptors, so that a test can find a leak."""
         return len(self._fds)
 
     def _enter(self, name: str, size: int = 0) -> SimulatedFault | None:
-        """Count a call; the fault that strikes it, unless it simply fails the call."""
+        """Count a call. Raise its injected error, or return one that the method must apply."""
         calls = self.calls = self.calls + 1
         if calls < self._looks_at:
             return None
@@ -123,12 +121,12 @@ class SimFs:
         return None if calls < self._strikes_at else self._strike(name)
 
     def end(self) -> None:
-        """The machine is gone: every later call is rejected."""
+        """Make every later call raise `Crashed`."""
         self._alive = False
         self._looks_at = 0
 
     def listen(self, on_call: Callable[[str, int], None]) -> None:
-        """Be told of every call and of the bytes that it moves."""
+        """Call `on_call` with the name and the number of bytes of every later call."""
         self._on_call = on_call
         self._looks_at = 0
 
@@ -161,7 +159,7 @@ class SimFs:
     def open(self, path: str, mode: OpenMode) -> int:
         self._enter("open")
         if self.is_cancelled:
-            raise CancelledError  # before the call: nobody could close what it was not given
+            raise CancelledError  # Nothing is opened, because the caller could never close it.
         if len(self._fds) >= _FDS_MAX:
             raise failure(errno.EMFILE, path)
         description = self._machine.open(path, mode)
@@ -177,7 +175,7 @@ class SimFs:
         del self._fds[fd]
         self._machine.release(description)
         if fault is not None and fault.code:
-            raise failure(fault.code)  # the descriptor is gone all the same
+            raise failure(fault.code)  # As on Linux, the descriptor is closed despite the error.
 
     # --- bytes ----------------------------------------------------------------------------------
 
@@ -202,7 +200,7 @@ class SimFs:
         if fault is not None:
             data = data[: fault.keep]
         at = description.position if offset is None else offset
-        if description.appends:  # as Linux has it: O_APPEND overrules the offset
+        if description.appends:  # As on Linux, O_APPEND overrides the offset.
             at = len(description.node.data)
         self._disk.write(description.node.number, at, data)
         if offset is None:
@@ -224,7 +222,7 @@ class SimFs:
             self._fail_sync(node, fault)
         self._disk.sync(Scope.FILE, node.number)
         if not self._leads_to(description.path, node):
-            raise failure(errno.ESTALE, description.path)  # somebody else deleted or moved it (D37)
+            raise failure(errno.ESTALE, description.path)  # The file was deleted or moved (D37).
 
     def _fail_sync(self, node: Node, fault: SimulatedFault) -> None:
         disk = self._disk
@@ -304,7 +302,7 @@ class SimFs:
         return sorted(self._machine.directory(path).entries)
 
     def sleep(self, seconds: float) -> None:
-        with suppress(OSError):  # a fault is placed by its number, and a sleep cannot fail
+        with suppress(OSError):  # An injected error may fall on this call, but a sleep cannot fail.
             self._enter("sleep")
 
     # --- facts ----------------------------------------------------------------------------------
@@ -316,7 +314,7 @@ class SimFs:
         return self._machine.clock
 
     def elapsed(self) -> float:
-        """The monotonic clock: it began at another moment, and nobody sets it."""
+        """Return a monotonic clock, which has another origin and ignores changes to `now`."""
         return self._machine.clock - self._machine.wrong - _MONOTONIC_BEGAN
 
     def random(self, size: int) -> bytes:

@@ -27,10 +27,10 @@ def judge(
     owned: frozenset[str] | None,
     cache_was_lost: bool,
 ) -> str:
-    """Note that a call has returned; what is wrong with its result, empty when nothing is.
+    """Tell the oracle that a call has returned. Return what is wrong with its result, or "".
 
-    `owned` are the tasks that the worker surely owns, None for all; `cache_was_lost` says that a
-    failed sync has taken back what the kernel had.
+    `owned` are the tasks that the worker certainly owns, or None if it owns all. `cache_was_lost`
+    is True if a failed fsync has dropped data from the page cache.
     """
     if call.kind in ("list", "find", "remove"):
         oracle.finish(change, ACKED)
@@ -41,7 +41,7 @@ def judge(
         text = oracle.check_tasks(tasks, cache_was_lost, owned, since)
         worker.shown = frozenset(key for key, _ in tasks)
     sure = call.kind != "done" or owned is None or call.key in owned
-    oracle.finish(change, ACKED if sure else MAYBE)  # removing a task of others does nothing
+    oracle.finish(change, ACKED if sure else MAYBE)  # Removing another worker's task does nothing.
     if call.kind in ("task", "done"):
         oracle.written(change, worker.fs.elapsed())
     if call.kind == "task":
@@ -51,7 +51,7 @@ def judge(
     if call.kind == "open":
         worker.opened = oracle.time
     if call.kind == "close":
-        worker.owned.clear()  # the next worker may take the file over
+        worker.owned.clear()  # Another worker may adopt the WAL now.
         worker.shown = frozenset()
         if count := worker.fs.open_descriptors():
             return text or f"descriptor-leak: {count} open after close"
@@ -77,8 +77,10 @@ def _judge_dead(
 
 
 def owned_twice(workers: Sequence[SimulatedProcess], worker: SimulatedProcess) -> str:
-    """Two living processes that both show a task which neither of them added: a file left behind
-    was taken over twice (W11). A death or failure in a merge may do that (W12)."""
+    """Report a task that two living workers have both adopted from one WAL (W11), or return "".
+
+    That is allowed after a kill or an injected error, which may interrupt an adoption (W12).
+    """
     if any(one.fs.faulty or not one.alive for one in workers):
         return ""
     for other in workers:

@@ -1,12 +1,11 @@
-"""One simulated disk and the machine around it: paths, open descriptions, locks, clock, boot id.
+"""Simulates the machine around a disk: its paths, open files, locks, clock and boot id.
 
-Rules of this file
-  * What a call does to bytes and names is the recorder's business; what it rejects, and whom a
-    descriptor or a lock belongs to, is this file's. Source: the Linux manual pages.
-  * A descriptor is bound to an inode, never to a path. A lock belongs to an open file description,
-    which a fork shares; it stays with its inode through rename and unlink.
-  * A machine that has crashed rejects every later call with `Crashed`, which no program catches by
-    accident: clean-up code cannot run.
+The `Recorder` applies each call to the bytes and the names. This file decides which calls are
+rejected, and who owns a descriptor or a lock. It follows the Linux manual pages: a descriptor
+refers to an inode and not to a path, and a lock belongs to an open file description. A fork
+therefore shares a lock, and a lock stays with its inode through a rename or an unlink.
+
+After a crash, every call raises `Crashed`, so that clean-up code has no effect.
 """
 
 from __future__ import annotations
@@ -29,11 +28,11 @@ from lychgate_conformance.crash.state import CrashState, crash_state_of
 
 
 class Crashed(BaseException):
-    """The process or the machine is gone: nothing that it does has an effect any more."""
+    """The process or the machine has crashed, so its calls no longer have an effect."""
 
 
 class Description:
-    """An open file description: shared by descriptors that a fork has copied."""
+    """An open file description, which the descriptors that a fork has copied share."""
 
     __slots__ = ("node", "path", "writes", "appends", "position", "references")
 
@@ -64,14 +63,14 @@ class Machine(MountedDisk):
     ) -> None:
         super().__init__((crash_state or crash_state_of({})).mount(unit))
         self.boot = boot
-        self.clock = 1_700_000_000.0  # the wall clock; only the run moves it
-        self.wrong = 0.0  # how far somebody has set it ahead, below 0: back
+        self.clock = 1_700_000_000.0  # This is the wall clock, which only the run moves.
+        self.wrong = 0.0  # The wall clock was set ahead by this much, or back if it is negative.
         self.processes: list[MachineProcess] = []
         self.locks: dict[int, Description] = {}
         self.pids = 0
 
     def crash(self) -> None:
-        """The host is gone: no process can do anything any more."""
+        """Cut the power, which ends every process."""
         for process in self.processes:
             process.end()
 
@@ -80,7 +79,7 @@ class Machine(MountedDisk):
         return 100 + self.pids
 
     def has_dir(self, path: str) -> bool:
-        """Whether a path names a directory."""
+        """Return True if the path names a directory."""
         try:
             return self.directory(path).kind is OpKind.DIR
         except OSError:
@@ -100,13 +99,13 @@ class Machine(MountedDisk):
             raise failure(errno.EEXIST, path)
         node = disk.nodes[inode]
         if node.kind is OpKind.LINK:
-            raise failure(errno.ELOOP, path)  # O_NOFOLLOW
+            raise failure(errno.ELOOP, path)  # The real port opens files with O_NOFOLLOW.
         if node.kind is OpKind.DIR:
             raise failure(errno.EISDIR, path)
         return Description(node, mode, path)
 
     def release(self, description: Description) -> None:
-        """One descriptor of a description is gone; with the last one goes its lock."""
+        """Close one descriptor of a description. Closing the last one releases its lock."""
         description.references -= 1
         if description.references == 0:
             number = description.node.number
@@ -114,7 +113,7 @@ class Machine(MountedDisk):
                 del self.locks[number]
 
     def directory(self, path: str) -> Node:
-        """The directory that a path names, symlinks followed."""
+        """Return the directory that a path names, following symlinks."""
         node = self.look_up(path)
         if node is not None and node.kind is OpKind.LINK:
             node = self.look_up(self.resolve(path))
@@ -126,7 +125,7 @@ class Machine(MountedDisk):
 
 
 def dirty_names(disk: Recorder, directory: int) -> list[str]:
-    """The names of a directory that changed since it was last synced or failed to be."""
+    """Return the names in a directory that have changed since its last fsync, failed or not."""
     ops = [op for op in since_sync(disk, directory) if isinstance(op, EntryOp)]
     here = [op for op in ops if directory in (op.parent, entry_of(op)[0])]
     return sorted({name for op in here for name in names_of(op)})

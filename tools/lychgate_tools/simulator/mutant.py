@@ -1,13 +1,10 @@
-"""Mutants of the engine: a few replaced pieces of source, put in place while a run lasts.
+"""Puts a deliberate bug into the engine for as long as a run lasts. The result is a *mutant*.
 
-Rules of this file
-  * A mutant says which function it changes, which text stands there, and what stands there instead
-    (`engine_mutants.txt`). The text must be there exactly once. If the engine has changed,
-    `LookupError` says which mutant fell behind.
-  * Only code is exchanged (`__code__`): classes, modules and constants stay the same objects, so
-    that everything else, the simulator included, goes on as it is. Clean-up puts the old code back.
-  * A mutant is a target like any other: the simulator explores it with the parts, the oracle and
-    the crash states that it has for the engine, and knows nothing of what was changed.
+`engine_mutants.txt` names a function, a piece of its source, and the replacement. The piece must
+occur exactly once. If the engine has changed, `LookupError` says which mutant no longer fits.
+
+Only the function's `__code__` is replaced. Classes, modules and constants stay the same objects, so
+the simulator explores a mutant exactly as it explores the engine, without knowing what was changed.
 """
 
 from __future__ import annotations
@@ -29,7 +26,7 @@ from lychgate_tools.ui import named
 
 @dataclass(frozen=True, slots=True)
 class EngineMutant:
-    """One injected fault, and what is known to show it."""
+    """One deliberate bug, and the run that is known to show it."""
 
     name: str
     about: str
@@ -39,16 +36,16 @@ class EngineMutant:
     """The part of the campaign that shows it."""
     workload: str = ""
     like: str = ""
-    """The negative model of the spec that it embodies, where there is one."""
+    """The model of the specification that has the same bug, if there is one."""
     focus: tuple[str, ...] = ()
-    """The steps before which the run is preempted, killed or made to fail; empty for all."""
+    """The run is preempted, killed or made to fail only before these steps, if any are given."""
     closes_at_fork: bool = True
     finds: str = ""
     """How the run of `part` and `workload` must fail. Another failure does not kill the mutant."""
 
 
 def read_mutants(path: Path) -> Iterator[EngineMutant]:
-    """The mutants of a file such as `engine_mutants.txt`, whose head says how it is written."""
+    """Yield the mutants of a file. The header of `engine_mutants.txt` describes the format."""
     for name, about, test, edits in read_patches(path.read_text(encoding="utf-8")):
         said = dict(line.split(" ", 1) for line in test)
         run, _, focus = said["run"].partition(" before ")
@@ -59,19 +56,19 @@ def read_mutants(path: Path) -> Iterator[EngineMutant]:
 
 
 MUTANTS = tuple(read_mutants(Path(__file__).with_name("engine_mutants.txt")))
-"""Every mutant of the engine."""
+"""These are all mutants of the engine."""
 
 
 def find_mutant(name: str) -> EngineMutant:
-    """The mutant of this name; UserError when there is none."""
+    """Return the mutant with this name, or raise UserError."""
     return named("mutant", name, {it.name: it for it in MUTANTS})
 
 
 @contextmanager
 def injected(mutant: EngineMutant) -> Iterator[None]:
-    """The engine with the mutant's code in the place of its own."""
+    """Replace the engine's code by the mutant's, and restore it afterwards."""
     for name in STARTS:
-        find_start(name)  # they are cached, so the sound engine must write them
+        find_start(name)  # The starting files are cached, so the correct engine must write them.
     changed = [(function, function.__code__, code) for function, code in codes_of(mutant)]
     try:
         for function, _, code in changed:
@@ -84,16 +81,16 @@ def injected(mutant: EngineMutant) -> Iterator[None]:
 
 @cache
 def codes_of(mutant: EngineMutant) -> tuple[tuple[FunctionType, CodeType], ...]:
-    """The functions that a mutant changes, each with its changed code.
+    """Return the functions that a mutant changes, each with its changed code.
 
-    Raises LookupError when the mutant does not fit the engine any more.
+    Raises LookupError if the mutant no longer fits the engine.
     """
     found = []
     for where in dict.fromkeys(edit.function for edit in mutant.edits):
         module_name, _, name = where.partition(":")
         module = importlib.import_module(f"lychgate.{module_name}")
         try:
-            function = inspect.unwrap(attrgetter(name)(module))  # behind `contextmanager`
+            function = inspect.unwrap(attrgetter(name)(module))  # It may be a `contextmanager`.
             old, first = inspect.getsourcelines(function)
             new = patched("".join(old), (it for it in mutant.edits if it.function == where))
         except AttributeError:
@@ -103,17 +100,17 @@ def codes_of(mutant: EngineMutant) -> tuple[tuple[FunctionType, CodeType], ...]:
         lines = inspect.getsource(module).splitlines(keepends=True)
         lines[first - 1 : first - 1 + len(old)] = [new]
         code = _code(compile("".join(lines), str(module.__file__), "exec"), name)
-        assert code.co_freevars == function.__code__.co_freevars, "the same cells"
+        assert code.co_freevars == function.__code__.co_freevars, "a patch changed the closure"
         found.append((function, code))
     return tuple(found)
 
 
 def _code(code: CodeType, name: str) -> CodeType:
-    """The code of a function or method in a module's code."""
+    """Find the code of a function or a method in the code of its module."""
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
             if constant.co_qualname == name:
                 return constant
             if name.startswith(f"{constant.co_qualname}."):
                 return _code(constant, name)
-    raise LookupError(f"no code of {name}")
+    raise LookupError(f"the module has no function {name}")

@@ -1,13 +1,12 @@
-"""Searching for mutants: which of them the simulator kills, how, and after how much work.
+"""Finds out which mutants the simulator catches, how, and after how much work.
 
-    led     a mutant's own part and workload: the run that is known to show it
-    free    all parts of the campaign in order, a share of the budget each, without a hint
+A *led* search explores only the workload that is known to show the mutant, and accepts only the
+kind of finding that the mutant names. A *free* search explores the whole campaign without that
+hint, and accepts any violated guarantee. It does not accept an unexpected exception, because a
+patch with a wrong name or signature raises one as well.
 
-A led run kills a mutant only with the kind of finding that the mutant names. A free search accepts
-any violated guarantee, but no unexpected exception, because a patch with a wrong name or signature
-raises one as well. A mutant that neither shows is a survivor: either the simulator is blind there,
-or the mutant changes nothing that anybody was promised. The engine without a fault must survive
-the same runs (`control`).
+A mutant that is not caught *survives*: either the simulator has a blind spot, or the mutant breaks
+no guarantee. As a control, the correct engine must pass the same runs.
 """
 
 from __future__ import annotations
@@ -29,11 +28,11 @@ _SHRINK_S = 6.0
 
 @dataclass(frozen=True, slots=True)
 class Kill:
-    """What became of one mutant."""
+    """The result of the search for one mutant."""
 
     mutant: EngineMutant
     finding: EngineFinding | None
-    """None for a survivor."""
+    """This is None if the search found nothing."""
     part: str
     """The part of the campaign that showed it, or the last one that was tried."""
     led: bool
@@ -43,14 +42,14 @@ class Kill:
 
     @property
     def is_killed(self) -> bool:
-        """Whether the finding shows the mutant's bug, and not some other failure."""
+        """Return True if the finding shows the mutant's bug, and not some other failure."""
         if self.finding is None or "unexpected-error" in self.finding.text:
             return False
         return not self.led or self.finding.kind == self.mutant.finds
 
     @property
     def tool(self) -> str:
-        """Which check of the simulator noticed it."""
+        """Return which check of the simulator caught the mutant."""
         if self.finding is None:
             return ""
         plan, last = self.finding.plan, self.finding.plan.phases[-1]
@@ -61,26 +60,26 @@ class Kill:
         elif last.state is not None:
             what = "host crash" if len(plan.phases) == 1 else "second host crash"
         else:
-            what = "restart" if last.how == "kill" else "answers and locks"
-        return what if plan.fault is None else f"{what}, call failed"
+            what = "restart" if last.how == "kill" else "results and locks"
+        return what if plan.fault is None else f"{what}, injected error"
 
 
 def led(mutant: EngineMutant, target: str = "") -> Kill:
     """Explore the run that is known to show a mutant, without a time limit."""
     part, focus = find_part(mutant.part), frozenset(mutant.focus)
-    turns = max(part.bounds.preemptions, len(focus))  # one at each step at which the run turns
+    turns = max(part.bounds.preemptions, len(focus))  # Each step in focus may need a preemption.
     bounds = replace(part.bounds, focus=focus, preemptions=turns)
     part = replace(part, bounds=bounds, only=parse_workload(mutant.workload), length_max=1)
     return _search(mutant, [part], Search(target=target or mutant.name), math.inf)
 
 
 def control(mutant: EngineMutant) -> EngineFinding | None:
-    """What the engine without the fault shows in the same run: nothing, if all is well."""
+    """Explore the mutant's run with the correct engine. Return its finding, which must be None."""
     return led(mutant, ENGINE).finding
 
 
 def free(mutant: EngineMutant, seconds: float, seed: int = 1) -> Kill:
-    """All parts in order, each with its share of the seconds, until one shows the mutant."""
+    """Explore all parts in order, each with a share of the time, until one shows the mutant."""
     return _search(mutant, PARTS, Search(seed=seed, target=mutant.name), seconds)
 
 
@@ -100,7 +99,7 @@ def _search(
 
 
 def shrunk(kill: Kill, seconds: float = _SHRINK_S) -> Kill:
-    """The kill with the smallest finding of its kind that these seconds give."""
+    """Return the result with the smallest finding of its kind that can be found in this time."""
     if kill.finding is None:
         return kill
     part = find_part(kill.part)

@@ -1,18 +1,15 @@
-"""What was done in a run and what is known of it, kept next to it; what may be seen of the WAL.
+"""Records the calls of a run, and decides which tasks the WAL may show afterwards.
 
-    acknowledged   must hold from then on, through any crash that the guarantee covers
-    in flight      may or may not have happened
-    failed         definite: has not happened; indefinite: may have happened
-    all else       must not have changed
+An acknowledged change must survive every crash that its guarantee covers. A change that is still
+running, or that failed with an indefinite error, may have happened or not. A change that failed
+with a definite error has not happened. Nothing else may have changed.
 
-Rules of this file
-  * A record is (id, serial): every write of a run has a serial of its own.
-  * On the dead tasks the suite's oracle decides (`dead_history`); what is kept here is what was
-    done, and when.
-  * On the tasks of the WAL an interval rule decides, for several processes may hold one id (W12):
-    a read that overlaps a change may show either.
-  * The WAL is durable at the ack with frequency 0, else at the next sync that is acknowledged;
-    the end of a process loses nothing acknowledged in either case (W3).
+Each write of a run has a serial number of its own, so a record is the pair (id, serial).
+
+For dead tasks, this file only records the calls, and `dead_history` judges them. For the WAL it
+judges by intervals, because several processes may hold one id (W12): a read that overlaps a change
+may show the task before or after it. With `fsync_frequency` 0, a change of the WAL is durable once
+it is acknowledged, and otherwise after the next sync. A kill loses no acknowledged change (W3).
 """
 
 from __future__ import annotations
@@ -24,7 +21,7 @@ from operator import attrgetter
 from lychgate_conformance.oracle.tasks import Did
 
 Record = tuple[str, int]
-"""Task id and serial."""
+"""A record is a task id and the serial number of its write."""
 
 FLIGHT, ACKED, MAYBE, NO = "in flight", "acknowledged", "indefinite", "definite failure"
 
@@ -33,7 +30,7 @@ OPEN_END = 1 << 60
 
 @dataclass(slots=True)
 class Change:
-    """One operation and what is known of it. Times count events."""
+    """One operation and what is known about it. `start` and `end` count events, not seconds."""
 
     start: int
     end: int = OPEN_END
@@ -44,14 +41,14 @@ class Change:
     removes: bool = False
     durable: bool = False
     handoff: bool = False
-    """A removal that is the second half of moving a task elsewhere (U3, U4)."""
+    """This is True for a removal that finishes the move of a task to the other store (U3, U4)."""
     foreign: bool = False
-    """A task written by a worker that may not own what was there under its id: anything goes."""
+    """This is True if another worker may own the task's id. Any version may then be visible."""
     count: int | None = None
-    """What a removal of dead tasks returned."""
+    """The count that a removal of dead tasks returned."""
 
     def copy(self) -> Change:
-        """The same, three times as fast as `dataclasses.replace`: a run makes millions of them."""
+        """Return a copy. A run makes millions, and this is faster than `dataclasses.replace`."""
         return Change(*_FIELDS(self))
 
 
@@ -59,7 +56,7 @@ _FIELDS = attrgetter(*(field.name for field in fields(Change)))
 
 
 class StoreOracle:
-    """The state of one run. `clone` before going on in two directions."""
+    """The calls of one run. Use `clone` to continue a run in two different ways."""
 
     def __init__(self, dead: Sequence[Record], tasks: Sequence[Record], frequency: float) -> None:
         self.time = 0
@@ -73,12 +70,12 @@ class StoreOracle:
             key: [Change(-1, -1, ACKED, serial, durable=True)] for key, serial in tasks
         }
         self.reads: list[Did] = []
-        """Lists and finds of dead tasks that have returned."""
+        """The calls of `list_dead_tasks` and `find_dead_task` that have returned."""
         self.host_crash = 0
-        """When the host crashed last."""
-        self.moved: dict[str, str] = {}  # a dead task's id to the id it is retried under
+        """The time of the last power cut."""
+        self.moved: dict[str, str] = {}  # This maps a retried dead task to its successor's id.
         self.possible: dict[bool, frozenset[tuple[Record, ...]]] = {}
-        """Remembered until the next event: what the store may hold, with binding reads or not."""
+        """This caches what the store may hold, with and without binding reads."""
 
     def clone(self) -> StoreOracle:
         other = StoreOracle((), (), self.frequency)
@@ -125,21 +122,20 @@ class StoreOracle:
         return Change(self._now())
 
     def finish(self, change: Change, status: str) -> None:
-        """An operation returned or raised."""
+        """Record that an operation has returned or raised."""
         change.end, change.status = self._now(), status
         if status == ACKED and self.frequency == 0:
             change.durable = True
 
     def synced(self, sync: Change, worker: int = 0, since: int = 0) -> None:
-        """A sync (or close) of a worker was acknowledged: what that worker was told before it began
-        (and since some time) is durable."""
+        """Record a sync or a close, which makes the worker's changes after `since` durable."""
         for changes in self.tasks.values():
             for change in changes:
                 if change.status == ACKED and since <= change.end < sync.start:
                     change.durable = change.durable or change.worker == worker
 
     def happened(self, event: str) -> None:
-        """After somebody deleted the WAL nothing is promised of what was said before (D37)."""
+        """Record an event. If the WAL was deleted, earlier changes may be lost (D37)."""
         if event != "lose-wal":
             return
         self._now()
@@ -148,9 +144,11 @@ class StoreOracle:
                 change.status = MAYBE if change.status == ACKED else change.status
 
     def written(self, change: Change, clock: float) -> None:
-        """A change of the WAL was acknowledged at this time. When the batch was past due, the call
-        has made it durable before it returned (W3). It says nothing of the change itself: a
-        rotation may have made the batch durable before, and this change begins the next one."""
+        """Record the time at which a change of the WAL was acknowledged.
+
+        If an fsync was overdue, the call has made the earlier changes durable (W3). This change
+        need not be durable, because a rotation may have synced the others just before it.
+        """
         change.clock = clock
         batch = [
             other
@@ -164,18 +162,18 @@ class StoreOracle:
                 other.durable = True
 
     def crash(self) -> None:
-        """Everything in flight is cut off."""
+        """Record a crash, after which each running operation may have happened or not."""
         now = self._now()
         for change in self._changes():
             if change.status == FLIGHT:
                 change.end, change.status = now, MAYBE
 
     def rebooted(self) -> None:
-        """What follows runs after a crash of the host: earlier reads bind no more (D34)."""
+        """Record a reboot, after which records that earlier reads showed may be gone (D34)."""
         self.host_crash = self._now()
 
     def signature(self) -> tuple[object, ...]:
-        """Equal for equal pasts: who did what, and in which order."""
+        """Return a value that is equal for runs with the same calls in the same order."""
         return (
             tuple((c.start, c.end, c.status, c.durable, c.clock) for c in self._changes()),
             tuple((read.begun, read.ended) for read in self.reads),
@@ -189,7 +187,7 @@ class StoreOracle:
     # --- the dead-task store ----------------------------------------------------------------------
 
     def must_hold(self, key: str) -> bool:
-        """Whether a record of an id is there for sure, or has been handed on."""
+        """Return True if a dead task must still exist, unless it was requeued."""
         ends = [it.end for it in self.removals.get(key, ()) if it.status != NO and not it.handoff]
         adds = [add for (task_id, _), add in self.adds if task_id == key and add.status == ACKED]
         return any(all(end < add.start for end in ends) for add in adds)
@@ -203,7 +201,7 @@ class StoreOracle:
         owned: frozenset[str] | None = None,
         since: int = OPEN_END,
     ) -> str:
-        """The live tasks (of all ids, or of the ids that the reader owns), read since some time."""
+        """Return what is wrong with the waiting tasks that a read has shown, or ""."""
         keys = [key for key, _ in shown]
         if len(set(keys)) != len(keys):
             return f"duplicate-task: {max(keys, key=keys.count)}"
@@ -221,7 +219,7 @@ class StoreOracle:
     def _task_states(
         self, key: str, host_crashed: bool, since: int = OPEN_END, handoffs: bool = True
     ) -> set[int | None]:
-        """The serials that a task may have, None for absent."""
+        """Return the serials that a task may have. None means that it may be absent."""
         changes = [
             change
             for change in self.tasks.get(key, ())
@@ -247,7 +245,7 @@ class StoreOracle:
     def check_custody(
         self, dead: Sequence[Record], tasks: Sequence[Record], host_crashed: bool
     ) -> str:
-        """A task on its way from one store to the other is in one of them (U3, U4)."""
+        """Report a task that was lost on its way between the two stores (U3, U4), or return ""."""
         places = {key for key, _ in tasks} | {key for key, _ in dead}
         for key in self.tasks:
             handed = any(change.handoff for change in self.tasks[key])
@@ -260,7 +258,7 @@ class StoreOracle:
         return ""
 
     def _is_kept(self, key: str, places: set[str]) -> bool:
-        """Whether an id is in a store, or was taken out for good, or its successor is or was."""
+        """Return True if a task or its successor is in a store, or was removed on purpose."""
         if key in places:
             return True
         ends = [c for c in self.tasks.get(key, ()) if c.removes] + self.removals.get(key, [])

@@ -1,11 +1,11 @@
-"""A plan: everything that fixes one run, as a value with a text form that replays it.
+"""A plan holds everything that determines one run. `lychgate replay` takes its JSON form:
 
     {"target": …, "model": …, "workload": …, "setting": {…}, "fault": […],
      "phases": [[choices, crash state, how], …]}
 
-A phase is a list of choices and how it ended: with a host crash that left the crash state of this
-digest, with the end of all processes (`kill`), or by the violation itself (neither). The target is
-`engine` or the name of a mutant. The setting holds what differs from its defaults.
+A phase is a list of choices and an ending. It ends with a power cut that left the crash state with
+this digest, with a kill of all processes (`kill`), or with the violation itself. The target is
+`engine` or the name of a mutant. The setting lists only the values that differ from the defaults.
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ class Setting:
 
     kills: int = 0
     revive: str = ""
-    """Steps of a new process after a kill."""
+    """The steps of a new process after a kill."""
     second: str = "list,pending,add:z,list"
-    """Steps of the first process after a host crash that a second one follows."""
+    """The steps of the first process between a power cut and a second one."""
     attempts: int = ATTEMPTS
-    """On the lock of the dead-task store, before it times out."""
+    """The number of attempts on the lock of the dead-task store before a call times out."""
     rotate: int = ROTATE_NEVER
-    """The size in bytes from which on a WAL file is rotated."""
+    """The size in bytes at which a WAL is rotated."""
     images_max: int = 50_000
     torn_max: int = 4096
     sample: int = 2_000
@@ -60,7 +60,7 @@ class RunPlan:
     setting: Setting = Setting()
 
     def engine(self) -> SimulatedEngine:
-        """The target with the limits of the setting; UserError when there is no such mutant."""
+        """Return the target with this plan's limits. Raises UserError for an unknown mutant."""
         return SimulatedEngine(self.target, self.setting.attempts, self.setting.rotate)
 
     def then(self, phase: RunPhase) -> RunPlan:
@@ -87,7 +87,7 @@ class RunPlan:
 
 
 def parse_plan(text: str) -> RunPlan:
-    """The plan behind its text; ValueError when it is none."""
+    """Parse the JSON form of a plan. Raises ValueError."""
     try:
         fields = json.loads(text)
         fault = fields["fault"]
@@ -103,11 +103,12 @@ def parse_plan(text: str) -> RunPlan:
             Setting(**fields.get("setting", {})),
         )
     except (KeyError, TypeError, IndexError, AttributeError, json.JSONDecodeError) as error:
-        raise ValueError(f"this is no plan: {error!r}") from error
+        hint = "copy the whole JSON text that the simulator printed, with its quotes"
+        raise ValueError(f"this is not a valid plan ({error!r}); {hint}") from error
 
 
 def _packed(choices: tuple[int, ...]) -> list[object]:
-    """Runs of zeros as text, "12x" for twelve of them."""
+    """Shorten each run of zeros to a text, such as "12x" for twelve zeros."""
     found: list[object] = []
     for choice, group in groupby(choices):
         run = list(group)
@@ -123,5 +124,5 @@ def _unpacked(packed: list[object]) -> tuple[int, ...]:
         elif isinstance(item, int):
             found.append(item)
         else:
-            raise ValueError(f"no choice: {item!r}")
+            raise ValueError(f"a choice in a plan must be a number, not {item!r}")
     return tuple(found)

@@ -1,4 +1,4 @@
-"""The processes of a run, their threads, and the calls that these make on a `Disk`."""
+"""Simulates the processes of a run, their threads, and the calls that they make on a `Disk`."""
 
 from __future__ import annotations
 
@@ -53,16 +53,16 @@ class SimulatedProcess:
         self._trace = trace
         self.backend: Disk | None = None
         self.running: SimulatedThread | None = None
-        """The thread that was let run last."""
+        """The thread that ran last."""
         self.is_open = False
         self.alive = True
         self.history = 0
         self.owned: set[str] = set()
-        """Tasks that it added itself since it opened the store."""
+        """The tasks that this process has added since it opened the store."""
         self.shown: frozenset[str] = frozenset()
-        """Tasks that its last `pending_tasks` gave."""
+        """The tasks that its last call of `pending_tasks` returned."""
         self.opened = 0
-        """When the oracle saw it open the store."""
+        """The oracle's time at which it opened the store."""
 
     def open(self, frequency: float) -> None:
         self.backend = open_disk(self._port, frequency)
@@ -107,16 +107,16 @@ class SimulatedThread:
     ) -> None:
         self.number = number
         self.worker = worker
-        self.steps = steps  # each with its serial
+        self.steps = steps  # Each step comes with its serial number.
         self.calls: Calls | None = None
         self.call: FacadeCall | None = None
         self.change: Change | None = None
         self.stepped: SteppedThread | None = None  # It makes the call that is under way.
         self.step: Step | None = None
-        """The system call before which it stands. That is None while it waits for a thread."""
+        """The system call before which it has stopped, or None while it waits for a thread."""
         self.parked = False
-        self.naps = 0  # sleeps since somebody gave something back
-        self.turns = 0  # how often it went
+        self.naps = 0  # It has slept this often since a lock was released or a call ended.
+        self.turns = 0  # It was scheduled this often.
 
     @property
     def done(self) -> bool:
@@ -124,7 +124,7 @@ class SimulatedThread:
 
     @property
     def blocked_by(self) -> SystemCall | None:
-        """The call with which it waits for a lock that another thread of its process holds."""
+        """Return the call that waits for a lock of another thread in this process, if any."""
         call = self.stepped.next_call if self.stepped else None
         return call if call is not None and must_wait(call) else None
 
@@ -157,7 +157,7 @@ def started(
 ) -> tuple[Change, Callable[[], object]]:
     """Return the change by which the oracle knows a call, and the function that makes the call.
 
-    `owned` are the tasks that the worker surely owns, None for all.
+    `owned` are the tasks that the worker certainly owns, or None if it owns all.
     """
     if call.kind == "open":
         return oracle.start_read(), lambda: worker.open(oracle.frequency)

@@ -1,15 +1,13 @@
 """Recovers a store from a crash state, and caches the result by the files that recovery read.
 
-Rules of this file
-  * Recovery is: mount, open the backend, read both stores. Then the process is killed and another
-    one does the same: it must see the same (recovery is idempotent).
-  * The outcome is a function of the crash state and of the boot id. It is remembered by the names
-    of the crash state and the contents of those files that recovery looked at: a file that was
-    never read can hold anything.
-  * Parts of a crash state that are never read together are recovered apart (crash-semantics §4.3).
-    That the whole gives what its parts give is checked for the first crash states and every
-    hundredth after.
-  * A boot id that stands in the crash state's own lock file means a restart without a host crash.
+A recovery mounts the crash state, opens the backend, and reads both stores. Its process is then
+killed, and a second process must see the same, because recovery must be idempotent. If the boot id
+is the one in the lock file, the recovery follows a kill and not a power cut.
+
+The outcome depends only on the boot id, the file names, and the files that recovery read, so those
+are the key of the cache. The dead-task file and the WALs are never read together, so they are
+recovered separately. To check that assumption, the first crash states and every hundredth after
+them are also recovered as a whole.
 """
 
 from __future__ import annotations
@@ -33,15 +31,15 @@ _CHECKED = 20
 _CHECK_EVERY = 100
 
 _KNOWN_MAX = 500_000
-"""Outcomes that are remembered; beyond it memory is given back and work may be done again."""
+"""The cache of outcomes is cleared at this size, which saves memory but repeats some work."""
 
 _PIDS = 700
-"""Processes that recover have other ids, and so draw other bytes, than those of a run."""
+"""Recovering processes get ids from here on, so that their random bytes differ from a run's."""
 
 
 @dataclass(frozen=True, slots=True)
 class RecoveryOutcome:
-    """What recovery showed. `error` is empty when it ended well."""
+    """The records that a recovery showed. `error` is empty if the recovery succeeded."""
 
     dead: tuple[Record, ...]
     tasks: tuple[Record, ...]
@@ -49,7 +47,7 @@ class RecoveryOutcome:
 
 
 Key = tuple[tuple[str, ...], tuple[Content, ...]]
-"""Paths and contents."""
+"""A key consists of the paths and the contents of a crash state."""
 
 DEAD, WAL = 0, 1
 """The parts of a crash state that recovery never reads together."""
@@ -57,14 +55,14 @@ DEAD, WAL = 0, 1
 
 @lru_cache(4096)
 def part_of(path: str) -> int:
-    """Which part a path belongs to; asked of the name, not of an engine that may be a mutant."""
+    """Return the part that a path belongs to. This avoids the engine, which may be a mutant."""
     return DEAD if path.rpartition("/")[2].startswith(f"{PREFIX}dead_tasks") else WAL
 
 
 def _parts(
     paths: Sequence[str], contents: Sequence[Content]
 ) -> Iterator[tuple[list[int], tuple[str, ...]]]:
-    """The places and paths of each part. Directories belong to both."""
+    """Yield the indexes and the paths of each part. Directories belong to both parts."""
     shared = [not isinstance(it, bytes) for it in contents]
     for part in (DEAD, WAL):
         mine = [place for place, path in enumerate(paths) if shared[place] or part_of(path) == part]
@@ -72,21 +70,22 @@ def _parts(
 
 
 class Recoverer:
-    """Recovers crash states for one target, one boot id."""
+    """Recovers crash states for one target and one boot id."""
 
     def __init__(self, target: SimulatedEngine, boot: str, prefers_hidden: bool = False) -> None:
         self.target = target
         self.boot = boot
         self.prefers_hidden = prefers_hidden
         self.done = 0
-        """Recoveries that were really run."""
-        self._looks: dict[tuple[str, ...], set[tuple[int, ...]]] = {}  # the places that were read
+        """The number of recoveries that ran, and were not taken from the cache."""
+        # For each list of paths, these are the indexes of the files that recoveries have read.
+        self._looks: dict[tuple[str, ...], set[tuple[int, ...]]] = {}
         self._known: dict[tuple[object, ...], RecoveryOutcome] = {}
         self._again: dict[Key, tuple[RecoveryOutcome, frozenset[str]]] = {}
         self._wholes = 0
 
     def outcome(self, state: CrashState) -> RecoveryOutcome:
-        """What recovery shows on this crash state."""
+        """Return what a recovery shows on this crash state."""
         dead, wal = (
             self._of_part(paths, tuple(state.contents[place] for place in mine))
             for mine, paths in _parts(state.paths, state.contents)
@@ -94,7 +93,7 @@ class Recoverer:
         return joined(dead, wal)
 
     def _of_part(self, paths: tuple[str, ...], contents: tuple[Content, ...]) -> RecoveryOutcome:
-        """The outcome of a known crash state that agrees in all that was read, or a new one."""
+        """Return a cached outcome if every file that its recovery read is equal. Else recover."""
         for look in self._looks.get(paths, ()):
             if found := self._known.get((paths, look, tuple([contents[place] for place in look]))):
                 return found
@@ -107,17 +106,17 @@ class Recoverer:
         return found
 
     def once(self, state: CrashState) -> RecoveryOutcome:
-        """Recover a whole crash state a single time, without looking into memory."""
+        """Recover a whole crash state a single time, without the cache."""
         machine = Machine(state, boot=self.boot)
         machine.pids = _PIDS
         return self._open_and_read(machine)[0]
 
     def _run(self, state: CrashState) -> tuple[RecoveryOutcome, tuple[int, ...]]:
-        """The outcome, and the places of the crash state that it depends on."""
+        """Recover twice. Return the outcome, and the indexes of the files that it depends on."""
         self.done += 1
         machine = Machine(state, boot=self.boot)
         machine.pids = _PIDS
-        nodes = list(machine.disk.nodes)[1:]  # mounting makes them in the order of the paths
+        nodes = list(machine.disk.nodes)[1:]  # Mounting creates them in the order of the paths.
         first, seen = self._open_and_read(machine)
         look = {place for place, number in enumerate(nodes) if number in seen}
         if first.error:
@@ -139,9 +138,9 @@ class Recoverer:
     def outcomes(
         self, family: Family
     ) -> Iterator[tuple[RecoveryOutcome, Callable[[], CrashState]]]:
-        """The distinct outcomes of a product of crash states, each with an example.
+        """Yield the distinct outcomes of a family of crash states, each with an example.
 
-        The product of the parts' outcomes: nothing is multiplied that is not read together.
+        This combines the outcomes of the parts, which are far fewer than their crash states.
         """
         if not family.plain:
             for contents in family.combinations():
@@ -167,7 +166,7 @@ class Recoverer:
             yield joined(dead, wal), partial(self._checked, family, whole, joined(dead, wal))
 
     def _hides(self, family: Family, mine: list[int], contents: tuple[Content, ...]) -> bool:
-        """Whether some file hides bytes: the better start for a second crash (D29)."""
+        """Return True if a file has stale bytes past its end, which a second crash may expose."""
         if not self.prefers_hidden:
             return False
         slots = family.slots
@@ -176,7 +175,7 @@ class Recoverer:
     def _checked(
         self, family: Family, contents: tuple[Content, ...], outcome: RecoveryOutcome
     ) -> CrashState:
-        """An example of an outcome that is new, recovered as a whole now and then."""
+        """Return a crash state for a new outcome. Now and then, check it by a whole recovery."""
         state = family.crash_state(contents)
         self._wholes += 1
         if self._wholes <= _CHECKED or self._wholes % _CHECK_EVERY == 0:
@@ -193,7 +192,7 @@ class Recoverer:
             dead = disk.list_dead_tasks()
         except LychgateError as error:
             return RecoveryOutcome((), (), f"recovery-failed: {error!r}"), fs.seen
-        except Exception as error:  # a bug of the target, to be reported like any other violation
+        except Exception as error:  # This is a bug of the target, so it becomes a finding.
             return RecoveryOutcome((), (), f"unexpected-error: {error!r} out of recovery"), fs.seen
         finally:
             fs.kill()
@@ -205,7 +204,7 @@ class Recoverer:
 
 
 def _compared(first: RecoveryOutcome, second: RecoveryOutcome) -> RecoveryOutcome:
-    """The first outcome, or what is wrong with the second one."""
+    """Return the first outcome, with an error if the second recovery failed or differs."""
     text = ""
     if second.error:
         text = f"recovery-failed-twice: {second.error}"
@@ -216,10 +215,10 @@ def _compared(first: RecoveryOutcome, second: RecoveryOutcome) -> RecoveryOutcom
 
 def _inode(machine: Machine, path: str) -> int:
     node = machine.look_up(f"/{path}")
-    assert node is not None, "a crash state's own path"
+    assert node is not None, "the path comes from this machine's crash state"
     return node.number
 
 
 def joined(dead: RecoveryOutcome, wal: RecoveryOutcome) -> RecoveryOutcome:
-    """The outcome of the whole from those of its parts."""
+    """Combine the outcomes of the two parts."""
     return RecoveryOutcome(dead.dead, wal.tasks, dead.error or wal.error)

@@ -1,4 +1,4 @@
-"""One run, move by move: for `lychgate replay`, for pages, and for `lychgate play`."""
+"""Repeats one run step by step, for `lychgate replay`, for traces, and for `lychgate play`."""
 
 from __future__ import annotations
 
@@ -23,24 +23,24 @@ from lychgate_tools.simulator.target import SimulatedEngine
 
 
 def command(plan: RunPlan) -> str:
-    """The command that replays a plan."""
+    """Return the command that replays a plan."""
     return f"lychgate replay {shlex.quote(str(plan))}"
 
 
 class Playback:
-    """A run from the start of a plan on, through any crashes. Needs the target's `constants`."""
+    """Follows a plan through its crashes. Use it inside the target's `constants`."""
 
     def __init__(
         self, plan: RunPlan, target: SimulatedEngine, say: Callable[[str], None] = lambda _: None
     ) -> None:
         self.plan = replace(plan, phases=())
-        """With the phases that have ended."""
+        """The plan so far, with the phases that have ended."""
         self.run = SimulatedRun(target, self.plan)
         self.taken: list[int] = []
         self.broken = ""
-        """The guarantee that is violated; empty while none is."""
+        """The guarantee that was violated, or ""."""
         self.seen: RecoveryOutcome | None = None
-        """What the process saw that opened the store after the last crash or end."""
+        """What a new process saw when it opened the store after the last crash."""
         it = plan.setting
         limits = SetLimits(it.images_max, it.torn_max, sample=it.sample, seed=it.seed)
         self.enumerator = Enumerator(find_model(plan.model), limits, part_of)
@@ -48,7 +48,7 @@ class Playback:
         self._say = say
 
     def follow(self, phases: Sequence[RunPhase]) -> str:
-        """Make the moves of a plan; the violation. Raises LookupError if one cannot be made."""
+        """Follow the phases, and return the violation or "". Raises LookupError if it cannot."""
         for number, phase in enumerate(phases, 1):
             for choice in phase.choices:
                 self.take(choice)
@@ -78,29 +78,32 @@ class Playback:
             self._say(f"{number:4}  worker {worker}  {indent}{action}  {shown}")
 
     def check_end(self) -> None:
-        """If everybody is done: nothing may be left behind."""
+        """If all threads are done, check that they have left no lock behind."""
         try:
             self.run.check_end()
         except Violated as found:
             self.broken = self.broken or str(found)
 
     def find(self, digest: str) -> CrashState:
-        """One of the states that a host crash may leave now."""
+        """Return the crash state with this digest, among those that a power cut may leave now."""
         for state in self.enumerator.at(self.run.machine.disk).states():
             if state.digest().startswith(digest):
                 return state
-        raise LookupError(f"no state {digest} is left by this crash under {self.plan.model}")
+        raise LookupError(f"this crash cannot leave the state {digest} under {self.plan.model}")
 
     def recover(self, state: CrashState | None, oracle: StoreOracle) -> tuple[RecoveryOutcome, str]:
-        """What a new process finds in a crash state, and what is wrong with it. Without a crash
-        state, all processes have ended and the host has not. The oracle knows of the crash."""
+        """Return what a new process finds in a crash state, and what is wrong with that.
+
+        If `state` is None, all processes were killed but the power stayed on. The caller must
+        already have told the oracle about the crash.
+        """
         run, rebooted = self.run, state is not None
         recovery = self._recovery(f"boot-{run.depth + rebooted}")
         outcome = recovery.outcome(state or cached_state(run.machine.disk))
         return outcome, verdict(oracle, outcome, rebooted or run.cache_was_lost)
 
     def end(self, state: CrashState | None) -> None:
-        """All processes end, and so does the host if a crash state is given."""
+        """Kill all processes. If a crash state is given, also cut the power."""
         if state is None:
             phase = RunPhase(tuple(self.taken), None, "kill")
             self._say("      all processes end; another one opens the store")
@@ -114,18 +117,18 @@ class Playback:
         self.seen, self.broken = self.recover(state, self.run.oracle)
 
     def reboot(self, state: CrashState) -> None:
-        """The host starts again on the state with which it has ended."""
+        """Start the host again on the crash state that the power cut left."""
         self.run.abandon()
         self.run = SimulatedRun(self.run.target, self.plan, (state, self.run.oracle))
 
     def close(self) -> None:
-        """End the threads that stand in the middle of a call."""
+        """End the threads that have stopped in the middle of a call."""
         self.run.abandon()
 
 
 def replay(
     plan: RunPlan, target: SimulatedEngine, say: Callable[[str], None] = lambda _: None
 ) -> str:
-    """Run a plan again, telling every step; the violation, empty when there is none."""
+    """Run a plan again, and pass each step to `say`. Return the violation, or ""."""
     with target.constants(), closing(Playback(plan, target, say)) as playback:
         return playback.follow(plan.phases)

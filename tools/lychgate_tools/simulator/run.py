@@ -1,15 +1,15 @@
-"""One run: workers and their threads on one machine, one step at a time, by choice.
+"""Performs one run: workers and their threads on one machine, one step at a time.
 
-Rules of this file
-  * A choice picks who takes the next step: 0 goes on with the thread that took the last one (or the
-    next that can go), 1, 2, … one of the others, and the numbers behind those kill the process of
-    the thread that is about to go: at once, or after 1, half, or all but one byte of the write that
-    it is about to make. A run is a function of its choices, so a list of integers replays it.
-  * A thread that has slept waits until somebody gave something back (an unlock, or the end of an
-    operation): before that it would only sleep again, or time out. Where one attempt is all that
-    there is, it may go on at once and does time out. The same holds for a thread that waits for
-    another thread of its process.
-  * An operation starts, for the oracle, with its first step and ends with its last.
+Each step is picked by a *choice*, so a list of integers replays a run. Choice 0 continues the
+thread that ran last, or the next one that can run. Choices 1, 2, … pick one of the other threads.
+The numbers after those kill the process that is about to run, either at once or in its next write,
+after one byte, half of the bytes, or all but one byte.
+
+A thread that has slept is not scheduled until a lock is released or a call ends, because it would
+only sleep again. The same holds for a thread that waits for another thread of its process. If the
+lock allows only one attempt, such a thread may also continue at once, and then times out.
+
+For the oracle, a call begins with its first step and ends with its last.
 """
 
 from __future__ import annotations
@@ -40,14 +40,14 @@ from lychgate_tools.simulator.workload import (
 )
 
 Reboot = tuple[CrashState, StoreOracle]
-"""What a host crash has left, and what was known at that moment."""
+"""A reboot has the crash state that a power cut left, and the oracle of that moment."""
 
 _Failure = LychgateError | CancelledError
 _OPEN = [(0, WorkloadStep("open"))]
 
 
 class SimulatedRun:
-    """One phase of a plan: its workload, or after a host crash what its setting says."""
+    """One phase of a plan: its workload, or the setting's `second` steps after a reboot."""
 
     def __init__(
         self, target: SimulatedEngine, plan: RunPlan, reboot: Reboot | None = None
@@ -72,7 +72,7 @@ class SimulatedRun:
         self.current: SimulatedThread | None = None
         self.trace: Trace = []
         self.failures = 0
-        """Calls that raised."""
+        """The number of calls that raised an error."""
         self._objects: dict[str, int] = {}
         self._seen_log = 0
         for number, threads in enumerate(self.workload.workers):
@@ -80,7 +80,7 @@ class SimulatedRun:
         self.workers[0].fs.inject(self.fault)
 
     def _spawn(self, threads: Sequence[ThreadSteps], serial: int) -> None:
-        """A new process. Its steps are numbered from `serial` on, with ten for each thread."""
+        """Start a process. Its steps are numbered from `serial` on, with ten for each thread."""
         worker = SimulatedProcess(len(self.workers), SimFs(self.machine), self.trace)
         self.workers.append(worker)
         for place, steps in enumerate(threads):
@@ -93,7 +93,7 @@ class SimulatedRun:
     # --- choices --------------------------------------------------------------------------------
 
     def enabled(self) -> list[SimulatedThread]:
-        """Who can go, the thread that went last first."""
+        """Return the threads that can run, beginning with the one that ran last."""
         able = [
             f
             for f in self.threads
@@ -109,7 +109,7 @@ class SimulatedRun:
         return awake[start:] + awake[:start] + [f for f in able if self._gives_up(f)]
 
     def _gives_up(self, thread: SimulatedThread) -> bool:
-        """Whether a thread that waits may time out before anybody gives anything back."""
+        """Return True if a waiting thread may time out before any lock is released."""
         if self.target.lock_attempts > 1:
             return False
         if call := thread.blocked_by:
@@ -118,7 +118,7 @@ class SimulatedRun:
         return thread.parked and thread.naps == 1
 
     def kinds_of_kill(self, thread: SimulatedThread) -> list[int]:
-        """How many bytes of its next write a thread may leave when it is killed."""
+        """Return the numbers of bytes of its next write that a killed thread may leave."""
         if not self.kills_left:
             return []
         if thread.step is not None and thread.step.data is not None:
@@ -176,7 +176,7 @@ class SimulatedRun:
             try:
                 thread.call = next(thread.calls)
             except StopIteration:
-                thread.calls = None  # a step with nothing to do
+                thread.calls = None  # This step makes no call.
                 return
         call = thread.call
         assert call is not None
@@ -191,7 +191,7 @@ class SimulatedRun:
         thread.begin(function)
 
     def _happen(self, thread: SimulatedThread, kind: str) -> None:
-        """Something that is no call of the backend."""
+        """Apply an event that is not a call of the backend, such as a jump of the clock."""
         happen(self.machine, kind)
         self.oracle.happened(kind)
         self.trace.append((thread.worker.number, EVENTS[kind], None))
@@ -199,8 +199,7 @@ class SimulatedRun:
         thread.calls = None
 
     def _fork(self, thread: SimulatedThread) -> None:
-        """A child with a copy of the parent's memory, and its descriptors if nobody closes them; it
-        has work of its own."""
+        """Start a child that runs `CHILD` on a copy of its parent's backend."""
         parent = thread.worker
         fs = parent.fs.fork(self.target.closes_at_fork)
         child = SimulatedProcess(len(self.workers), fs, self.trace)
@@ -247,15 +246,18 @@ class SimulatedRun:
             thread.calls = None
 
     def _owned(self, worker: SimulatedProcess) -> frozenset[str] | None:
-        """The ids that this worker must show; None for all. With others about, or a fault that may
-        have made a file unreadable (W14), only what it added itself is surely its own."""
+        """Return the ids that this worker must show, or None if it must show all.
+
+        Another worker may have adopted a WAL, and an injected error may have made one unreadable
+        (W14). In those cases, a worker certainly owns only the tasks that it added itself.
+        """
         alone = len(self.workers) == 1 and not worker.fs.faulty
         return None if alone else frozenset(worker.owned)
 
     # --- death ----------------------------------------------------------------------------------
 
     def _kill(self, thread: SimulatedThread, keep: int) -> None:
-        """SIGKILL for the thread's process, in the middle of its next write when `keep` says so."""
+        """Kill the thread's process, after `keep` bytes of its next write."""
         worker = thread.worker
         self.kills_left -= 1
         if keep and thread.step is not None:
@@ -270,28 +272,32 @@ class SimulatedRun:
         for other in self.threads:
             if other.worker is worker:
                 if other.change is not None and other.stepped is not None:
-                    self.oracle.finish(other.change, MAYBE)  # it may have happened or not
+                    self.oracle.finish(other.change, MAYBE)  # It may have happened or not.
                 other.kill()
         self._wake()
         if self.revival:
             self._spawn([self.revival], 900)
 
     def abandon(self) -> None:
-        """Give the whole run up, and end its threads."""
+        """End all threads of the run, wherever they have stopped."""
         for thread in self.threads:
             thread.kill()
 
     @property
     def cache_was_lost(self) -> bool:
-        """Whether a failed sync took back what the kernel had: then the end of a process is to a
-        batched WAL what the end of the host is, and no program can help it."""
+        """Return True if a failed fsync has dropped data from the page cache.
+
+        A kill then loses as much of the WAL as a power cut would, and no program can prevent that.
+        """
         fault = self.fault
         lost = fault is not None and fault.loss is Loss.REVERTED
         return lost and any(worker.fs.struck == "fsync" for worker in self.workers)
 
     def check_end(self) -> None:
-        """After a run that went to its end: an idle worker holds no lock, and a fault that is gone
-        makes no later call fail (F2). Raises Violated."""
+        """If all threads are done, check what they left behind. Raises Violated.
+
+        No idle worker may hold the lock, and one injected error may fail only one call (F2).
+        """
         if self.enabled():
             return
         if any(thread.blocked_by for thread in self.threads):
@@ -299,21 +305,23 @@ class SimulatedRun:
         fault = self.fault
         if fault is not None and fault.lasting is Lasting.ONCE and len(self.threads) == 1:
             if self.failures > 1:
-                raise Violated(f"fault-lingers: {self.failures} calls failed after one fault")
+                raise Violated(f"error-lingers: one injected error failed {self.failures} calls")
         for worker in self.workers:
             if worker.alive and worker.is_open and self.holds_store_lock(worker):
                 raise Violated(f"lock-left-taken: by worker {worker.number}")
 
     def holds_store_lock(self, worker: SimulatedProcess) -> bool:
-        """Whether a worker holds the lock of the dead-task store: never between two operations."""
+        """Return True if the worker holds the lock of the dead-task store."""
         node = self.machine.look_up(f"/{LOCK}") if self.machine.has_dir(PATH) else None
         return node is not None and worker.fs.has(self.machine.locks.get(node.number))
 
     # --- keys -----------------------------------------------------------------------------------
 
     def disk_key(self) -> tuple[tuple[str, int], ...]:
-        """Equal only for equal histories of every inode and directory, in any interleaving; with
-        `ordered`, only for equal histories of the whole disk."""
+        """Return a key that is equal only if every file and directory has the same history.
+
+        If the file-system model orders writes, the order across files must be the same too.
+        """
         disk = self.machine.disk
         objects = self._objects
         for op in disk.log[self._seen_log :]:
@@ -324,7 +332,7 @@ class SimulatedRun:
         return tuple(sorted(objects.items()))
 
     def key(self) -> tuple[object, ...]:
-        """Equal only for states from which everything that follows is equal."""
+        """Return a key that is equal only for states with the same possible futures."""
         nodes = self.machine.disk.nodes
         return (
             self.disk_key(),
@@ -341,4 +349,4 @@ class SimulatedRun:
 
 
 CHILD: ThreadSteps = (WorkloadStep("add", "c"), WorkloadStep("task", "k"), WorkloadStep("pending"))
-"""What a forked child does."""
+"""A forked child takes these steps."""

@@ -1,8 +1,8 @@
 """Finds the smallest run that still breaks the same guarantee.
 
-Shrinking makes the workload smaller first (fewer workers, threads, steps; a plainer start), looking
-for the same kind of violation with the same bounds; then, in the plan that is found, it puts every
-choice back to 0 that can be.
+Shrinking first removes workers, threads and steps from the workload, and tries simpler starting
+files. It keeps each change after which the same kind of violation is still found. It then resets as
+many choices of the plan as possible to 0, which removes needless switches between threads.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _PLAINER = ("new", "clean", "two", "old")
 def shrink(
     finding: EngineFinding, target: SimulatedEngine, bounds: ExplorerBounds
 ) -> EngineFinding:
-    """A smaller finding of the same kind, as far as the seconds of the bounds go; else the same."""
+    """Return the smallest finding of the same kind that is found within `bounds.seconds`."""
     tried: set[Workload] = set()
     deadline = time.monotonic() + bounds.seconds
     while (left := deadline - time.monotonic()) > 0:
@@ -33,11 +33,11 @@ def shrink(
             break
         tried.add(workload)
         finding = _explore(workload, finding, target, replace(bounds, seconds=left)) or finding
-    return _calm(finding, target)
+    return _without_needless_choices(finding, target)
 
 
 def _smaller(workload: Workload) -> Iterator[Workload]:
-    """The workload with one thing left out, or with a plainer start."""
+    """Yield the workload with one worker, thread or step left out, or with a simpler start."""
     workers = workload.workers
     for w, worker in enumerate(workers):
         if len(workers) > 1:
@@ -58,7 +58,7 @@ def _smaller(workload: Workload) -> Iterator[Workload]:
 def _explore(
     workload: Workload, finding: EngineFinding, target: SimulatedEngine, bounds: ExplorerBounds
 ) -> EngineFinding | None:
-    """A finding of the same kind in this workload, with as few preemptions as possible."""
+    """Look for a finding of the same kind in this workload, with the fewest preemptions."""
     errors = (finding.plan.fault.code,) if finding.plan.fault else ()
     faults = list(faults_of(target, workload, errors, bounds.focus))
     for preemptions in range(bounds.preemptions + 1):
@@ -73,8 +73,8 @@ def _explore(
     return None
 
 
-def _calm(finding: EngineFinding, target: SimulatedEngine) -> EngineFinding:
-    """Put choices of the first phase back to 0, one at a time, as long as it still fails."""
+def _without_needless_choices(finding: EngineFinding, target: SimulatedEngine) -> EngineFinding:
+    """Reset each choice of the first phase to 0, if the run then still fails in the same way."""
     plan = finding.plan
     if len(plan.phases) != 1:
         return finding
@@ -82,8 +82,8 @@ def _calm(finding: EngineFinding, target: SimulatedEngine) -> EngineFinding:
     for position, choice in enumerate(choices):
         if choice == 0:
             continue
-        calmer = (*choices[:position], 0, *choices[position + 1 :])
-        phase = replace(plan.phases[0], choices=calmer)
+        simpler = (*choices[:position], 0, *choices[position + 1 :])
+        phase = replace(plan.phases[0], choices=simpler)
         try:
             text = replay(replace(plan, phases=(phase,)), target)
         except LookupError:

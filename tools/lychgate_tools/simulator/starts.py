@@ -1,7 +1,7 @@
-"""Files at the start of a run: sound, torn, empty and damaged ones.
+"""Defines the files with which a run can start: intact, torn, empty and damaged ones.
 
-Every start is a crash state and the records that it holds: acknowledged, durable, never to be lost.
-They are made by the engine itself on a simulated disk, and then damaged by hand.
+Each *start* is a crash state and its records, which count as acknowledged and must never be lost.
+The engine itself writes the files on a simulated disk, and the functions here then damage them.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ def open_disk(fs: ResolvingFs, frequency: float) -> Disk:
 
 def _made(boot: str, dead: tuple[Record, ...], tasks: tuple[Record, ...]) -> Start:
     machine = Machine(boot=boot)
-    machine.pids = 500  # other names than any run will make
+    machine.pids = 500  # With these process ids, the WAL names differ from those of any run.
     with open_disk(SimFs(machine), 0.0) as disk:
         for key, serial in dead:
             disk.add_dead_task(key, None, None, DEAD_CLASS, serial)
@@ -70,7 +70,7 @@ def _made(boot: str, dead: tuple[Record, ...], tasks: tuple[Record, ...]) -> Sta
 
 
 _LEFT_BYTES = 20
-"""What an `edge` start leaves free in the last block: less than a line."""
+"""The start `edge` leaves this many bytes free in the last block, which is less than a line."""
 
 _P: Record = ("p", 1)
 _Q: Record = ("q", 2)
@@ -83,7 +83,7 @@ def _sound(boot: str = BOOT) -> Start:
 
 
 def _changed(start: Start, **changes: Callable[[bytes], bytes | None]) -> Start:
-    """The start with its data, lock, temporary or wal file changed; None removes a file."""
+    """Change the data, lock, temporary or wal file of a start. A result of None deletes it."""
     files: dict[str, Content] = dict(start.state.files())
     wals = [path for path in files if part_is_wal(path)]
     paths = {"data": [DATA], "lock": [LOCK], "temporary": [TEMPORARY], "wal": wals}
@@ -101,26 +101,28 @@ def _torn(data: bytes) -> bytes:
 
 
 def _damaged(data: bytes) -> bytes:
-    """A shifted line, NULs, and a line that would be another record but for its CRC."""
+    """Add a shifted line, NULs, and a line that would be another record if its CRC matched."""
     first, rest = data.split(b"\n", 1)
     flipped = rest.split(b"\n", 1)[0].translate(bytes.maketrans(b"24", b"97"))
     return b"%b\nx%b\n%b\n%b%b\n" % (first, first, bytes(300), rest, flipped)
 
 
 def _at_an_edge(data: bytes) -> bytes:
-    """A bad line in front, so that the next line crosses the edge of a block."""
+    """Put a bad line first, so that the next appended line crosses the edge of a block."""
     return b"%b\n%b" % (b"x" * (BLOCK_BYTES - _LEFT_BYTES - len(data) - 1), data)
 
 
 def _aligned(data: bytes) -> bytes:
-    """A bad line in front, so that the next line ends where a unit of 512 bytes does: a failed
-    fsync may then lose exactly that line, and its newline (W9)."""
-    line = data.index(b"\n") + 2  # that of a record with one more digit
+    """Put a bad line first, so that the next appended line ends at a 512-byte boundary.
+
+    A failed fsync may then lose exactly that line, including its newline (W9).
+    """
+    line = data.index(b"\n") + 2  # The next record has one more digit than the first.
     return b"%b\n%b" % (b"x" * (512 - line - len(data) - 1), data)
 
 
 def _twins() -> Start:
-    """Two files: in one a task is live, in the other it was added before and removed (W12)."""
+    """Make two WALs. A task waits in one, and was added and removed in the other (W12)."""
     start = _sound()
     files: dict[str, Content] = dict(start.state.files())
     (wal,) = [path for path in files if part_is_wal(path)]
@@ -130,13 +132,15 @@ def _twins() -> Start:
 
 
 def part_is_wal(path: str) -> bool:
-    """Whether a path of a start is a WAL file's."""
+    """Return True if a path of a start names a WAL."""
     return path not in (DATA, LOCK, TEMPORARY, OTHER)
 
 
 def _hiding(start: Start) -> Start:
-    """Whole lines beyond the end of data and WAL, as a crash may leave them (D29): no record of
-    theirs was ever acknowledged, and none may appear."""
+    """Hide whole lines past the end of the dead-task file and the WAL, as a crash may (D29).
+
+    Their records were never acknowledged, so none of them may appear.
+    """
     lost = _made("boot-0", (("lost", 8),), (("lost", 9),)).state
     mine = dict(start.state.files())
     hidden = {DATA: lost.files()[DATA]}
@@ -168,25 +172,25 @@ STARTS: dict[str, Callable[[], Start]] = {
     "no-lock": lambda: _changed(_sound(), lock=lambda _: None),
     "no-data": lambda: Start(_changed(_sound(), data=lambda _: None).state, (), (_U, _V)),
 }
-"""Starts by name."""
+"""These functions make the starts, whose names a workload uses."""
 
 
 @cache
 def find_start(name: str) -> Start:
-    """The start of this name; ValueError when there is none."""
+    """Return the start with this name, or raise ValueError."""
     if name not in STARTS:
         raise ValueError(f"unknown start {name!r}; known: {', '.join(STARTS)}")
     return STARTS[name]()
 
 
 def machine_with(files: Mapping[str, bytes], boot: str = BOOT, unit: int = BLOCK_BYTES) -> Machine:
-    """A machine with these files in the store's directory."""
+    """Return a machine with these files in the store's directory."""
     inside = {f"{_DIR}/{name}": data for name, data in files.items()}
     return Machine(crash_state_of({_DIR: DIRECTORY, **inside}), boot=boot, unit=unit)
 
 
 def files_on(machine: Machine) -> dict[str, bytes]:
-    """The files in the store's directory, as every process sees them."""
+    """Return the files in the store's directory, as every process sees them."""
     entries = machine.directory(PATH).entries
     return {name: bytes(machine.disk.nodes[inode].data) for name, inode in entries.items()}
 

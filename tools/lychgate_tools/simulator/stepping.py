@@ -32,7 +32,7 @@ class Killed(BaseException):
 
 
 class SteppedThread(threading.Thread):
-    """A function that has begun, and that stands before `next_call` until `step` is called.
+    """Runs a function, which waits before `next_call` until `step` is called.
 
     `next_call` is None once the function has returned `result` or raised `error`. The thread stops
     only before the calls that `stops_at` accepts.

@@ -26,7 +26,7 @@ _HELPERS = ("core/fs.py", "core/lines.py")
 
 
 class Naming(NamedTuple):
-    """One row of the table. `inside` is a function of the engine, or empty for any."""
+    """Names the action of a call on one kind of file, optionally `inside` one engine function."""
 
     action: str
     call: str
@@ -122,7 +122,7 @@ class Step(NamedTuple):
 
     @property
     def data(self) -> bytes | None:
-        """The bytes that the call writes, if it is a write."""
+        """Return the bytes that the call writes, or None if it is not a write."""
         return self.call.arguments[-1] if self.call.name in ("append", "overwrite") else None
 
     def __str__(self) -> str:

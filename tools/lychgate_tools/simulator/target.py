@@ -1,7 +1,7 @@
-"""The system that a run drives: the engine, or a mutant of it.
+"""Selects the *target* of a run, which is the engine or a mutant of it.
 
-The constants that a run needs small (attempts on a lock, the size at which a WAL is rotated) are
-set while `constants` is entered and put back afterwards.
+A run needs few attempts on the lock and a small WAL, or it would be too long to explore. The
+context manager `constants` sets those limits, and restores the engine's own afterwards.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ ENGINE = "engine"
 
 
 class SimulatedEngine:
-    """The engine as it is, or the mutant of this name. Raises UserError if there is none."""
+    """The engine, or the mutant with this name. An unknown name raises UserError."""
 
     def __init__(
         self,
@@ -33,11 +33,11 @@ class SimulatedEngine:
         self.rotate_bytes = rotate_bytes
         self.mutant = None if name == ENGINE else find_mutant(name)
         self.closes_at_fork = self.mutant is None or self.mutant.closes_at_fork
-        """Whether a child drops its parent's descriptors, as the real port's hook does (D23)."""
+        """This is True if a child closes its parent's descriptors, as the real port does (D23)."""
 
     @contextmanager
     def constants(self) -> Iterator[None]:
-        """Small limits and the mutant's fault, for as long as a run lasts."""
+        """Apply the small limits and the mutant's bug while the context lasts."""
         before = lock.ATTEMPTS_MAX, wal.ROTATE_BYTES
         lock.ATTEMPTS_MAX, wal.ROTATE_BYTES = self.lock_attempts, self.rotate_bytes
         try:
@@ -48,17 +48,17 @@ class SimulatedEngine:
 
 
 CLOCK = 1_700_000_000.0
-"""When every run begins."""
+"""The wall clock shows this time when a run begins."""
 
 
 def dead_record(dead: DeadTask) -> tuple[str, int]:
-    """(id, serial) of a record that is exactly what a run wrote; serial -1 for any other."""
+    """Return the id and serial of a dead task. The serial is -1 if no run has written it."""
     failed_at = min(max(dead.failed_at, CLOCK), CLOCK + 100.0)
     expected = DeadTask(dead.task_id, DEAD_CLASS, dead.attempts, None, "", "", failed_at, None)
     return dead.task_id, dead.attempts if dead == expected else -1
 
 
 def task_record(pending: tuple[str, object, float | None]) -> tuple[str, int]:
-    """(id, serial) of a live task; serial -1 for one that no run wrote."""
+    """Return the id and serial of a waiting task. The serial is -1 if no run has written it."""
     key, task, publish_at = pending
     return key, task if type(task) is int and publish_at is None else -1

@@ -1,4 +1,4 @@
-"""The engine's port for threads, with locks that stop a `SteppedThread` in place of blocking it."""
+"""Simulates the engine's port for threads. Its locks stop a `SteppedThread`, and never block."""
 
 from __future__ import annotations
 

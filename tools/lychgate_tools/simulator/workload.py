@@ -1,21 +1,23 @@
-"""Workloads: the calls of each worker, with a text form, and how all of them are generated.
+"""Parses and generates workloads. A *workload* says which calls each worker makes.
 
-    text     start ; frequency ; worker / worker        e.g.  two;0;add:a,list|find:a/remove:p
-    worker   thread | thread
-    thread    step , step
+    workload   start ; frequency ; worker / worker        e.g.  two;0;add:a,list|find:a/remove:p
+    worker     thread | thread
+    thread     step , step
 
-Steps (the part behind `:` is a task id):
+`start` names the files that exist at first (`starts.py`), and `frequency` is `fsync_frequency`.
+These are the steps. The text after a `:` is a task id.
 
-    add remove list find         the dead-task store
-    task done pending sync tick  the WAL
-    giveup                       the calls of `core/handoff.py` (U3)
-    retry                        find, add_task under a fresh id, sync, remove_dead_tasks (U4)
-    reopen                       close, and open again in the same process
-    wait                         a second passes: a batch of the WAL falls due
-    lose-lock                    somebody deletes the lock file while nobody holds it (D24)
-    lose-wal                     somebody deletes the WAL files of all workers (D37)
-    unlock-file                  the same at any time: no part of the campaign, for no check helps
-    fork                         a child that goes on with the same backend: add:c, task:k, pending
+    add remove list find         call the dead-task store
+    task done pending sync tick  call the WAL
+    giveup                       moves a task to the dead tasks, as `core/handoff.py` does (U3)
+    retry                        finds a dead task, adds its successor, syncs, and removes it (U4)
+    reopen                       closes the backend, and opens it again in the same process
+    wait                         lets a second pass, so that an fsync of the WAL becomes due
+    set-back set-ahead           set the wall clock back or ahead by an hour
+    lose-lock                    deletes the lock file, unless a worker holds it (D24)
+    lose-wal                     deletes the WALs of all workers (D37)
+    unlock-file                  deletes the lock file even if it is held; no design survives this
+    fork                         starts a child, which runs add:c,task:k,pending on the same backend
 
 A worker opens its backend before its first step. Every record carries the number of the step that
 wrote it, so that no two are alike.
@@ -36,9 +38,9 @@ EVENTS = {
     "lose-lock": "somebody deletes the lock file, unless it is held",
     "unlock-file": "somebody deletes the lock file",
 }
-"""Steps that are no call of the backend."""
+"""These steps are not calls of the backend."""
 CLOCK_SET = {"set-back": -3600.25, "set-ahead": 3600.25}
-"""Seconds, by which these events set the wall clock."""
+"""These events move the wall clock by this many seconds."""
 
 STEPS_WITH_ID = frozenset(("add", "remove", "find", "task", "done", "giveup", "retry"))
 STEPS_WITHOUT_ID = frozenset(
@@ -64,7 +66,7 @@ Worker = tuple[ThreadSteps, ...]
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """What stands on the disk at first, how often the WAL is fsynced, and what everybody does."""
+    """The starting files, the WAL's `fsync_frequency`, and the steps of every thread."""
 
     start: str
     frequency: float
@@ -79,10 +81,11 @@ class Workload:
 
 @cache
 def parse_workload(text: str) -> Workload:
-    """The workload behind its text; ValueError when it is none."""
+    """Parse the text form of a workload. Raises ValueError."""
     parts = text.split(";")
     if len(parts) != 3:
-        raise ValueError(f"a workload is 'start;frequency;steps', not {text!r}")
+        example = "two;0;add:a/remove:p"
+        raise ValueError(f"a workload is 'start;frequency;steps', like {example!r}, not {text!r}")
     start, frequency, rest = parts
     workers = tuple(
         tuple(steps_of(thread) for thread in worker.split("|")) for worker in rest.split("/")
@@ -92,14 +95,15 @@ def parse_workload(text: str) -> Workload:
 
 @cache
 def steps_of(text: str) -> ThreadSteps:
-    """The steps behind their text; ValueError when one of them is none."""
+    """Parse steps that are separated by commas. Raises ValueError."""
     return tuple(_step(word) for word in text.split(",") if word)
 
 
 def _step(word: str) -> WorkloadStep:
     kind, _, key = word.strip().partition(":")
     if kind not in (STEPS_WITH_ID if key else STEPS_WITHOUT_ID):
-        raise ValueError(f"unknown step {word.strip()!r}")
+        known = sorted(f"{name}:ID" for name in STEPS_WITH_ID) + sorted(STEPS_WITHOUT_ID)
+        raise ValueError(f"unknown step {word.strip()!r}; known: {', '.join(known)}")
     return WorkloadStep(kind, key)
 
 
@@ -110,8 +114,11 @@ ALL_STEPS = tuple(dict.fromkeys((*DEAD_STEPS, *WAL_STEPS, *HAND_STEPS, "reopen")
 
 
 def sequences(alphabet: tuple[str, ...], length: int) -> Iterator[ThreadSteps]:
-    """All sequences of exactly this length that are worth a run: they end with a change or a read
-    that follows one, and `b` comes after `a`."""
+    """Yield the sequences of this length that are worth a run.
+
+    Several reads without a change show nothing new. The ids `a` and `b` are interchangeable, so `a`
+    is always added first.
+    """
     steps = [_step(word) for word in alphabet]
     for sequence in product(steps, repeat=length):
         keys = [step.key for step in sequence if step.kind == "add"]
@@ -129,7 +136,7 @@ def generate(
     starts: tuple[str, ...],
     frequency: float,
 ) -> Iterator[Workload]:
-    """All workloads of `length` steps in all, over these shapes and starts; small shapes first."""
+    """Yield all workloads with `length` steps in total, for each of these shapes and starts."""
     for shape in shapes:
         for lengths in product(range(1, length + 1), repeat=sum(shape)):
             if sum(lengths) != length:
@@ -144,13 +151,13 @@ def generate(
 def _distribute(
     parts: tuple[ThreadSteps, ...], shape: tuple[int, ...]
 ) -> tuple[Worker, ...] | None:
-    """The threads put into workers; None when the result makes no sense or is a mirror image."""
+    """Group the threads into workers. Return None if that is invalid or mirrors another result."""
     found: list[Worker] = []
     rest = list(parts)
     for count in shape:
         worker, rest = tuple(rest[:count]), rest[count:]
         if count > 1 and any(step.kind == "reopen" for thread in worker for step in thread):
-            return None  # the other thread would find its backend closed
+            return None  # The other thread would find its backend closed.
         if list(worker) != sorted(worker):
             return None
         found.append(worker)
@@ -160,7 +167,7 @@ def _distribute(
 
 
 def _owners_are_plain(workers: list[Worker]) -> bool:
-    """Whether no task id is written by two threads: who owns which version stays decidable."""
+    """Return True if no two threads write one task id, so that the oracle knows its owner."""
     seen: dict[str, int] = {}
     threads = [thread for worker in workers for thread in worker]
     for number, thread in enumerate(threads):
@@ -169,5 +176,5 @@ def _owners_are_plain(workers: list[Worker]) -> bool:
                 if seen.setdefault(step.key, number) != number:
                     return False
                 if step.key == "u" and len(workers) > 1:
-                    return False  # any worker may have taken over the task of the starting files
+                    return False  # Any worker may have adopted this task from the starting files.
     return True
