@@ -258,7 +258,7 @@ def test_a_lock_that_stays_taken(
         (["retry", "s", "a", "--all"], "exclude each other"),
         (["retry", "s", "--all", "--rate", "0"], "more than 0"),
         (["import", "s", "nowhere"], "cannot read nowhere"),
-        (["export", "s", "--write", "no/where"], "give --output a path"),
+        (["export", "s", "--write", "no/where"], "give --write a path"),
         (["add_dead", "s"], "invalid choice"),
     ],
 )
