@@ -1,4 +1,4 @@
-"""Stores to try `lychgate dead` on: a directory and a SQLite database, filled the same way."""
+"""Create the stores on which the tests run `lychgate dead`: a directory and an SQLite database."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ KINDS = ("disk", "sqlite")
 
 
 def make(kind: str, directory: Path, name: str = "s") -> str:
-    """An empty store; what the command line calls it."""
+    """Create an empty store, and return the argument that names it on the command line."""
     if kind == "disk":
         Disk(directory / name).close()
         return str(directory / name)
@@ -26,13 +26,13 @@ def make(kind: str, directory: Path, name: str = "s") -> str:
 
 
 def backend(target: str) -> Disk | Sql:
-    """The store as a worker has it."""
+    """Open the store as a worker does."""
     return Sql(target) if "://" in target else Disk(target, fsync_frequency=0)
 
 
 @contextmanager
 def opened(target: str) -> Iterator[DeadLetters]:
-    """The store as the command has it."""
+    """Open the store as `lychgate dead` does."""
     store: DeadLetters = (
         SqlDeadLetters(target) if "://" in target else DiskDeadLetters(target, "deferred-")
     )
@@ -43,7 +43,7 @@ def opened(target: str) -> Iterator[DeadLetters]:
 
 
 def job(name: str = "shop.send", *args: object) -> dict[str, object]:
-    """What a queue stores of a task."""
+    """Return the value that a queue stores for a task."""
     return {
         "task": name,
         "args": list(args),

@@ -1,4 +1,4 @@
-"""Both programs, `lychgate` and `./dev`, for tests that use commands of either."""
+"""Run or parse a command of either program, `lychgate` or `./dev`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from lychgate_tools.cli import LYCHGATE
 
 PROGRAMS = {program.name: program for program in (LYCHGATE, DEV)}
 PROGRAM_OF = {name: program for program in PROGRAMS.values() for name in program.commands}
-"""The program of each subcommand."""
+"""This maps each subcommand to its program."""
 
 
 def main(words: Sequence[str]) -> int:

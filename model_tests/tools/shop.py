@@ -1,4 +1,4 @@
-"""A shop made of the files on docs/recipes.md: its directory, its processes, and its customers."""
+"""Run the example shop of docs/recipes.md as real processes, and place orders with it."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Shop:
         self.processes: list[subprocess.Popen[bytes]] = []
 
     def write(self, *changes: tuple[str, str]) -> None:
-        """Write the files, with these texts exchanged in all of them."""
+        """Write the files, and apply each replacement of text to all of them."""
         for name, text in FILES.items():
             for old, new in changes:
                 text = text.replace(old, new)
@@ -60,7 +60,7 @@ class Shop:
             time.sleep(0.05)
 
     def kill(self) -> None:
-        """Leave no process behind."""
+        """Kill every process that the shop has started."""
         for process in self.processes:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
@@ -78,7 +78,7 @@ def command_of(module: str) -> list[str]:
 
 
 def order(port: int, address: str) -> str | None:
-    """The answer to one order; None if there was none."""
+    """Place one order. Return the response, or None if the connection has failed."""
     method = urllib.request.Request(f"http://127.0.0.1:{port}/orders/{address}", method="POST")
     try:
         with urllib.request.urlopen(method, timeout=PATIENCE_S) as answer:
@@ -90,7 +90,7 @@ def order(port: int, address: str) -> str | None:
 
 
 def order_in_time(port: int, address: str) -> str:
-    """The same from a server that may not listen yet."""
+    """Place one order, and retry until the server listens."""
     deadline = time.monotonic() + PATIENCE_S
     while (said := order(port, address)) is None:
         assert time.monotonic() < deadline, "the server does not listen"
@@ -99,7 +99,7 @@ def order_in_time(port: int, address: str) -> str:
 
 
 def serve(shop: Shop, module: str, *options: str) -> int:
-    """Start a web server with its command line from the page; its port."""
+    """Start a web server with the command line from the page, and return its port."""
     server, *words = command_of(module)
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = int(free.getsockname()[1])

@@ -1,4 +1,4 @@
-"""The class-data archive, which makes TLC start faster, is trusted only as far as it was tried."""
+"""Java's class-data archive makes TLC start faster. We use one only after a successful trial."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ case "$*" in *SharedArchiveFile*) kill -SEGV $$ ;; esac"""
 
 
 class Machine:
-    """A jar, a cache, and a Java that does as a script says."""
+    """A jar, a cache directory, and a fake Java that runs a shell script."""
 
     def __init__(self, root: Path) -> None:
         self.jar, self.java, self.cache = root / "tla.jar", root / "java", root / "cache"
@@ -51,8 +51,8 @@ def machine(tmp_path: Path) -> Machine:
     return Machine(tmp_path)
 
 
-def test_it_is_made_once(machine: Machine) -> None:
-    """Once to make it and once to try it; then it is found."""
+def test_the_archive_is_made_once(machine: Machine) -> None:
+    """Java runs once to create the archive and once to try it. Later calls use the cache."""
     machine.runs(MAKES)
     found = machine.find()
     assert found is not None and found.read_text() == "data\n"
@@ -64,7 +64,7 @@ def test_it_is_made_once(machine: Machine) -> None:
 
 @pytest.mark.parametrize(("script", "calls"), [(REFUSES, 1), (IGNORES, 1), (BREAKS, 2)])
 def test_a_java_that_cannot_is_asked_once(machine: Machine, script: str, calls: int) -> None:
-    """Too old, without the feature, or one that falls over its own archive."""
+    """This Java is too old, lacks the feature, or crashes on its own archive."""
     machine.runs(script)
     assert machine.find() is None
     assert machine.find() is None
@@ -72,7 +72,7 @@ def test_a_java_that_cannot_is_asked_once(machine: Machine, script: str, calls: 
     assert archive.flags(None) == []
 
 
-def test_a_damaged_one_is_made_again(machine: Machine) -> None:
+def test_a_damaged_archive_is_made_again(machine: Machine) -> None:
     machine.runs(MAKES)
     found = machine.find()
     assert found is not None
@@ -100,15 +100,15 @@ def test_a_java_that_is_not_there(machine: Machine) -> None:
 
 
 def test_a_java_that_hangs(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nothing is concluded from one that was only slow today."""
+    """A time-out is not remembered, because the machine may only have been busy."""
     monkeypatch.setattr(archive, "_TIMEOUT_S", 0.2)
     machine.runs("exec sleep 60")
     assert machine.find() is None
     assert list(machine.cache.iterdir()) == []
 
 
-def test_tlc_answers_the_same_with_any(tmp_path: Path) -> None:
-    """The real one, and a file that is none: Java passes it over without a word."""
+def test_tlc_gives_the_same_verdict_with_any_archive(tmp_path: Path) -> None:
+    """TLC gives the same verdict with an invalid archive, which Java silently ignores."""
     tools = toolchain.find()
     (tmp_path / "none.jsa").write_bytes(b"no archive")
     config = "SPECIFICATION BadSpec\nINVARIANT Mutex\nCONSTANTS Workers = {a, b} Max = 1\n"

@@ -1,4 +1,4 @@
-"""`./dev bench`: its arithmetic, its output, nothing left behind. No time is asserted."""
+"""Test the arithmetic, output and clean-up of `./dev bench`. No test asserts a time."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def _side(name: str, log: list[str], seconds: float) -> Callable[[], float]:
 
 
 def test_both_sides_take_turns() -> None:
-    """D14: numbers are ratios of one run; every second round begins with the other side."""
+    """Both sides are measured in the same run, and every second round begins with the other one."""
     log: list[str] = []
     found = compare(_side("a", log, 3.0), _side("b", log, 2.0), rounds=3, each=2)
     assert "".join(log) == "aabb" + "bbaa" + "aabb"
@@ -38,7 +38,7 @@ def test_both_sides_take_turns() -> None:
 
 
 def test_ratio_is_the_median_of_the_rounds() -> None:
-    """D14: a load that comes and goes hits both sides, and not the ratio."""
+    """A changing load slows both sides of a round alike, so it does not change the ratio."""
     loads = [1.0, 10.0, 1.0, 1.0, 7.0]
     first, second = iter([2 * load for load in loads]), iter(loads)
     assert compare(lambda: next(first), lambda: next(second), rounds=5).ratio == 2.0
@@ -49,7 +49,9 @@ def test_ratio_is_the_median_of_the_rounds() -> None:
 def test_every_bench_measures(
     name: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """D14, W9: each bench gives ratios with their surroundings, and leaves nothing behind."""
+    """Each benchmark reports ratios and the machine's description, and leaves no file behind (D14,
+    W9).
+    """
     assert dev(["bench", name, "--path", str(tmp_path), "--json", *SMALL]) == 0
     said = json.loads(capsys.readouterr().out)
     assert {"machine", "kernel", "file system", "python", "command"} <= set(said["where"])
@@ -60,7 +62,7 @@ def test_every_bench_measures(
 
 
 def test_table_names_goals(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """D14: a goal is shown as met or missed, and the exit code does not depend on it."""
+    """The table shows each goal as met or missed, and the exit code does not depend on that."""
     assert dev(["bench", "first-page", "--path", str(tmp_path), *SMALL]) == 0
     out = capsys.readouterr().out
     assert "command:" in out and "list_dead_tasks(limit=50)" in out
@@ -70,7 +72,7 @@ def test_table_names_goals(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -
 def test_a_missing_peer_is_not_a_pass(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """D14: without the peers the bench says how to install them, with the code of not measured."""
+    """Without the other packages, the command says how to install them, and exits with 2."""
 
     def missing(path: Path, durable: bool) -> Callable[[], object]:
         raise peers.PeerMissing("no module")
@@ -83,7 +85,7 @@ def test_a_missing_peer_is_not_a_pass(
 def test_missing_peers_of_the_queue(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Q5: the same holds for the bench of whole queues."""
+    """The benchmark of whole queues also says how to install the other packages (Q5)."""
     monkeypatch.setattr(PostgresServer, "missing", lambda: "no server here")
     monkeypatch.setattr(queue_peers, "version_of", lambda peer: None)
     assert dev(["bench", "queue-peers", "--path", str(tmp_path), *SMALL]) == 2
@@ -91,7 +93,7 @@ def test_missing_peers_of_the_queue(
 
 
 def test_peers_take_part(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """D14: a peer is measured next to the call of the engine that is like it."""
+    """Another package is compared with the engine's call that has the same durability."""
     monkeypatch.setattr(peers, "PEERS", {"other": ("put", lambda path, durable: path.exists)})
     plan = Plan(tmp_path, 100, 1, lambda text: None)
     found = peers.peers(plan)
@@ -111,14 +113,14 @@ def test_peers_take_part(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
     ],
 )
 def test_bad_input(arguments: list[str], says: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """F3: one line on stderr and the code of a wrong command line."""
+    """The command prints one line on standard error, and exits with 4."""
     assert dev(["bench", *arguments]) == 4
     err = capsys.readouterr().err
     assert says in err and err.count("\n") == 1
 
 
 def test_a_place_that_is_not_there(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """F3: one line that names the remedy."""
+    """The message names the option to change."""
     assert dev(["bench", "dead-add", "--path", str(tmp_path / "no"), *SMALL]) == 3
     assert "--path" in capsys.readouterr().err
 
@@ -126,13 +128,15 @@ def test_a_place_that_is_not_there(tmp_path: Path, capsys: pytest.CaptureFixture
 def test_no_room(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """F2: a disk that is too small is said before anything is written."""
+    """The command checks the free space before it writes anything (F2)."""
     assert dev(["bench", "compaction", "--path", str(tmp_path), "--size", str(10**15)]) == 2
     assert "smaller --size" in capsys.readouterr().err
 
 
 def test_made_stores_are_stores(tmp_path: Path) -> None:
-    """D8, W1: what the benches write without the engine is what the engine would have written."""
+    """The benchmarks write their stores without the engine, and the engine can read them
+    (D8, W1).
+    """
     write_dead(tmp_path / "dead", 120)
     with Disk(tmp_path / "dead") as disk:
         assert [dead.task_id for dead in disk.list_dead_tasks()] == [task_id(n) for n in range(120)]
@@ -144,7 +148,7 @@ def test_made_stores_are_stores(tmp_path: Path) -> None:
 
 
 def test_a_child_reports_its_own_peak(tmp_path: Path) -> None:
-    """F3: peak memory is the child's, and a child that fails is a one-line error."""
+    """The peak memory is that of the child process, and a failed child causes a clear error."""
     write_dead(tmp_path, 120)
     assert in_child("page", str(tmp_path)).peak_bytes > 1_000_000
     with pytest.raises(UserError, match="the child process that measures"):

@@ -1,4 +1,4 @@
-"""`lychgate check` with the real TLC on a tiny spec: what passes, what drifts, what breaks."""
+"""Run `lychgate check` with the real TLC on a tiny specification, also when it drifts or breaks."""
 
 from __future__ import annotations
 
@@ -29,8 +29,11 @@ def _lychgate(capsys: pytest.CaptureFixture[str], *words: str) -> tuple[int, str
 
 
 def test_everything_as_expected(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Verdict, property, counterexample and counts agree. What a negative model takes, Barge, is
-    not counted: it would hide that no model that holds takes it. A space is in the name."""
+    """The verdicts, counterexamples and counts agree with the manifest.
+
+    Only a broken model takes the action Barge. Its steps are not counted, because that would hide
+    that no correct model takes it. The directory's name contains a space on purpose.
+    """
     spec = tiny.write(tmp_path / "a spec")
     code, out, _ = _lychgate(
         capsys, "check", "--spec", str(spec), "--json", "--report", str(tmp_path / "reports")
@@ -162,7 +165,7 @@ def test_trace_shows_steps_and_changes(tmp_path: Path, capsys: pytest.CaptureFix
 def test_liveness_with_a_constraint_is_refused(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """A CONSTRAINT was seen to make a false liveness property pass."""
+    """We have seen a CONSTRAINT make a false liveness property pass."""
     spec = tiny.write(tmp_path / "spec")
     with (spec / "Good.cfg").open("a") as file:
         file.write("CONSTRAINT Vacuous\n")
@@ -214,7 +217,7 @@ def test_list_needs_no_tlc(
 def test_an_interrupt_keeps_the_results_so_far(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The model that is cut short has no verdict, and is no drift."""
+    """The interrupted model gets no verdict, and is not reported as a drift."""
     run, begun = Runner.run, list[TlcTask]()
 
     def interrupt_second(runner: Runner, task: TlcTask, progress: object) -> TlcRun:
@@ -227,7 +230,8 @@ def test_an_interrupt_keeps_the_results_so_far(
 
     monkeypatch.setattr(Runner, "run", interrupt_second)
     options = "--spec", str(tiny.write(tmp_path / "spec")), "--report", str(tmp_path)
-    handler = signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell may ignore it
+    # A shell may have set SIGINT to be ignored.
+    handler = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         code, out, _ = _lychgate(capsys, "check", *options, "--jobs", "1")
     finally:
@@ -276,7 +280,7 @@ def test_plain_tlc_runs_what_the_tour_begins_with(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_the_example_folder_needs_nothing_else(tmp_path: Path) -> None:
-    """Plain TLC says of each configuration in a copy of the folder what its README says."""
+    """In a copy of the folder, plain TLC gives each verdict that the folder's README states."""
     folder = Path(shutil.copytree(ROOT / "docs" / "file-system", tmp_path / "copy"))
     rows = re.findall(r"(?m)^\| `(\S+)` \| (.*?) \|", (folder / "README.md").read_text("utf-8"))
     assert {name for name, _ in rows} == {it.name for it in ROOT.glob("spec/**/AtomicReplace*.cfg")}

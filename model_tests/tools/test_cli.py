@@ -1,4 +1,4 @@
-"""The command line as a whole: help with examples, names, exit codes, interrupts."""
+"""Test what all commands share: help with examples, exit codes and interrupts."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tools.programs import PROGRAM_OF, PROGRAMS, parse
 
 @pytest.mark.parametrize("name", sorted(PROGRAM_OF))
 def test_help_of_every_command(name: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """An example that starts with the command itself, and --json."""
+    """The help text has an example of the command itself, and offers --json."""
     with pytest.raises(SystemExit) as caught:
         PROGRAM_OF[name].main([name, "--help"])
     assert caught.value.code == 0
@@ -33,7 +33,7 @@ def test_help_of_every_command(name: str, capsys: pytest.CaptureFixture[str]) ->
 
 @pytest.mark.parametrize("name", sorted(PROGRAM_OF))
 def test_examples_parse(name: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """The example in the help is a command line that the parser takes."""
+    """The parser accepts each example in the help text."""
     with pytest.raises(SystemExit):
         PROGRAM_OF[name].main([name, "--help"])
     text = capsys.readouterr().out.partition("example:\n")[2]
@@ -56,7 +56,7 @@ def test_the_version_is_that_of_the_package(capsys: pytest.CaptureFixture[str]) 
 
 
 def test_help_imports_no_command() -> None:
-    """`lychgate --help` stays fast: it loads the table, not the commands."""
+    """`lychgate --help` stays fast, because it loads only the table of commands."""
     script = (
         "import sys\nfrom lychgate_tools.cli import LYCHGATE, main\n"
         "try:\n main(['--help'])\nexcept SystemExit:\n pass\n"
@@ -127,7 +127,7 @@ def _children_of(pid: int) -> list[int]:
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_interrupt_leaves_nothing(tmp_path: Path, number: signal.Signals) -> None:
-    """Ctrl-C: exit code 130, one line, no java left, no temporary file left."""
+    """After Ctrl-C, the command prints one line, exits with 130, and leaves no process or file."""
     spec = tmp_path / "spec"
     spec.mkdir()
     (spec / "Slow.tla").write_text(SLOW)

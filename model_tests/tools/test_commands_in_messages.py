@@ -26,7 +26,7 @@ COMMAND = re.compile(r"((?:\blychgate|\./dev) ([a-z]+))\b((?:'[^'\n]*'|[^`;,()'\
 
 
 def _texts(path: Path) -> Iterator[str]:
-    """Every string of a module that is not a docstring, with `x` for what it fills in."""
+    """Yield each string of a module that is not a docstring, with `x` for each inserted value."""
     tree = ast.parse(path.read_text(encoding="utf-8"))
     inner = {
         id(part)
@@ -47,35 +47,36 @@ def _texts(path: Path) -> Iterator[str]:
 
 
 def _commands() -> list[str]:
-    """The command lines in messages and help texts of our packages."""
+    """Return the command lines in the messages and help texts of our packages."""
     found = {
         f"{name[1]}{name[3]}".strip()
         for package in (lychgate, lychgate_conformance, lychgate_tools, dev)
         for path in Path(str(package.__file__)).parent.rglob("*.py")
         for text in _texts(path)
         for name in COMMAND.finditer(text.replace("{}", "x"))
-        if name[2] in PROGRAM_OF and "-->" not in name[3]  # a mark in a page
+        # Skip the HTML comments that mark generated parts of a page.
+        if name[2] in PROGRAM_OF and "-->" not in name[3]
     }
     return sorted(found)
 
 
 @pytest.mark.slow
 def test_command_lines_in_messages_exist() -> None:
-    """F3: subcommand and options are there; a capital letter would stand for what is left out."""
+    """Every subcommand and option that a message names exists."""
     found = _commands()
     assert len(found) > 60
     wrong = []
     for text in found:
         program, name, *words = shlex.split(text.partition(" -- ")[0].rstrip(": ."))
         if all(word.isalpha() for word in words):
-            continue  # a name in prose, such as `lychgate dead show`
+            continue  # The prose only names a command, such as `lychgate dead show`.
         try:
             parse([program, name, *words])
         except UserError as error:
-            if "invalid choice: 'x'" not in error.message:  # the action is filled in
+            if "invalid choice: 'x'" not in error.message:  # The message inserts the action here.
                 wrong.append(f"{text}: {error.message}")
         except SystemExit:
-            pass  # --help
+            pass  # The option --help exits.
     assert not wrong, "\n".join(wrong)
 
 
@@ -90,7 +91,7 @@ def run(message: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_the_tables_of_a_database(tmp_path: Path) -> None:
-    """Q3: also where the path needs quotes."""
+    """The suggested command creates the tables, even if the path needs quotes (Q3)."""
     url = f"sqlite:///{tmp_path}/it's here.db"
     with pytest.raises(SchemaError) as failed:
         Sql(url)
@@ -101,20 +102,22 @@ def test_the_tables_of_a_database(tmp_path: Path) -> None:
 def test_a_damaged_record(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """D33: the command says where it is; the prefix is named where it is not the usual one."""
+    """The suggested command finds the damage, and includes the prefix if that is not the default
+    (D33).
+    """
     store = tmp_path / "a store"
     with Disk(store, "shop ") as disk:
         disk.add_dead_task("a", {}, "no", "t", 1)
     (path,) = store.glob("*dead_tasks-0")
     path.write_bytes(path.read_bytes() + b"%08x:{}x\n" % crc32(b"{}"))
-    monkeypatch.setenv("COLUMNS", "40")  # a command is never wrapped
+    monkeypatch.setenv("COLUMNS", "40")  # A command must not be wrapped, even in a narrow terminal.
     assert main(["dead", "list", str(store), "--prefix", "shop "]) == 0
     done = run(capsys.readouterr().err)
     assert (done.returncode, "bad line" in done.stdout) == (1, True), done
 
 
 def test_a_damaged_delivery_queue(tmp_path: Path) -> None:
-    """L4."""
+    """The command in the message of DeliveryCorrupt works on the damaged queue (L4)."""
     place = tmp_path / "the outbox"
     with DeliveryQueue(place) as queue:
         for _ in range(9):

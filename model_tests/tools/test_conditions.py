@@ -1,4 +1,4 @@
-"""`lychgate check` with the real TLC on properties that hold only because nothing happens."""
+"""`lychgate check` reports properties that hold only because their condition is never reached."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ import pytest
 from lychgate_tools.cli import main
 from lychgate_tools.ui import ExitCode
 
-# The module defines Print, as TLC's standard module does, and has comments where text is cut.
+# The module defines Print, as TLC's standard module does. It also has comments at the places where
+# the tool cuts its text.
 MODULE = r"""---- MODULE Counter ----
 EXTENDS Naturals
 CONSTANTS Max, Callers

@@ -1,4 +1,4 @@
-"""`./dev contracts`: what CrossHair did not look at never passes for good."""
+"""`./dev contracts` never passes a contract that CrossHair has not confirmed."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_verdicts(stdout: str, stderr: str, code: int, verdict: str) -> None:
 
 
 def test_contracts_are_found_wherever_they_are() -> None:
-    """In packages and beside tests, in functions and methods."""
+    """The search covers packages and test helpers, and both functions and methods."""
     names = {target.name for target in find()}
     assert "lychgate.queue.policy.backoff" in names
     assert "engine.contracts_engine.tail_scan" in names
@@ -42,7 +42,7 @@ def test_contracts_are_found_wherever_they_are() -> None:
 
 
 def test_async_contracts_are_unreached() -> None:
-    """CrossHair says nothing about them, which is not the same as good."""
+    """CrossHair ignores coroutines, and its silence must not count as a confirmation."""
     assert explore(Contract("m.g", True), 1.0).verdict == "unreached"
 
 
@@ -64,7 +64,7 @@ def test_only_a_confirmed_contract_passes(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """The last function is right, but it has one path for every number."""
+    """The last function is correct, but CrossHair cannot finish: it has a path for every number."""
     contract = '"""\n    pre: n >= 0\n    post: __return__ > n\n    """'
     (tmp_path / "area").mkdir()
     source = f"def above(n: int) -> int:\n    {contract}\n    {body}\n"

@@ -1,4 +1,4 @@
-"""`lychgate dead`: what an operator sees and changes, on disk and in a database."""
+"""Test what `lychgate dead` shows and changes, on disk and in a database."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ Run = Callable[..., tuple[int, list[dict[str, object]]]]
 
 @pytest.fixture(params=dead_stores.KINDS)
 def target(request: pytest.FixtureRequest, tmp_path: Path) -> str:
-    """An empty store."""
+    """Return the argument that names an empty store."""
     return make(request.param, tmp_path)
 
 
 @pytest.fixture
 def run(capsys: pytest.CaptureFixture[str]) -> Run:
-    """The command with --json: exit code and the lines of standard output."""
+    """Return a function that runs the command with --json, and returns its exit code and output."""
 
     def call(*words: str) -> tuple[int, list[dict[str, object]]]:
         capsys.readouterr()
@@ -47,13 +47,14 @@ def ids(lines: list[dict[str, object]]) -> list[object]:
 
 
 def test_pages_survive_changes(target: str, run: Run) -> None:
-    """D16: whoever is there all the time is shown once, whatever goes and comes meanwhile."""
+    """A task that stays in the store is shown exactly once, whatever is added or removed (D16)."""
     add_dead(target, *"abcdefghi")
     seen: list[object] = []
     _, page = run("list", target, "--limit", "3")
     seen += ids(page)
     with backend(target) as worker:
-        worker.remove_dead_tasks(["a", "c", "e"])  # shown, the last shown, not shown
+        # The first page has shown a and c, but not yet e.
+        worker.remove_dead_tasks(["a", "c", "e"])
         worker.add_dead_task("later", None, "no", "T", 1)
     while page:
         _, page = run("list", target, "--limit", "3", "--cursor", str(page[-1]["cursor"]))
@@ -63,7 +64,7 @@ def test_pages_survive_changes(target: str, run: Run) -> None:
 
 
 def test_filters(target: str, run: Run) -> None:
-    """D30: by class, error and time, in any combination; a text is found in the context as well."""
+    """Filters by class, error and time can be combined, and a search includes the context (D30)."""
     add_dead(target, "a", error=ValueError("x"))
     add_dead(target, "b", error=TimeoutError("x"), name="mail.send")
     add_dead(target, "c", error=TimeoutError("needle"), name="mail.read")
@@ -89,7 +90,7 @@ def test_filters(target: str, run: Run) -> None:
 
 
 def test_show_has_every_record_of_an_id(target: str, run: Run) -> None:
-    """D26: in the order of the store; what is not there is exit code 1."""
+    """The records appear in the store's order, and an unknown id gives exit code 1 (D26)."""
     add_dead(target, "a", error="first")
     add_dead(target, "b", "a", error="second")
     code, lines = run("show", target, "a", "nobody")
@@ -98,7 +99,7 @@ def test_show_has_every_record_of_an_id(target: str, run: Run) -> None:
 
 
 def test_show_prints_the_traceback(target: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """D30: and an export keeps it."""
+    """The JSON output contains the traceback as well (D30)."""
     with pytest.raises(KeyError) as raised:
         dict[str, str]()["address"]
     add_dead(target, "a", error=raised.value)
@@ -111,7 +112,9 @@ def test_show_prints_the_traceback(target: str, capsys: pytest.CaptureFixture[st
 
 
 def test_remove_and_purge(target: str, run: Run) -> None:
-    """D12, D26: all of an id, all that a filter names; a dry run changes nothing."""
+    """`remove` deletes all records of an id, `purge` all that match, and a dry run deletes none
+    (D12, D26).
+    """
     add_dead(target, *"abcab")
     assert ids(run("remove", target, "a", "--dry-run")[1]) == ["a", "a"]
     assert run("remove", target, "a")[1] == [{"removed": 2}]
@@ -125,7 +128,7 @@ def test_remove_and_purge(target: str, run: Run) -> None:
 
 
 def test_only_what_was_seen_is_removed(target: str) -> None:
-    """D17, U8: a record that came after the look stays, even of the same id."""
+    """A record that was added after the listing stays, even if it has the same id (D17, U8)."""
     add_dead(target, "a", "b")
     with opened(target) as store:
         refs = [record.ref for record in store.records()]
@@ -136,7 +139,7 @@ def test_only_what_was_seen_is_removed(target: str) -> None:
 
 
 def test_reading_keeps_no_worker_waiting(target: str) -> None:
-    """D14: the lock is not held while records are looked at, and they are those of one moment."""
+    """The command reads a snapshot, and does not hold the lock while it reads (D14)."""
     add_dead(target, "a", "b")
     with opened(target) as store:
         records = store.records()
@@ -152,7 +155,9 @@ def test_reading_keeps_no_worker_waiting(target: str) -> None:
 def test_export_and_import_lose_nothing(
     target: str, run: Run, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """D25, D30: any id, text and payload, through both kinds of store and back, and only once."""
+    """Any id, text and payload survives both kinds of store, and a second import adds nothing (D25,
+    D30).
+    """
     with backend(target) as worker:
         deep = {"deep": [1, 2.5, None, "é"]}
         worker.add_dead_task("é\n:\0\ud800", deep, ValueError("é\n"), "T", 1)
@@ -193,7 +198,7 @@ def test_export_and_import_lose_nothing(
     ],
 )
 def test_import_of_a_wrong_line(target: str, run: Run, tmp_path: Path, change: object) -> None:
-    """F3: it is named and left out, the others are stored, and the exit code is 1."""
+    """The command reports and skips the wrong line, stores the others, and exits with 1 (F3)."""
     add_dead(target, "a")
     assert main(["dead", "export", target, "--write", str(tmp_path / "x")]) == ExitCode.OK
     good = (tmp_path / "x").read_text()
@@ -206,7 +211,7 @@ def test_import_of_a_wrong_line(target: str, run: Run, tmp_path: Path, change: o
 
 
 def test_verify_names_file_and_offset(run: Run, tmp_path: Path) -> None:
-    """D11, D16, F3: a bad line, a foreign one, a lie, a torn end; and nothing is written."""
+    """`verify` finds a damaged line and a torn tail, and writes nothing (D11, D16, F3)."""
     target = make("disk", tmp_path)
     add_dead(target, "a", "b")
     assert run("verify", target) == (ExitCode.OK, [])
@@ -225,13 +230,13 @@ def test_verify_names_file_and_offset(run: Run, tmp_path: Path) -> None:
         p: (b, s.st_mtime_ns) for p, (b, s) in before.items()
     }
     assert ids(run("list", target)[1]) == ["b"]
-    assert run("export", target)[0] == ExitCode.SHORT  # it is not all that was there
+    assert run("export", target)[0] == ExitCode.SHORT  # The export is incomplete.
 
 
 def test_a_lock_that_stays_taken(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """D14: the command waits as long as any caller, then says so; nothing is changed."""
+    """The command waits as long as any other caller, and then reports the time-out (D14)."""
     monkeypatch.setattr(core_lock, "ATTEMPTS_MAX", 3)
     target = make("disk", tmp_path)
     with open(tmp_path / "s" / "deferred-dead_tasks.lock", "rb+") as lock:
@@ -269,7 +274,7 @@ def test_wrong_command_lines(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """D5: one line that says what to do; nothing is made."""
+    """The command prints one line that says what to do, and creates no file (D5)."""
     monkeypatch.chdir(tmp_path)
     make("disk", tmp_path)
     assert main(["dead", *words]) in (ExitCode.USAGE, ExitCode.FAULT)
@@ -282,7 +287,7 @@ def test_wrong_command_lines(
 def test_narrow_and_plain(
     action: str, target: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """D25: 40 columns are enough, and no text of a task reaches the terminal as a command."""
+    """The output fits 40 columns, and no escape code of a task reaches the terminal (D25)."""
     monkeypatch.setenv("COLUMNS", "40")
     task_id = "an-id-that-is-longer-than-any-terminal-is-wide-" * 3
     add_dead(target, task_id, error=ValueError("\x1b[31m red " * 30), name="a.b" * 30)
@@ -294,7 +299,7 @@ def test_narrow_and_plain(
 
 
 def test_a_locale_without_the_character(tmp_path: Path) -> None:
-    """D25: a terminal that cannot show it gets an escape, not a traceback."""
+    """If the terminal cannot show a character, the command escapes it and does not crash (D25)."""
     with Disk(tmp_path / "s") as disk:
         disk.add_dead_task("é\ud800", None, "no", "T", 1)
     command = [sys.executable, "-m", "lychgate_tools.cli", "dead", "list", str(tmp_path / "s")]
@@ -304,7 +309,7 @@ def test_a_locale_without_the_character(tmp_path: Path) -> None:
 
 
 def test_the_hint_follows_the_page_in_one_pipe(target: str) -> None:
-    """F3: Python buffers one of the two streams, so a program that is started plainly is needed."""
+    """Python buffers only one of the two streams, so this test needs a real process."""
     add_dead(target, "a", "b", "c")
     plain = {name: value for name, value in os.environ.items() if name != "PYTHONUNBUFFERED"}
     done = subprocess.run(

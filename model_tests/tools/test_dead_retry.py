@@ -1,4 +1,4 @@
-"""`lychgate dead retry`: the order of its steps, its snapshot, and how it ends (U4, U8)."""
+"""Test the order of the steps of `lychgate dead retry`, its snapshot, and its exits (U4, U8)."""
 
 from __future__ import annotations
 
@@ -48,14 +48,19 @@ def target(request: pytest.FixtureRequest, tmp_path: Path) -> str:
 
 
 def pending(target: str) -> dict[object, object]:
-    """What a worker that starts finds: first arguments by the dead ids that the tasks link to."""
+    """Return the first argument of each waiting task, by the id of the dead task that
+    it retries.
+    """
     with backend(target) as worker:
         found = [task for _, task, _ in worker.pending_tasks()]
     return {task["retry_of"]: task["args"][0] for task in found if isinstance(task, dict)}
 
 
 def test_all_come_back_under_fresh_ids(target: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """U8: with a link, attempts reset; what is no job stays, is named, and makes exit code 1."""
+    """Each new task links to the old id and starts at attempt 1.
+
+    An unreadable one stays dead (U8).
+    """
     add_dead(target, "a", "b", "a")
     with backend(target) as worker:
         worker.add_dead_task("raw", Undecodable("pickle", b"\0"), "no", "T", 1)
@@ -68,7 +73,10 @@ def test_all_come_back_under_fresh_ids(target: str, capsys: pytest.CaptureFixtur
 
 
 def test_only_what_is_named(target: str) -> None:
-    """U8: by id, by filter on the newest record of an id; a dry run changes nothing."""
+    """Tasks are chosen by id, or by a filter on an id's newest record.
+
+    A dry run changes nothing (U8).
+    """
     add_dead(target, "a", "b", "c")
     add_dead(target, "c", error=TimeoutError())
     assert main(["dead", "retry", target, "--error", "TimeoutError", "--dry-run"]) == ExitCode.OK
@@ -80,7 +88,7 @@ def test_only_what_is_named(target: str) -> None:
 
 
 def test_a_worker_runs_what_came_back(target: str) -> None:
-    """U8: the queue takes it for what its own retry makes."""
+    """The command stores a task in the same form as `Queue.retry_dead` does (U8)."""
     registry, ran = Registry(), []
 
     @registry.task(name="shop.send")
@@ -97,7 +105,7 @@ def test_a_worker_runs_what_came_back(target: str) -> None:
 
 
 def test_each_distinct_record_of_an_id_gets_a_successor(target: str) -> None:
-    """U8: a record that was written twice runs once, and another task with its id is not lost."""
+    """A record that was written twice runs once, and another task with its id is not lost (U8)."""
     with backend(target) as worker:
         for amount in (10, 25, 10):
             worker.add_dead_task("a", job("book", amount), "no", "book", 1)
@@ -110,7 +118,7 @@ def test_each_distinct_record_of_an_id_gets_a_successor(target: str) -> None:
 def test_the_command_and_a_queue_choose_the_same_id(
     target: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """U8: a task can therefore use its id as an idempotency key, also after a retry."""
+    """A task can therefore use its id as an idempotency key, also after a retry (U8)."""
     registry = Registry()
     registry.task(name="shop.send")(lambda what: None)
     add_dead(target, "a")
@@ -124,7 +132,7 @@ def test_the_command_and_a_queue_choose_the_same_id(
 
 
 def test_wal_files_of_dead_workers_are_left_alone(tmp_path: Path) -> None:
-    """W2: they are the next worker's, which may start while the command runs."""
+    """They belong to the next worker, which may start while the command runs (W2)."""
     target = make("disk", tmp_path)
     add_dead(target, "a")
     with Disk(target) as disk:
@@ -155,7 +163,9 @@ codec = Days()
 def test_a_codec_of_the_program(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """U8: the command imports it from where the program is; without it, it says what is missing."""
+    """The command imports the codec from the working directory, and says so if it is
+    missing (U8).
+    """
     (tmp_path / "bookings.py").write_text(SHOP, encoding="utf-8")
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(str(tmp_path))
@@ -182,7 +192,7 @@ def test_a_codec_of_the_program(
 
 
 class Told:
-    """A store that says what is called, and stops where it is told to."""
+    """This fake store records its calls, and raises at a chosen one."""
 
     shown = pasted = "told"
     damaged = 0
@@ -230,7 +240,7 @@ def run(store: Told, rate: float | None = None) -> Retry:
 
 
 def test_the_order_of_the_steps(monkeypatch: pytest.MonkeyPatch) -> None:
-    """U4: a batch is added, then synced, then removed; nothing is removed that was not synced."""
+    """The command adds a batch, syncs it, and only then removes its dead tasks (U4)."""
     monkeypatch.setattr(retry_module, "BATCH_MIN", 2)
     store = Told(3)
     assert run(store).tally.requeued == 3
@@ -238,8 +248,8 @@ def test_the_order_of_the_steps(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("stop", [KeyboardInterrupt, OSError])
-def test_a_batch_in_hand_is_brought_to_its_end(stop: type[BaseException]) -> None:
-    """U4: an interrupt or an error leaves no task in both places."""
+def test_the_current_batch_is_finished(stop: type[BaseException]) -> None:
+    """After an interrupt or an error, no task is both waiting and dead (U4)."""
     store = Told(5, stop_at=3, stop=stop)
     with pytest.raises(stop):
         run(store)
@@ -248,7 +258,9 @@ def test_a_batch_in_hand_is_brought_to_its_end(stop: type[BaseException]) -> Non
 
 @pytest.mark.parametrize("after", range(9))
 def test_killed_anywhere(target: str, after: int) -> None:
-    """U4: at any call, before it or behind it, each task is dead or waits; at worst both."""
+    """After a kill before or after any call, each task is dead or waiting, and at worst
+    both (U4).
+    """
     add_dead(target, "a", "b", "c")
     child = os.fork()
     if child == 0:
@@ -282,7 +294,7 @@ def _retry_and_die(target: str, after: int) -> None:
 
 
 def test_an_interrupt_of_the_command(target: str) -> None:
-    """U4: Ctrl-C ends the batch in hand, and says so in one line; nothing is in both places."""
+    """Ctrl-C finishes the current batch and says so, and no task is both waiting and dead (U4)."""
     names = [f"t{n:02}" for n in range(40)]
     add_dead(target, *names)
     command = [sys.executable, "-m", "lychgate_tools.cli", "dead", "retry", target, "--all"]
@@ -304,7 +316,9 @@ def test_an_interrupt_of_the_command(target: str) -> None:
 
 
 def test_what_cannot_be_removed_is_counted() -> None:
-    """U4, F2: it waits and is dead as well; whoever runs the command again should know."""
+    """Such a task is both waiting and dead, which the operator must know before trying again (U4,
+    F2).
+    """
 
     class Stuck(Told):
         def remove(self, refs: Sequence[Ref]) -> int:
@@ -318,7 +332,7 @@ def test_what_cannot_be_removed_is_counted() -> None:
 
 
 def test_a_rate_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
-    """U8: by a clock that the test moves; batches are as long as two seconds."""
+    """The test moves the clock. With a rate limit, a batch holds the tasks of two seconds (U8)."""
     now, starts = [100.0], []
 
     class Clock:
@@ -338,7 +352,7 @@ def test_a_rate_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_later_task_is_not_touched(target: str) -> None:
-    """U8: what was added after the snapshot stays, though it is the same id."""
+    """A record that was added after the snapshot stays, even if it has the same id (U8)."""
     add_dead(target, "a")
     with opened(target) as store:
         chosen = groups(store, Filter(), frozenset())
@@ -349,7 +363,10 @@ def test_a_later_task_is_not_touched(target: str) -> None:
 
 
 def test_what_somebody_else_removed_is_counted(target: str) -> None:
-    """U8: gone before, where the store can tell; else it may run twice, and that is said."""
+    """The command skips such a task if it can tell.
+
+    Otherwise it warns that it may run twice (U8).
+    """
     add_dead(target, "a", "b")
     with opened(target) as store:
         chosen = groups(store, Filter(), frozenset())
@@ -387,7 +404,7 @@ contexts = st.builds(
 def test_a_line_of_an_export_is_the_record(
     task_id: str, text: str, attempts: int, context: object, failed_at: float, since: float | None
 ) -> None:
-    """D25, D30: whatever the engine can store comes back as it was, to the byte."""
+    """Any record that the engine can store survives export and import byte for byte (D25, D30)."""
     dead = DeadTask(task_id, text, attempts, context, text, text, failed_at, since)
     body = dead_line(AS_STORED, dead)[9:-1]
     stored = parse_dead(AS_STORED, body)

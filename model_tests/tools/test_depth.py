@@ -1,4 +1,4 @@
-"""`lychgate depth`: what waits in a store, asked from another process than its workers (U17)."""
+"""`lychgate depth` counts the waiting tasks of a store from outside its workers (U17)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ from tools.dead_stores import backend, job, make
 
 @pytest.mark.parametrize("kind", dead_stores.KINDS)
 def test_what_waits(kind: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """U17: tasks of several processes; what is done or due later is not counted as due."""
+    """It counts the tasks of all processes.
+
+    Finished and delayed tasks do not count as due (U17).
+    """
     target, now = make(kind, tmp_path), time.time()
 
     def asked(*options: str) -> tuple[int, dict[str, float]]:
@@ -37,8 +40,8 @@ def test_what_waits(kind: str, tmp_path: Path, capsys: pytest.CaptureFixture[str
         assert asked("--late", "1000")[0] == 0
 
 
-def test_a_look_changes_nothing(tmp_path: Path) -> None:
-    """U17, W2: not even the files that a dead worker has left."""
+def test_counting_changes_nothing(tmp_path: Path) -> None:
+    """The command changes no file of the store, and creates no missing directory (U17, W2)."""
     with Disk(tmp_path) as disk:
         disk.add_task(job())
         before = {it.name: it.read_bytes() for it in tmp_path.iterdir()}

@@ -1,4 +1,4 @@
-"""`./dev diagram`: what it draws is TLC's graph, reduced."""
+"""`./dev diagram` draws a reduced form of TLC's state graph."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ PAGE = Path(__file__).resolve().parents[2] / "docs" / "diagrams"
 
 
 def test_every_diagram_is_of_a_quick_model_that_holds() -> None:
-    """A picture of a broken design would teach it."""
+    """A picture of a broken design would mislead the reader."""
     models = {model.name: model for model in load(locate(None)).models}
     for drawn in DIAGRAMS.values():
         model = models[drawn.model]
@@ -26,7 +26,7 @@ def test_every_diagram_is_of_a_quick_model_that_holds() -> None:
 
 
 def test_arrows_from_most_places_become_one() -> None:
-    """A crash may come anywhere: one arrow says it."""
+    """A crash may happen in any state, and one arrow is enough to show that."""
     ring = {("a", "b"): {"B"}, ("b", "c"): {"C"}, ("c", "a"): {"A"}}
     falls = {(place, "down"): {"Crash"} for place in "abc"}
     reduced = diagram._reduced({**ring, **falls})
@@ -36,7 +36,9 @@ def test_arrows_from_most_places_become_one() -> None:
 
 
 def test_the_lock_is_taken_checked_and_given_back(capsys: pytest.CaptureFixture[str]) -> None:
-    """D10, D15, D24: as the spec has it, from TLC's own graph."""
+    """The diagram, which comes from TLC's own graph, has the steps of the specification (D10, D15,
+    D24).
+    """
     assert dev(["diagram", "lock", "--json"]) == 0
     (drawn,) = json.loads(capsys.readouterr().out)
     arrows = {(it["from"], it["to"]): it["steps"] for it in drawn["arrows"]}
@@ -49,7 +51,7 @@ def test_the_lock_is_taken_checked_and_given_back(capsys: pytest.CaptureFixture[
 
 @pytest.mark.parametrize("form", ["text", "mermaid", "dot"])
 def test_every_form_has_every_arrow(form: str) -> None:
-    """A program's steps stand together; names with blanks are quoted."""
+    """Every format shows all labels, including those that contain spaces."""
     arrows = (("idle", "start.Open", ("Call",)), ("start.Open", "not due", ("Open", "Fail")))
     text = diagram.FORMATS[form](Drawn("small", "a test", "None", ("idle",), arrows))
     assert text.count("->" if form != "mermaid" else "-->") == 2 + (form == "mermaid")
@@ -58,7 +60,7 @@ def test_every_form_has_every_arrow(form: str) -> None:
 
 
 def test_the_pictures_of_the_docs_are_of_this_spec() -> None:
-    """Each carries a digest of what it was drawn from; the cheap ones are drawn again."""
+    """Each picture carries a digest of its graph. This test checks the three that are quick."""
     assert {path.stem for path in PAGE.glob("*.svg")} == set(DIAGRAMS)
     for name in ("lock", "journal", "sql-task"):
         svg = (PAGE / f"{name}.svg").read_text(encoding="utf-8")
@@ -68,17 +70,17 @@ def test_the_pictures_of_the_docs_are_of_this_spec() -> None:
 
 @pytest.mark.skipif(shutil.which("dot") is None, reason="no `dot` on PATH: install graphviz")
 def test_a_picture_carries_what_it_was_drawn_from() -> None:
-    """And no comment of the program that drew it, which differs by version."""
+    """The picture contains no comment of Graphviz, because that would differ between versions."""
     drawn = Drawn("small", "a test", "None", ("idle",), (("idle", "busy", ("Call",)),))
     svg = diagram.as_svg(drawn)
     assert diagram.digest_in(svg) == diagram.digest(drawn)
     assert svg.count("<!--") == 1 and "Call" in svg and svg.rstrip().endswith("</svg>")
 
 
-def test_mistakes_are_told(
+def test_mistakes_are_reported(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """An unknown name, a place that cannot be written, no Graphviz."""
+    """The mistakes are an unknown name, an unwritable path, and a missing Graphviz."""
     assert dev(["diagram", "lok"]) == 4
     assert "did you mean lock?" in capsys.readouterr().err
     (tmp_path / "file").touch()

@@ -1,4 +1,4 @@
-"""`lychgate doctor`: what it finds out, what it says, and that it leaves nothing behind (F1)."""
+"""Test what `lychgate doctor` detects and reports, and that it leaves no file behind (F1)."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ def _by_name(checks: list[Check]) -> dict[str, Check]:
 
 
 def test_an_ordinary_directory(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """F1: every probe is made, the last line is the verdict, nothing stays behind."""
+    """Every probe runs, the last line is the verdict, and no file is left behind (F1)."""
     code = main(["doctor", str(tmp_path)])
     lines = capsys.readouterr().out.splitlines()
-    assert code in (0, 1, 2)  # the test machine's file system decides
+    assert code in (0, 1, 2)  # The exit code depends on the machine's file system.
     assert lines[-1].startswith(f"{tmp_path}: ")
     found = _by_name(examine(str(tmp_path)))
     for name in probe.PROBES:
@@ -36,7 +36,7 @@ def test_an_ordinary_directory(tmp_path: Path, capsys: pytest.CaptureFixture[str
 
 
 def test_json(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """F1: the same as JSON, exit code included."""
+    """The JSON output has the checks and the exit code (F1)."""
     code = main(["doctor", str(tmp_path), "--json"])
     said = json.loads(capsys.readouterr().out)
     assert said["exit_code"] == code
@@ -44,7 +44,7 @@ def test_json(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
 
 
 def test_a_directory_that_is_not_there(tmp_path: Path) -> None:
-    """F1, D22: it would be made; the nearest one above is tried, and stays as it was."""
+    """The doctor probes the nearest existing parent, and creates nothing (F1, D22)."""
     found = _by_name(examine(str(tmp_path / "a" / "b")))
     assert f"will create it below {tmp_path}," in found["path"].text
     assert found["rename"].state == OK
@@ -52,7 +52,7 @@ def test_a_directory_that_is_not_there(tmp_path: Path) -> None:
 
 
 def test_through_a_symlink(tmp_path: Path) -> None:
-    """W14: the directory behind the link is the one that counts."""
+    """The doctor examines the directory to which the link points (W14)."""
     (tmp_path / "real").mkdir()
     (tmp_path / "link").symlink_to("real")
     assert "through a symlink" in _by_name(examine(str(tmp_path / "link")))["path"].text
@@ -60,7 +60,7 @@ def test_through_a_symlink(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("path", ["", "a\0b", "{file}", "{file}/below", "{loop}"])
 def test_no_directory(path: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """F3: what can never be a directory fails in words."""
+    """A path that can never be a directory fails with a clear message (F3)."""
     (tmp_path / "file").touch()
     (tmp_path / "loop").symlink_to("loop")
     shown = path.format(file=tmp_path / "file", loop=tmp_path / "loop")
@@ -90,12 +90,14 @@ def test_no_directory(path: str, tmp_path: Path, capsys: pytest.CaptureFixture[s
     ],
 )
 def test_kinds_of_file_systems(kind: str, options: str, state: str) -> None:
-    """F1: what is known of a kind decides; what is not known is not taken for good."""
+    """The verdict depends on the type of file system, and an unknown type does not pass (F1)."""
     assert system.judge_mount(Mount("/m", kind, "/dev/x", options, "8:1")).state == state
 
 
 def test_mountinfo() -> None:
-    """F1: both lists of options, escaped blanks, optional fields, lines of another form."""
+    """The parser handles both lists of options, escaped spaces, optional fields and other lines
+    (F1).
+    """
     lines = [
         "36 35 98:0 /mnt1 /a\\040b rw,noatime master:1 - ext3 /dev/root rw,errors=continue\n",
         "37 35 0:5 / /c rw - tmpfs tmpfs rw\n",
@@ -108,7 +110,7 @@ def test_mountinfo() -> None:
 
 @pytest.mark.skipif(not os.path.exists("/proc/self/mountinfo"), reason="Linux only")
 def test_mount_of_this_directory(tmp_path: Path) -> None:
-    """F1: the mount has the device number of the directory, or is the only one above it."""
+    """The mount that is found contains the directory (F1)."""
     mount = mount_of(str(tmp_path))
     assert mount is not None and str(tmp_path.resolve()).startswith(mount.point)
 
@@ -118,15 +120,17 @@ def test_mount_of_this_directory(tmp_path: Path) -> None:
     [((OK, NOTE), 0), ((OK, WARNING), 0), ((UNKNOWN, WARNING), 2), ((UNKNOWN, FAILS), 1)],
 )
 def test_verdict(states: tuple[str, ...], code: int) -> None:
-    """F1: one failure decides; what could not be found out is no pass."""
+    """One failed check decides the verdict, and an unknown result is not a pass (F1)."""
     assert judge([Check("x", state, "", "do this") for state in states])[0] == code
 
 
-# --- what lies there ----------------------------------------------------------------------------
+# --- The files in the directory ------------------------------------------------------------------
 
 
 def test_a_store_in_use(tmp_path: Path) -> None:
-    """D33: bytes, the mark and owned WAL files are told, without a lock being taken."""
+    """The doctor reports sizes, the dirty flag and owned WAL files without taking any
+    lock (D33).
+    """
     with Disk(tmp_path, "a-") as disk:
         disk.add_task({"n": 1})
         disk.add_dead_task("d", {}, ValueError("x"), "t", 1)
@@ -139,7 +143,9 @@ def test_a_store_in_use(tmp_path: Path) -> None:
 
 @pytest.mark.skipif(not os.path.exists("/proc/locks"), reason="Linux only")
 def test_leftovers(tmp_path: Path) -> None:
-    """D18, W2: staging, WAL files without owner, foreign files and an unfinished mark."""
+    """The doctor reports a temporary file, orphaned logs, foreign files and a dirty flag
+    (D18, W2).
+    """
     with Disk(tmp_path) as disk:
         disk.add_task({"n": 1})
     (tmp_path / "deferred-dead_tasks-0.tmp").touch()
@@ -154,7 +160,7 @@ def test_leftovers(tmp_path: Path) -> None:
 
 @pytest.mark.skipif(not os.path.exists("/proc/locks"), reason="Linux only")
 def test_a_store_under_change(tmp_path: Path) -> None:
-    """D13: a lock that somebody holds is seen, and staging then is no leftover."""
+    """While a worker holds the lock, its temporary file is not reported as a leftover (D13)."""
     with Disk(tmp_path):
         (tmp_path / "deferred-dead_tasks-0.tmp").touch()
         with open(tmp_path / "deferred-dead_tasks.lock", "r+b") as lock:
@@ -164,7 +170,9 @@ def test_a_store_under_change(tmp_path: Path) -> None:
 
 
 def test_things_in_the_place_of_files(tmp_path: Path) -> None:
-    """F3: a directory or a dangling link in the place of a file fails, a lost lock warns."""
+    """A directory or a dangling link in place of a file fails, and a missing lock file
+    warns (F3).
+    """
     (tmp_path / "x-dead_tasks-0").mkdir()
     (tmp_path / "y-dead_tasks.lock").symlink_to("nowhere")
     (tmp_path / "z-dead_tasks-0").touch()
@@ -175,7 +183,7 @@ def test_things_in_the_place_of_files(tmp_path: Path) -> None:
 
 
 def test_files_that_others_can_change(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """F3: each makes the exit code 1, and the command that is named fixes it."""
+    """Each such file gives exit code 1, and the suggested command repairs it (F3)."""
     with Disk(tmp_path) as disk:
         disk.add_dead_task("d", {}, ValueError("x"), "t", 1)
     data, name = tmp_path / "deferred-dead_tasks-0", "file 'deferred-dead_tasks-0'"
@@ -199,26 +207,27 @@ def test_a_database_has_a_command_of_its_own(capsys: pytest.CaptureFixture[str])
 
 
 def test_a_mode_that_lets_others_delete(tmp_path: Path) -> None:
-    """D24: whoever may delete the lock file can break the exclusion."""
-    for mode in (0o777, 0o1777):  # the sticky bit does not keep others from adding a link (D38)
+    """Any user who may delete the lock file can break mutual exclusion (D24)."""
+    # The sticky bit does not keep other users from adding a link (D38).
+    for mode in (0o777, 0o1777):
         tmp_path.chmod(mode)
         assert _by_name(examine(str(tmp_path)))["permissions"].state == FAILS
     tmp_path.chmod(0o755)
     assert _by_name(examine(str(tmp_path)))["permissions"].state == OK
 
 
-# --- assumptions that do not hold ---------------------------------------------------------------
+# --- Assumptions that do not hold ----------------------------------------------------------------
 
 
 def test_a_lock_that_excludes_nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """F1: a flock that says yes to everybody is found out."""
+    """The doctor notices a `flock` that always succeeds (F1)."""
     monkeypatch.setattr(probe, "_takes", lambda fd: True)
     found = _by_name(examine(str(tmp_path)))
     assert found["flock"].state == FAILS and found["flock between processes"].state == FAILS
 
 
 def test_an_fsync_that_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """F2: what the system refuses the doctor, it would refuse the engine."""
+    """An fsync that fails for the doctor would also fail for the engine (F2)."""
 
     def refuse(fd: int) -> None:
         raise OSError(22, "Invalid argument")
@@ -231,7 +240,7 @@ def test_an_fsync_that_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_a_rename_that_copies(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """F1: a rename that makes another file of it is found out."""
+    """The doctor notices a rename that creates a new inode (F1)."""
 
     def copying(old: str, new: str) -> None:
         subprocess.run(["cp", old, new], check=True)
@@ -242,14 +251,14 @@ def test_a_rename_that_copies(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
 
 
 def test_no_second_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """F1: what could not be tried is unknown, and so is the verdict."""
+    """A check that could not run is reported as unknown (F1)."""
     monkeypatch.setattr(sys, "executable", "/no/such/python")
     checks = examine(str(tmp_path))
     assert _by_name(checks)["flock between processes"].state == UNKNOWN
 
 
 def test_windows_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    """F1: on Windows the answer is a clear no."""
+    """On Windows the doctor fails, and says that `flock` is missing (F1)."""
     monkeypatch.setattr(sys, "platform", "win32")
     (check,) = examine("C:/queue")
     assert check.state == FAILS and "flock" in check.text

@@ -1,7 +1,7 @@
-"""Mutants of the engine: the simulator kills every one, and the engine survives the same runs.
+"""The simulator catches every mutant of the engine, and the real engine passes the same runs.
 
-Every mutant is led: its entry names the part, the workload and the steps at which the run is
-preempted, killed or made to fail. `./dev mutants engine --search 60` gives no such hint.
+Each mutant's entry gives a hint: the workload, and the steps at which the run is preempted, killed
+or made to fail. `./dev mutants engine --search 60` searches without that hint.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from lychgate_tools.ui import UserError
 ROOT = Path(__file__).resolve().parents[2]
 
 RUNS = {(m.part, m.workload, m.focus): m for m in MUTANTS}
-"""One mutant for every run that leads to one: the engine goes the same way."""
+"""This has one mutant for each distinct hint. The real engine is tested with the same hints."""
 
 NOT_HERE = {
     "LockDeletedWhileHeld": "no bug of the engine: the race that no check closes (D24)",
@@ -45,13 +45,13 @@ NOT_HERE = {
     "WalNeverAdopted": "recovers-nothing: the same bug, as a lack of progress",
     "WalTwins": "no bug of the engine, but a limit (W12)",
 }
-"""Negative models of the stores that no mutant of the list embodies, and why."""
+"""These broken models of the stores have no mutant, for the given reasons."""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 def test_every_mutant_is_killed(mutant: EngineMutant) -> None:
-    """D20: an injected fault shows in some crash state, result or lock."""
+    """Each deliberate bug shows in some crash state, result or lock (D20)."""
     kill = led(mutant)
     assert kill.finding is not None, f"{mutant.name} survives {mutant.workload}"
     assert kill.is_killed, f"expected {mutant.finds}, and found {kill.finding.text}"
@@ -85,12 +85,12 @@ def test_a_finding_of_another_kind_kills_nothing() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", RUNS.values(), ids=lambda mutant: mutant.name)
 def test_the_engine_survives_the_same_run(mutant: EngineMutant) -> None:
-    """No false alarm where the mutants are killed."""
+    """The runs that catch the mutants raise no false alarm on the real engine."""
     assert not control(mutant)
 
 
 def test_there_are_many_and_every_one_says_what_it_breaks() -> None:
-    """At least 60, names once, a requirement in every entry."""
+    """There are at least 60 mutants. Each has a unique name, and cites a requirement."""
     names = [mutant.name for mutant in MUTANTS]
     assert len(names) >= 60 and len(set(names)) == len(names)
     for mutant in MUTANTS:
@@ -98,9 +98,9 @@ def test_there_are_many_and_every_one_says_what_it_breaks() -> None:
 
 
 def test_every_negative_model_of_a_store_has_its_mutant() -> None:
-    """A fault that the spec rejects is injected into the engine too, or it is said why not.
+    """Each bug that a broken model has is also put into the engine, unless NOT_HERE says why not.
 
-    The bugs of the queue are planted in model_tests/derived/test_queue_bugs.py.
+    derived/test_queue_bugs.py contains the deliberate bugs of the queue.
     """
     broken = {
         model.name: model.module
@@ -114,8 +114,10 @@ def test_every_negative_model_of_a_store_has_its_mutant() -> None:
     assert wanted - embodied == set(NOT_HERE)
 
 
-def test_no_mutant_writes_the_files_of_a_start() -> None:
-    """D20: starts are cached, so a later run of the sound engine would be accused of the loss."""
+def test_no_mutant_writes_the_initial_files() -> None:
+    """Initial files are cached, so a later run would blame the real engine for the mutant's loss
+    (D20).
+    """
     find_start.cache_clear()
     with injected(find_mutant("repair-too-far")):
         data = find_start("old").state.files()[DATA]
@@ -123,13 +125,13 @@ def test_no_mutant_writes_the_files_of_a_start() -> None:
 
 
 def test_a_mutant_is_put_in_and_taken_out() -> None:
-    """The code is exchanged while it is injected, and only then."""
+    """The function's code is replaced only inside the `with` block."""
     mutant = find_mutant("repair-too-far")
     fs = mock.Mock(read=lambda fd, offset, size: b"a\nb\n")
     before = lines.end_of_last_line.__code__
     with injected(mutant):
         assert lines.end_of_last_line(fs, 0, 4) == 2
-        # seen by whoever imported it
+        # A module that has imported the function sees the mutant, too.
         assert getattr(dead_letters, "end_of_last_line")(fs, 0, 4) == 2
     assert lines.end_of_last_line.__code__ is before
     assert lines.end_of_last_line(fs, 0, 4) == 4
@@ -149,8 +151,8 @@ def test_a_mutant_is_put_in_and_taken_out() -> None:
         ),
     ],
 )
-def test_a_mutant_that_fell_behind_is_an_error(edit: Edit, text: str) -> None:
-    """When the engine changes, a mutant that no longer fits says so."""
+def test_an_outdated_mutant_is_an_error(edit: Edit, text: str) -> None:
+    """If a mutant's patch no longer fits the engine, that is an error."""
     with pytest.raises(LookupError, match=text):
         codes_of(EngineMutant("stale", "(D1)", (edit,), "dead", "new;0;list"))
     with pytest.raises(UserError, match="no mutant named"):
@@ -158,7 +160,7 @@ def test_a_mutant_that_fell_behind_is_an_error(edit: Edit, text: str) -> None:
 
 
 def test_a_kill_is_shrunk_and_replayed() -> None:
-    """The smallest schedule, and the one command that shows it; the engine goes another way."""
+    """The finding shrinks to the smallest run, and one command replays it."""
     kill = shrunk(led(find_mutant("no-fsync-data")))
     assert kill.finding is not None
     plan = parse_plan(str(kill.finding.plan))
@@ -169,7 +171,7 @@ def test_a_kill_is_shrunk_and_replayed() -> None:
     assert command(plan).startswith("lychgate replay ") and said
 
 
-def test_a_free_hunt_needs_no_hint() -> None:
-    """The nightly run: all parts in order, and the first one shows a fault that is easy to see."""
+def test_a_search_needs_no_hint() -> None:
+    """The search tries all parts in order, and the first one reveals this simple bug."""
     kill = free(find_mutant("repair-cuts-newline"), math.inf)
     assert kill.is_killed and not kill.led and kill.part == "dead"

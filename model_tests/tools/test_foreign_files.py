@@ -26,7 +26,7 @@ examples = settings(
 
 
 def sealed(template: bytes) -> st.SearchStrategy[bytes]:
-    """Return files of valid lines, which differ in a number and may be longer than one read."""
+    """Generate files of valid lines, which differ in a number and may be longer than one read."""
     fields = st.tuples(st.integers(0, 99), st.sampled_from([b"", b"x" * 5000]))
     return st.lists(fields.map(lambda it: seal(template % it)), min_size=1, max_size=3).map(
         b"".join
@@ -96,7 +96,8 @@ def test_a_foreign_store_is_rejected_and_unchanged(files: Files) -> None:
             DeliveryQueue(path)
         for command in (["dead", "list"], ["dead", "purge", "--all"]):
             assert main([*command, str(path)]) == 4
-        assert files.keys() <= {DEAD, LOCK} or main(["depth", str(path)]) == 4  # It reads logs.
+        # `depth` reads only the logs.
+        assert files.keys() <= {DEAD, LOCK} or main(["depth", str(path)]) == 4
         assert main(["doctor", str(path)]) == 1
         for name, data in files.items():
             assert not data or main(["inspect", str(path / name)]) == 1
@@ -117,7 +118,7 @@ def test_our_two_stores_reject_each_other(tmp_path: Path) -> None:
 
 @examples
 @given(JUNK | RAGE_TASKS)
-def test_a_file_that_is_no_database_is_rejected_and_unchanged(data: bytes) -> None:
+def test_a_file_that_is_not_a_database_is_rejected_and_unchanged(data: bytes) -> None:
     with directory_with({"tasks.db": data}) as path:
         url = f"sqlite:///{path}/tasks.db"
         with pytest.raises(LychgateError, match="not a database"), Sql(url) as backend:

@@ -1,4 +1,6 @@
-"""`lychgate inspect`: explains every file, damaged ones too, and never writes (L4, L15, F3)."""
+"""`lychgate inspect` explains every file, including damaged ones, and never writes (L4,
+L15, F3).
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ def write(directory: Path, files: dict[str, bytes]) -> list[Path]:
 
 
 def test_every_file_of_a_queue(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """L15: each file is explained, nothing in it makes no sense, and no byte changes."""
+    """The command parses every file of a delivery queue completely, and changes no byte (L15)."""
     files = made([*COMPACTED, "claim", "quarantine"])
     for path in write(tmp_path, files):
         before = path.read_bytes()
@@ -37,7 +39,7 @@ def test_every_file_of_a_queue(tmp_path: Path, capsys: pytest.CaptureFixture[str
 
 
 def test_every_kind_of_record(tmp_path: Path) -> None:
-    """L2: type, number, event and fields of each record."""
+    """The rows name each record, and together cover the whole file (L2)."""
     (path,) = [p for p in write(tmp_path, made(SCRIPT, WIDE)) if p.name in SEGMENT]
     kind, rows = explain(path, path.name)
     assert kind == "segment"
@@ -52,7 +54,9 @@ def test_every_kind_of_record(tmp_path: Path) -> None:
 
 
 def test_cut_and_flipped_everywhere(tmp_path: Path) -> None:
-    """L4: at any cut and any flipped byte it says where sense ends, and what stands behind."""
+    """After any truncation or flipped byte, the command shows where the damage is and what follows
+    (L4).
+    """
     data = made(SCRIPT, WIDE)[SEGMENT]
     path = tmp_path / Path(SEGMENT).name
     path.write_bytes(data)
@@ -72,7 +76,9 @@ def test_cut_and_flipped_everywhere(tmp_path: Path) -> None:
 
 
 def test_json_and_codes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """L15: --json, exit code 1 for damage, 3 for a missing file, --as for a renamed one."""
+    """The exit code is 1 for damage and 3 for a missing file, and --as names a renamed
+    file (L15).
+    """
     path = tmp_path / "copy"
     path.write_bytes(made(SCRIPT, WIDE)[SEGMENT] + b"torn")
     assert main(["inspect", str(path)]) == 1
@@ -91,7 +97,9 @@ def test_json_and_codes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> N
 
 
 def test_files_of_the_disk_backend(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """D8, D16, W1: WAL, dead tasks and lock file; a torn and a bad line are told."""
+    """The command explains the WAL, the dead-letter file and the lock file, and reports bad lines
+    (D8, D16, W1).
+    """
     with Disk(tmp_path, fsync_frequency=0) as disk:
         key = disk.add_task({"n": 1})
         disk.add_task({"n": 2}, publish_at=5.0, task_id="second")

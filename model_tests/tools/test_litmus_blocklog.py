@@ -1,4 +1,4 @@
-"""From a block log to crash images, without a disk (F1)."""
+"""Test how a log of block writes is turned into disk images after a crash, without a disk (F1)."""
 
 from __future__ import annotations
 
@@ -49,9 +49,10 @@ LOG: list[Entry] = [
 ]
 
 
-def test_windows_part_at_flushes_and_begin_at_the_first_mark() -> None:
-    """F1: what is older than the last flush before the program is durable; a write that was made
-    before the program and not flushed is not."""
+def test_windows_end_at_flushes_and_begin_at_the_first_mark() -> None:
+    """A write is durable only if a flush follows it, even if it was made before the program began
+    (F1).
+    """
     first, second = windows(LOG)
     assert (first.durable, [w.offset // BLOCK_BYTES for w in first.writes]) == (1, [1, 2, 3])
     assert (second.durable, [w.offset // BLOCK_BYTES for w in second.writes]) == (4, [4])
@@ -60,7 +61,7 @@ def test_windows_part_at_flushes_and_begin_at_the_first_mark() -> None:
 
 
 def test_an_image_belongs_to_every_moment_from_its_newest_write_to_the_flush() -> None:
-    """F1: a step that returned without a flush promises something about all of these images."""
+    """A step that returned without a flush makes its promise about all of these images (F1)."""
     first, second = windows(LOG)
     of_first = [list(pieces(write, place)) for place, write in enumerate(first.writes)]
     assert list(first.moments([])) == [0, 1]
@@ -71,7 +72,7 @@ def test_an_image_belongs_to_every_moment_from_its_newest_write_to_the_flush() -
 
 
 def test_a_small_window_is_tried_completely() -> None:
-    """F1: every subset, and none twice among whole writes."""
+    """Every subset of the writes is tried (F1)."""
     for count in range(WriteBounds().exhaustive_max + 1):
         tried = {kept for of_one in rounds(window(count), WriteBounds()) for kept in of_one}
         wanted = {
@@ -83,7 +84,9 @@ def test_a_small_window_is_tried_completely() -> None:
 
 
 def test_a_large_window_is_bounded_and_the_bound_is_seeded() -> None:
-    """F1: prefixes, one left out, one alone; the rest by chance that can be repeated."""
+    """The sample has all prefixes, each write alone and left out, and seeded random
+    subsets (F1).
+    """
     large = window(20)
     tried = [[{p.write for p in kept} for kept in it] for it in rounds(large, WriteBounds(seed=3))]
     assert tried == [
@@ -99,14 +102,14 @@ def test_a_large_window_is_bounded_and_the_bound_is_seeded() -> None:
 
 
 def test_long_writes_are_cut_between_blocks() -> None:
-    """F1: a device writes blocks whole, not requests."""
+    """A device writes each block atomically, but not each request (F1)."""
     *_, cuts = rounds(window(2, blocks_each=3), WriteBounds())
     assert any({p.write for p in kept} == {0} and len(kept) == 2 for kept in cuts)
     assert all(len(piece.data) == BLOCK_BYTES for kept in cuts for piece in kept)
 
 
 def test_pieces_and_overlays_keep_what_is_beside_a_short_write() -> None:
-    """F1: a write of sectors leaves the rest of its block as it was."""
+    """A write of single sectors leaves the rest of its block unchanged (F1)."""
     write = Write(BLOCK_BYTES - 512, b"x" * 1024)
     parts = list(pieces(write, 5))
     assert [(p.write, p.block, p.start, len(p.data)) for p in parts] == [
@@ -119,7 +122,7 @@ def test_pieces_and_overlays_keep_what_is_beside_a_short_write() -> None:
 
 
 def test_durable_blocks_grow_at_flushes() -> None:
-    """F1: the later of two writes to a block stands."""
+    """Of two writes to the same block, the later one wins (F1)."""
     log: list[Entry] = [block(0, "a"), Flush(), block(0, "b"), block(1, "c"), Flush()]
     found = dict(durable_blocks(log, zeros))
     assert {count: {n: b[:1] for n, b in blocks.items()} for count, blocks in found.items()} == {

@@ -1,4 +1,4 @@
-"""`./dev litmus` without a disk: the command line, the verdicts, the page (F1, F3)."""
+"""Test the command line, the verdicts and the page of `./dev litmus`, without a disk (F1, F3)."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def state(image: CrashState, *moments: int) -> jobs.SeenState:
 def give(
     monkeypatch: pytest.MonkeyPatch, *results: jobs.VariantResult, error: UserError | None = None
 ) -> None:
-    """Have the command take these results for what the driver said."""
+    """Make the command receive these results in place of those of the real driver."""
 
     def run(
         systems: list[FileSystem], programs: list[str], budget_s: float, seed: int
@@ -64,14 +64,14 @@ def give(
 def test_mistakes_are_one_line(
     arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """F3: exit code 4 and the remedy."""
+    """The command exits with 4, and says how to correct the mistake."""
     assert dev(["litmus", *arguments]) == 4
     error = capsys.readouterr().err
     assert said in error and error.count("\n") == 1
 
 
 def test_programs_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
-    """F3: for people and for programs."""
+    """The list is available as text and as JSON."""
     assert dev(["litmus", "--list"]) == 0
     assert "append-in-block" in capsys.readouterr().out
     assert dev(["litmus", "--list", "--json", "tail-repair"]) == 0
@@ -82,7 +82,7 @@ def test_programs_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
 def test_what_is_missing_is_named(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
-    """F3: not measured is exit code 2, and no page is written."""
+    """If a file system cannot be measured, the command exits with 2 and writes no page."""
     monkeypatch.setattr(jobs, "missing", lambda system: f"needs mkfs.{system.name}")
     assert dev(["litmus", "--fs", "xfs", "--json"]) == 2
     assert json.loads(capsys.readouterr().out)["not_measured"] == {"xfs": "needs mkfs.xfs"}
@@ -93,10 +93,10 @@ def test_what_is_missing_is_named(
 
 
 @pytest.mark.parametrize("code", [2, 3])
-def test_a_driver_that_fails_is_not_measured_or_a_fault(
+def test_a_driver_that_fails_is_not_measured_or_a_tool_error(
     code: int, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """F3: a kernel without btrfs is exit code 2; anything else that breaks is 3."""
+    """A kernel without btrfs gives exit code 2, and any other failure gives 3."""
     give(monkeypatch, error=UserError("it broke", code))
     assert dev(["litmus", "append-in-block", "--fs", "btrfs"]) == code
     captured = capsys.readouterr()
@@ -104,7 +104,7 @@ def test_a_driver_that_fails_is_not_measured_or_a_fault(
 
 
 def test_a_machine_without_the_means_says_which(monkeypatch: pytest.MonkeyPatch) -> None:
-    """F3: mkfs, and the rest as far as it can be seen beforehand."""
+    """Before it starts, the command checks for root and for the mkfs program."""
     monkeypatch.setattr(jobs, "_may_mount", lambda: False)
     assert "root" in jobs.missing(FILE_SYSTEMS["ext4"]) or "Linux" in jobs.missing(
         FILE_SYSTEMS["ext4"]
@@ -116,10 +116,10 @@ def test_a_machine_without_the_means_says_which(monkeypatch: pytest.MonkeyPatch)
     assert "mkfs.nothing (Debian package xfsprogs)" in said or "Linux" in said
 
 
-def test_a_state_outside_its_model_ends_with_1_and_tells_everything(
+def test_a_state_outside_its_model_exits_with_1_and_is_explained(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """F1: program, writes kept, the model's states."""
+    """The report names the program, the writes that were kept, and the states of the model (F1)."""
     torn = jobs.SeenState(TORN, {1: "7 durable writes"})
     give(monkeypatch, result(state(APPEND.start(), 0, 1), torn, untried=3))
     assert dev(["litmus", "append-in-block", "--fs", "xfs"]) == 1
@@ -133,7 +133,7 @@ def test_a_state_outside_its_model_ends_with_1_and_tells_everything(
         "PARTIAL, no time for 3",
     ):
         assert words in said
-    assert "OUTSIDE portable" not in said  # a torn prefix is what it allows
+    assert "OUTSIDE portable" not in said  # The portable model allows a torn prefix.
     assert dev(["litmus", "append-in-block", "--fs", "xfs", "--json"]) == 1
     (system,) = json.loads(capsys.readouterr().out)["file_systems"]
     (program,) = system["programs"]
@@ -145,23 +145,24 @@ def test_a_state_outside_its_model_ends_with_1_and_tells_everything(
 def test_an_image_that_cannot_be_mounted_is_outside_every_model(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """F1: a file system that a crash makes unusable keeps no promise at all."""
+    """No model allows a crash to make the file system unusable (F1)."""
     give(monkeypatch, result(jobs.SeenState("mnt: Structure needs cleaning", {0: "none"})))
     assert dev(["litmus", "append-in-block", "--fs", "ext4"]) == 1
     assert "OUTSIDE any" in capsys.readouterr().out
 
 
 def test_a_sync_that_returned_binds_earlier_images_too() -> None:
-    """F1: the same state may be right before an fsync returned and wrong after it."""
+    """The same state may be allowed before an fsync has returned, and forbidden afterwards (F1)."""
     litmus = next(one for one in LITMUS if one.name == "append-fsync")
-    for moment, wrong in ((1, 0), (2, 2)):  # in its model and in portable
+    # The state is then outside both its own model and the portable one.
+    for moment, wrong in ((1, 0), (2, 2)):
         judge = Judge(litmus, FILE_SYSTEMS["ext4"])
         judge.take(replace(result(state(litmus.start(), moment)), program=litmus.name))
         assert len(judge.end().outside) == wrong
 
 
-def test_states_of_a_model_that_were_never_seen_are_a_figure() -> None:
-    """F1: garbage of a model counts as seen when real old bytes stand in its place."""
+def test_states_of_a_model_that_were_never_seen_are_counted() -> None:
+    """A model's garbage counts as seen if a real image has stale bytes in the same place (F1)."""
     judge = Judge(APPEND, FILE_SYSTEMS["ext4-writeback"])
     judge.take(result(state(crash_state_of({"f": b"a" * 1000 + b"z" * 500}), 1)))
     verdict = judge.end()
@@ -171,17 +172,17 @@ def test_states_of_a_model_that_were_never_seen_are_a_figure() -> None:
 
 
 def test_images_travel_unchanged() -> None:
-    """F1: names, bytes, links, through the JSON of a report."""
+    """Names, bytes and links survive the JSON of a report (F1)."""
     contents = (DIRECTORY, b"ab\0\xff", b"ab\0\xff", Symlink("f"))
     linked = CrashState(("d", "f", "g", "s"), contents, ((1, 2),))
     assert crash_state_from(json.loads(json.dumps(as_json(linked)))) == linked
 
 
-# --- the page -----------------------------------------------------------------------------------
+# --- The page ------------------------------------------------------------------------------------
 
 
 def test_a_page_says_what_was_seen_and_can_be_read_again(tmp_path: Path) -> None:
-    """F1, F3: states of the page are the states of the run."""
+    """The page contains exactly the states that the run has seen (F1, F3)."""
     judge = Judge(APPEND, FILE_SYSTEMS["ext4"])
     judge.take(result(state(APPEND.start(), 1), untried=2))
     empty = Litmus("nothing", "f=1a", "unlink f; fsyncdir .")
@@ -197,7 +198,7 @@ def test_a_page_says_what_was_seen_and_can_be_read_again(tmp_path: Path) -> None
 
 
 def test_every_state_that_was_ever_written_down_is_in_its_model() -> None:
-    """F1: what was seen on real file systems, compared with today's models."""
+    """The current models allow every state that was measured on a real file system (F1)."""
     programs = {litmus.name: litmus for litmus in LITMUS}
     left = page.seen(page.read(PAGE))
     assert left.keys() == {(name, system) for name in programs for system in FILE_SYSTEMS}
@@ -213,7 +214,7 @@ def test_every_state_that_was_ever_written_down_is_in_its_model() -> None:
     ("system", "model"), [("ext4", "xfs"), ("xfs", "btrfs"), ("btrfs", "ext4-ordered")]
 )
 def test_the_states_of_one_file_system_are_not_those_of_another(system: str, model: str) -> None:
-    """F1: the models are told apart by what was seen, so that a wrong one would be noticed."""
+    """The measurements distinguish the models, so they would reveal a wrong one (F1)."""
     programs = {litmus.name: litmus for litmus in LITMUS}
     odd = []
     for (name, of_system), states in page.seen(page.read(PAGE)).items():

@@ -1,4 +1,4 @@
-"""The block file behind /dev/fuse, spoken to as the kernel does, without a kernel (F1)."""
+"""Test the FUSE server of the block file by sending it the kernel's requests directly (F1)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ SIZE = 16 * BLOCK_BYTES
 
 
 def ask(server: BlockServer, number: int, body: bytes = b"") -> tuple[int, bytes]:
-    """Error and body of the answer to a request."""
+    """Send a request, and return the error code and the body of the reply."""
     header = struct.pack("<IIQQIIIHH", 40 + len(body), number, 77, 1, 0, 0, 0, 0, 0)
     answer = server.answer(header + body)
     assert answer is not None
@@ -27,7 +27,9 @@ def at(offset: int, size: int, data: bytes = b"") -> bytes:
 
 
 def test_the_kernel_gets_what_it_needs_to_mount_a_file() -> None:
-    """F1: version, attributes of a regular file, a handle without a cache."""
+    """The server reports its version and a regular file, and opens that file without a
+    cache (F1).
+    """
     server = BlockServer(SIZE)
     error, init = ask(server, INIT, struct.pack("<IIII", 7, 45, 0, 0))
     assert error == 0 and len(init) == 64 and struct.unpack_from("<II", init) == (7, 31)
@@ -40,16 +42,18 @@ def test_the_kernel_gets_what_it_needs_to_mount_a_file() -> None:
     assert ask(server, OPEN, bytes(8)) == (0, struct.pack("<QII", 1, 1, 0))
 
 
-def test_what_it_does_not_know_it_says_and_what_wants_no_answer_gets_none() -> None:
-    """F1: a request of a newer kernel is refused, not taken for something else."""
+def test_an_unknown_request_is_refused_and_forget_gets_no_reply() -> None:
+    """The server refuses a request of a newer kernel, and does not misread it (F1)."""
     server = BlockServer(SIZE)
     assert ask(server, LOOKUP)[0] == ask(server, 9999)[0] == -errno.ENOSYS
     header = struct.pack("<IIQQIIIHH", 48, FORGET, 1, 1, 0, 0, 0, 0, 0)
     assert server.answer(header + bytes(8)) is None
 
 
-def test_a_disk_that_nobody_wrote_is_old_and_sectors_are_kept_apart() -> None:
-    """F1: unwritten blocks read as somebody else's; a short write leaves its neighbours."""
+def test_an_unwritten_disk_has_stale_bytes_and_sectors_are_independent() -> None:
+    """Unwritten blocks contain stale bytes, and a short write leaves its neighbours
+    unchanged (F1).
+    """
     server = BlockServer(SIZE)
     assert ask(server, READ, at(100, 8)) == (0, OLD[:8])
     assert ask(server, WRITE, at(BLOCK_BYTES - 2, 4, b"abcd")) == (0, struct.pack("<II", 4, 0))
@@ -58,7 +62,7 @@ def test_a_disk_that_nobody_wrote_is_old_and_sectors_are_kept_apart() -> None:
 
 
 def test_the_log_has_writes_flushes_and_marks_in_order() -> None:
-    """F1: and only what came while it was kept."""
+    """The log contains only the requests that arrived during a recording (F1)."""
     server = BlockServer(SIZE)
     ask(server, WRITE, at(0, 1, b"x"))
     server.record()
@@ -72,7 +76,9 @@ def test_the_log_has_writes_flushes_and_marks_in_order() -> None:
 
 
 def test_states_are_kept_and_put_back() -> None:
-    """F1: `use` forgets what was written since; `load` lies over it; `under` lies beneath both."""
+    """`use` discards later writes, `load` puts blocks on top, and `under` puts blocks
+    beneath (F1).
+    """
     server = BlockServer(SIZE)
     one, two = b"1" * BLOCK_BYTES, b"2" * BLOCK_BYTES
     ask(server, WRITE, at(0, BLOCK_BYTES, one))
@@ -90,14 +96,14 @@ def test_states_are_kept_and_put_back() -> None:
 
 
 def test_reads_of_watched_blocks_are_noticed_unless_they_were_written_over_first() -> None:
-    """F1: what an image shows depends on what was read of it, and on nothing else."""
+    """What a mounted image shows depends only on the blocks that were read (F1)."""
     server = BlockServer(SIZE)
     server.under({}, frozenset({1, 2, 3, 4}))
     server.load({1: OLD})
     server.read(0, 2 * BLOCK_BYTES)
     server.write(2 * BLOCK_BYTES, OLD)
     server.read(2 * BLOCK_BYTES, 1)
-    server.write(3 * BLOCK_BYTES, b"short")  # the rest of the block is still the image's
+    server.write(3 * BLOCK_BYTES, b"short")  # The rest of the block still comes from the image.
     server.read(3 * BLOCK_BYTES, BLOCK_BYTES)
     assert server.reads() == {1, 3}
     server.load({})

@@ -1,4 +1,4 @@
-"""The tables of the crash handbook are those of docs/litmus.json and the model."""
+"""The tables of the crash handbook agree with docs/litmus.json and with the file-system models."""
 
 from __future__ import annotations
 
@@ -17,18 +17,22 @@ MEASURED = page.read(DOCS / "litmus.md")
 
 
 def test_the_tables_are_up_to_date() -> None:
-    """F1: the remedy is `./dev litmus --handbook docs/crash-handbook.md`."""
+    """If this fails, run `./dev litmus --handbook docs/crash-handbook.md` (F1)."""
     handbook = (DOCS / "crash-handbook.md").read_text(encoding="utf-8")
     assert rewritten(handbook, MEASURED) == handbook
 
 
 def test_the_page_is_made_of_its_data() -> None:
-    """F1: it has every program that the handbook refers to."""
+    """docs/litmus.md is rendered from the measurements, for every program that the handbook cites
+    (F1).
+    """
     assert (DOCS / "litmus.md").read_text(encoding="utf-8") == page.render(MEASURED, PROGRAMS)
 
 
-def test_every_state_that_is_expected_can_be() -> None:
-    """F1: an expectation that no program can meet would call everything broken."""
+def test_every_expected_state_is_possible() -> None:
+    """If a program could never meet its expectation, the table would call every file system broken
+    (F1).
+    """
     programs = {litmus.name: litmus for litmus in LITMUS}
     for _, expectations in GROUPS:
         for it in expectations:
@@ -36,7 +40,7 @@ def test_every_state_that_is_expected_can_be() -> None:
 
 
 def test_the_command(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """F3: it writes between the marks and nowhere else; a page without them is told."""
+    """The command writes only between the two markers, and rejects a page that lacks them."""
     page.write(tmp_path / "litmus.md", MEASURED, PROGRAMS)
     handbook = tmp_path / "handbook.md"
     handbook.write_text(f"before\n{BEGIN}\nold\n{END}\nbehind\n", encoding="utf-8")

@@ -1,5 +1,6 @@
-"""Litmus programs: every measured state is in its model, and no model says more than its rules do
-(F1)."""
+"""Each file-system model allows the measured states of the litmus programs, and no others than its
+rules permit (F1).
+"""
 
 from __future__ import annotations
 
@@ -56,7 +57,7 @@ def take(text: str, disk: Recorder) -> None:
 
 @pytest.mark.parametrize("litmus, model", CASES)
 def test_litmus(litmus: Litmus, model: str) -> None:
-    """F1: measured states are reachable, and nothing outside the model's rules is."""
+    """Every measured state is reachable, and no state outside the model's rules is (F1)."""
     seen = {shown(image) for image in at_the_end(litmus, model)}
     if model in litmus.allowed:
         assert seen == states(litmus.allowed[model])
@@ -65,13 +66,13 @@ def test_litmus(litmus: Litmus, model: str) -> None:
 
 
 def test_there_are_enough_programs_each_with_a_name_of_its_own() -> None:
-    """F1: at least 45 programs."""
+    """There are at least 45 programs (F1)."""
     assert len({litmus.name for litmus in LITMUS}) == len(LITMUS) >= 45
 
 
 @pytest.mark.parametrize("litmus", LITMUS, ids=lambda litmus: litmus.name)
-def test_portable_holds_every_named_model(litmus: Litmus) -> None:
-    """F1: a verdict under `portable` covers the deployments that it names (garbage apart)."""
+def test_portable_includes_every_named_model(litmus: Litmus) -> None:
+    """A verdict under `portable` therefore also holds for ext4, xfs and btrfs (F1)."""
     widest = at_the_end(litmus, "portable", SetLimits(torn_files_max=2))
     for model in (EXT4, XFS, BTRFS):
         narrow = at_the_end(litmus, model)
@@ -79,7 +80,7 @@ def test_portable_holds_every_named_model(litmus: Litmus) -> None:
 
 
 def test_a_crash_during_a_step_may_leave_what_the_step_did_but_not_what_it_promised() -> None:
-    """F1: a sync in flight forces nothing; when it has returned, it does."""
+    """A sync guarantees nothing until it has returned (F1)."""
     run: LitmusRun = simulate(Litmus("", "f=1a", "append f 1b; fsync f"))
     judge = Enumerator(find_model(EXT4))
     seen = [{shown(i) for i in run.allowed_after(done, judge).states()} for done in range(3)]
@@ -88,7 +89,7 @@ def test_a_crash_during_a_step_may_leave_what_the_step_did_but_not_what_it_promi
 
 
 def test_states_and_starts_are_written_as_they_are_read() -> None:
-    """F1: names, directories, links, runs of letters and NULs."""
+    """The notation covers names, directories, links, runs of letters and NULs (F1)."""
     for text in ("", "f=", "d d/f=3a g=2.+1b", "d d/g=1a f=d/g"):
         assert shown(start_of(text)) == text
     assert bytes_of("2a+1.") == b"aa\0"
@@ -98,7 +99,7 @@ def test_states_and_starts_are_written_as_they_are_read() -> None:
 
 
 def test_garbage_of_a_model_matches_any_bytes_and_nothing_else_does() -> None:
-    """F1: a real stale block holds what it held, not the pattern that stands for it."""
+    """A real stale block contains arbitrary bytes, and not the pattern that the model uses (F1)."""
     model = find_model("ext4-writeback")
     allowed = [crash_state_of({"f": b"aa" + GARBAGE[:3]})]
     assert not outside(crash_state_of({"f": b"aazzz"}), allowed, model)
@@ -108,8 +109,10 @@ def test_garbage_of_a_model_matches_any_bytes_and_nothing_else_does() -> None:
 
 
 def test_old_bytes_return_when_a_second_crash_tears_an_append() -> None:
-    """D29: the size of an append is lost, its bytes are not; a later torn append exposes them. An
-    fsync between does not help, a truncation that is fsynced does."""
+    """A crash loses an append's size but keeps its bytes, and a later torn append exposes them.
+
+    An fsync in between does not prevent that, but a durable truncation does (D29).
+    """
     for repaired in (False, True):
         disk = crash_state_of({"f": b"old\n"}).mount()
         disk.write(inode(disk, "f"), 4, b"LOST!\n")
@@ -130,7 +133,7 @@ def test_old_bytes_return_when_a_second_crash_tears_an_append() -> None:
 
 
 def test_blocks_that_are_given_away_early_lose_an_acknowledged_add() -> None:
-    """D9, F1: why ext4 with data=writeback is refused: a compaction whose rename is lost."""
+    """This is why the engine does not support ext4 with data=writeback (D9, F1)."""
     for early in (False, True):
         model = replace(find_model("ext4-writeback"), frees_early=early)
         explorer = EngineExplorer(SimulatedEngine(), model)
@@ -140,7 +143,7 @@ def test_blocks_that_are_given_away_early_lose_an_acknowledged_add() -> None:
 
 
 def test_a_lying_flush_forces_nothing() -> None:
-    """F1: dropping the assumption of honest fsync shows what breaks."""
+    """Without the assumption of an honest fsync, even a synced file may be lost (F1)."""
     disk = crash_state_of({}).mount()
     take("create f; append f 100b; fsync f; fsyncdir .", disk)
     for model, lost in (("portable", False), ("portable+lying", True), ("xfs+lying", True)):
@@ -149,7 +152,7 @@ def test_a_lying_flush_forces_nothing() -> None:
 
 
 def test_a_process_that_ends_loses_nothing_but_the_rest_of_its_write() -> None:
-    """F1: SIGKILL in the middle of a write leaves a prefix of it."""
+    """SIGKILL in the middle of a write leaves a prefix of that write (F1)."""
     disk = crash_state_of({"f": b"a"}).mount()
     disk.create(ROOT, "x", OpKind.FILE)
     disk.write(inode(disk, "f"), 1, b"bc")

@@ -1,7 +1,7 @@
-"""Litmus programs on real file systems, and that nothing is left of them however they end (F1).
+"""Run litmus programs on real file systems, and check that they always clean up (F1).
 
-Needs root, loop devices, FUSE and mkfs. How many images a run reaches depends on the machine, so
-nothing is asserted about that: only that what was reached is in the models.
+These tests need root, loop devices, FUSE and mkfs. The number of images that a run reaches depends
+on the machine, so the tests assert only that the models allow those that it reached.
 """
 
 from __future__ import annotations
@@ -44,23 +44,23 @@ possible = [
 
 
 def loops_on(place: str) -> list[str]:
-    """Loop devices on a file below a directory."""
+    """Return the files below this directory that are attached to a loop device."""
     found = []
     for node in Path("/sys/block").glob("loop*/loop/backing_file"):
         try:
             found.append(node.read_text().strip())
-        except OSError:  # detached meanwhile
+        except OSError:  # The device was detached meanwhile.
             continue
     return [path for path in found if place in path]
 
 
 def processes_of(session: int) -> list[str]:
-    """Processes of a session that still run."""
+    """Return the ids of the running processes of a session."""
     found = []
     for stat in Path("/proc").glob("[0-9]*/stat"):
         try:
             fields = stat.read_text().rpartition(")")[2].split()
-        except OSError:  # ended meanwhile
+        except OSError:  # The process has ended meanwhile.
             continue
         if fields[0] != "Z" and int(fields[3]) == session:
             found.append(stat.parent.name)
@@ -73,7 +73,7 @@ def processes_of(session: int) -> list[str]:
 def test_real_states_are_in_their_models(
     system: FileSystem, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """F1: what ext4, xfs and btrfs leave after a crash, the simulator's models allow."""
+    """The simulator's models allow everything that ext4, xfs and btrfs leave after a crash (F1)."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     judges = {p.name: Judge(p, system) for p in LITMUS if p.name in PROGRAMS}
     for _, result in jobs.run([system], list(judges), BUDGET_S, 1):
@@ -93,8 +93,10 @@ def test_real_states_are_in_their_models(
 def test_nothing_is_left_when_it_is_ended(
     system: FileSystem, number: signal.Signals, tmp_path: Path
 ) -> None:
-    """F3: no mount, loop device, process or file, not even after SIGKILL: the driver is told by
-    the kernel."""
+    """No mount, loop device, process or file is left, even after SIGKILL.
+
+    The kernel tells the driver when its parent dies.
+    """
     child = subprocess.Popen(
         [sys.executable, "-m", "dev.cli", "litmus", "--fs", system.name],
         env={**os.environ, "TMPDIR": str(tmp_path)},
@@ -114,7 +116,8 @@ def test_nothing_is_left_when_it_is_ended(
         _, said = child.communicate()
     if number != signal.SIGKILL:
         assert child.returncode == 130 and b"interrupted" in said
-        assert list(tmp_path.iterdir()) == []  # at once
+        # The files are gone as soon as the command has ended.
+        assert list(tmp_path.iterdir()) == []
     until(lambda: not loops_on(str(tmp_path)))
     until(lambda: not any(processes_of(session) for session in sessions))
     assert str(tmp_path) not in Path("/proc/self/mounts").read_text()
@@ -125,7 +128,7 @@ def test_nothing_is_left_when_it_is_ended(
 def test_nothing_is_left_when_the_driver_is_killed(
     system: FileSystem, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """F3: the kernel takes back what was mounted and attached; it is a fault, in one line."""
+    """The kernel releases the mounts and loop devices, and the command reports a tool error."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     for _, result in jobs.run([system], ["append-in-block"], 30.0, 1):
         if isinstance(result, jobs.VariantResult):
@@ -138,20 +141,20 @@ def test_nothing_is_left_when_the_driver_is_killed(
 
 
 def drivers_of(parent: int) -> list[int]:
-    """Drivers that a process has started."""
+    """Return the ids of the drivers that this process has started."""
     found = []
     for stat in Path("/proc").glob("[0-9]*/stat"):
         try:
             is_child = int(stat.read_text().rpartition(")")[2].split()[1]) == parent
             if is_child and b"litmus.driver" in (stat.parent / "cmdline").read_bytes():
                 found.append(int(stat.parent.name))
-        except OSError:  # ended meanwhile
+        except OSError:  # The process has ended meanwhile.
             continue
     return found
 
 
 def until(holds: object) -> None:
-    """Wait for something that must come about."""
+    """Wait until a condition holds, and fail if that takes too long."""
     assert callable(holds)
     patience = time.monotonic() + GONE_S
     while not holds():

@@ -1,4 +1,4 @@
-"""The manifest: slips are found, drift is named, recording changes the numbers and nothing else."""
+"""Test how the manifest of models is read, compared with TLC's results, and updated."""
 
 from __future__ import annotations
 
@@ -66,14 +66,14 @@ def test_reads_everything() -> None:
         ("reason =", "why =", "lacks step or reason"),
     ],
 )
-def test_slips_are_one_line(old: str, new: str, hint: str) -> None:
+def test_mistakes_are_one_line(old: str, new: str, hint: str) -> None:
     with pytest.raises(UserError) as caught:
         parse(TEXT.replace(old, new, 1), "spec/manifest.toml")
     assert hint in caught.value.message
     assert caught.value.message.startswith("spec/manifest.toml")
 
 
-def test_agreement_is_silence() -> None:
+def test_agreement_gives_no_problem() -> None:
     assert compare(LOCK, OK) == []
 
 
@@ -94,7 +94,7 @@ def test_agreement_is_silence() -> None:
     ],
 )
 def test_every_drift_is_named(model: TlcModel, verdict: TlcVerdict, says: str) -> None:
-    """A spec that quietly shrinks, and a negative model that fails for another reason."""
+    """A specification may shrink unnoticed, or a broken model may fail for another reason."""
     assert any(says in problem for problem in compare(model, verdict))
 
 
@@ -114,13 +114,13 @@ def test_another_tlc_may_find_another_loop_but_no_other_verdict() -> None:
     assert compare(model, replace(loop, violated="Other"))
 
 
-def test_a_disjunct_over_an_empty_set_is_no_dead_action() -> None:
+def test_a_disjunct_over_an_empty_set_is_not_a_dead_action() -> None:
     verdict = replace(OK, coverage=Counter({("M", "Next"): 0, ("M", "Never"): 0}))
     assert dead_actions([ModelResult(LOCK, verdict, 0.0, ())]) == [("M", "Never")]
 
 
 def test_recording_changes_numbers_only() -> None:
-    """Comments, order and text stay; a missing number is added; expectations never move."""
+    """Comments, order and expected verdicts stay as they are, and a missing number is added."""
     text = rewritten(TEXT, {"Lock": {"distinct": 12, "depth": 8}, "Broken": {"trace_length": 5}})
     assert "distinct = 12  # with two workers\ndepth = 8\n" in text
     assert 'class = "quick"\ntrace_length = 5\n' in text

@@ -1,9 +1,9 @@
-"""Orders through a web server while everything around it is restarted or killed (U10, U12, W15).
+"""A web shop takes orders while its processes are restarted and killed (U10, U12, W15).
 
-A customer places one order after the other. Meanwhile workers and web processes are stopped and
-killed in turn, and a second release of the shop takes over, whose new task the old workers do not
-know. Each acknowledged order must have its e-mail, and none may be dead-lettered. An e-mail may be
-sent twice if its worker was killed. LYCHGATE_ORDERS is the number of orders.
+A customer places one order after another. Meanwhile workers and web processes are stopped and
+killed in turn. A second release of the shop takes over, with a new task that the old workers do not
+know. Each acknowledged order must get its e-mail, and none may become a dead task. An e-mail may be
+sent twice if its worker was killed. LYCHGATE_ORDERS sets the number of orders.
 """
 
 from __future__ import annotations
@@ -27,15 +27,17 @@ from tools.shop import STORE, Shop, command_of, order, order_in_time, serve
 ORDERS = int(os.environ.get("LYCHGATE_ORDERS", "60"))
 EVENTS = max(12, ORDERS // 15)
 PATIENCE_S = 240.0
-"""SQL takes a worker for dead after 90 s, by default."""
+"""By default, the SQL backend needs 90 s to decide that a worker is dead."""
 SENT = 'os.write(1, f"to {address} {os.getpid()}\\n".encode()); time.sleep(0.1)'
-"""One call, since threads write at the same time, and some time in which a kill leads to a second
-e-mail."""
+"""This code prints in one call, because threads write at the same time.
+
+A kill during its sleep leads to a second e-mail.
+"""
 INVOICE = f"@task\ndef invoice(address: str) -> None:\n    {SENT}\n\n"
 
 
 class Fleet:
-    """Two releases of the shop over one store: a web server and two workers, always replaced."""
+    """Two releases of the shop on one store. A web server and two workers run at all times."""
 
     def __init__(self, path: Path, store: str) -> None:
         for name in ("old", "new"):
@@ -62,7 +64,7 @@ class Fleet:
         return self.now.start(*command_of(" worker.py")[1:])
 
     def disturb(self, turn: int) -> None:
-        """The next event; half of the way the new release begins with its web server."""
+        """Cause the next disruption. Halfway through, the new release starts its web server."""
         if turn == EVENTS // 2:
             old, self.now = self.web, self.releases[1]
             self.port = serve(self.now, "web:app")
@@ -79,10 +81,10 @@ class Fleet:
             children = Path(f"/proc/{self.web.pid}/task/{self.web.pid}/children").read_text()
             os.kill(int(children.split()[0]), signal.SIGKILL)
         elif turn:
-            self.web.send_signal(signal.SIGHUP)  # gunicorn restarts its processes
+            self.web.send_signal(signal.SIGHUP)  # gunicorn then restarts its processes.
 
     def sent(self) -> dict[str, list[int]]:
-        """The processes that sent each e-mail."""
+        """Map each address to the processes that have sent an e-mail to it."""
         found = defaultdict(list)
         for line in "".join(shop.said() for shop in self.releases).splitlines():
             if line.startswith("to "):
@@ -93,7 +95,7 @@ class Fleet:
 
 @pytest.fixture(params=["disk", pytest.param("sql", marks=pytest.mark.slow)])
 def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[str, Disk | Sql]]:
-    """How the shop's files name the store, and the store."""
+    """Yield the arguments of `configure` that name the store, and the open store."""
     if request.param == "disk":
         with Disk(tmp_path / "queue") as disk:
             yield f'"disk", path="{tmp_path}/queue"', disk
@@ -107,7 +109,7 @@ def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[str,
 @pytest.mark.slow
 @pytest.mark.timed
 def test_every_order_has_its_mail(store: tuple[str, Disk | Sql], tmp_path: Path) -> None:
-    """U10, U12, W15: with restarts, kills and a rolling release."""
+    """No order is lost through restarts, kills and a rolling release (U10, U12, W15)."""
     if importlib.util.find_spec("gunicorn") is None:
         pytest.skip("gunicorn is not installed: .venv/bin/pip install -e .[recipes]")
     fleet = Fleet(tmp_path, store[0])
@@ -119,7 +121,8 @@ def test_every_order_has_its_mail(store: tuple[str, Disk | Sql], tmp_path: Path)
                 fleet.disturb(number // (ORDERS // EVENTS))
             tries = 0
             while order(fleet.port, f"{number}.{tries}") is None:
-                tries += 1  # another address: the lost answer may have been a yes
+                # Use another address, because the order whose response was lost may have succeeded.
+                tries += 1
                 time.sleep(0.05)
             acknowledged.add(f"{number}.{tries}")
         deadline = time.monotonic() + PATIENCE_S

@@ -1,4 +1,4 @@
-"""Where our files lie is our own business: no public name and no stored byte tells it (W1)."""
+"""No public name and no stored byte depends on the module in which a class is defined (W1)."""
 
 from __future__ import annotations
 
@@ -96,7 +96,9 @@ for store in (Disk(place + "/disk"), Sql(f"sqlite:///{place}/tasks.db")):
 
 
 def test_renaming_a_file_changes_no_stored_data(tmp_path: Path) -> None:
-    """The engine with every module renamed stores the same bytes, times and ids aside."""
+    """A copy of the engine with every module renamed stores the same bytes, except times
+    and ids.
+    """
     engine = Path(lychgate.__file__).parent
     moved = tmp_path / "moved"
     modules = [it for it in engine.rglob("*.py") if it.name != "__init__.py"]

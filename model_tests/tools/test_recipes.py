@@ -1,6 +1,6 @@
-"""The recipes of docs/recipes.md: each runs as shown, with the real server (U10, U13, U18, Q12).
+"""Each recipe of docs/recipes.md runs as shown, with the real web server (U10, U13, U18, Q12).
 
-The files and the command lines come from the page. A test adds no more than the address.
+The files and the command lines come from the page. The tests add only the server's address.
 """
 
 from __future__ import annotations
@@ -44,7 +44,9 @@ def shop(tmp_path: Path) -> Iterator[Shop]:
     ],
 )
 def test_a_web_server_and_a_worker(shop: Shop, module: str, needs: str, store: str) -> None:
-    """U10, U18, Q12: what the server has answered, the worker runs; both end on SIGTERM."""
+    """The worker runs each task that the server has acknowledged, and both stop on SIGTERM (U10,
+    U18, Q12).
+    """
     for package in needs.split():
         if importlib.util.find_spec(package) is None:
             pytest.skip(f"{package} is not installed: .venv/bin/pip install -e .[recipes]")
@@ -62,7 +64,7 @@ def test_a_web_server_and_a_worker(shop: Shop, module: str, needs: str, store: s
 
 @pytest.mark.timed
 def test_a_periodic_job_does_not_multiply(shop: Shop) -> None:
-    """U13: three processes plan the same job, and it runs once in each period."""
+    """Three processes schedule the same job, and it runs only once in each period (U13)."""
     shop.write(("PERIOD_S = 3600", "PERIOD_S = 2"))
     began = time.time()
     for _ in range(3):
@@ -73,7 +75,7 @@ def test_a_periodic_job_does_not_multiply(shop: Shop) -> None:
 
 
 def test_the_unit_of_systemd(shop: Shop) -> None:
-    """U9: systemd accepts the file, and its command ends well on SIGTERM."""
+    """systemd accepts the unit file, and its command exits cleanly on SIGTERM (U9)."""
     (name,) = (name for name in FILES if name.endswith(".service"))
     text = FILES[name].replace("/srv/shop/.venv/bin/python", sys.executable)
     unit = shop.path / Path(name).name

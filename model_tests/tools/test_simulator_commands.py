@@ -1,4 +1,6 @@
-"""`./dev explore`, `./dev mutants engine`, `lychgate replay` of plans: output, exit codes."""
+"""Test the output and exit codes of `./dev explore`, `./dev mutants engine` and
+`lychgate replay`.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,7 @@ def as_json(capsys: pytest.CaptureFixture[str]) -> Any:
 
 
 def test_a_workload_is_explored(capsys: pytest.CaptureFixture[str]) -> None:
-    """One line per part, then the verdict; crash states that differ are counted when asked for."""
+    """The output ends with the verdict, and --distinct counts the different crash states."""
     assert main(["explore", *FAST, "--distinct"]) == ExitCode.OK
     text = capsys.readouterr().out
     assert "crash states differ in content" in text and "every guarantee holds" in text
@@ -31,7 +33,9 @@ def test_a_workload_is_explored(capsys: pytest.CaptureFixture[str]) -> None:
 
 @pytest.mark.slow
 def test_a_mutant_is_explored_in_place_of_the_engine(capsys: pytest.CaptureFixture[str]) -> None:
-    """D10: the same workload, in which the engine shows nothing; a short WAL and a revival too."""
+    """The mutant violates a guarantee in a workload that the real engine passes, even with a kill
+    (D10).
+    """
     arguments = ["explore", "--workload", "new;0;add:a"]
     assert main([*arguments, "--mutant", "no-fsync-data"]) == ExitCode.SHORT
     assert "VIOLATED" in capsys.readouterr().out
@@ -42,13 +46,16 @@ def test_a_mutant_is_explored_in_place_of_the_engine(capsys: pytest.CaptureFixtu
 def test_a_violation_ends_with_the_command_that_shows_it(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """F1: under a lying flush something is lost; the plan alone replays it."""
+    """A disk that ignores flushes loses a task, and the plan alone is enough to replay
+    that (F1).
+    """
     arguments = ["explore", "--workload", "new;0;task:t,sync", "--custom-model", "xfs+lying"]
     assert main([*arguments, "--json"]) == ExitCode.SHORT
     (part,) = as_json(capsys)["parts"]
     finding = part["findings"][0]
     assert finding["replay"].startswith("lychgate replay ")
-    assert json.loads(finding["plan"])["workload"] == "new;0;task:t"  # the smallest
+    # The workload has been shrunk.
+    assert json.loads(finding["plan"])["workload"] == "new;0;task:t"
     assert main(["replay", finding["plan"]]) == ExitCode.SHORT
     assert finding["text"] in capsys.readouterr().out
     assert main(["replay", finding["plan"], "--json"]) == ExitCode.SHORT
@@ -60,7 +67,7 @@ def test_a_violation_ends_with_the_command_that_shows_it(
 def test_an_interrupt_leaves_a_whole_summary(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Ctrl-C: what was done is told, and what was not is named."""
+    """After Ctrl-C, the summary says what was done and what was left."""
 
     def interrupt(*_: object, **__: object) -> None:
         raise KeyboardInterrupt
@@ -95,15 +102,17 @@ def test_an_interrupt_leaves_a_whole_summary(
 def test_what_does_not_exist_is_one_line(
     arguments: list[str], text: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Usage: one line that names the remedy, exit code 4."""
+    """The command prints one line that says what to do, and exits with 4."""
     assert main(arguments) == ExitCode.USAGE
     said = capsys.readouterr()
     assert text in said.err and said.err.count("\n") == 1 and not said.out
 
 
 @pytest.mark.slow
-def test_mutants_are_told_in_a_table(capsys: pytest.CaptureFixture[str]) -> None:
-    """D11, W3: the requirement, the check that noticed, the work it took, the run."""
+def test_mutants_are_listed_in_a_table(capsys: pytest.CaptureFixture[str]) -> None:
+    """The table shows each mutant's requirement, the check that caught it, and its replay (D11,
+    W3).
+    """
     names = ["no-tail-repair", "no-wal-fsync"]
     assert main(["mutants", "engine", *names, "--quick"]) == ExitCode.OK
     text = capsys.readouterr().out
@@ -116,7 +125,7 @@ def test_mutants_are_told_in_a_table(capsys: pytest.CaptureFixture[str]) -> None
 
 
 def test_mutants_not_tried_and_survivors_fall_short(capsys: pytest.CaptureFixture[str]) -> None:
-    """A budget that is over, or a search too short to find anything, is no success."""
+    """A run fails if its budget ends early, or if its search is too short to find the bug."""
     assert main(["mutants", "engine", "shared-descriptor", "--budget", "1e-9"]) == ExitCode.SHORT
     assert "mutants not tried: 1" in capsys.readouterr().out
     assert main(["mutants", "engine", "shared-descriptor", "--search", "1e-9"]) == ExitCode.SHORT
@@ -124,7 +133,9 @@ def test_mutants_not_tried_and_survivors_fall_short(capsys: pytest.CaptureFixtur
 
 
 def test_a_mutant_is_replayed_by_its_name(capsys: pytest.CaptureFixture[str]) -> None:
-    """One short command: the smallest run that shows it, step by step; the engine passes it."""
+    """The replay shows the smallest run that reveals the bug, and the real engine passes
+    that run.
+    """
     assert main(["replay", "--mutant", "repair-too-far", "--json"]) == ExitCode.SHORT
     said = as_json(capsys)
     assert said["target"] == "repair-too-far" and said["broken"] and said["run"]

@@ -1,4 +1,4 @@
-"""The simulator against the real system: random call sequences give the same answers (F1)."""
+"""Random sequences of calls give the same results in the simulator and on Linux (F1)."""
 
 from __future__ import annotations
 
@@ -63,7 +63,10 @@ class Side:
         self.fds: list[list[int]] = [[], []]
 
     def do(self, name: str, who: int, *args: Any) -> object:
-        """The answer, or the errno. Descriptors are told by their order of opening."""
+        """Make a call, and return its result or errno.
+
+        Descriptors are numbered in order of opening.
+        """
         fs, fds = self.processes[who], self.fds[who]
         words = list(args)
         if name in WITH_FD:
@@ -100,8 +103,8 @@ def real_files(root: Path) -> dict[str, Content]:
 
 @settings(max_examples=250, deadline=None)
 @given(st.lists(CALLS, max_size=30))
-def test_the_simulator_answers_as_linux_does(calls: list[tuple[Any, ...]]) -> None:
-    """F1: same results, same errors, same files."""
+def test_the_simulator_behaves_as_linux_does(calls: list[tuple[Any, ...]]) -> None:
+    """Both systems give the same results and errors, and end with the same files (F1)."""
     with tempfile.TemporaryDirectory() as directory:
         root = Path(directory)
         (root / "sub").mkdir(mode=0o700)

@@ -1,7 +1,7 @@
-"""The explorer on the engine, and on engines that are broken on purpose.
+"""Run the simulator's explorer on the engine, and on engines that are broken on purpose.
 
-What `./test` runs is bounded by the number of workloads, not by time, so that it is the same
-everywhere; `./dev explore --budget 3600` runs the same for longer.
+These tests limit the number of workloads and not the time, so that they do the same on every
+machine. `./dev explore --budget 3600` does the same for longer.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from lychgate_tools.simulator.workload import generate, parse_workload
 FEW = 3
 
 KILLED_AT = frozenset(("SetFlag", "Write", "Rename", "FsyncDir", "Unlink"))
-"""Where processes are killed here; a nightly run kills them everywhere."""
+"""These tests kill processes only at these steps. `./dev explore` kills them at every step."""
 
 
 def explored(
@@ -56,13 +56,13 @@ def findings(
     return explored(target, workload, bounds).totals.findings
 
 
-# --- the true engine --------------------------------------------------------------------------
+# --- The real engine -----------------------------------------------------------------------------
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("start", STARTS)
-def test_every_start_survives_every_crash(start: str) -> None:
-    """D9, D11, D16, D17, D28, W6, W7: sound, torn, empty and damaged files, every crash state."""
+def test_every_initial_state_survives_every_crash(start: str) -> None:
+    """The initial files may be intact, torn, empty or damaged (D9, D11, D16, D17, D28, W6, W7)."""
     totals = explored(SimulatedEngine(), f"{start};0;add:a,task:t,remove:p,list").totals
     assert not totals.findings
     assert totals.images > 1000 and totals.recoveries > 100
@@ -75,7 +75,9 @@ def test_every_start_survives_every_crash(start: str) -> None:
     ids=lambda part: part.name,
 )
 def test_the_first_workloads_of_every_part(part: CampaignPart) -> None:
-    """D17, D29, D32, D34, W3, W5, W9, U3, U4, F2: a sample of what the nightly run goes through."""
+    """This is a sample of what `./dev explore` runs (D17, D29, D32, D34, W3, W5, W9, U3,
+    U4, F2).
+    """
     many = (
         part.bounds.kills or part.bounds.depth > 1 or part.faults != () or part.shapes != ((1,),)
     ) or part.knob == "+1"
@@ -96,40 +98,44 @@ def test_the_first_workloads_of_every_part(part: CampaignPart) -> None:
     ("workload", "states"), [("two;0;add:a|remove:p", 50), ("two;0;add:a/remove:p", 300)]
 )
 def test_all_schedules_with_one_preemption(workload: str, states: int) -> None:
-    """D13, D15, D31: threads have fewer schedules than processes, since they do not poll."""
+    """Threads have fewer schedules than processes, because they do not poll for the lock (D13, D15,
+    D31).
+    """
     totals = explored(SimulatedEngine(), workload, ExplorerBounds(1)).totals
     assert not totals.findings and totals.states > states
 
 
 def test_handoff_and_retry_never_lose_a_task() -> None:
-    """U3, U4: dead first, then removed; and the way back."""
+    """In both directions, the task is added to one store before it is removed from the other (U3,
+    U4).
+    """
     totals = explored(SimulatedEngine(), "two;0;task:t,giveup:t,retry:p,done:u").totals
     assert not totals.findings and totals.images > 300
 
 
 def test_a_batched_wal_loses_no_more_than_it_says() -> None:
-    """W3: with a frequency, what a sync covered is kept; the end of a process loses nothing."""
+    """A power cut keeps what a sync has covered, and a kill loses nothing (W3)."""
     assert not findings(SimulatedEngine(), "two;0.5;task:t,sync,task:w,done:t,sync")
 
 
 def test_a_second_crash_during_recovery_brings_nothing_back() -> None:
-    """D29: what was read as absent after the first crash stays absent after the second."""
+    """A record that was absent after the first crash stays absent after the second (D29)."""
     totals = explored(
         SimulatedEngine(), "clean;0;add:a", ExplorerBounds(depth=2, second_states=1)
     ).totals
     assert not totals.findings and totals.runs > 5
 
 
-def test_a_fault_that_meets_a_sleep_is_no_finding() -> None:
-    """F2: in another schedule, the call of that number is a sleep."""
+def test_an_error_injected_into_a_sleep_is_not_a_finding() -> None:
+    """Errors are planned by call number, and in another schedule that call may be a sleep (F2)."""
     explorer = EngineExplorer(SimulatedEngine(), bounds=ExplorerBounds(1))
     faults = [SimulatedFault(number, errno.EIO) for number in range(17, 32)]
     explorer.explore(parse_workload("new;0;remove:a/remove:p"), faults)
     assert not explorer.totals.findings
 
 
-def test_every_fault_of_an_add_and_a_task() -> None:
-    """F2, W9, D19: each call fails in every way, then crashes at every step."""
+def test_every_injected_error_of_an_add_and_a_task() -> None:
+    """Each call fails in every way, and the power is then cut at every step (F2, W9, D19)."""
     workload = parse_workload("clean;0;add:a,task:t,list")
     explorer = EngineExplorer(SimulatedEngine())
     faults = list(faults_of(SimulatedEngine(), workload))
@@ -141,33 +147,33 @@ def test_every_fault_of_an_add_and_a_task() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("model", sorted(MODELS))
 def test_the_engine_under_every_model(model: str) -> None:
-    """F1: the named models, and garbage in blocks that were never written."""
+    """This includes the file-system models that show garbage in unwritten blocks (F1)."""
     totals = explored(SimulatedEngine(), "torn-old;0;add:a,remove:p,task:t", model=model).totals
     if model == "posix-min":
         # This model renames in three steps, and F1 assumes that a rename is one.
         assert "acknowledged-add-lost" in {found.kind for found in totals.findings}
     elif model == "ext4-writeback":
-        # blocks of a file that a rename replaced are given to others before the rename is durable
+        # This model reuses the blocks of a replaced file before the rename is durable.
         assert {found.kind for found in totals.findings} == {"acknowledged-add-lost"}
     else:
         assert not totals.findings, [str(found.plan) for found in totals.findings]
 
 
 def test_a_lying_flush_is_noticed() -> None:
-    """F1: the oracle is not blind: without honest fsync an acknowledged record is lost."""
+    """This shows that the oracle can fail: without an honest fsync, it finds a lost record (F1)."""
     totals = explored(SimulatedEngine(), "new;0;add:a", model="portable+lying").totals
     assert "acknowledged-add-lost" in {found.kind for found in totals.findings}
 
 
 def test_a_call_without_a_step_ends_no_run() -> None:
-    """States are told apart by who went how often, too: some calls make no step at all."""
+    """Some calls make no system call, so a state must include how far each thread has come."""
     quiet = explored(SimulatedEngine(), "new;0;pending,done:x,pending,sync,task:t").totals
     plain = explored(SimulatedEngine(), "new;0;task:t").totals
     assert quiet.steps == plain.steps + 4
 
 
 def test_what_a_bound_cuts_is_named() -> None:
-    """Never silently cut: preemptions, crash states, time."""
+    """The result names each bound that took effect: preemptions, crash states or time."""
     totals = explored(SimulatedEngine(), "two;0;add:a|list", ExplorerBounds(preemptions=0)).totals
     assert totals.partial["0 preemptions"]
     few = ExplorerBounds(limits=SetLimits(states_max=1, sample=5))
@@ -178,11 +184,11 @@ def test_what_a_bound_cuts_is_named() -> None:
     ]
 
 
-# --- broken engines ---------------------------------------------------------------------------
+# --- Broken engines ------------------------------------------------------------------------------
 
 
 def test_a_finding_is_shrunk_and_replayed_by_one_command() -> None:
-    """One command replays the smallest run; the replay shows every step and the crash state."""
+    """One command replays the smallest run, and shows every step and the crash state."""
     target, bounds = SimulatedEngine("no-fsync-data"), ExplorerBounds(1)
     found = findings(target, "two;0;list,add:a/list", ExplorerBounds(0))
     small = shrink(next(f for f in found if f.kind == "acknowledged-add-lost"), target, bounds)
@@ -194,14 +200,13 @@ def test_a_finding_is_shrunk_and_replayed_by_one_command() -> None:
     assert text.startswith("acknowledged-add-lost")
     assert any("Write" in entry for entry in said)
     assert any("the host crashes and leaves state" in entry for entry in said)
-    with pytest.raises(
-        LookupError, match="this crash cannot leave the state"
-    ):  # the engine never leaves that crash state
+    # The real engine never leaves that crash state.
+    with pytest.raises(LookupError, match="this crash cannot leave the state"):
         replay(small.plan, SimulatedEngine(), said.append)
 
 
 def test_a_search_leaves_no_thread_behind() -> None:
-    """Runs end in the middle of calls: by a kill, by a finding, or in a state that is known."""
+    """A run may end inside a call, because of a kill, a finding, or a state that is known."""
     before = set(threading.enumerate())
     bounds = ExplorerBounds(1, kills=1, focus=frozenset({"Write"}))
     assert findings(SimulatedEngine("no-fsync-data"), "clean;0;add:a|list", bounds)
@@ -210,11 +215,11 @@ def test_a_search_leaves_no_thread_behind() -> None:
         assert not thread.is_alive()
 
 
-# --- workloads and plans ----------------------------------------------------------------------
+# --- Workloads and plans -------------------------------------------------------------------------
 
 
 def test_workloads_have_a_text_form() -> None:
-    """One line says what a run does."""
+    """One line of text describes everything that a run does."""
     text = "torn-old;0.5;add:a,list|find:a/task:t,giveup:t,sync"
     assert str(parse_workload(text)) == text
     for bad in ("new;0", "new;0;add", "new;0;list:a", "new;x;list", "new;0;fly:a"):
@@ -225,7 +230,7 @@ def test_workloads_have_a_text_form() -> None:
 
 
 def test_generation_is_complete_and_free_of_mirror_images() -> None:
-    """All sequences up to a length; two workers are not told apart by their order."""
+    """The generator yields all sequences up to a length, but omits those that only swap workers."""
     words = ("add:a", "add:b", "list")
     single = [str(w) for w in generate(words, 2, ((1,),), ("new",), 0.0)]
     assert single == [
@@ -239,7 +244,7 @@ def test_generation_is_complete_and_free_of_mirror_images() -> None:
 
 
 def test_a_plan_has_a_text_form() -> None:
-    """The text fixes workload, fault, choices and images."""
+    """The text determines the workload, the injected error, the schedule and the crash states."""
     found = findings(SimulatedEngine("no-dir-fsync"), "two;0;remove:p")
     plan = found[0].plan
     assert parse_plan(str(plan)) == plan
@@ -249,7 +254,7 @@ def test_a_plan_has_a_text_form() -> None:
 
 
 def test_images_give_the_same_on_real_files(tmp_path: Path) -> None:
-    """A crash state written to a real directory is recovered there as on the simulated disk."""
+    """The engine recovers a crash state on real files exactly as on the simulated disk."""
     target = SimulatedEngine()
     run = SimulatedRun(target, RunPlan(parse_workload("torn-old;0;add:a,remove:p,task:t")))
     recovery = Recoverer(target, "boot-2")
@@ -269,26 +274,32 @@ def test_images_give_the_same_on_real_files(tmp_path: Path) -> None:
         assert recovery.outcome(image) == RecoveryOutcome(tuple(dead), tuple(tasks)), image
 
 
-def test_a_deleted_lock_file_leaves_a_race_that_the_lab_shows() -> None:
-    """D24: the check protects later acquirers only; who holds the lock already is not protected."""
+def test_a_deleted_lock_file_leaves_a_race_that_the_simulator_shows() -> None:
+    """The inode check protects only later callers, and not one that already holds the
+    lock (D24).
+    """
     bounds = ExplorerBounds(2, stop_at="removed-came-back")
     found = findings(SimulatedEngine(), "clean;0;remove:p|unlock-file/list", bounds)
     assert "removed-came-back" in {finding.kind for finding in found}
 
 
 def test_a_lock_file_lost_while_nobody_holds_it_does_no_harm() -> None:
-    """D24: whoever comes later finds that the path names another inode."""
+    """The next caller notices that the path refers to another inode (D24)."""
     assert not findings(SimulatedEngine(), "two;0;list,lose-lock,remove:p/list", ExplorerBounds(1))
 
 
 def test_a_deleted_wal_takes_nothing_that_is_acknowledged_later() -> None:
-    """D37: the next fsync finds it, and every crash state afterwards has the new task."""
+    """The next fsync notices the deletion, and every later crash state contains the new
+    task (D37).
+    """
     for work in ("task:t,lose-wal,task:u,pending", "task:t,lose-wal,done:t,sync,task:u"):
         assert not findings(SimulatedEngine(), f"new;0;{work}", ExplorerBounds(1))
 
 
 def test_a_fork_copies_memory() -> None:
-    """D23, W13: the child has what its parent knew, and nothing that the parent learns later."""
+    """The child knows the tasks that its parent had at the fork, and none that come later (D23,
+    W13).
+    """
     run = SimulatedRun(SimulatedEngine(), RunPlan(parse_workload("two;0;fork,task:t,pending")))
     while run.enabled():
         run.take(0)
@@ -297,11 +308,14 @@ def test_a_fork_copies_memory() -> None:
     assert parent.shown == {"t", "u", "v"} and child.shown == {"k"}
 
 
-def test_old_blocks_of_another_file_are_a_tier_of_their_own(
+def test_old_blocks_of_another_file_can_bring_a_record_back(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """F1, D28: where a file system may show old blocks of another file (ext4 with data=writeback),
-    a removed record's line is valid there: a line's CRC does not say to which file it belongs."""
+    """A CRC does not say to which file a line belongs.
+
+    If a file system may expose another file's old blocks, as ext4 does with data=writeback, a
+    removed record can therefore come back (F1, D28).
+    """
     line = find_start("clean").state.files()[DATA]
     stale = replace(PORTABLE, name="portable-foreign", fills=(NUL, line))
     monkeypatch.setitem(MODELS, stale.name, stale)
@@ -311,7 +325,7 @@ def test_old_blocks_of_another_file_are_a_tier_of_their_own(
 
 
 def test_rates_are_measured_on_the_same_images() -> None:
-    """The three rates come from one set of crash states; no time is asserted."""
+    """All rates come from one set of crash states. The test asserts no time."""
     rates = measure("clean;0;add:a")
     assert rates.images > 500 and 0 < rates.recoveries < rates.images
     assert min(rates.first_pass, rates.remembered, rates.cold, rates.loops) > 0

@@ -24,7 +24,7 @@ def code_of(error: pytest.ExceptionInfo[OSError]) -> int | None:
 
 
 def test_a_descriptor_follows_its_inode_through_rename_and_unlink() -> None:
-    """D13: a cached descriptor writes to a file that no path reaches."""
+    """A cached descriptor writes to a file that no path reaches any more (D13)."""
     world = machine(live=b"old\n", new=b"new\n")
     fs = SimFs(world)
     fd = fs.open("/d/live", OpenMode.APPEND)
@@ -36,7 +36,7 @@ def test_a_descriptor_follows_its_inode_through_rename_and_unlink() -> None:
 
 
 def test_a_lock_stays_with_its_inode_when_the_path_is_replaced() -> None:
-    """D24: after unlink and create, or rename, path and lock differ."""
+    """After a rename, the path and the lock refer to different inodes (D24)."""
     world = machine(lock=b"")
     first, second = SimFs(world), SimFs(world)
     held = first.open("/d/lock", OpenMode.LOCK)
@@ -50,19 +50,19 @@ def test_a_lock_stays_with_its_inode_when_the_path_is_replaced() -> None:
 
 
 def test_a_lock_belongs_to_the_description_not_to_the_process() -> None:
-    """D15: the same descriptor locks twice, another one of the same process does not."""
+    """The same descriptor can lock twice, but another one of the same process cannot lock (D15)."""
     fs = SimFs(machine(lock=b""))
     one, two = fs.open("/d/lock", OpenMode.LOCK), fs.open("/d/lock", OpenMode.LOCK)
     assert fs.try_lock(one) and fs.try_lock(one)
     assert not fs.try_lock(two)
-    fs.unlock(two)  # holds nothing, frees nothing
+    fs.unlock(two)  # This descriptor holds no lock, so it releases none.
     assert not fs.try_lock(two)
     fs.close(one)
     assert fs.try_lock(two)
 
 
 def test_a_forked_child_shares_the_lock_until_all_copies_are_closed() -> None:
-    """D23: an inherited descriptor keeps a dead parent's lock taken."""
+    """An inherited descriptor keeps a dead parent's lock held (D23)."""
     world = machine(lock=b"")
     parent, other = SimFs(world), SimFs(world)
     fd = parent.open("/d/lock", OpenMode.LOCK)
@@ -77,7 +77,9 @@ def test_a_forked_child_shares_the_lock_until_all_copies_are_closed() -> None:
 
 
 def test_a_child_that_closes_at_fork_holds_nothing() -> None:
-    """D23, W13."""
+    """By default, a simulated child closes its inherited descriptors, as the real port does (D23,
+    W13).
+    """
     world = machine(lock=b"")
     parent = SimFs(world)
     fd = parent.open("/d/lock", OpenMode.LOCK)
@@ -90,7 +92,7 @@ def test_a_child_that_closes_at_fork_holds_nothing() -> None:
 
 
 def test_append_goes_to_the_end_even_when_others_append() -> None:
-    """D10: O_APPEND."""
+    """Files are opened with O_APPEND (D10)."""
     world = machine(log=b"")
     one, two = SimFs(world), SimFs(world)
     a, b = one.open("/d/log", OpenMode.APPEND), two.open("/d/log", OpenMode.APPEND)
@@ -100,7 +102,7 @@ def test_append_goes_to_the_end_even_when_others_append() -> None:
 
 
 def test_open_modes_and_their_errors() -> None:
-    """D12, F3: nothing is truncated by opening; what is missing or in the way is refused."""
+    """No mode truncates a file, and a missing or wrong path gives the errno of Linux (D12, F3)."""
     world = machine(file=b"x")
     fs = SimFs(world)
     refused = [
@@ -125,7 +127,7 @@ def test_open_modes_and_their_errors() -> None:
 
 
 def test_symlinks_are_followed_on_the_way_and_not_at_the_end() -> None:
-    """D27: the last part of a path is never followed by open, lstat and unlink."""
+    """`open`, `lstat` and `unlink` never follow a link in the last part of a path (D27)."""
     world = Machine(
         crash_state_of({"real/file": b"1", "way": Symlink("/real"), "a": Symlink("real")})
     )
@@ -142,7 +144,7 @@ def test_symlinks_are_followed_on_the_way_and_not_at_the_end() -> None:
 
 
 def test_a_killed_process_does_nothing_any_more() -> None:
-    """F1: descriptors and locks go, and clean-up code cannot run."""
+    """The process loses its descriptors and locks, and its clean-up code cannot run (F1)."""
     world = machine(lock=b"")
     fs, other = SimFs(world), SimFs(world)
     fd = fs.open("/d/lock", OpenMode.LOCK)
@@ -158,7 +160,7 @@ def test_a_killed_process_does_nothing_any_more() -> None:
 
 
 def test_a_crashed_machine_refuses_every_process() -> None:
-    """F1."""
+    """After a power cut, no process of the old boot can make a call (F1)."""
     world = machine(file=b"")
     fs = SimFs(world)
     world.crash()
@@ -166,8 +168,8 @@ def test_a_crashed_machine_refuses_every_process() -> None:
         fs.list_dir("/d")
 
 
-def test_a_fault_strikes_once_or_from_then_on() -> None:
-    """F2."""
+def test_an_error_is_injected_once_or_from_then_on() -> None:
+    """An injected error may hit one call, or every later call of that kind (F2)."""
     world = machine(file=b"")
     fs = SimFs(world)
     fd = fs.open("/d/file", OpenMode.APPEND)
@@ -188,19 +190,19 @@ def test_a_fault_strikes_once_or_from_then_on() -> None:
 
 
 def test_a_write_that_was_short_may_fail_once_when_it_is_repeated() -> None:
-    """F2, W6: k bytes are in the file, the rest is refused, and then all is well again."""
+    """Some bytes reach the file, the next write fails, and the one after that succeeds (F2, W6)."""
     fs = SimFs(machine(file=b""))
     fd = fs.open("/d/file", OpenMode.APPEND)
     fs.inject(SimulatedFault(fs.calls + 1, errno.ENOSPC, keep=2))
     assert fs.append(fd, b"yyyy") == 2
-    assert fs.status(fd).size == 2  # calls of another kind are not struck
+    assert fs.status(fd).size == 2  # The error does not affect other kinds of calls.
     with pytest.raises(OSError):
         fs.append(fd, b"yy")
     assert fs.append(fd, b"yy") == 2
 
 
 def test_a_close_that_fails_has_closed() -> None:
-    """F2: the descriptor is gone all the same."""
+    """As on Linux, the descriptor is closed despite the error (F2)."""
     fs = SimFs(machine(file=b""))
     fd = fs.open("/d/file", OpenMode.READ)
     fs.inject(SimulatedFault(fs.calls + 1, errno.EIO))
@@ -210,7 +212,7 @@ def test_a_close_that_fails_has_closed() -> None:
 
 
 def test_a_failed_fsync_shows_what_the_disk_lacks() -> None:
-    """W9: ext4-like, the cache keeps the new bytes and the next fsync succeeds."""
+    """As on ext4, the cache keeps the new bytes, and the next fsync succeeds (W9)."""
     fs = SimFs(machine(file=b"old"))
     fd = fs.open("/d/file", OpenMode.APPEND)
     fs.append(fd, b"new")
@@ -222,7 +224,7 @@ def test_a_failed_fsync_shows_what_the_disk_lacks() -> None:
 
 
 def test_a_failed_fsync_may_revert_the_cache() -> None:
-    """W9: btrfs-like, cache and size go back."""
+    """As on btrfs, the cached content and the size go back to their durable values (W9)."""
     fs = SimFs(machine(file=b"old"))
     fd = fs.open("/d/file", OpenMode.APPEND)
     fs.append(fd, b"kept")
@@ -235,7 +237,9 @@ def test_a_failed_fsync_may_revert_the_cache() -> None:
 
 
 def test_processes_never_draw_the_same_bytes() -> None:
-    """W4: and a run draws the same bytes every time."""
+    """Each process gets different bytes, but every run of the simulation gets the same
+    ones (W4).
+    """
     drawn = set()
     for boot in ("boot-1", "boot-2"):
         world = Machine(boot=boot)

@@ -1,4 +1,7 @@
-"""The oracle: acknowledged holds, in flight may, nothing else (D16, D17, D29, D34, W3, U3)."""
+"""Test the simulator's oracle, which decides what a store may show (D16, D17, D29, D34, W3, U3).
+
+An acknowledged change must be visible. A change in progress may be visible. Nothing else may be.
+"""
 
 from __future__ import annotations
 
@@ -27,12 +30,12 @@ def add(model: StoreOracle, record: Record, status: str = ACKED) -> None:
 
 
 def shown(model: StoreOracle, *records: Record, binding: bool = True) -> str:
-    """What is said of a crash state that shows these records now."""
+    """Return the oracle's objection to a crash state with these records, or ""."""
     return state_contradiction(model, records, binding).partition(":")[0]
 
 
 def reads(model: StoreOracle, records: Sequence[Record], change: Change | None = None) -> str:
-    """A list of the whole store returns these, and is remembered."""
+    """Record a listing that returned these records. Return the oracle's objection, or ""."""
     change = change or model.start_read()
     model.finish(change, ACKED)
     read = listed(change, records)
@@ -42,7 +45,7 @@ def reads(model: StoreOracle, records: Sequence[Record], change: Change | None =
 
 
 def finds(model: StoreOracle, key: str, record: Record | None) -> str:
-    """A find of this id returns this, and is remembered."""
+    """Record a `find` that returned this record. Return the oracle's objection, or ""."""
     change = model.start_read()
     model.finish(change, ACKED)
     read = found(change, key, record)
@@ -52,7 +55,7 @@ def finds(model: StoreOracle, key: str, record: Record | None) -> str:
 
 
 def removes(model: StoreOracle, key: str, count: int) -> str:
-    """A removal of one id returns this count."""
+    """Record a removal that returned this count. Return the oracle's objection, or ""."""
     change = model.start_remove(key, False)
     model.finish(change, ACKED)
     change.count = count
@@ -60,7 +63,7 @@ def removes(model: StoreOracle, key: str, count: int) -> str:
 
 
 def test_what_was_acknowledged_must_be_shown() -> None:
-    """D17."""
+    """A missing, duplicated or unknown record is each a violation (D17)."""
     model = oracle()
     assert shown(model, P, Q) == ""
     assert shown(model, P) == "acknowledged-add-lost"
@@ -72,7 +75,7 @@ def test_what_was_acknowledged_must_be_shown() -> None:
 
 
 def test_file_order_is_the_order_of_acknowledgements() -> None:
-    """D16: only where one ended before the other began."""
+    """The order is fixed only if one add ended before the other began (D16)."""
     model = oracle()
     assert shown(model, Q, P) == "order-changed"
     first, second = model.start_add(A), model.start_add(B)
@@ -82,7 +85,7 @@ def test_file_order_is_the_order_of_acknowledgements() -> None:
 
 
 def test_what_is_in_flight_may_be_shown_or_not() -> None:
-    """D17: before and after a crash."""
+    """This holds both before and after a crash (D17)."""
     model = oracle()
     model.start_add(A)
     model.start_remove("p", False)
@@ -94,7 +97,7 @@ def test_what_is_in_flight_may_be_shown_or_not() -> None:
 
 
 def test_a_removed_record_never_comes_back() -> None:
-    """D17; unless its add came later."""
+    """A new record with the same id may be added later."""
     model = oracle()
     assert removes(model, "p", 1) == ""
     assert shown(model, P, Q) == "removed-came-back"
@@ -104,7 +107,7 @@ def test_a_removed_record_never_comes_back() -> None:
 
 
 def test_a_removal_beside_an_add_may_miss_it() -> None:
-    """D17: concurrent operations on one id."""
+    """If both calls overlap, the removal's count says which one came first (D17)."""
     for count, views in ((0, {(P, Q, A)}), (1, {(P, Q)})):
         model = oracle()
         remove = model.start_remove("a", False)
@@ -115,7 +118,7 @@ def test_a_removal_beside_an_add_may_miss_it() -> None:
 
 
 def test_a_definite_failure_must_not_be_seen() -> None:
-    """An error that says that nothing happened is held to it."""
+    """If an error says that nothing happened, the oracle checks that."""
     model = oracle()
     add(model, A, NO)
     assert shown(model, P, Q, A) == "definite-failure-visible"
@@ -125,12 +128,15 @@ def test_a_definite_failure_must_not_be_seen() -> None:
 
 
 def test_absent_after_a_failed_add_stays_absent() -> None:
-    """D29, D34: what a read showed may vanish with the host, what it did not show may not come."""
+    """A power cut may lose a record that a read has shown, but may not reveal one that it has not
+    (D29, D34).
+    """
     model = oracle()
     add(model, A, MAYBE)
     assert reads(model, (P, Q, A)) == ""
     assert shown(model, P, Q, binding=False) == shown(model, P, Q, A) == ""
-    assert shown(model, P, Q) == "acknowledged-add-lost"  # by the end of a process alone
+    # Without a power cut, a record that was read must stay.
+    assert shown(model, P, Q) == "acknowledged-add-lost"
     model.rebooted()
     assert reads(model, (P, Q)) == ""
     for binding in (True, False):
@@ -139,7 +145,7 @@ def test_absent_after_a_failed_add_stays_absent() -> None:
 
 
 def test_a_read_before_the_failure_says_nothing() -> None:
-    """D29: the read must begin after the add has failed."""
+    """A read settles a failed add only if it began after the failure (D29)."""
     model = oracle()
     change = model.start_add(A)
     early = model.start_read()
@@ -149,7 +155,7 @@ def test_a_read_before_the_failure_says_nothing() -> None:
 
 
 def test_find_gives_the_newest_record_of_its_id() -> None:
-    """D26."""
+    """An older record, another id's record and None are each a violation (D26)."""
     newer = ("p", 21)
     for key, record, text in (
         ("p", newer, ""),
@@ -167,7 +173,7 @@ def test_find_gives_the_newest_record_of_its_id() -> None:
 
 
 def test_two_reads_agree_on_the_order_of_two_adds_at_once() -> None:
-    """D16: no rule for one read alone can see this."""
+    """Each read is valid by itself, so only comparing the two reveals the violation (D16)."""
     model = oracle()
     first, second = model.start_add(A), model.start_add(B)
     assert reads(model, (P, Q, B)) == ""
@@ -178,7 +184,7 @@ def test_two_reads_agree_on_the_order_of_two_adds_at_once() -> None:
 
 
 def test_the_count_of_a_remove() -> None:
-    """D12."""
+    """A removal must return the number of its ids that were in the store (D12)."""
     for key, count, text in (
         ("p", 1, ""),
         ("p", 0, "wrong-count"),
@@ -196,7 +202,7 @@ def task(model: StoreOracle, serial: int, status: str = ACKED) -> Change:
 
 
 def test_a_task_is_durable_at_its_ack_or_at_the_next_sync() -> None:
-    """W3, W9."""
+    """`fsync_frequency` decides which, and another worker's sync does not count (W3, W9)."""
     for frequency, lost in ((0.0, "acknowledged-task-lost"), (0.5, "")):
         model = oracle(frequency)
         task(model, 11)
@@ -212,7 +218,7 @@ def test_a_task_is_durable_at_its_ack_or_at_the_next_sync() -> None:
 
 
 def test_a_call_past_due_makes_the_batch_durable() -> None:
-    """W3: what a crash of the host may lose is bounded by the frequency."""
+    """`fsync_frequency` limits what a power cut may lose (W3)."""
     for clock, lost in ((10.4, ""), (10.5, "acknowledged-task-lost")):
         model = oracle(0.5)
         model.written(task(model, 11), 10.0)
@@ -224,7 +230,9 @@ def test_a_call_past_due_makes_the_batch_durable() -> None:
 
 
 def test_a_replaced_task_shows_its_last_version() -> None:
-    """U2, W12: the last one that is sure, or any that came later."""
+    """The store may show the last acknowledged version, or any later one that may have happened
+    (U2, W12).
+    """
     model = oracle()
     task(model, 11)
     task(model, 12)
@@ -238,7 +246,7 @@ def test_a_replaced_task_shows_its_last_version() -> None:
 
 
 def test_a_removed_task_stays_removed_once_that_is_durable() -> None:
-    """W3, W5."""
+    """Before the fsync, a power cut may bring the task back, but a kill may not (W3, W5)."""
     for frequency, text in ((0.0, "task-came-back"), (0.5, "")):
         model = oracle(frequency)
         model.finish(model.start_done("u"), ACKED)
@@ -246,8 +254,8 @@ def test_a_removed_task_stays_removed_once_that_is_durable() -> None:
         assert model.check_tasks([("u", 3)], False).startswith("task-came-back")
 
 
-def test_a_worker_is_held_to_its_own_tasks_only() -> None:
-    """W7: `pending_tasks` shows the files that this process owns."""
+def test_a_worker_must_show_only_its_own_tasks() -> None:
+    """`pending_tasks` shows only the logs that this process owns (W7)."""
     model = oracle()
     task(model, 11)
     assert model.check_tasks([("t", 11)], False, frozenset(("t",)), OPEN_END) == ""
@@ -255,7 +263,7 @@ def test_a_worker_is_held_to_its_own_tasks_only() -> None:
 
 
 def test_a_task_on_its_way_is_in_one_of_the_stores() -> None:
-    """U3, U4: whatever the order of the calls was."""
+    """The oracle checks this whatever the order of the calls was (U3, U4)."""
     model = oracle()
     model.finish(model.start_done("u", handoff=True), ACKED)
     assert model.check_custody((P, Q), (), True).startswith("custody-lost: u")
@@ -266,8 +274,8 @@ def test_a_task_on_its_way_is_in_one_of_the_stores() -> None:
     assert model.check_custody((Q,), (("u", 3), ("p-again", 9)), True) == ""
 
 
-def test_a_clone_goes_its_own_way() -> None:
-    """Two directions from one state do not disturb each other."""
+def test_a_clone_is_independent() -> None:
+    """The explorer continues one state in two ways, which must not affect each other."""
     model = oracle()
     other = model.clone()
     assert other.signature() == model.signature()

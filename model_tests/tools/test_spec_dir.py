@@ -1,4 +1,4 @@
-"""Which specification a command takes, and what happens in copies of ours."""
+"""Test which specification a command uses, also inside a copy of ours."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from lychgate_tools.ui import UserError
 
 @pytest.fixture
 def copy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A copy of our specification in which the links have become files."""
+    """Return a copy of our specification in which the symbolic links have become files."""
     monkeypatch.delenv("LYCHGATE_SPEC", raising=False)
     return Path(shutil.copytree(own_spec().root, tmp_path / "project" / "spec"))
 
@@ -37,7 +37,7 @@ def test_a_copy_may_have_any_name(copy: Path, monkeypatch: pytest.MonkeyPatch) -
     assert locate().root == mine
 
 
-def test_the_files_of_other_programs_are_no_specification(
+def test_the_files_of_other_programs_are_not_a_specification(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "spec").mkdir()

@@ -1,4 +1,4 @@
-"""`lychgate mutate` makes mutants that parse, and tells the truth about each of them."""
+"""`lychgate mutate` creates mutants that parse, and reports the true outcome of each."""
 
 from __future__ import annotations
 
@@ -35,7 +35,9 @@ def parsed() -> Parsed:
 
 
 def test_replacement_keeps_columns() -> None:
-    """What follows keeps its column, so that bullet lists stay what they are."""
+    """The text after a replacement keeps its column, because alignment gives TLA+ lists their
+    meaning.
+    """
     source = "A == /\\ x = 1 /\\ y = 2\nB == /\\ f[x]\n        = 3\n     /\\ z"
     one = replaced(source, TextSpan("M", 1, 9, 1, 13), "TRUE")
     assert one.splitlines()[0] == "A == /\\ TRUE  /\\ y = 2"
@@ -46,7 +48,7 @@ def test_replacement_keeps_columns() -> None:
 
 
 def test_actions_are_found_by_the_rule_of_tlc(parsed: Parsed) -> None:
-    """Through disjunction, bounded existence and operators, down to the innermost one."""
+    """The search descends through disjunctions, `∃` and operators to the innermost action."""
     assert [action.name for action in parsed.actions("Next")] == ["LockTry", "Unlock", "Done"]
 
 
@@ -71,7 +73,7 @@ def test_every_operator_finds_its_places(parsed: Parsed) -> None:
 
 
 def test_every_mutant_differs_and_parses(parsed: Parsed) -> None:
-    """All at once: each mutant becomes a module of its own under one root."""
+    """One run of SANY parses them all, because each mutant becomes a module under one root."""
     found = _mutants(parsed)
     modules = {}
     for number, mutant in enumerate(found):
@@ -112,7 +114,7 @@ Answered == pc = "ask" => asked = 0..(n - 1)
 def _mutate(
     capsys: pytest.CaptureFixture[str], directory: Path, checked: str, *words: str
 ) -> tuple[int, dict[str, str]]:
-    """Exit code, and what became of each mutant."""
+    """Run the command, and return its exit code and the outcome of each mutant."""
     (directory / "Counter.tla").write_text(COUNTER)
     (directory / "Counter.cfg").write_text(f"INIT Init\nNEXT Next\nINVARIANTS {checked}\n")
     code = main(["mutate", str(directory / "Counter.tla"), "--json", "--jobs", "1", *words])
@@ -124,8 +126,7 @@ def _mutate(
 def test_survivors_are_what_no_property_notices(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """A safety property does not see an answer that is missing. One about answers does, and a
-    written reason settles the rest."""
+    """`Small` does not notice a lost update. Another property or a written reason must cover it."""
     lost = "lost Ask: asked \\cup {n} -> asked"
     code, found = _mutate(capsys, tmp_path, "Small")
     assert (code, found[lost]) == (ExitCode.SHORT, "survived")
@@ -150,7 +151,7 @@ def test_survivors_are_what_no_property_notices(
 def test_a_run_resumes_and_an_endless_mutant_is_undecided(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Without `Small` nothing stops the counter. An earlier report is believed."""
+    """Without `Small`, nothing stops the counter. Outcomes from an earlier report are reused."""
     wider = {"mutant": "bound Ask: n < 3 -> n <= 3", "outcome": "noticed", "noticed_by": "Small"}
     (tmp_path / "earlier.json").write_text(json.dumps({"mutants": [wider]}))
     words = ["--resume", str(tmp_path / "earlier.json"), "--states", "50", "--no-deadlock"]
@@ -202,7 +203,7 @@ def test_the_helper_agrees_with_one_run_of_tlc_for_each_mutant() -> None:
     assert {
         ("swaps", "Write", "noticed"),
         ("skips", "Program", "noticed"),
-        ("kept", "Parts", "noticed"),  # a constant, which TLC evaluates once
+        ("kept", "Parts", "noticed"),  # This is a constant, which TLC evaluates only once.
         ("stays", "Sync", "differs"),
         ("some", "Sync", "same"),
         ("bound", "Sync", "same"),
@@ -228,7 +229,7 @@ def test_mutate_works_without_a_compiler(
         return {it["mutant"]: (it["outcome"], it["reached"]) for it in report["mutants"]}, err
 
     usual, _ = outcomes()
-    source = tmp_path / "Unused.java"  # another source has no classes in the cache
+    source = tmp_path / "Unused.java"  # The cache has no compiled classes for this source.
     source.write_text("class Unused {}")
     monkeypatch.setattr(helper, "_SOURCE", source)
     monkeypatch.setattr(helper, "_COMPILER", ("-m", "no.such.module/Main"))
@@ -274,7 +275,7 @@ Refines == A!Spec
 def test_a_module_that_refines_notices_a_step_that_it_needs(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Configurations behind another module belong to that one."""
+    """A configuration on the command line belongs to the module that is named before it."""
     (tmp_path / "Abstract.tla").write_text(ABSTRACT)
     (tmp_path / "Abstract.cfg").write_text("SPECIFICATION Spec\nINVARIANT Positive\n")
     (tmp_path / "Concrete.tla").write_text(CONCRETE)
@@ -300,7 +301,7 @@ def test_every_survivor_of_our_models_is_explained(
 
 @pytest.mark.slow
 def test_the_examples_pin_the_file_system_down(capsys: pytest.CaptureFixture[str]) -> None:
-    """A mutant that changes no example has the same graph. Here it needs a reason as well."""
+    """A mutant that changes no example has the same state graph, and needs a written reason too."""
     main(["mutate", str(PATHS["FileSystemExamples"]), "--jobs", "1", "--budget", "30m", "--json"])
     found = json.loads(capsys.readouterr().out)["mutants"]
     assert {one["place"].split(":")[0] for one in found} == {"FileSystem", "Lines"}
@@ -353,7 +354,7 @@ def _write_wrong(directory: Path) -> list[str]:
 
 
 def test_wrong_values_are_tried(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """The module also has tabs, and it uses a library, which must stay whole."""
+    """The module also contains tabs, and it uses a library, which must not be mutated."""
     main([*_write_wrong(tmp_path), "--library", str(tmp_path / "lent.jar"), "--json"])
     out, err = capsys.readouterr()
     report = json.loads(out)

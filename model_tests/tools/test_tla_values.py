@@ -1,4 +1,4 @@
-"""TLA+ values as TLC prints them: read, compared, written back."""
+"""Parse, compare and render TLA+ values in the form that TLC prints."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ from lychgate_tools.tlc.values import (
     ],
 )
 def test_reads_what_tlc_prints(text: str, value: object) -> None:
-    """Each notation that 2.15 was seen to print, wrapped lines included."""
+    """These are the notations that we have seen TLC 2.15 print, including wrapped lines."""
     assert parse(text) == value
     assert parse(render(value)) == value
 
 
-def test_model_value_is_no_string() -> None:
-    """A sentinel never equals the text of its name, nor hashes into its place."""
+def test_a_model_value_is_not_a_string() -> None:
+    """A model value never equals the string of its name, even as the key of a dictionary."""
     text: object = "a"
     assert ModelValue("a") != text
     mixed: dict[object, int] = {ModelValue("a"): 1}
@@ -51,7 +51,7 @@ def test_model_value_is_no_string() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "{1", "[a |-> ]", "1 2", "<<1,", "(a :> 1", "%"])
-def test_refuses_what_is_no_value(text: str) -> None:
+def test_refuses_what_is_not_a_value(text: str) -> None:
     with pytest.raises(ValueSyntaxError):
         parse(text)
 
@@ -85,7 +85,7 @@ def test_render_and_parse_are_inverse(value: object) -> None:
 
 
 def test_differences_name_the_smallest_part() -> None:
-    """A trace shows what changed, not whole functions."""
+    """A trace shows only the entries that changed, and not whole functions."""
     old = parse('(w1 :> [pc |-> "a", n |-> <<1, 2>>] @@ w2 :> [pc |-> "b", n |-> <<>>])')
     new = parse('(w1 :> [pc |-> "a", n |-> <<1, 3>>] @@ w2 :> [pc |-> "c", n |-> <<>>])')
     assert list(differences(old, new)) == [("[w1].n[2]", 2, 3), ("[w2].pc", "b", "c")]

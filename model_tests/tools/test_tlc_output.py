@@ -1,4 +1,4 @@
-"""The verdict rule on canned output: nothing that TLC was seen to say wrongly passes for true."""
+"""Derive verdicts from recorded output of TLC. Misleading output must never count as a pass."""
 
 from __future__ import annotations
 
@@ -59,12 +59,12 @@ def test_a_pass_and_its_numbers() -> None:
     ],
 )
 def test_false_greens(why: str, text: str, liveness: bool) -> None:
-    """Each was seen with exit code 0, or would be easy to overlook."""
+    """TLC has printed each of these with exit code 0, or it would be easy to overlook."""
     assert verdict(text, 0, liveness).outcome == "error", why
 
 
 def test_violation_with_exit_code_zero_is_no_verdict() -> None:
-    """-continue gives exit code 0 with violations; neither is believed."""
+    """With -continue, TLC reports violations and still exits with 0, so we trust neither."""
     got = verdict(INVARIANT + FIRST + COMPLETED + STATS, 0)
     assert (got.outcome, got.kind) == ("error", "verdict")
 
@@ -89,7 +89,7 @@ def test_invariant_by_name_with_its_trace() -> None:
 
 
 def test_violation_in_an_initial_state() -> None:
-    """The state stands inside the message; the counterexample has one state."""
+    """TLC prints the state inside the message, and the counterexample has one state."""
     text = said(2107, "Invariant Low is violated by the initial state:\n/\\ n = 9\n", 1)
     got = verdict(text, 12)
     assert got.said == "violates Low"
@@ -141,7 +141,7 @@ def test_a_violation_without_a_trace_is_no_verdict() -> None:
     ],
 )
 def test_errors_have_kinds(kind: str, text: str, code: int, stderr: str) -> None:
-    """A caller tells a fault of the machine from one of the spec."""
+    """A caller can tell a problem of the machine from an error in the specification."""
     got = verdict(text, code, stderr=stderr)
     assert (got.outcome, got.kind) == ("error", kind)
     assert got.detail and "\n" not in got.detail
@@ -159,7 +159,7 @@ def test_parse_error_says_where() -> None:
 
 
 def test_nested_and_cut_off_messages() -> None:
-    """TLC prints a message inside a message; a killed TLC leaves one open."""
+    """TLC may print a message inside another, and a killed TLC leaves its last message open."""
     inner = "@!@!@STARTMSG 5006:0 @!@!@\nat line 3\n@!@!@ENDMSG 5006 @!@!@\n"
     got = verdict(f"@!@!@STARTMSG 1000:1 @!@!@\nexception: {inner}", 255)
     assert (got.kind, got.detail) == ("config", "at line 3")

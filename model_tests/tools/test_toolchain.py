@@ -1,4 +1,4 @@
-"""Finding TLC and Java: what is missing, wrong or too old is one line, and nothing half stays."""
+"""Test how we find TLC and Java. Each problem gives one line, and no partial download is kept."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from lychgate_tools.ui import ExitCode, UserError
 
 @pytest.fixture(autouse=True)
 def bare_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """An empty cache, nothing on PATH, no variable set, and neither the release nor pip."""
+    """Simulate a machine with an empty cache and PATH, which can reach neither GitHub nor PyPI."""
     for name in ("TLA2TOOLS_JAR", "JAVA_HOME"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
@@ -107,7 +107,7 @@ def test_fetched_once_then_cached(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 
 
 class ReleaseServer(ThreadingHTTPServer):
-    """A server on loopback that redirects to the release as GitHub does, and then behaves so."""
+    """This local server redirects to the release as GitHub does, and then follows `behaviour`."""
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), ReleaseHandler)
@@ -183,7 +183,7 @@ def test_the_fallback_is_explained_and_remembered(
     behaviour: str,
     reason: str,
 ) -> None:
-    """The release is asked for again only after the user has deleted the file that is named."""
+    """We try the release again only after the user has deleted the file that the message names."""
     server.behaviour = behaviour
     _java(tmp_path / "bin" / "java", "17.0.15")
     monkeypatch.setattr(toolchain, "_pip", _wheel(b"the old"))
@@ -242,8 +242,8 @@ def test_java_of_java_home_then_of_path(tmp_path: Path, monkeypatch: pytest.Monk
     assert toolchain.find_java() == at_home
 
 
-def test_java_home_that_is_wrong_is_said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What the user named is not silently replaced by something else."""
+def test_a_wrong_java_home_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """We never silently replace the Java that the user has named."""
     _java(tmp_path / "bin" / "java", "17.0.15")
     monkeypatch.setenv("JAVA_HOME", str(tmp_path / "nowhere"))
     assert "JAVA_HOME" in _message(toolchain.find_java).message
@@ -306,7 +306,7 @@ def test_java_versions(text: str, version: int | None) -> None:
 
 
 def test_pip_failures_are_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What pip says goes no further than its last error."""
+    """The message quotes only pip's last error."""
     monkeypatch.undo()
 
     def fails(stderr: str) -> object:

@@ -1,4 +1,4 @@
-"""What a person sees: tables that fit, progress that says how long, names that are suggested."""
+"""Test the terminal output: tables that fit, progress with an estimate, and suggested names."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def test_table_lines_up_numbers_to_the_right() -> None:
 
 @pytest.mark.parametrize("columns", [20, 30, 40])
 def test_narrow_terminals_get_blocks(columns: int) -> None:
-    """In 40 columns a row becomes lines of its own; nothing is cut and nothing empty is shown."""
+    """In a narrow terminal each row becomes a block of lines, without empty cells."""
     text = table(HEADERS, ROWS, columns=columns)
     assert "trace: -" not in text
     assert all(len(line) <= columns for line in text.splitlines())
@@ -33,12 +33,12 @@ def test_narrow_terminals_get_blocks(columns: int) -> None:
 
 
 def test_text_of_any_kind_is_only_shown() -> None:
-    """What a terminal would act on, or no encoding holds, is escaped; the rest is as it was."""
+    """Control characters and lone surrogates are escaped, and other text stays unchanged."""
     assert ui.plain("é a\n\x1b[31m\ud800") == "é a\\n\\x1b[31m\\ud800"
 
 
 def test_long_text_is_wrapped_where_there_are_columns(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A pipe has none: a line stays a line there."""
+    """A pipe has no width, so lines are not wrapped there."""
     text = "word " * 20 + "x" * 50
     assert all(len(line) <= 40 for line in ui.wrapped(text, "  ", "    ", columns=40))
     monkeypatch.delenv("COLUMNS", raising=False)

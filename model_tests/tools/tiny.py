@@ -1,5 +1,7 @@
-"""A spec of two workers and a lock, small enough to check in a second, with models that pass and
-models that must not."""
+"""This tiny specification has two workers and a lock, and TLC checks it in a second.
+
+Some of its models must pass, and others must fail.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +66,7 @@ NUMBERS = {
 
 
 def write(root: Path, module: str = MODULE, numbers: dict[str, dict[str, int]] = NUMBERS) -> Path:
-    """The spec in a directory; `--spec` takes what this returns."""
+    """Write the specification into a directory, and return the argument for `--spec`."""
     root.mkdir(parents=True)
     (root / "Tiny.tla").write_text(module)
     entries = []
