@@ -81,7 +81,7 @@ def test_a_finding_can_be_replayed_without_the_program(
         assert main([*words, "--check", checker]) == code
     shutil.rmtree(Path(words[-1]).parent)
     assert main(words) == 2
-    assert "is no finding that `lychgate crash` has kept" in capfd.readouterr().err
+    assert "is not a finding that `lychgate crash` has kept" in capfd.readouterr().err
 
 
 def test_the_suggested_fix_helps(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
@@ -148,10 +148,14 @@ def test_sqlite_raises_no_false_alarm(place: Path, capfd: pytest.CaptureFixture[
     ("words", "code", "says"),
     [
         (["crash"], 4, "name the program after `--`"),
-        (["crash", "--", "no-such-program"], 4, "there is no program"),
-        (["crash", "--files", "nowhere", "--", "true"], 4, "no directory"),
-        (["crash", "--success", "(", "--", "true"], 4, "no regular expression"),
-        (["crash", "--check", "no-such-checker", "--", "true"], 4, "there is no checker"),
+        (["crash", "--", "no-such-program"], 4, "'no-such-program' was not found"),
+        (["crash", "--files", "nowhere", "--", "true"], 4, "is not a directory"),
+        (["crash", "--success", "(", "--", "true"], 4, "is not a regular expression"),
+        (
+            ["crash", "--check", "no-such-checker", "--", "true"],
+            4,
+            "'no-such-checker' was not found",
+        ),
     ],
 )
 def test_a_wrong_call_is_reported_in_one_line(

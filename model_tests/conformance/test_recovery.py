@@ -130,7 +130,7 @@ os.splice(reading, os.open("f", os.O_WRONLY), 1)
 def test_a_checker_that_always_rejects(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
     """The checker or the program is wrong even without a power cut, so there is no verdict."""
     assert main(_crash(place, ADD.format(journal=5), "raise SystemExit('no such table')")) == 2
-    assert "rejects the files without a power cut: no such table" in capfd.readouterr().err
+    assert "rejects the files even without a power cut: no such table" in capfd.readouterr().err
 
 
 def test_a_checker_that_does_not_flush(
@@ -140,7 +140,7 @@ def test_a_checker_that_does_not_flush(
     monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
     checker = "import sys\nfor _ in sys.stdin: print('ok')"
     assert main(_crash(place, ADD.format(journal=5), checker, "--stays")) == 2
-    assert "did not answer: it must write one line for each state" in capfd.readouterr().err
+    assert "With --stays it must write one line for each state" in capfd.readouterr().err
 
 
 def test_a_checker_in_the_same_directory(place: Path, capfd: pytest.CaptureFixture[str]) -> None:

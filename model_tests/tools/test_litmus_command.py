@@ -130,7 +130,7 @@ def test_a_state_outside_its_model_exits_with_1_and_is_explained(
         "after step 1 of 1",
         "7 durable writes",
         "f=1000a | f=1000a+500b",
-        "PARTIAL, no time for 3",
+        "PARTIAL, there was no time for 3",
     ):
         assert words in said
     assert "OUTSIDE portable" not in said  # The portable model allows a torn prefix.

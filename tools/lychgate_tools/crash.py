@@ -1,4 +1,4 @@
-"""`lychgate crash`: what a power cut may leave of the files that any program writes."""
+"""`lychgate crash` finds what a power cut may do to the files that any program writes."""
 
 from __future__ import annotations
 
@@ -28,17 +28,21 @@ EXAMPLE = """lychgate crash -- ./save-settings
   lychgate crash --files ~/.config/shop --ignore '*.log' -- shop set colour blue
   lychgate crash --check 'python3 check.py' --success '^committed' -- ./fill-the-database
 
-The program runs once and changes its real files, as always. Its calls are recorded with strace.
-Every line that it prints, and its exit code 0, count as reports of success: what it has reported
-must survive. A checker is started in the directory of each crash state, with the reports in
-LYCHGATE_REPORTED. Its exit code 0 means that the state is good, and its last line says what is
-wrong.
+The program runs once and changes its real files, as it always does. strace records its calls.
+Every line that the program prints counts as a report of success, and so does exit code 0.
+Everything that the program has written before a report must survive a power cut.
+
+A crash state is one way in which a power cut may leave the files. A checker is a command of
+yours that judges crash states. It is started in a directory that holds one crash state, and
+finds the reports in LYCHGATE_REPORTED. It exits with 0 if the state is good. Otherwise its last
+line says what is wrong.
 
 exit codes:
   0 every changed file and every moment was judged, and no damage was found
   1 a power cut may do damage
   2 no damage was found, but something was not judged
-  3 an error of this tool   4 wrong command line"""
+  3 this tool has failed
+  4 the command line is wrong"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -62,7 +66,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default=r"\S",
         help="count only the lines that contain this pattern as reports of success",
     )
-    parser.add_argument("--check", metavar="COMMAND", help="command that checks each crash state")
+    parser.add_argument(
+        "--check", metavar="COMMAND", help="let this command judge each crash state"
+    )
     parser.add_argument(
         "--model",
         choices=VERDICT_MODELS,
@@ -73,36 +79,37 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--stays",
         action="store_true",
-        help="the checker reads one JSON line for each state (path, reported), and answers "
-        "'ok' or what is wrong",
+        help="keep the checker running: it reads one JSON line for each crash state (path, "
+        "reported), and prints 'ok' or what is wrong",
     )
     parser.add_argument(
         "--states",
         metavar="N",
         type=positive,
         help="show the checker at most N crash states "
-        f"(default: those of every moment, and {STATES:,} more)",
+        f"(default: the basic states of every moment, and {STATES:,} more)",
     )
     parser.add_argument(
         "--recoveries",
         metavar="N",
         type=int,
         default=RECOVERIES,
-        help="cut the power again during N recoveries of the checker "
-        f"(default: {RECOVERIES}; 0: never)",
+        help="also simulate a second power cut during N runs in which the checker repairs the "
+        f"files (default: {RECOVERIES}; 0 turns this off)",
     )
     parser.add_argument("--page", metavar="FILE", help="write the first finding as an HTML page")
     parser.add_argument(
         "--keep",
         metavar="DIR",
-        help="keep the crash state of each finding (DIR/1, DIR/2, …) in this new directory, and "
-        "not in a temporary one",
+        help="keep the crash state of each finding (DIR/1, DIR/2, …) in this new directory "
+        "(default: a temporary directory)",
     )
     parser.add_argument(
         "--replay",
         metavar="DIR/N",
         type=Path,
-        help="show a finding again, or its crash state to another checker, without the program",
+        help="show a kept finding again, without running the program; with --check, let that "
+        "checker judge its crash state",
     )
     parser.set_defaults(adapter=None)
 
@@ -111,7 +118,8 @@ def _pattern(text: str) -> re.Pattern[str]:
     try:
         return re.compile(text)
     except re.error as error:
-        raise argparse.ArgumentTypeError(f"{text!r} is no regular expression: {error}") from error
+        problem = f"{text!r} is not a regular expression: {error}"
+        raise argparse.ArgumentTypeError(problem) from error
 
 
 def run(args: argparse.Namespace) -> int:
@@ -137,7 +145,7 @@ def run(args: argparse.Namespace) -> int:
 def _mistake(args: argparse.Namespace) -> str:
     """Say what is wrong with the command line, before the program changes anything."""
     if args.keep and Path(args.keep).exists():
-        return f"{args.keep} exists: --keep names a new directory"
+        return f"{args.keep} already exists. Give --keep the name of a new directory."
     if args.recoveries < 0:
         return "--recoveries must be at least 0"
     if args.check is not None:
@@ -146,17 +154,19 @@ def _mistake(args: argparse.Namespace) -> str:
         except ValueError as error:
             return f"the checker {args.check!r} cannot be split into words: {error}"
         if not words or shutil.which(words[0]) is None:
-            return f"there is no checker {args.check!r}"
+            return f"the checker {args.check!r} was not found, or is not executable"
     elif args.stays:
-        return "--stays describes a checker: name it with --check"
+        return "--stays needs a checker. Name one with --check."
     if args.replay:
-        return "--page needs the run itself, and not --replay" if args.page else ""
+        return (
+            "--page must run the program, so it cannot be used with --replay" if args.page else ""
+        )
     if not args.adapter:
         return "name the program after `--`: lychgate crash -- ./save"
     if shutil.which(args.adapter[0]) is None:
-        return f"there is no program {args.adapter[0]!r}"
+        return f"the program {args.adapter[0]!r} was not found, or is not executable"
     if not Path(args.files).expanduser().is_dir():
-        return f"{args.files} is no directory: --files names one"
+        return f"{args.files} is not a directory. Give --files the directory that the program uses."
     return ""
 
 
@@ -206,8 +216,9 @@ def _write_page(args: argparse.Namespace, verdict: CrashVerdict) -> None:
 
     if verdict.findings:
         output.write(from_program.document(verdict.findings[0], args.adapter), Path(args.page))
-    text = f"The page is {args.page}." if verdict.findings else "No finding, so there is no page."
-    print(text, file=sys.stderr)
+        print(f"The first finding was written to {args.page}.", file=sys.stderr)
+    else:
+        print("No damage was found, so no page was written.", file=sys.stderr)
 
 
 def _as_json(args: argparse.Namespace, done: ProgramRun, verdict: CrashVerdict) -> dict[str, Any]:

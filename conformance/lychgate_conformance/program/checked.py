@@ -1,9 +1,9 @@
-"""Gives the verdict about a run by a checker of the user's.
+"""Judges the crash states of a run with a checker that the user supplies.
 
-The checker itself is checked first and last: it must accept the files as the program left them,
-must not read the real files, and must reject something. A checker that opens a database repairs
-it, so some of these recoveries are recorded and crashed as well. What was reported before the
-first power cut must survive the second.
+The checker itself is tested too: it must accept the files as the program left them, must not read
+the real files, and must reject a directory that is obviously ruined. A checker that opens a
+database also repairs it. Some of these recoveries are therefore recorded, and a second power cut is
+simulated during them. What was reported before the first power cut must survive the second.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from lychgate_conformance.program.versions import histories
 from lychgate_conformance.verdict import NotMeasured
 
 STATES = 1000
-"""A checker sees every moment, and by default this many states more."""
+"""By default, a checker sees the basic states of every moment, and this many other states."""
 RECOVERIES = 6
 
 _BAD_MAX = 300
@@ -60,11 +60,11 @@ def judge_by(
         return verdict.complete(run)
     last = first.question(Cut(len(run.replay.disk.log)))
     if problem := checker.problem(last):
-        raise NotMeasured(f"the checker rejects the files without a power cut: {problem}")
+        raise NotMeasured(f"the checker rejects the files even without a power cut: {problem}")
     if real := sorted(checker.real_files_opened(last).intersection(first.paths)):
         raise NotMeasured(
             f"the checker opens the real {some(real)} in {run.files}, and not the crash state. "
-            "Let it use relative paths, or with --stays the `path` of each request"
+            "Make it use relative paths or, with --stays, the `path` of each request"
         )
     verdict.files, verdict.coverage = len(first.paths), first.search()
     verdict.findings = first.findings()
@@ -76,7 +76,7 @@ def judge_by(
     if not verdict.findings and not any(map(checker.problem, _ruined(last, first.paths))):
         verdict.not_judged.append(
             "The checker accepts even an empty directory, and files that are empty or full of "
-            "garbage. Let it look at the files of the crash state."
+            "garbage. Make it read the files of the crash state."
         )
     return verdict.complete(run)
 
@@ -117,7 +117,7 @@ def _kind(problem: str) -> str:
 
 
 class _Checked:
-    """One run, and what the checker has said of its crash states."""
+    """Holds one run, and what the checker has said about its crash states."""
 
     def __init__(
         self,
@@ -178,7 +178,7 @@ class _Checked:
         yield from known
 
     def search(self) -> Coverage:
-        """Look for bad states, until there are so many that more of them would tell nothing."""
+        """Look for bad states. Stop at `_BAD_MAX` of them, because more would show nothing new."""
         listing = self._listing(self._timeline)
         for cut, problem in self._judged(listing):
             self.count()
@@ -190,7 +190,7 @@ class _Checked:
         return listing.coverage
 
     def repaired_states(self, count: int) -> list[Cut]:
-        """Return good states that the checker has repaired, of as many kinds as there are."""
+        """Return `count` good states that the checker has repaired, in many different ways."""
         kinds = (sorted(it, key=lambda cut: -cut.at) for it in self._repaired.values())
         return list(islice(filter(None, chain.from_iterable(zip_longest(*kinds))), count))
 
@@ -206,9 +206,9 @@ class _Checked:
             simplest = min(cuts, key=lambda it: (it.tear is not None, it.at, len(it.lost)))
             if not self.checker.problem(self.question(simplest)):
                 raise NotMeasured(
-                    f"the checker said {self.problem_of(simplest)!r} of a crash state, and then "
-                    "accepted it. Two copies of it run at a time, so they must share no files "
-                    "and no ports"
+                    f"the checker said {self.problem_of(simplest)!r} about a crash state, and then "
+                    "accepted it. Two copies of the checker run at a time, so make sure that "
+                    "they share no files and no ports"
                 )
             found = blame(self._timeline, simplest, self._has_one_of({kind}))
             causes.setdefault(self._cause(found), (found, {}))[1][kind] = cuts
@@ -218,9 +218,9 @@ class _Checked:
         return lambda cut: bool(problem := self.problem_of(cut)) and _kind(problem) in kinds
 
     def _cause(self, found: Blame) -> tuple[object, ...]:
-        """Return the kind of sync that is missing, and the kind of call before which it is.
+        """Return the kind of sync that is missing, and the kind of call that it must precede.
 
-        All states for which no sync helps have one cause, which is the order of the changes.
+        All states that no sync can prevent share one cause, which is the order of the changes.
         """
         fix = suggest(self._timeline, [found.cut], lambda it: bool(self.problem_of(it)), _SYNCS_MAX)
         if found.sync is None or (fix.left is not None and not fix.is_cut_short):

@@ -1,8 +1,9 @@
-"""Shows crash states to a command of the user's, which says whether they are good.
+"""Shows crash states to a checker, which is a command of the user that says whether they are good.
 
-The command is started in each state. Its exit code 0 means that the state is good, and what it
-prints last says what is wrong. With `stays`, it is started once for each of two threads, reads one
-JSON object a line (`path`, `reported`), and answers each with a line: `ok`, or what is wrong.
+The checker is started in the directory of each state. Exit code 0 means that the state is good.
+Otherwise the last line of its output says what is wrong. With `stays`, each of two threads starts
+the checker once. It then reads one JSON object per line (`path`, `reported`), and replies to each
+with one line: `ok`, or what is wrong.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ _AHEAD = 4
 
 
 class Question(NamedTuple):
-    """A crash state, and what the program had reported before it."""
+    """Holds a crash state, and what the program had reported before the power cut."""
 
     files: CrashState
     reports: tuple[str, ...]
@@ -58,9 +59,10 @@ class _Staying:
 
 
 class CommandChecker:
-    """Use it as a context manager. `files` is the directory that the program was run on.
+    """Runs a checker. Use it as a context manager. `files` is the directory of the real files.
 
-    A word of the command that names a file outside that directory is found from everywhere.
+    The checker runs in other directories, so a word of its command that names a file outside
+    `files` is made absolute.
     """
 
     def __init__(self, words: Sequence[str], files: Path, stays: bool = False) -> None:
@@ -94,7 +96,7 @@ class CommandChecker:
         shutil.rmtree(self._base, ignore_errors=True)
 
     def answers(self, asked: Iterable[tuple[_T, Question]]) -> Iterator[tuple[_T, CheckerAnswer]]:
-        """Answer questions in their order. Each comes with a value that is handed back."""
+        """Yield the checker's result for each question, in order, with that question's value."""
         ahead: deque[tuple[_T, Future[CheckerAnswer]]] = deque()
         for value, question in asked:
             ahead.append((value, self._pool.submit(self._answer, question)))
@@ -112,8 +114,8 @@ class CommandChecker:
             return value, answer.result(LIMIT_S if self._stays else None)
         except TimeoutError as error:
             raise NotMeasured(
-                "the checker did not answer: it must write one line for each state, and flush its "
-                "output"
+                f"the checker did not reply within {LIMIT_S:g} s. With --stays it must write one "
+                "line for each state, and flush its output"
             ) from error
 
     @contextmanager
@@ -150,8 +152,8 @@ class CommandChecker:
             if error.errno != errno.E2BIG:
                 raise NotMeasured(f"the checker cannot be started: {error}") from error
             raise NotMeasured(
-                "the program has printed more than LYCHGATE_REPORTED can hold: choose fewer lines "
-                "with --success, or use a checker that --stays"
+                "the program has printed more than LYCHGATE_REPORTED can hold. Choose fewer lines "
+                "with --success, or keep the checker running with --stays"
             ) from error
         self._running.add(process)
         if self._is_ending:
@@ -184,7 +186,7 @@ class CommandChecker:
             os.write(process.stdin.fileno(), _request(question, place).encode())
         if answer := process.stdout.readline():
             said = answer.decode("utf-8", "replace").strip()
-            return "" if said == "ok" else said or "the checker answered with an empty line"
+            return "" if said == "ok" else said or "the checker replied with an empty line"
         process.communicate()
         _kill(process)
         self._running.discard(process)
@@ -195,7 +197,7 @@ class CommandChecker:
     # --- under strace ---------------------------------------------------------------------------
 
     def recovery(self, question: Question, is_ignored: Ignored) -> ProgramRun:
-        """Record what the checker does to a crash state. What it says is no report."""
+        """Record what the checker does to a crash state. Its output does not count as reports."""
         with self._written(question.files) as (place, files):
             directory = Path.cwd() if self._stays else place
             env, request = _environment(question, place), _request(question, place)

@@ -1,4 +1,4 @@
-"""A verdict about one run, its findings, and the words for them."""
+"""Holds the verdict about one run and its findings, and puts them into words."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _SYNCS_SHOWN = 3
 
 @dataclass(slots=True)
 class Finding:
-    """One cause of damage, with one crash state as its example."""
+    """Describes one cause of damage, with one crash state as its example."""
 
     problem: str
     run: ProgramRun
@@ -35,18 +35,18 @@ class Finding:
     file_systems: list[str]
     fix: Fix
     proof: int = 0
-    """The number of crash states that were judged with the fix, and none of which was bad."""
+    """The number of crash states that were judged with the fix. None of them was bad."""
     cause: str = ""
     advice: str = (
         "No fsync alone prevents this. Replace the file by a rename, or order the changes so that "
-        "a reader copes with every step."
+        "a reader can use the files after every step."
     )
     """What to do if no sync helps."""
     paths: list[str] = field(default_factory=list)
     first_cut: tuple[ProgramRun, Cut] | None = None
     """If `run` is a recovery, this is the power cut from which it recovered."""
     replay: str = ""
-    """The command that shows it again."""
+    """The command that shows this finding again."""
 
     def calls(self) -> list[dict[str, Any]]:
         """Return the calls that the example loses, and the last call before the power cut."""
@@ -63,7 +63,7 @@ class Finding:
             notes[recording.steps_before(index + 1)] = f"is torn after {cut.tear.length:,} bytes"
         if len(notes) > _CALLS_SHOWN:
             *first, last = sorted(notes)
-            more = f"and {len(notes) - _CALLS_SHOWN:,} calls before it are not wholly on the disk"
+            more = f"is not wholly on the disk, like {len(notes) - _CALLS_SHOWN:,} more before it"
             notes = {it: notes[it] for it in first[: _CALLS_SHOWN - 1]} | {last: more}
         if cut.at and not isinstance(replay.disk.log[cut.at - 1], Ack):
             notes.setdefault(recording.steps_before(cut.at), "")
@@ -77,20 +77,20 @@ class Finding:
 
     def suggested_fix(self) -> str:
         if self.fix.is_cut_short:
-            outcome = "More of this kind are missing, and the search has ended there."
+            outcome = "More calls of this kind are missing, but the search stopped at its limit."
         elif self.fix.left is not None:
             return self.advice
         elif self.proof:
-            outcome = f"With that, the damage was in none of {self.proof:,} crash states."
+            outcome = f"With this fix, none of {self.proof:,} crash states had the damage."
         else:
-            outcome = "That rules out this crash state. Others were not tried."
+            outcome = "This fix rules out this crash state. Other states were not tried."
         syncs = [_missing(self.run, it) for it in self.fix.syncs[:_SYNCS_SHOWN]]
         texts = [
             f"{listed(it['call'] for it in group)} before {before}"
             for before, group in groupby(syncs, lambda it: it["before"])
         ]
         if (more := len(self.fix.syncs) - len(syncs)) > 0:
-            texts.append(f"{more} more such calls")
+            texts.append(f"{more} more such {'call' if more == 1 else 'calls'}")
         return f"Add {', and '.join(texts)}. {outcome}"
 
     def as_json(self) -> dict[str, Any]:
@@ -113,7 +113,7 @@ class Finding:
 
 
 def finding_lines(found: dict[str, Any]) -> Iterator[str]:
-    """Yield a finding for a person, from the form that `Finding.as_json` gives."""
+    """Yield the lines that describe a finding, given the result of `Finding.as_json`."""
     yield found["problem"]
     if found["file_systems"]:
         yield f"  This can happen on {listed(found['file_systems'])}."
@@ -134,7 +134,7 @@ def finding_lines(found: dict[str, Any]) -> Iterator[str]:
 
 @dataclass(slots=True)
 class CrashVerdict:
-    """What was found, and what was left out."""
+    """Says what was found, and what was left out."""
 
     findings: list[Finding] = field(default_factory=list)
     states: int = 0
@@ -143,11 +143,11 @@ class CrashVerdict:
     during_recovery: int = 0
     coverage: Coverage = field(default_factory=Coverage)
     not_judged: list[str] = field(default_factory=list)
-    """Each of these sentences is a reason why no damage does not mean that the run is good."""
+    """Each sentence here says why the run may be bad even if no damage was found."""
     notes: list[str] = field(default_factory=list)
 
     def complete(self, run: ProgramRun) -> CrashVerdict:
-        """Add what is true of a run with or without a checker, and put real file systems first."""
+        """Add the notes that do not depend on a checker, and put real file systems first."""
         self.findings.sort(key=lambda it: -len(it.file_systems))
         if run.exit_code:
             how = f"exit code {run.exit_code}" if run.exit_code > 0 else f"signal {-run.exit_code}"
@@ -159,12 +159,12 @@ class CrashVerdict:
             )
         if not self.coverage.every_moment and not self.findings:
             self.not_judged.append(
-                "The budget ended before every moment was tried. Raise --states."
+                "The limit of states was reached before every moment was tried. Raise --states."
             )
         if run.has_mapped:
             self.notes.append(
-                "Shared maps were compared at each sync, rename, unlink, unmap and write. What "
-                "a page held between two of these calls was not seen."
+                "Shared memory maps were compared at each sync, rename, unlink, unmap and write. "
+                "What a page held between two of these calls was not seen."
             )
         return self
 

@@ -1,9 +1,9 @@
 """Judges what a power cut may do to the files of any program, without knowing the program.
 
 There are two kinds of rules. A `FileRule` says that a path holds one of its versions. A `MoveRule`
-says that a file which the program has read and then removed is there, unless what the program made
-of it is. Each rule sees only the crash states of the changes that concern it, so the work grows
-with the number of calls, and not with calls times files.
+is for a file that the program has read and then removed: either the file is still there, or its
+copy is complete. Each rule sees only the crash states of the changes that concern it, so the work
+grows with the number of calls, and not with calls times files.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from lychgate_conformance.program.record import ProgramRun
 from lychgate_conformance.program.versions import How, PathHistory, histories
 
 STATES = 20_000
-"""All rules together get this budget, besides what each gets for the number of its changes."""
+"""The rules share this budget of states. Each also gets some for every change that concerns it."""
 
 _STATES_FOR_A_CHANGE = 12
 _BAD_MAX = 300
@@ -37,7 +37,7 @@ _REPLACE = (
 
 
 class Cause(enum.Enum):
-    MOVED = "The original goes before what was written from it is durable."
+    MOVED = "The original is removed before its copy is durable."
     REWRITTEN = "The old version is gone before the new one is on the disk."
     RENAMED = "The new name may reach the disk before the data."
     REMOVED = "The old version loses its name before the new one gets it."
@@ -82,7 +82,7 @@ class MoveRule:
         self._inode = before.image.inode if before.image else None
         base = source.versions[before.grown_from]
         self._arrival = replay.issued(base.begin) if base.how is How.RENAMED else None
-        """The rename that brought the file here. If it is lost, the file has its former name."""
+        """The rename that brought the file here. If that is lost, the file has its former name."""
         self.path = source.path
         self.changes = source.changes.union(*(it.changes for it in self._copies))
 
@@ -117,7 +117,7 @@ Rule = FileRule | MoveRule
 
 @dataclass(slots=True)
 class _Search:
-    """The bad states of one rule on one timeline, by their causes."""
+    """Collects the bad states of one rule on one timeline, by their causes."""
 
     rule: Rule
     timeline: Timeline
@@ -126,8 +126,10 @@ class _Search:
     coverage: Coverage = field(default_factory=Coverage)
 
     def run(self, share: int) -> _Search:
-        """Try every moment, and then other states until the budget is spent. A state costs more
-        if it loses many changes, or if many bytes had to be built for it."""
+        """Try every moment, and then other states until the budget is spent.
+
+        A state costs more if it loses many changes, or if many bytes had to be built for it.
+        """
         replay = self.timeline.replay
         budgets = {
             Stage.ONE: float(share + _STATES_FOR_A_CHANGE * len(self.timeline.numbers)),
@@ -150,8 +152,11 @@ class _Search:
         return self
 
     def _has_enough(self, stage: Stage, cut: Cut) -> bool:
-        """Once many states are bad, only the cheap states of the first two stages are worth trying,
-        for the sake of other causes."""
+        """Return True if the search can stop.
+
+        Once many states are bad, only the cheap states of the first two stages are still tried,
+        because they may show other causes.
+        """
         is_cheap = stage in EVERY_MOMENT and len(cut.lost) <= _BAD_MAX
         is_full = any(len(it) == _BAD_MAX for it in self.bad.values())
         return Cause.IN_PLACE in self.bad or (is_full and not is_cheap)
@@ -168,7 +173,7 @@ class _Search:
 
 @dataclass(slots=True)
 class _Group:
-    """The files that have the same cause of damage and the same kind of fix."""
+    """Collects the files that have the same cause of damage and the same kind of fix."""
 
     example: _Search
     paths: list[str] = field(default_factory=list)
@@ -210,28 +215,30 @@ def judge(
     verdict.files = len(lasting) - len(in_place)
     if in_place:
         verdict.not_judged.append(
-            f"The program changes {some(in_place)} in place, by rules that only it knows. Give "
-            "the command a checker with --check."
+            f"The program changes {some(in_place)} in place, so only the program knows which "
+            "contents are valid. Name a checker with --check."
         )
     damaged = {path for it in verdict.findings for path in it.paths}
     if doubts := [it for it in moves.doubts(timeline_of(model)) if it.source not in damaged]:
         verdict.not_judged.append(
             f"The program reads {some(sorted({it.source for it in doubts}))}, and destroys the "
             f"data before its changes of {some(sorted({it.other for it in doubts}))} are durable. "
-            "If the data has moved there, a power cut may lose it. Give the command a checker "
-            "with --check, or leave out a file that does not matter with --ignore."
+            "If the data has moved there, a power cut may lose it. Name a checker with --check, "
+            "or leave out a file that does not matter with --ignore."
         )
     if not lasting:
         verdict.not_judged.append(f"The program left no changed file in {run.files}.")
     if temporary := [it.path for it in files if it.is_temporary]:
-        verdict.notes.append(f"Files that came and went count as temporary: {some(temporary)}.")
+        verdict.notes.append(
+            f"Files that the program created and removed count as temporary: {some(temporary)}."
+        )
     if tolerated and not run.exit_code:
         verdict.notes.append(
             "A removed file that is back, or a new empty file that is missing, does not count as "
             f"damage. That can happen to {some(sorted(set(tolerated)))}."
         )
     if ignored := [path for path in changed if run.is_ignored(path)]:
-        verdict.notes.append(f"Changes of {some(ignored)} were ignored.")
+        verdict.notes.append(f"Changes to {some(ignored)} were ignored.")
     return verdict.complete(run)
 
 

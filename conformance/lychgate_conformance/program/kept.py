@@ -1,7 +1,4 @@
-"""Keeps findings, so that each of them can be looked at again without the program.
-
-Finding N has its crash state in the directory `N`, and its text and the reports in `N.json`.
-"""
+"""Keeps findings, so that the user can look at each one again without running the program."""
 
 from __future__ import annotations
 
@@ -16,7 +13,7 @@ from lychgate_conformance.verdict import NotMeasured
 
 
 def keep(finding: Finding, place: Path) -> None:
-    """Write the crash state of a finding into a new directory, and its text beside that."""
+    """Write the crash state of a finding into the new directory `N`, and its text into `N.json`."""
     run, cut = finding.run, finding.cut
     place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     moved(without_memory(run.replay.files(cut)), run.files, place).write_to(place)
@@ -35,5 +32,5 @@ def load(place: Path) -> tuple[dict[str, Any], Question, Path]:
         question = Question(moved(snapshot(place), place, real), tuple(said["reported"]))
         return said["finding"], question, real
     except (OSError, ValueError, LookupError, TypeError) as error:
-        what = f"{place} is no finding that `lychgate crash` has kept"
+        what = f"{place} is not a finding that `lychgate crash` has kept"
         raise NotMeasured(f"{what}: {error}") from error

@@ -1,8 +1,8 @@
 """Finds the files whose data a program may have moved into other files before it destroyed them.
 
 A recording shows that a file was opened for reading, but not where its bytes went. A `Move` has
-evidence for that, so its crash states can be judged. Without evidence the tool could only guess, so
-it names the file as a `Doubt`, unless the data is safe wherever it went.
+evidence of where they went, so its crash states can be judged. Without evidence the tool could only
+guess, so it reports the file as a `Doubt`, unless the data is safe wherever it went.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Doubt(NamedTuple):
 
 
 class _Question(NamedTuple):
-    """Are the changes from number `first` up to `end` durable at the moment `at`?"""
+    """Asks whether the changes from number `first` up to `end` are durable at the moment `at`."""
 
     at: int
     first: int
@@ -49,7 +49,7 @@ class _Question(NamedTuple):
 
 
 class Moves:
-    """The moves and the doubts of one run. `files` are the changed files that are not ignored."""
+    """Finds the moves and doubts of one run. `files` are the changed files that are not ignored."""
 
     def __init__(self, run: ProgramRun, files: list[PathHistory]) -> None:
         self._replay, self._recording = run.replay, run.recording
@@ -80,7 +80,7 @@ class Moves:
                 self._follow(source, number, original, is_final)
 
     def doubts(self, timeline: Timeline) -> Iterator[Doubt]:
-        """Yield the files that were destroyed before all that may hold their data was durable."""
+        """Yield each file that was destroyed before all its possible copies were durable."""
         owners = {number: path for path, it in self._results.items() for number in it.changes}
         numbers = sorted(owners)
         pending: list[int] = []
@@ -102,7 +102,7 @@ class Moves:
     def _destructions(self, source: PathHistory) -> Iterator[tuple[int, Image]]:
         """Yield the number of each version that destroys data, and that data.
 
-        A new version with data is the heir of the old one, unless the path is left without data.
+        A new version with data counts as saving the old one, unless the path ends up without data.
         """
         for number, version in enumerate(source.versions[1:], 1):
             original = source.versions[number - 1].image
@@ -128,7 +128,7 @@ class Moves:
         return replay.reported(written) < replay.reported(at)
 
     def _follow(self, source: PathHistory, number: int, original: Image, is_final: bool) -> None:
-        """Note a move if there is evidence of one, and a question if the evidence is no proof."""
+        """Note a move if there is evidence of one. Note a question unless that is certain."""
         replay, version = self._replay, source.versions[number]
         at, inode = version.begin, original.inode
         opened = self._recording.first_read.get(inode, at + 1)
@@ -169,7 +169,10 @@ class Moves:
         ]
 
     def _written(self, opened: int, at: int, source: int) -> list[PathHistory]:
-        """Return the files, other than logs, that were written between two moments, if few."""
+        """Return the files, other than logs, that were written between two moments.
+
+        Return none if there are more than `_COPIES_MAX`.
+        """
         inodes = set()
         for place in range(bisect_left(self._stretches, (opened, 0)), len(self._stretches)):
             last, inode = self._stretches[place]

@@ -1,8 +1,8 @@
 """Records what a program does to the files of one directory, and when it reports success.
 
 A command runs under strace. A function runs in this process, to which strace attaches meanwhile.
-A line on standard output is a report, and so is the exit code 0, or the function's return. What
-the recorder cannot follow raises `NotMeasured` with the reason, and never gives a verdict.
+A line on standard output is a report, and so is the exit code 0, or the function's return. If the
+recorder cannot follow a call, it raises `NotMeasured` with the reason, and there is no verdict.
 """
 
 from __future__ import annotations
@@ -45,10 +45,10 @@ from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.verdict import NotMeasured
 
 BYTES_MAX = 256 * 1024 * 1024
-"""The most that the files of a directory may hold, because all of them are read before the run."""
+"""The files of a directory may hold this many bytes, because all are read before the run."""
 
 ALWAYS_IGNORED = ("__pycache__", "*.pyc", f"*{SHARED_MEMORY}")
-"""Python and SQLite make these anew when they need them."""
+"""Python and SQLite create these files again when they need them."""
 
 RETURNED = "returned"
 
@@ -59,7 +59,7 @@ _TERMINAL_CODES = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f]")
 
 @dataclass(frozen=True)
 class Ignored:
-    """Shell patterns for the files that do not matter.
+    """Matches the files that do not matter against shell patterns.
 
     A pattern matches a path, a directory on the way to it, or a single name in it. Paths may be
     absolute, or relative to `files` or to the current directory.
@@ -83,7 +83,7 @@ class Ignored:
 
 @dataclass(frozen=True)
 class ProgramRun:
-    """One run of a program."""
+    """Holds the recording of one run of a program."""
 
     recording: Recording
     files: Path
@@ -129,7 +129,7 @@ def run_command(
     need_strace()
     files = files.resolve()
     own = inherited_by(os.getpid())
-    # Our own output may go to a file in the directory, and that is none of the program's files.
+    # Our own output may go to a file in the directory, which is not one of the program's files.
     outputs = [glob.escape(it.path) for it in own.descriptors if it.number in (1, 2)]
     is_ignored = Ignored(files, (*ignore, *outputs))
     start = _before(files)
@@ -175,10 +175,10 @@ def trace_checker(
 def _traced(
     words: Sequence[str], files: Path, heard: Callable[[bytes], object], **popen: Any
 ) -> tuple[list[Event], list[MappedEvent] | None, str, int]:
-    """Run a command. Return its calls, its stores to maps, its terminal and its exit code."""
+    """Run a command. Return its calls, its writes to memory maps, its terminal and exit code."""
     with tempfile.TemporaryDirectory(prefix="lychgate-crash-") as away:
         trace = Path(away, "trace")
-        # The filter of the watcher would hide calls from a filter of strace's own.
+        # strace must not use a seccomp filter, because the watcher's would hide calls from it.
         options = strace.options(trace, RECORDED, quick=False, raw=RAW)
         watcher = MapWatcher(files)
         try:
@@ -221,7 +221,7 @@ def _read_terminal(fd: int) -> bytes:
 
 
 def _end_traced(process: subprocess.Popen[bytes]) -> None:
-    """End all that strace traces, also daemons. strace itself ignores SIGTERM until then."""
+    """End every traced process, daemons included. strace ignores SIGTERM while one is alive."""
     for number in (signal.SIGTERM, signal.SIGKILL):
         for status in Path("/proc").glob("[0-9]*/status"):
             with suppress(OSError):
@@ -237,7 +237,7 @@ def _end_traced(process: subprocess.Popen[bytes]) -> None:
 def run_function(
     action: Callable[[], object], files: Path, ignore: Sequence[str] = ()
 ) -> ProgramRun:
-    """Call a function and record what it does below `files`. What it raises is raised."""
+    """Call a function and record what it does below `files`. Its exceptions are passed on."""
     need_strace()
     files = files.resolve()
     is_ignored = Ignored(files, tuple(ignore))
@@ -264,7 +264,7 @@ def run_function(
 
 @contextmanager
 def _may_be_traced() -> Iterator[None]:
-    """Where only ancestors may trace a process (Yama), let our own child do it meanwhile."""
+    """Allow our own child to trace this process, which Yama otherwise allows only to ancestors."""
     libc = ctypes.CDLL(None)
     libc.prctl(_PR_SET_PTRACER, _ANY, 0, 0, 0)
     try:
@@ -280,9 +280,9 @@ def _before(files: Path) -> CrashState:
             total += sum(os.lstat(os.path.join(directory, name)).st_size for name in names)
             if total > BYTES_MAX:
                 raise NotMeasured(
-                    f"the files in {files} hold more than {BYTES_MAX >> 20} MiB: "
-                    "name a directory that holds little more than the program's own files"
+                    f"the files in {files} hold more than {BYTES_MAX >> 20} MiB. "
+                    "Name a directory that holds little more than the program's own files"
                 )
         return snapshot(files)
     except (Unexplained, OSError) as error:
-        raise NotMeasured(f"{files} cannot be read as a whole: {error}") from error
+        raise NotMeasured(f"not all files in {files} can be read: {error}") from error

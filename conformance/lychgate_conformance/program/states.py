@@ -29,7 +29,7 @@ _log = logging.getLogger(__name__)
 
 
 class StateDirectories:
-    """An iterator over the crash states of one run, which can explain the current one."""
+    """Iterates over the crash states of one run, and can explain the current one."""
 
     def __init__(self, run: ProgramRun, model: str, after_return: bool, most: int | None) -> None:
         self._run, self._after_return = run, after_return
@@ -116,10 +116,12 @@ def crash_states(
     in the directory, and whatever `action` raises.
     """
     if model not in VERDICT_MODELS:
-        raise ValueError(f"the model must be one of {', '.join(VERDICT_MODELS)}, not {model!r}")
+        raise ValueError(
+            f"the file-system model must be one of {', '.join(VERDICT_MODELS)}, not {model!r}"
+        )
     run = run_function(action, Path(files), ignore)
     if not run.replay.changes:
         raise NotMeasured(f"the function changed no file in {run.files}")
     if elsewhere := [it for it in run.recording.elsewhere if not run.is_ignored(it)]:
-        _log.warning("the crash states lack %s, outside %s", some(elsewhere), run.files)
+        _log.warning("the crash states leave out %s, outside %s", some(elsewhere), run.files)
     return StateDirectories(run, model, after_return, most)

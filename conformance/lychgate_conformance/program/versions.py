@@ -1,4 +1,4 @@
-"""The versions of each path during a run, and so what a crash may leave there.
+"""Lists the versions of each path during a run, which decide what a crash may leave there.
 
 A version is what a path held when the program had finished a change of it. After the program has
 reported success, the version of that moment or a later one must be there. `How` says what else may
@@ -34,11 +34,11 @@ from lychgate_conformance.crash.replay import Cut, Image, Replayer, entries
 
 
 class How(enum.Enum):
-    """The kinds of change."""
+    """Names the kinds of change."""
 
-    START = "It was there before the run, or was not."
+    START = "This is what the path held before the run, which may be nothing."
     RENAMED = "A complete file got the name. Only the old or the new version may be seen."
-    REWRITTEN = "The file was emptied and written again. A reader expects the same."
+    REWRITTEN = "The file was emptied and written again. Only the old or new version may be seen."
     CREATED = "A new file was written under its own name. It may be incomplete."
     APPENDED = "Bytes were added at the end. What was there before must stay."
     IN_PLACE = "Bytes were overwritten, by rules that only the program knows."
@@ -47,7 +47,7 @@ class How(enum.Enum):
 
 @dataclass(slots=True)
 class Version:
-    """`begin` and `end` are the moments before and after its change."""
+    """Holds one version of a path. `begin` and `end` are the moments around its change."""
 
     begin: int
     end: int
@@ -58,7 +58,7 @@ class Version:
 
 
 class PathHistory:
-    """All versions of one path."""
+    """Holds all versions of one path."""
 
     def __init__(self, replay: Replayer, path: str, logs: Collection[int]) -> None:
         self.path = path
@@ -66,7 +66,7 @@ class PathHistory:
         self.changes: set[int] = set()
         """The changes that decide what the path holds after a crash."""
         self.overwritten: dict[int, int] = {}
-        """The inodes that were changed in place, each with the first moment of that."""
+        """The inodes that were changed in place, each with the moment of the first such change."""
         self._replay, self._logs = replay, logs
         self._of_inode: defaultdict[int | None, list[int]] = defaultdict(list)
         self._of_size: defaultdict[int, list[int]] = defaultdict(list)
@@ -85,8 +85,8 @@ class PathHistory:
     def _is_gap(self, number: int) -> bool:
         """Return True if the file is missing only because it is being replaced.
 
-        That is no damage for a log that a rename has rotated, or if the program has reported
-        meanwhile.
+        A missing file is allowed if it is a log that a rename has rotated, or if the program has
+        reported success while the file was missing.
         """
         if not 0 < number < len(self.versions) - 1:
             return False
@@ -98,7 +98,7 @@ class PathHistory:
 
     @property
     def is_temporary(self) -> bool:
-        """Whether the run has made the file and removed it, perhaps in place of a leftover."""
+        """Return True if the run created the file, or rewrote a leftover, and then removed it."""
         is_made = any(it.how in (How.CREATED, How.REWRITTEN) for it in self.versions)
         return self.versions[-1].image is None and (is_made or self.versions[0].image is None)
 
@@ -111,7 +111,7 @@ class PathHistory:
         return max(0, bisect_left(self.versions, at, key=lambda it: it.begin) - 1)
 
     def promised(self, at: int) -> int:
-        """Return the number of the version that the last report before a moment speaks of."""
+        """Return the number of the version that was current at the last report before a moment."""
         count = self._replay.reported(at)
         return self.current(self._replay.reports[count - 1]) if count else 0
 
@@ -122,7 +122,7 @@ class PathHistory:
             yield self.versions[own[place]]
 
     def allows(self, image: Image | None, at: int, since: int) -> bool:
-        """Return True if a crash at a moment may leave this, given that version `since` is safe."""
+        """Return True if a crash at `at` may leave an image after version `since` was reported."""
         window = range(since, self.current(at) + 1)
         promised = self.versions[since]
         if image is None:
@@ -146,7 +146,7 @@ class PathHistory:
         return 0 if image is None else image.length
 
     def _is_part_of(self, image: Image, number: int, since: int) -> bool:
-        """Return True if an image is this version, or a fair step on the way to it."""
+        """Return True if an image is this version, or an allowed step on the way to it."""
         version = self.versions[number]
         if image.length == self._length(number) and not image.lost and image.tear is None:
             return True

@@ -1,1 +1,1 @@
-"""Measurements of `lychgate crash`: on programs of other people, and on large runs."""
+"""These tools measure `lychgate crash` on other people's programs, and on large runs."""

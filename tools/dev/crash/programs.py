@@ -1,4 +1,4 @@
-"""The workloads and checkers of `rows.toml` that are longer than a line.
+"""Holds the workloads and checkers of `rows.toml` that are longer than one line.
 
 Run it by its path, with the name of a function and its arguments. A workload prints one line for
 each commit. A function whose name ends with `_is_sound` is a checker, and raises for a bad state.
@@ -63,7 +63,7 @@ def duckdb_is_sound(reported: list[str]) -> None:
 
 
 def lmdb(count: str, *flags: str) -> None:
-    """Each flag is an option of `lmdb.open`, such as `writemap=1`."""
+    """Commit `count` keys. Each flag is an option of `lmdb.open`, such as `writemap=1`."""
     options = {name: value == "1" for name, _, value in (it.partition("=") for it in flags)}
     with import_module("lmdb").open(".", map_size=1 << 20, lock=False, **options) as base:
         for number in range(int(count)):
@@ -80,7 +80,7 @@ def lmdb_is_sound(reported: list[str]) -> None:
 
 
 def leveldb(first: str, count: str, sync: str = "") -> None:
-    """With the smallest write buffer, LevelDB switches to a new log after about twenty puts."""
+    """Put `count` keys. The write buffer is so small that a new log begins every twenty or so."""
     with import_module("plyvel").DB(".", create_if_missing=True, write_buffer_size=1 << 16) as base:
         for number in range(int(first), int(first) + int(count)):
             base.put(b"%05d" % number, VALUE, sync=bool(sync))

@@ -32,7 +32,7 @@ HERE = Path(__file__).parent
 
 @dataclass(frozen=True, slots=True)
 class ProgramRow:
-    """One run of one program. The comments in `rows.toml` explain the fields."""
+    """Describes one run of one program. The comments in `rows.toml` explain the fields."""
 
     program: str
     run: str
@@ -51,7 +51,9 @@ def rows() -> list[ProgramRow]:
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("words", nargs="*", help="run only the programs whose names have a word")
+    parser.add_argument(
+        "words", nargs="*", help="run only the programs whose names contain one of these words"
+    )
     parser.add_argument(
         "--packages",
         metavar="DIR",

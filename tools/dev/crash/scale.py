@@ -60,7 +60,10 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _measure(program: str) -> list[object]:
-    """The processor time includes strace and the program. The memory is of the largest process."""
+    """Run `lychgate crash` on a program, and return the cells of its row.
+
+    The processor time includes strace and the program. The memory is that of the largest process.
+    """
     with tempfile.TemporaryDirectory(prefix="lychgate-scale-") as away:
         files = Path(away, "files")
         files.mkdir()
@@ -72,7 +75,8 @@ def _measure(program: str) -> list[object]:
             _, status, used = os.wait4(process.pid, 0)
             process.returncode = os.waitstatus_to_exitcode(status)
         if process.returncode not in (ExitCode.OK, ExitCode.SHORT):
-            raise UserError(f"there is no verdict: {Path(away, 'errors').read_text()[-300:]}")
+            said = Path(away, "errors").read_text()[-300:]
+            raise UserError(f"`lychgate crash` gave no verdict: {said}")
         found = json.loads(Path(away, "out").read_bytes())
     seconds = round(used.ru_utime + used.ru_stime, 1)
     return [found["calls"], found["verdict"], found["crash_states"], seconds, used.ru_maxrss >> 10]

@@ -1,18 +1,20 @@
-"""`./dev litmus` compares crash states of real file systems with those of the models.
+"""`./dev litmus` compares the crash states of real file systems with our file-system models.
 
-    kernel        the system calls that Python has no name for: mount, unshare, loop devices
-    fuse          one block file, served from memory over /dev/fuse, every write and flush logged
-    blocklog      from the log to crash images: windows between flushes, selections of writes
-    filesystems   ext4, ext4-writeback, xfs, btrfs: how each is made and mounted, its model
-    real          a litmus program on a mounted directory; what is done between its steps
-    machine       a block file, a loop device and a file system on it
-    explore       the images of one log, tried until there are no more or time is up
-    driver        one file system, in a process and a mount namespace of its own
-    jobs          the driver from outside: job in, results out, end of it in any case
-    judge         real states against the models' states
-    report, page  what is printed, and docs/litmus.md
-    command       the command line
+    kernel        makes the system calls that Python lacks: mount, unshare, loop devices
+    fuse          serves one block file from memory over /dev/fuse, and logs every write and flush
+    blocklog      builds from that log the disk images that a power cut may leave
+    filesystems   says how each file system is created and mounted, and which model describes it
+    real          runs a litmus program in a mounted directory, and forces write-back between steps
+    machine       puts a loop device and a file system on the block file
+    explore       mounts and reads the images of one log, until none is left or the time is up
+    driver        tests one file system, in a process and a mount namespace of its own
+    jobs          starts the drivers, collects their results, and always ends them
+    judge         compares the real states with those that the file-system models allow
+    report, page  print the results, and write docs/litmus.md
+    handbook      writes the tables of docs/crash-handbook.md
+    command       reads the command line
 
-Nothing outlives the driver: mounts are in its namespace, loop devices detach at their last close,
-the block file is in the memory of its child. So even SIGKILL leaves at most an empty directory.
+Nothing outlives a driver: its mounts are in its own namespace, loop devices detach at their last
+close, and the block file is in the memory of its child. So even SIGKILL leaves at most an empty
+directory.
 """

@@ -3,16 +3,16 @@
     write write flush write write write flush write
     \\___ window ___/   \\_____ window ______/
 
-Rules of this file (it touches no disk)
-  * A flush makes every write before it durable. Of the writes since the last flush a crash keeps
-    any subset; one that was made later may be there without an earlier one. A device writes blocks
-    of 4096 bytes whole; a longer write may be cut between its blocks.
-  * A window has `done`: how many steps of the program had returned when each of its writes was
-    made. An image that keeps writes up to number n can be the work of a crash at any moment from
-    there to the end of the window, so what it shows must be right for all these moments.
-  * Where there are more subsets than `WriteBounds` allows: all prefixes, everything but one or two
-    writes, nothing but one or two, and a seeded sample; then cuts inside long writes. What was left
-    out is counted.
+A flush makes every earlier write durable. The writes between two flushes form a window, and a crash
+keeps any subset of them, so a later write may survive without an earlier one. A device writes each
+block of 4096 bytes atomically, but a longer write may be torn between its blocks.
+
+A window also knows how many steps of the program had returned when each of its writes was made. A
+crash at any moment from write n to the end of the window can leave an image whose last write is n.
+The files in that image must therefore be allowed at all of these moments.
+
+If a window has more writes than `WriteBounds` allows, only these subsets are tried: every prefix,
+all writes but one or two, only one or two writes, and a seeded sample. Long writes are then torn.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from itertools import combinations
 BLOCK_BYTES = 4096
 
 Blocks = dict[int, bytes]
-"""Content by number of block."""
+"""Maps the number of a block to its content."""
 
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """Bytes written to the device."""
+    """Holds bytes that were written to the device."""
 
     offset: int
     data: bytes
@@ -38,12 +38,12 @@ class Write:
 
 @dataclass(frozen=True, slots=True)
 class Flush:
-    """A flush that was answered."""
+    """Says that the device has completed a flush."""
 
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """So many steps of the program have returned."""
+    """Says that `done` steps of the program have returned."""
 
     done: int
 
@@ -53,7 +53,7 @@ Entry = Write | Flush | Mark
 
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """The part of a write that falls into one block."""
+    """Holds the part of a write that falls into one block."""
 
     write: int
     """The write's place in its window."""
@@ -64,35 +64,35 @@ class Piece:
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """The writes between two flushes."""
+    """Holds the writes between two flushes."""
 
     durable: int
-    """How many writes of the log are before it."""
+    """The number of writes in the log before this window."""
     writes: tuple[Write, ...]
     done: tuple[int, ...]
-    """Steps that had returned: at the window's begin, and after each of its writes."""
+    """The number of steps that had returned at the start of the window, and at each write."""
     last: int
-    """Steps that had returned at the window's end."""
+    """The number of steps that had returned at the end of the window."""
 
     def moments(self, kept: Sequence[Piece]) -> range:
-        """After how many steps a crash can have left an image with these pieces."""
+        """Return the numbers of steps after which a crash can leave an image with these pieces."""
         newest = max((piece.write for piece in kept), default=-1)
         return range(self.done[newest + 1], self.last + 1)
 
 
 @dataclass(frozen=True, slots=True)
 class WriteBounds:
-    """Where enumeration stops being complete."""
+    """Limits the subsets of a window that are tried."""
 
     exhaustive_max: int = 6
-    """Up to so many writes every subset is tried."""
+    """If a window has at most this many writes, every subset is tried."""
     sample: int = 12
-    """Seeded subsets of a larger window, and as many cuts inside its writes."""
+    """A larger window gets this many random subsets. It also sets the number of torn writes."""
     seed: int = 1
 
 
 def pieces(write: Write, place: int = 0) -> Iterator[Piece]:
-    """A write, block by block."""
+    """Split a write into its blocks."""
     position = 0
     while position < len(write.data):
         block, start = divmod(write.offset + position, BLOCK_BYTES)
@@ -102,7 +102,7 @@ def pieces(write: Write, place: int = 0) -> Iterator[Piece]:
 
 
 def windows(log: Iterable[Entry]) -> list[Window]:
-    """The windows from the first mark on; a window that is open at that moment belongs to them."""
+    """Return the windows from the first `Mark` on, including the one that contains it."""
     found: list[Window] = []
     durable, done, marked = 0, 0, False
     writes: list[Write] = []
@@ -123,7 +123,7 @@ def windows(log: Iterable[Entry]) -> list[Window]:
 
 
 def rounds(window: Window, bounds: WriteBounds) -> Iterator[list[tuple[Piece, ...]]]:
-    """What to keep of a window, the most telling first: five rounds, each a list of choices."""
+    """Yield five lists of choices of what a crash keeps, with the most revealing list first."""
     count = len(window.writes)
     places = range(count)
     split = [list(pieces(write, place)) for place, write in enumerate(window.writes)]
@@ -150,7 +150,7 @@ def rounds(window: Window, bounds: WriteBounds) -> Iterator[list[tuple[Piece, ..
 def _cuts(
     every: list[Piece], count: int, bounds: WriteBounds, chance: random.Random
 ) -> list[tuple[Piece, ...]]:
-    """Choices that cut long writes: prefixes and subsets by block."""
+    """Return choices that tear long writes: prefixes and random subsets of their blocks."""
     if len(every) == count:
         return []
     ends = range(1, len(every))
@@ -167,7 +167,7 @@ def _some(places: Sequence[int], chance: random.Random) -> list[int]:
 
 
 def overlay(kept: Iterable[Piece], under: Blocks, beneath: Callable[[int], bytes]) -> Blocks:
-    """`under` with the pieces written over it; `beneath` gives a block that is not in it."""
+    """Return `under` with the pieces written over it. `beneath` supplies the blocks it lacks."""
     found = dict(under)
     put(kept, found, beneath)
     return found
@@ -186,7 +186,7 @@ def put(kept: Iterable[Piece], blocks: Blocks, beneath: Callable[[int], bytes]) 
 def durable_blocks(
     log: Iterable[Entry], beneath: Callable[[int], bytes]
 ) -> Iterator[tuple[int, Blocks]]:
-    """After so many writes of the log: the blocks that they leave; at each flush."""
+    """Yield at each flush the number of writes so far, and the blocks that they leave."""
     found: Blocks = {}
     count = 0
     for entry in log:

@@ -1,7 +1,8 @@
-"""`./dev litmus`: programs on real ext4, xfs and btrfs, compared with the simulator's models.
+"""`./dev litmus` runs programs on real ext4, xfs and btrfs, to test our file-system models.
 
-A real state outside its model is an error; a modelled state that was never seen is a figure. Needs
-root, loop devices, FUSE and each file system's mkfs; says what is missing and ends with 2.
+A real state that its model does not allow is an error. A modelled state that was never seen is only
+counted. The command needs root, loop devices, FUSE and the mkfs of each file system. If one of them
+is missing, it says which, and ends with exit code 2.
 """
 
 from __future__ import annotations
@@ -27,24 +28,28 @@ EXAMPLE = """./dev litmus append-in-block replace-no-fsync --fs ext4
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("programs", nargs="*", metavar="PROGRAM", help="only these (see --list)")
+    parser.add_argument(
+        "programs", nargs="*", metavar="PROGRAM", help="run only these programs (see --list)"
+    )
     parser.add_argument(
         "--fs",
         action="append",
         metavar="NAME",
-        help=f"{', '.join(FILE_SYSTEMS)}, or all (default); may be repeated",
+        help=f"test on {', '.join(FILE_SYSTEMS)}, or all (default); may be repeated",
     )
     parser.add_argument(
         "--budget",
         type=duration,
         default=60.0,
         metavar="DURATION",
-        help="time for all of it (default: 60); what it does not reach is counted",
+        help="stop after this time (default: 60s); the report counts what was not tried",
     )
     parser.add_argument("--seed", type=int, default=1, metavar="N", help="seed of random choices")
     parser.add_argument("--list", action="store_true", help="list the programs")
     parser.add_argument("--full", action="store_true", help="also print the states")
-    parser.add_argument("--write", metavar="FILE", help="write a page, and its data as JSON")
+    parser.add_argument(
+        "--write", metavar="FILE", help="write the results as a Markdown page, with JSON beside it"
+    )
     parser.add_argument(
         "--handbook",
         metavar="FILE",
@@ -84,7 +89,7 @@ def run(args: argparse.Namespace) -> int:
     _print(runs, bounds, lacking, code, args)
     if args.write and not complete:
         raise UserError(
-            f"{args.write} was not written: not every file system could be run",
+            f"{args.write} was not written, because not every file system could be tested",
             ExitCode.INCONCLUSIVE,
         )
     return code
@@ -95,7 +100,7 @@ def _handbook(path: Path) -> int:
         measured = page.read(path.with_name("litmus.md"))
         path.write_text(rewritten(path.read_text(encoding="utf-8"), measured), encoding="utf-8")
     except OSError as error:
-        raise UserError(f"cannot make {path} anew: {error.strerror}: {error.filename}") from error
+        raise UserError(f"cannot update {path}: {error.strerror}: {error.filename}") from error
     except ValueError as error:
         raise UserError(f"{path} has no place for the tables: {error}") from error
     return ExitCode.OK
@@ -126,7 +131,7 @@ def _print(
 def _run(
     systems: list[FileSystem], programs: list[Litmus], args: argparse.Namespace
 ) -> Iterator[tuple[FileSystem, jobs.DriverEnd, tuple[LitmusVerdict, ...]]]:
-    """Each file system with its verdicts, as their drivers end."""
+    """Yield each file system with its verdicts, in the order in which the drivers end."""
     judges = {
         system.name: {litmus.name: Judge(litmus, system) for litmus in programs}
         for system in systems

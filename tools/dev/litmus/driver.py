@@ -1,7 +1,8 @@
-"""One file system, in a process and a mount namespace of its own. Run by `jobs`, not by hand.
+"""Tests one file system, in a process and a mount namespace of its own. Only `jobs` starts it.
 
-stdin is a connection that brings the job. It takes one result per program and variant, and then an
-exit code with its reason. Everything that the driver mounts, attaches and starts goes with it.
+Standard input is a connection. The driver receives its job there, sends one result for each program
+and variant, and finally sends an exit code with its reason. Everything that the driver mounts,
+attaches or starts ends with the driver.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ Send = Callable[[VariantResult], None]
 
 
 def _run_program(machine: LoopDisk, litmus: Litmus, seed: int, deadline: float, send: Send) -> None:
-    """Record and explore every variant; time that is left goes to those that had too little."""
+    """Record and explore every variant. Time that is left over goes to the unfinished ones."""
     machine.device.ask(BlockServer.use, "made")
     with machine.mounted() as root:
         real.set_up(real.MountedDirectory(root), litmus.start())
@@ -52,7 +53,7 @@ def _run_program(machine: LoopDisk, litmus: Litmus, seed: int, deadline: float, 
 
 
 def main() -> None:
-    """Every program of the job, with an equal share of the remaining time for each."""
+    """Run every program of the job, and give each an equal share of the remaining time."""
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     kernel.die_with_parent(signal.SIGTERM)
     parent, is_possible = Connection(0), False

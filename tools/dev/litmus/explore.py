@@ -27,10 +27,10 @@ Choice = tuple[Window, tuple[Piece, ...]]
 
 
 class Exploration:
-    """All choices of writes to keep, of one log. An image is mounted only if it may show news.
+    """Tries each choice of the writes that a crash keeps from one log.
 
-    What is shown depends on the blocks that were read and on nothing else. So an image that has
-    the same content as an earlier one in every block that was read then shows the same.
+    Mounting is slow, and the files that a mount shows depend only on the blocks that it reads. So
+    an image is not mounted if it equals an earlier image in every block that its mount has read.
     """
 
     def __init__(self, machine: LoopDisk, log: list[Entry], bounds: WriteBounds) -> None:
@@ -58,7 +58,7 @@ class Exploration:
         return self._known[number]
 
     def _recall(self, blocks: Blocks) -> CrashState | str | None:
-        """What an image shows, if an earlier one tells."""
+        """Return the files of an image if an earlier mount determines them, or else None."""
         for reads, shown in self._shown.items():
             found = shown.get(tuple(blocks.get(number) for number in sorted(reads)))
             if found is not None:
@@ -66,7 +66,7 @@ class Exploration:
         return None
 
     def _mount(self, blocks: Blocks) -> CrashState | str:
-        """What an image shows."""
+        """Mount an image and return its files."""
         shown = self._machine.state(blocks)
         reads = self._machine.device.ask(BlockServer.reads)
         content = tuple(blocks.get(number) for number in sorted(reads))
@@ -75,7 +75,10 @@ class Exploration:
         return shown
 
     def go(self, deadline: float) -> bool:
-        """Go on until nothing is left (True) or time is up. The device has the program's start."""
+        """Try choices until the deadline, and return True if none is left.
+
+        The device must hold the files with which the program starts.
+        """
         self._machine.device.ask(BlockServer.under, self._first, self._watched)
         for choice in self._left:
             if not self._try(*choice, time.monotonic() <= deadline):
@@ -84,13 +87,13 @@ class Exploration:
         return True
 
     def stop(self, program: str, variant: str) -> VariantResult:
-        """What was found; of the choices that are left, those that need no mount count."""
+        """Return what was found, including the remaining choices that need no mount."""
         untried = sum(not self._try(*choice, False) for choice in self._left)
         states = tuple(SeenState(*it) for it in self._moments.items())
         return VariantResult(program, variant, len(self._seen), self._mounts, untried, states)
 
     def _try(self, window: Window, kept: tuple[Piece, ...], may_mount: bool) -> bool:
-        """Take one choice; False when only a mount could tell what it shows."""
+        """Try one choice. Return False if it needs a mount and `may_mount` forbids that."""
         blocks = overlay(kept, self._durable[window.durable], self._beneath)
         key = frozenset(blocks.items())
         known = self._seen.get(key) or self._recall(blocks)
@@ -105,7 +108,7 @@ class Exploration:
 
 
 def _choices(every: list[Window], bounds: WriteBounds) -> Iterator[Choice]:
-    """The first round of every window, the last window first; then the second, and so on."""
+    """Yield the first round of every window, last window first, then the second, and so on."""
     order = every[::-1]
     for of_all in zip_longest(*(rounds(window, bounds) for window in order)):
         for window, of_one in zip(order, of_all, strict=True):

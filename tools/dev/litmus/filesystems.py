@@ -1,4 +1,4 @@
-"""The file systems that litmus programs run on: how each is made and mounted, and its model."""
+"""Says how each tested file system is created and mounted, and which model describes it."""
 
 from __future__ import annotations
 
@@ -10,25 +10,25 @@ from dataclasses import dataclass
 
 MIB = 1 << 20
 SYSTEM_PATH = os.pathsep.join((os.environ.get("PATH", os.defpath), "/usr/sbin", "/sbin"))
-"""Where mkfs is looked for: a daemon's PATH has no sbin."""
+"""mkfs is looked for here, because the PATH of a daemon lacks sbin."""
 
 
 @dataclass(frozen=True, slots=True)
 class FileSystem:
-    """One kind of file system with its options. The sizes are the smallest that mkfs takes."""
+    """Describes a file system and its options. The sizes are the smallest that mkfs accepts."""
 
     name: str
     kind: str
     model: str
-    """The simulator's model that must hold every state found here."""
+    """The file-system model that must allow every state found here."""
     in_portable: bool
-    """Whether `portable`, the model of the verdict, must hold them as well."""
+    """Whether `portable`, the default file-system model, must allow those states as well."""
     size: int
     mkfs: tuple[str, ...]
     package: str
     options: str = ""
     commits_apart: bool = False
-    """Whether a commit without writing data first needs a call of its own (btrfs)."""
+    """Whether it takes a special call to commit metadata without the data, as on btrfs."""
 
 
 _EXT4 = (
@@ -51,7 +51,7 @@ FILE_SYSTEMS: dict[str, FileSystem] = {
             "ext4-writeback",
             "ext4",
             "ext4-writeback",
-            False,  # it shows blocks of others, which the verdict leaves out
+            False,  # It can expose old blocks of other files, which `portable` does not model.
             16 * MIB,
             _EXT4,
             "e2fsprogs",
@@ -72,11 +72,10 @@ FILE_SYSTEMS: dict[str, FileSystem] = {
         ),
     )
 }
-"""All of them, by name."""
 
 
 def mkfs_of(system: FileSystem) -> str | None:
-    """The path of the program that makes it, None when it is not installed."""
+    """Return the path of the file system's mkfs, or None if that is not installed."""
     return shutil.which(system.mkfs[0], path=SYSTEM_PATH)
 
 
@@ -87,7 +86,7 @@ def run_mkfs(system: FileSystem, *arguments: str) -> subprocess.CompletedProcess
 
 
 def mkfs_version(system: FileSystem) -> str:
-    """What the program calls itself."""
+    """Return the name of the package that provides mkfs, and its version."""
     done = run_mkfs(system, "-V")
     first = (done.stdout + done.stderr).strip().partition("\n")[0]
     version = re.search(r"v?\d+\.\d[\w.]*", first)

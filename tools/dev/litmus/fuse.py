@@ -1,18 +1,17 @@
-"""One block file, served from memory over /dev/fuse; every write and every flush is logged.
+"""Serves one block file from memory over /dev/fuse, and logs every write and every flush.
 
-The kernel's side of FUSE is a queue of requests behind a descriptor: a header, a body, an answer.
-A file system that is a single file needs a dozen of them, so they are spoken here, without a
-library: nothing to install, and no thread or buffer between the log and the kernel. The root of
-this file system *is* the file; it is mounted on a file.
+The kernel sends FUSE requests through a descriptor. Each has a header and a body, and gets a reply.
+A file system that is a single file needs only a dozen kinds of request, so this module implements
+them without a library. There is then nothing to install, and no thread or buffer stands between
+the log and the kernel. The root of this file system *is* the file, so it is mounted on a file.
 
-Rules of this file
-  * Requests are answered one at a time, in order: the order of the log is the order in which the
-    device was written. A flush that was answered covers every write before it.
-  * The kernel caches nothing (FOPEN_DIRECT_IO), so that what is loaded is what is read.
-  * A block that nobody wrote reads as `OLD`: a used disk. If it turns up in a file, that is old
-    content of somebody else's.
-  * The server is a process of its own, outside the driver's mount namespace: what waits for
-    this file must not be the one that serves it, and it ends when the file is unmounted.
+Requests are served one at a time, so the log has the order in which the device was written. The
+kernel caches nothing (FOPEN_DIRECT_IO), so a reader sees exactly the blocks that were loaded. A
+block that nobody has written reads as `OLD`, as on a used disk, so that we notice when a file
+system exposes old content.
+
+The server is a process of its own, because a process that waits for this file cannot also serve it.
+It runs outside the driver's mount namespace, and ends when the file is unmounted.
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ _END_S = 10
 
 
 class _Ask(IntEnum):
-    """Requests, by their number in the kernel's <linux/fuse.h>."""
+    """Numbers the requests as the kernel's <linux/fuse.h> does."""
 
     FORGET = 2
     GETATTR = 3
@@ -79,7 +78,7 @@ _OPEN_DIRECT_IO = 1
 
 
 class BlockServer:
-    """The file and its log. `answer` serves the kernel; the driver calls the methods before it."""
+    """Holds the file and its log. The driver calls the methods above `answer`."""
 
     def __init__(self, size: int) -> None:
         assert size % BLOCK_BYTES == 0, "whole blocks"
@@ -98,7 +97,7 @@ class BlockServer:
         self.recording, self.log = True, []
 
     def mark(self, done: int) -> None:
-        """Note in the log that so many steps have returned."""
+        """Note in the log that `done` steps have returned."""
         self.log.append(Mark(done))
 
     def end_log(self) -> list[Entry]:
@@ -106,15 +105,15 @@ class BlockServer:
         return self.log
 
     def keep(self, name: str) -> None:
-        """Give what stands on the device a name."""
+        """Save the content of the device under a name."""
         self._kept[name] = {**self._base, **self._over}
 
     def use(self, name: str) -> None:
-        """Put on the device what was kept under a name."""
+        """Restore the content that `keep` saved under a name."""
         self._base, self._over = self._kept[name], {}
 
     def under(self, blocks: Blocks, watched: frozenset[int]) -> None:
-        """Put blocks under all that is loaded from now on; notice who reads the `watched` ones."""
+        """Put blocks beneath all that is loaded from now on, and note reads of `watched` blocks."""
         self._base, self._watched = {**self._base, **blocks}, watched
 
     def load(self, blocks: Blocks) -> None:
@@ -122,20 +121,20 @@ class BlockServer:
         self._over, self._written, self._read = dict(blocks), set(), set()
 
     def reads(self) -> frozenset[int]:
-        """The watched blocks that were read since `load`, as they were loaded."""
+        """Return the watched blocks that were read since `load`, before anything overwrote them."""
         return frozenset(self._read)
 
     def block(self, number: int) -> bytes:
-        """A block as it is under what was written or loaded."""
+        """Return a block as it was before anything was written or loaded over it."""
         return self._base.get(number, OLD)
 
     def answer(self, request: bytes) -> bytes | None:
-        """The answer to one request of the kernel's, None where it wants none."""
+        """Return the reply to a request of the kernel, or None if the request needs no reply."""
         _, number, unique, *_ = _HEADER.unpack_from(request)
         if number in _NO_ANSWER:
             return None
         body = self._answer(number, request[_HEADER.size :])
-        if body is None:  # the kernel does without
+        if body is None:  # The kernel manages without the requests that we do not implement.
             return _ANSWER.pack(_ANSWER.size, -errno.ENOSYS, unique)
         return _ANSWER.pack(_ANSWER.size + len(body), 0, unique) + body
 
@@ -190,7 +189,10 @@ class BlockServer:
 
 
 def serve(server: BlockServer, queue: int, driver: Connection) -> None:
-    """Answer the kernel and the driver until the file is unmounted or, unmounted, nobody asks."""
+    """Serve the kernel and the driver until the file is unmounted.
+
+    Also return if the driver ends before it has mounted the file.
+    """
     waiting = select.poll()
     waiting.register(driver.fileno(), select.POLLIN)
     mounted = False
@@ -202,7 +204,7 @@ def serve(server: BlockServer, queue: int, driver: Connection) -> None:
                 continue
             try:
                 message = driver.recv()
-            except EOFError:  # the driver is gone: what it mounted goes next
+            except EOFError:  # The driver has ended, so the kernel will soon unmount the file.
                 if not mounted:
                     return
                 waiting.unregister(ready)
@@ -216,7 +218,7 @@ def serve(server: BlockServer, queue: int, driver: Connection) -> None:
 
 
 def _serve_kernel(server: BlockServer, queue: int) -> bool:
-    """One request; False when the file has been unmounted."""
+    """Serve one request. Return False if the file has been unmounted."""
     try:
         answer = server.answer(os.read(queue, _WRITE_MAX_BYTES + BLOCK_BYTES))
         if answer is not None:
@@ -224,16 +226,17 @@ def _serve_kernel(server: BlockServer, queue: int) -> bool:
     except OSError as error:
         if error.errno == errno.ENODEV:
             return False
-        if error.errno not in (errno.ENOENT, errno.EINTR, errno.EAGAIN):  # a request withdrawn
+        # These errors only mean that the kernel has withdrawn the request.
+        if error.errno not in (errno.ENOENT, errno.EINTR, errno.EAGAIN):
             raise
     return True
 
 
 class Device:
-    """The driver's end: the mounted block file, and what can be asked of its server."""
+    """Lets the driver mount the block file, and call the methods of its server."""
 
     def __init__(self, size: int) -> None:
-        """Start the server: before the driver has a mount namespace of its own."""
+        """Start the server. Call this before the driver gets a mount namespace of its own."""
         self._queue = os.open("/dev/fuse", os.O_RDWR | os.O_CLOEXEC)
         self._server, theirs = Pipe()
         self._process = os.fork()
@@ -258,28 +261,28 @@ class Device:
         return cast(R, self._server.recv())
 
     def end(self) -> None:
-        """Wait for the server, once the file is unmounted; end it if it does not notice."""
+        """Wait for the server to end after the unmount, and kill it if it does not."""
         if self._queue >= 0:
             os.close(self._queue)
         self._server.close()
         patience = time.monotonic() + _END_S
         while os.waitpid(self._process, os.WNOHANG) == (0, 0):
             if time.monotonic() > patience:
-                os.kill(self._process, signal.SIGKILL)  # users of the file get errors
+                os.kill(self._process, signal.SIGKILL)  # Users of the file now get errors.
                 os.waitpid(self._process, 0)
                 return
             time.sleep(0.005)
 
 
 def _server_process(size: int, queue: int, driver: Connection) -> None:
-    """The life of the server's process; it never returns."""
+    """Run the server in the forked process. This function never returns."""
     code = 1
     try:
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            signal.signal(number, signal.SIG_IGN)  # it ends when the file is unmounted
+            signal.signal(number, signal.SIG_IGN)  # The server ends when the file is unmounted.
         nothing = os.open(os.devnull, os.O_RDWR)
         os.dup2(nothing, 0)
-        os.dup2(nothing, 1)  # the driver's pipe ends with the driver
+        os.dup2(nothing, 1)  # Otherwise the server would keep the driver's pipes open.
         serve(BlockServer(size), queue, driver)
         code = 0
     finally:

@@ -1,9 +1,9 @@
-"""The tables of docs/crash-handbook.md: what people expect, and where it holds.
+"""Writes the tables of docs/crash-handbook.md, which say where common expectations hold.
 
-`handbook.txt` has the expectations, each with a litmus program and the states that meet it. What
-real file systems left is read from docs/litmus.json. What may be relied on everywhere is asked of
-the model `portable`. `./dev litmus --handbook FILE` writes the tables between the two marks of
-the page, and a test compares.
+`handbook.txt` lists the expectations, each with a litmus program and the states that meet it.
+docs/litmus.json says what real file systems left, and the file-system model `portable` says what
+holds everywhere. `./dev litmus --handbook FILE` writes the tables between two comments in the page,
+and a test checks that the page is up to date.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ _SHOWN = 2
 
 @dataclass(frozen=True)
 class Expectation:
-    """What one would like to be true after a crash, and the states in which it is."""
+    """Holds what a programmer expects after a crash, and the states that meet the expectation."""
 
     text: str
     program: str
     states: tuple[str, ...]
 
     def broken_by(self, seen: Iterable[str]) -> list[str]:
-        """The states that do not meet it."""
+        """Return the states that do not meet the expectation."""
         return [state for state in seen if state not in self.states]
 
 
@@ -46,14 +46,14 @@ def _read(page: str) -> Iterator[tuple[str, tuple[Expectation, ...]]]:
 
 
 GROUPS = tuple(_read(Path(__file__).with_name("handbook.txt").read_text(encoding="utf-8")))
-"""The tables: a title, and its lines."""
+"""Each table has a title and its expectations."""
 
 PROGRAMS = tuple(dict.fromkeys(it.program for _, group in GROUPS for it in group))
 """The programs that the tables refer to."""
 
 
 def portable(litmus: Litmus) -> list[str]:
-    """The states that any file system of the model `portable` may leave."""
+    """Return the states that the file-system model `portable` allows after the last step."""
     run = simulate(litmus)
     judge = Enumerator(find_model("portable"))
     images = run.allowed_after(len(run.ends) - 1, judge).states()
@@ -61,7 +61,7 @@ def portable(litmus: Litmus) -> list[str]:
 
 
 def tables(measured: Data) -> str:
-    """The tables, from the data of docs/litmus.md."""
+    """Return the tables as Markdown, given the data of docs/litmus.json."""
     left = seen(measured)
     systems = [name for name, system in FILE_SYSTEMS.items() if system.in_portable]
     lines = []
@@ -85,8 +85,8 @@ def _cell(bad: list[str]) -> str:
 
 
 def rewritten(handbook: str, measured: Data) -> str:
-    """The handbook with its tables made anew. Raises ValueError where it has no marks."""
+    """Return the handbook with new tables. Raise ValueError if it lacks `BEGIN` or `END`."""
     before, _, rest = handbook.partition(f"{BEGIN}\n")
     if END not in rest:
-        raise ValueError(f"no {BEGIN} … {END}")
+        raise ValueError(f"it needs the lines {BEGIN} and {END}")
     return f"{before}{BEGIN}\n\n{tables(measured)}\n{rest[rest.index(END) :]}"

@@ -1,4 +1,4 @@
-"""The driver from outside: what it needs, its results as they come, its end in any case."""
+"""Starts the drivers, yields their results as they come, and ends the drivers in any case."""
 
 from __future__ import annotations
 
@@ -24,38 +24,38 @@ _CAP_SYS_ADMIN = 21
 
 @dataclass(frozen=True, slots=True)
 class SeenState:
-    """Something that a crash image showed."""
+    """Holds the files that were found in a crash image."""
 
     files: CrashState | str
-    """Or why the file system could make nothing of it."""
+    """The files, or the reason why the file system could not read the image."""
     moments: dict[int, str]
-    """After how many steps of the program, and which writes were kept."""
+    """Maps the number of steps that had returned to the writes that the crash kept."""
 
 
 @dataclass(frozen=True, slots=True)
 class VariantResult:
-    """One program in one variant."""
+    """Holds what one program left in one variant."""
 
     program: str
     variant: str
     images: int
-    """Different images of which the state is known."""
+    """The number of different images whose files are known."""
     mounts: int
-    """Those of them that were mounted; for the others an earlier one tells."""
+    """The number of images that were mounted. An earlier mount determined the others."""
     untried: int
-    """Choices of writes for which there was no time."""
+    """The number of choices of writes for which there was no time."""
     states: tuple[SeenState, ...]
 
 
 def missing(system: FileSystem) -> str:
-    """What this machine lacks for a file system; empty when nothing that can be seen beforehand."""
+    """Return what this machine lacks to test a file system, or "" if nothing is known to lack."""
     if not sys.platform.startswith("linux"):
         return "needs Linux"
     if not _may_mount():
-        return "needs root (CAP_SYS_ADMIN): nothing can be mounted"
+        return "needs root (CAP_SYS_ADMIN) to mount a file system"
     for node, what in (("/dev/fuse", "FUSE"), ("/dev/loop-control", "loop devices")):
         if not os.access(node, os.R_OK | os.W_OK):
-            return f"needs {what}: there is no {node} that can be opened"
+            return f"needs {what}, but {node} cannot be opened"
     if mkfs_of(system) is None:
         return f"needs {system.mkfs[0]} (Debian package {system.package})"
     return ""
@@ -69,16 +69,19 @@ def _may_mount() -> bool:
 
 @dataclass(frozen=True, slots=True)
 class DriverEnd:
-    """A file system's driver has ended."""
+    """Says that the driver of a file system has ended."""
 
     seconds: float
     error: UserError | None
-    """Why it ended early: code 2 when it is not possible here, 3 when the driver failed."""
+    """Why it ended early. Code 2 means that this machine cannot run it, and 3 that it failed."""
 
 
 @contextmanager
 def _driver(system: FileSystem, *job: object) -> Iterator[tuple[Connection, IO[bytes]]]:
-    """A driver's connection and its stderr. It cleans up on SIGTERM, the kernel does on SIGKILL."""
+    """Start a driver, yield its connection and its stderr, and then end it.
+
+    After SIGTERM the driver cleans up by itself. After SIGKILL the kernel does that.
+    """
     ours, theirs = Pipe()
     place = tempfile.mkdtemp(prefix="lychgate-litmus-")
     with ours, tempfile.TemporaryFile() as said:
@@ -86,7 +89,7 @@ def _driver(system: FileSystem, *job: object) -> Iterator[tuple[Connection, IO[b
             [sys.executable, "-m", "dev.litmus.driver"],
             stdin=theirs.fileno(),
             stderr=said,
-            start_new_session=True,  # Ctrl-C is for us; the driver is told by SIGTERM
+            start_new_session=True,  # Only we get Ctrl-C, and we then send the driver SIGTERM.
         )
         try:
             theirs.close()
@@ -98,15 +101,17 @@ def _driver(system: FileSystem, *job: object) -> Iterator[tuple[Connection, IO[b
                 child.wait(_END_S)
             child.kill()
             child.wait()
-            with suppress(FileNotFoundError):  # the driver has removed it, unless it was killed
+            with suppress(FileNotFoundError):  # The driver has removed it, unless it was killed.
                 os.rmdir(place)
 
 
 def run(
     systems: list[FileSystem], programs: list[str], budget_s: float, seed: int
 ) -> Generator[tuple[FileSystem, VariantResult | DriverEnd], None, None]:
-    """Run programs in every variant, on all file systems at once: a driver waits more than it
-    works. Closing the iterator ends everything."""
+    """Run programs in every variant, and yield the results. Closing the iterator ends the drivers.
+
+    All file systems are tested at once, because a driver spends most of its time waiting.
+    """
     began = time.monotonic()
     with ExitStack() as ends:
         drivers = {it: ends.enter_context(_driver(it, programs, budget_s, seed)) for it in systems}

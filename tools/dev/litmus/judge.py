@@ -1,4 +1,4 @@
-"""Real states against the models' states: what lies outside, what was never seen."""
+"""Finds the real states that a file-system model forbids, and the modelled ones never seen."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _LIMITS = SetLimits(states_max=200_000, torn_files_max=2)
 
 @dataclass(frozen=True, slots=True)
 class Outside:
-    """A real state that a model does not have."""
+    """Describes a real state that a file-system model does not allow."""
 
     model: str
     variant: str
@@ -28,14 +28,14 @@ class Outside:
     state: str
     writes_kept: str
     allowed: tuple[str, ...]
-    """The model's states; the first of them where there are many."""
+    """The states that the model allows, or the first few if there are many."""
     model_bounded: str
     """What was left out of the model's states, if anything."""
 
 
 @dataclass(slots=True)
 class LitmusVerdict:
-    """One program on one file system, all variants."""
+    """Holds the results of one program on one file system, in all variants."""
 
     litmus: Litmus
     system: FileSystem
@@ -43,11 +43,11 @@ class LitmusVerdict:
     mounts: int = 0
     untried: int = 0
     seen: set[str] = field(default_factory=set)
-    """States seen after the last step."""
+    """The states that were seen after the last step."""
     modelled: set[str] = field(default_factory=set)
-    """States of the file system's model after the last step."""
+    """The states that the file-system model allows after the last step."""
     unseen: set[str] = field(default_factory=set)
-    """Those of them that were never seen."""
+    """The modelled states that were never seen."""
     outside: list[Outside] = field(default_factory=list)
 
 
@@ -65,10 +65,10 @@ class Judge:
         ]
         self._states = cache(self._allowed)
         self._seen: set[CrashState] = set()
-        self._outside: dict[tuple[str, str], Outside] = {}  # each state once per model
+        self._outside: dict[tuple[str, str], Outside] = {}  # The key is a model and a state.
 
     def take(self, result: VariantResult) -> None:
-        """Hold one variant's states against the models."""
+        """Compare the states of one variant with the file-system models."""
         verdict = self.verdict
         verdict.images += result.images
         verdict.mounts += result.mounts
@@ -82,10 +82,10 @@ class Judge:
                     self._outside.setdefault((model, text), found)
 
     def end(self) -> LitmusVerdict:
-        """The verdict, after the last result."""
+        """Return the verdict. Call this after the last result."""
         model = find_model(self.verdict.system.model)
         allowed, _ = self._states(self._models[0], len(self._run.ends) - 1)
-        odd = self._seen - allowed  # they can stand only for garbage of the model
+        odd = self._seen - allowed  # These can only match modelled states that contain garbage.
         unseen = [
             image
             for image in allowed - self._seen
@@ -104,7 +104,7 @@ class Judge:
     def _rejections(
         self, files: CrashState | str, done: int
     ) -> Iterator[tuple[str, str, tuple[str, ...], str]]:
-        """Each model without this state: its name, the state, its own states, and their bound."""
+        """Yield each model that forbids this state, the state, the allowed ones, and any limit."""
         if isinstance(files, str):
             yield "any", files, (), ""
             return

@@ -1,6 +1,6 @@
-"""The system calls that Python has no name for: mount, unshare, prctl, syncfs, loop devices.
+"""Makes the system calls that Python lacks: mount, unshare, prctl, syncfs and loop devices.
 
-Linux only. Every function raises OSError with the name of what it worked on.
+It works only on Linux. Every function raises OSError if its call fails.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def _check(result: int, what: str) -> None:
 
 
 def mount(source: str, target: str, kind: str, flags: int = 0, data: str = "") -> None:
-    """mount(2)."""
+    """Call mount(2)."""
     result = _libc.mount(
         os.fsencode(source),
         os.fsencode(target),
@@ -51,12 +51,12 @@ def mount(source: str, target: str, kind: str, flags: int = 0, data: str = "") -
 
 
 def unmount(target: str, lazily: bool = False) -> None:
-    """umount2(2); `lazily` takes it out of sight while it is still in use."""
+    """Call umount2(2). With `lazily`, detach the file system even if it is still in use."""
     _check(_libc.umount2(os.fsencode(target), _DETACH if lazily else 0), target)
 
 
 def own_mounts() -> None:
-    """A mount namespace for this process alone: what it mounts, nobody else sees or keeps."""
+    """Give this process its own mount namespace, so that nobody else sees or keeps its mounts."""
     _check(_libc.unshare(_CLONE_NEWNS), "a mount namespace")
     mount("none", "/", "none", _REC_PRIVATE)
 
@@ -67,28 +67,28 @@ def die_with_parent(signal_number: int) -> None:
 
 
 def sync_filesystem(descriptor: int) -> None:
-    """syncfs(2): everything of this one file system."""
+    """Call syncfs(2), which makes everything on this one file system durable."""
     _check(_libc.syncfs(descriptor), "syncfs")
 
 
 def write_back(descriptor: int) -> None:
-    """sync_file_range(2): a file's dirty pages, and nothing that describes them."""
+    """Call sync_file_range(2), which writes the dirty pages of a file but not its metadata."""
     zero = ctypes.c_int64(0)
     _check(_libc.sync_file_range(descriptor, zero, zero, _SYNC_RANGE_ALL), "sync_file_range")
 
 
 def btrfs_commit(descriptor: int) -> None:
-    """Commit the running transaction without writing data first, as its timer does."""
+    """Commit the running transaction without writing data first, as the timer of btrfs does."""
     transaction = bytearray(8)
     fcntl.ioctl(descriptor, _BTRFS_START_SYNC, transaction)
     fcntl.ioctl(descriptor, _BTRFS_WAIT_SYNC, bytes(transaction))
 
 
 class Loop:
-    """A loop device on a file; it detaches by itself when its last user is gone."""
+    """Attaches a loop device to a file. The device detaches when its last user closes it."""
 
     def __init__(self, backing: str, node: str) -> None:
-        """`node` is where the device's node goes. OSError when there is no loop device."""
+        """Create the device node at the path `node`. Raise OSError if no loop device is free."""
         self.node = node
         self._fd = -1
         control = os.open("/dev/loop-control", os.O_RDWR | os.O_CLOEXEC)
@@ -101,7 +101,8 @@ class Loop:
                     return
                 except OSError as error:
                     self.close()
-                    if error.errno != errno.EBUSY or not left:  # somebody else was faster
+                    # EBUSY means that another process has taken this device first.
+                    if error.errno != errno.EBUSY or not left:
                         raise
         finally:
             os.close(control)
@@ -117,11 +118,11 @@ class Loop:
             os.close(file)
 
     def forget_cache(self) -> None:
-        """Write and drop what the kernel keeps of the device."""
+        """Write back and drop the kernel's cache of the device."""
         fcntl.ioctl(self._fd, _BLKFLSBUF, 0)
 
     def close(self) -> None:
-        """Let go of the device; without a mount on it, it detaches now."""
+        """Close the device. It detaches now, unless a file system is mounted on it."""
         if self._fd >= 0:
             os.close(self._fd)
             self._fd = -1

@@ -1,4 +1,4 @@
-"""A block file, a loop device on it and a file system on that: mounted, crashed, put back."""
+"""Puts a loop device on a block file, and a file system on the loop device."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from lychgate_tools.litmus.program import Litmus
 
 
 class LoopDisk:
-    """A device with a file system on it that can be mounted, crashed and put back."""
+    """Holds a file system that can be mounted, recorded, and reset to any crash image."""
 
     def __init__(self, system: FileSystem, place: Path) -> None:
         self.system = system
@@ -43,7 +43,7 @@ class LoopDisk:
         self._ends.close()
 
     def make(self) -> None:
-        """mkfs. RuntimeError with what it said when it fails."""
+        """Run mkfs. Raise RuntimeError with its message if it fails."""
         done = run_mkfs(self.system, *self.system.mkfs[1:], self.loop.node)
         if done.returncode != 0:
             raise RuntimeError(f"{self.system.mkfs[0]} failed: {done.stderr.strip()[-300:]}")
@@ -52,7 +52,7 @@ class LoopDisk:
 
     @contextmanager
     def mounted(self, flags: int = 0) -> Iterator[Path]:
-        """The file system, mounted; nothing of it stays cached afterwards."""
+        """Mount the file system and yield its root. Drop the kernel's cache of it afterwards."""
         options = self.system.options
         kernel.mount(self.loop.node, str(self.mounted_at), self.system.kind, flags, options)
         try:
@@ -62,13 +62,13 @@ class LoopDisk:
             self.loop.forget_cache()
 
     def record(self, litmus: Litmus, variant: str, seed: int) -> list[Entry]:
-        """The block log of one run of a program on what was kept under its name."""
+        """Run a program on the content that was kept under its name, and return the block log."""
         self.device.ask(BlockServer.use, litmus.name)
         self.device.ask(BlockServer.record)
         with self.mounted() as root:
             with closing(real.MountedDirectory(root)) as directory:
                 between = real.between(variant, self.system, f"{seed} {litmus.name}")
-                directory.other_fsync()  # what the mount itself wrote is flushed
+                directory.other_fsync()  # This flushes what the mount itself has written.
                 directory.sync_all()
                 self.device.ask(BlockServer.mark, 0)
                 for done, step in enumerate(litmus.program(), 1):
@@ -79,7 +79,7 @@ class LoopDisk:
                 return self.device.ask(BlockServer.end_log)
 
     def state(self, blocks: Blocks) -> CrashState | str:
-        """What the file system makes of an image; or why it makes nothing of it."""
+        """Return the files in an image, or the reason why the file system cannot read it."""
         self.device.ask(BlockServer.load, blocks)
         try:
             with self.mounted(kernel.RDONLY) as root:
@@ -97,6 +97,6 @@ def _remove(place: Path) -> None:
 def _unmount(place: Path) -> None:
     try:
         kernel.unmount(str(place))
-    except OSError:  # in use, or a file system that gave up: out of sight, it goes with its users
+    except OSError:  # It is in use or has shut down, so we detach it and let its last user free it.
         with suppress(OSError):
             kernel.unmount(str(place), lazily=True)

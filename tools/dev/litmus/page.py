@@ -1,8 +1,8 @@
-"""docs/litmus.md: what real file systems left after a crash, and the data that it is made of.
+"""Writes what real file systems left after a crash, as data and as a page.
 
-litmus.json     every program and every state that was seen. Tests compare them with the models,
-                and the crash handbook and the site take their tables from them.
-litmus.md       what a person reads: the programs that the handbook refers to
+litmus.json contains every program and every state that was seen. Tests compare these states with
+the file-system models, and the crash handbook and the site take their tables from them. litmus.md
+is for people, and shows only the programs that the handbook refers to.
 """
 
 from __future__ import annotations
@@ -25,22 +25,25 @@ _INTRODUCTION = """# What real file systems leave after a crash
 
 <!-- Written by `./dev litmus --write docs/litmus.md`; do not edit. -->
 
-Each program ran on a real file system. A block device recorded every write and flush. States that
-a power cut may leave were built from that record, mounted and read.
+A litmus program is a short list of file operations. Each one ran on a real file system, on a block
+device that recorded every write and flush. From that record we built the disk images that a power
+cut may leave, mounted them, and read their files.
 
-- **A state** lists the files: `f=1000a+500.` holds a thousand `a` and five hundred NULs. `g=f` is a
-  second name of f. `z` is old data of another file.
-- **Outside** counts states that the [model](file-system-spec.md) of the file system does not allow.
+- **A state** lists the files. In `f=1000a+500.`, the file f holds a thousand bytes `a` and five
+  hundred NULs. `g=f` means that g is a second name of f. A `z` is old data of another file.
+- **Mounts** counts the images that were mounted, and **seen** the different states after the last
+  step of each program.
+- **Outside** counts the states that our [file-system model](file-system-spec.md) does not allow.
   It must be 0.
-- A state that nobody has seen may still occur, because the search is bounded.
-- This page has the programs of the [crash handbook](crash-handbook.md).
-  [litmus.json](litmus.json) has all of them. To run one on your kernel, use
+- A state that we have not seen may still occur, because the search is bounded.
+- This page shows the programs of the [crash handbook](crash-handbook.md), and
+  [litmus.json](litmus.json) contains all programs. To run one on your kernel, use
   `./dev litmus replace-no-fsync --full`.
 """
 
 
 def data(runs: Sequence[SystemRun], bounds: WriteBounds) -> Data:
-    """Everything that was seen in these runs."""
+    """Return everything that was seen in these runs, in the form of litmus.json."""
     tools = dict.fromkeys(mkfs_version(run.system) for run in runs)
     kernel = os.uname()
     programs: dict[str, Any] = {}
@@ -59,26 +62,26 @@ def data(runs: Sequence[SystemRun], bounds: WriteBounds) -> Data:
 
 
 def _plain(release: str) -> str:
-    """A kernel's version without what its builder called it."""
+    """Return a kernel's version without the suffix that its builder added."""
     found = re.match(r"\d+(\.\d+)*", release)
     return found[0] if found else release
 
 
 def read(page: Path) -> Data:
-    """The data of a page."""
+    """Read the JSON file that lies beside a page."""
     found: Data = json.loads(page.with_suffix(".json").read_text(encoding="utf-8"))
     return found
 
 
 def write(page: Path, found: Data, shown: Iterable[str]) -> None:
-    """The data, and the page with these of their programs."""
+    """Write the JSON file, and a page with the programs that `shown` names."""
     text = json.dumps(found, indent=1, ensure_ascii=False)
     page.with_suffix(".json").write_text(f"{text}\n", encoding="utf-8")
     page.write_text(render(found, shown), encoding="utf-8")
 
 
 def seen(found: Mapping[str, Any]) -> dict[tuple[str, str], list[str]]:
-    """Program and file system: the states that were left after the last step."""
+    """Map each program and file system to the states that were left after the last step."""
     return {
         (name, system): states
         for name, program in found["programs"].items()
@@ -90,13 +93,17 @@ _COLUMNS = ("file system", "programs", "mounts", "seen", "outside")
 
 
 def render(found: Mapping[str, Any], shown: Iterable[str]) -> str:
-    """The page of these data."""
+    """Return the text of the page, with the programs that `shown` names."""
     lines = [_INTRODUCTION, found["measured"], "", _row(_COLUMNS), _row(["---"] * len(_COLUMNS))]
     for system in found["file_systems"]:
         lines.append(
             _row([f"{system[it]:,}" if it != "file system" else system[it] for it in _COLUMNS])
         )
-    lines += ["", f"Tried {found['bound']}.", "", "## Programs", ""]
+    lines += ["", found["bound"], "", "## Programs", ""]
+    lines += [
+        "Each entry shows the files at the start, the steps, and the states that were left.",
+        "",
+    ]
     for name in shown:
         if name in found["programs"]:
             lines += _section(name, found["programs"][name])
@@ -108,7 +115,7 @@ def _row(cells: Sequence[str]) -> str:
 
 
 def _section(name: str, program: Mapping[str, Any]) -> Iterator[str]:
-    """A program, and one line for all file systems that left the same."""
+    """Yield a program and its states. File systems that left the same states share a line."""
     yield f"### {name}"
     yield ""
     yield f"`{program['files'] or EMPTY}` → `{' '.join(program['steps'].split())}`"

@@ -1,15 +1,15 @@
-"""A litmus program on a mounted directory, and what is done between its steps.
+"""Runs a litmus program in a mounted directory, and forces write-back between its steps.
 
-A crash leaves what happened to be written back, so each program runs several times, and between
-its steps something else pushes some of it out. None of this is part of the program: a model must
-allow what the kernel may do by itself at any time.
+A crash leaves whatever the kernel happened to write back. Each program therefore runs in several
+variants, which push different things to the disk after each step. A variant is not part of the
+program, because the kernel may do the same by itself at any time, and a model must allow that.
 
-    plain         nothing
-    other-fsync   a byte is appended to an unrelated file and fsynced: a journal commit
-    write-back    sync_file_range on every open file: data without metadata
-    commit        a btrfs transaction commit, which its timer makes: metadata without data
-    closing       every descriptor is closed after each step
-    mixed-N       after each step one of these, some files written back, or nothing (seeded)
+    plain         does nothing
+    other-fsync   appends a byte to an unrelated file and fsyncs it, which commits the journal
+    write-back    calls sync_file_range on every open file, which writes data without metadata
+    commit        commits the transaction of btrfs, which writes metadata without data
+    closing       closes every descriptor
+    mixed-N       makes a seeded choice among these, or writes back only some of the files
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ _NOT_OURS = {OTHER, "lost+found"}
 
 
 def variants(system: FileSystem) -> list[str]:
-    """What is done between steps, by name."""
+    """Return the names of the variants that apply to a file system."""
     commit = ["commit"] if system.commits_apart else []
     return ["plain", "other-fsync", "write-back", *commit, "closing", "mixed-1", "mixed-2"]
 
 
 class MountedDirectory(RealDirectory):
-    """The root of a file system under test, with the calls that force parts of it to the disk."""
+    """Holds the root of a file system under test, and can force parts of it to the disk."""
 
     def sync_all(self) -> None:
         """Make everything on this one file system durable."""
@@ -45,7 +45,7 @@ class MountedDirectory(RealDirectory):
 
     def other_fsync(self) -> None:
         with open(self.root / OTHER, "ab", buffering=0) as file:
-            file.write(b"o")  # a change of size always needs the log
+            file.write(b"o")  # A change of size always goes through the journal.
             os.fsync(file)
 
     def write_back(self, share: Callable[[], bool] = lambda: True) -> None:
@@ -58,7 +58,7 @@ class MountedDirectory(RealDirectory):
 
 
 def between(variant: str, system: FileSystem, seed: str) -> Callable[[MountedDirectory], None]:
-    """What a variant does after each step."""
+    """Return the function that a variant calls after each step."""
     does: dict[str, Callable[[MountedDirectory], None]] = {
         "plain": lambda directory: None,
         "other-fsync": MountedDirectory.other_fsync,
@@ -78,7 +78,7 @@ def between(variant: str, system: FileSystem, seed: str) -> Callable[[MountedDir
 
 
 def set_up(directory: MountedDirectory, start: CrashState) -> None:
-    """Put a program's start on a fresh file system, durably, with the unrelated file."""
+    """Put a program's first files and the unrelated file on a new file system, durably."""
     for name in _NOT_OURS & set(os.listdir(directory.root)):
         os.rmdir(directory.root / name)  # lost+found
     start.write_to(directory.root)
@@ -87,7 +87,7 @@ def set_up(directory: MountedDirectory, start: CrashState) -> None:
 
 
 def read(root: Path) -> CrashState:
-    """The whole tree as an image. OSError when the file system cannot read what it has."""
+    """Return all files below `root`. Raise OSError if the file system cannot read them."""
     found: dict[str, tuple[Content, int]] = {}
     todo = [""]
     while todo:

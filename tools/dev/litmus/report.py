@@ -1,4 +1,4 @@
-"""The report of `./dev litmus`: figures, and each state that its model does not allow."""
+"""Reports the counts of `./dev litmus`, and each state that a file-system model forbids."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ _UNSEEN_MAX = 6
 
 @dataclass(frozen=True, slots=True)
 class SystemRun:
-    """All programs on one file system."""
+    """Holds the verdicts of all programs on one file system."""
 
     system: FileSystem
     verdicts: tuple[LitmusVerdict, ...]
     seconds: float
 
     def total(self, name: str) -> int:
-        """A number of each verdict, or the length of a set, over all programs."""
+        """Add up one field of all verdicts. A collection counts with its length."""
         values = [getattr(verdict, name) for verdict in self.verdicts]
         return sum(it if isinstance(it, int) else len(it) for it in values)
 
@@ -51,7 +51,7 @@ HEADERS = (
 
 
 def rows(runs: Sequence[SystemRun]) -> list[tuple[object, ...]]:
-    """The figures of each file system."""
+    """Return one row of counts for each file system."""
     return [
         (
             run.system.name,
@@ -68,23 +68,23 @@ def rows(runs: Sequence[SystemRun]) -> list[tuple[object, ...]]:
 
 
 def bound(bounds: WriteBounds) -> str:
-    """Which images are tried, in a sentence."""
+    """Return the sentences that say which images were tried."""
     return (
-        f"every subset of up to {bounds.exhaustive_max} writes between two flushes; of more "
-        f"writes, all prefixes, each one left out or alone, {bounds.sample} pairs left out or "
-        f"alone, {bounds.sample} subsets by chance (seed {bounds.seed}); and "
-        f"{2 * bounds.sample} cuts inside long writes"
+        f"Where at most {bounds.exhaustive_max} writes lay between two flushes, every subset of "
+        "them was tried. Of more writes, we tried every prefix, each write alone and left out, "
+        f"{bounds.sample} pairs alone or left out, and {bounds.sample} random subsets (seed "
+        f"{bounds.seed}). Long writes were also torn in up to {2 * bounds.sample} ways."
     )
 
 
 def text(runs: Sequence[SystemRun], bounds: WriteBounds) -> str:
-    """The report for a person."""
-    lines = [table(HEADERS, rows(runs)), "", f"Tried {bound(bounds)}."]
+    """Return the report as text."""
+    lines = [table(HEADERS, rows(runs)), "", bound(bounds)]
     for run in runs:
         if left := run.total("untried"):
             lines.append(
-                f"{run.system.name}: PARTIAL, no time for {left:,} of these choices "
-                "(--budget gives more)"
+                f"{run.system.name}: PARTIAL, there was no time for {left:,} of these choices. "
+                "Raise --budget to try more."
             )
     for run in runs:
         for verdict, one in run.outside:
@@ -110,7 +110,7 @@ EMPTY = "(empty)"
 
 
 def details(verdict: LitmusVerdict) -> str:
-    """Seen and unseen states of one program on one file system."""
+    """List the states of one program on one file system: those seen, and those only modelled."""
     seen = " | ".join(sorted(state or EMPTY for state in verdict.seen))
     unseen = sorted(state or EMPTY for state in verdict.unseen)
     more = f" | and {len(unseen) - _UNSEEN_MAX} more" if len(unseen) > _UNSEEN_MAX else ""
@@ -121,7 +121,7 @@ def details(verdict: LitmusVerdict) -> str:
 
 
 def to_json(runs: Sequence[SystemRun], bounds: WriteBounds, exit_code: int) -> dict[str, Any]:
-    """The report for a program."""
+    """Return the report in the form that `--json` prints."""
     return {
         "schema": SCHEMA,
         "exit_code": exit_code,

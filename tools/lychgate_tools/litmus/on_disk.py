@@ -10,7 +10,7 @@ from lychgate_tools.litmus.program import LitmusStep
 
 
 class RealDirectory:
-    """A directory in which a program runs. Its descriptors stay open until `close`."""
+    """Runs a program in a directory. Its descriptors stay open until `close`."""
 
     def __init__(self, root: Path) -> None:
         self.root = root

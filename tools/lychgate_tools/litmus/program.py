@@ -1,18 +1,15 @@
-"""Litmus programs: a few calls, written as text, that a simulated and a real disk both carry out.
+"""Parses litmus programs, which are short lists of calls, and runs them on a simulated disk.
 
-    files   what stands on the disk first:  f=1000a d       (`d` is a directory, `g=f` a link)
-    steps   what is done to it:             append f 500b; fsync f; rename f d/g
+    files   what is on the disk at first:   f=1000a d       (`d` is a directory, `g=f` a link)
+    steps   what the program does:          append f 500b; fsync f; rename f d/g
 
     append F 500b | write F OFFSET 500b | truncate F SIZE | create F | mkdir D | rmdir D
     link F G | unlink F | rename F G | fsync F | fdatasync F | fsyncdir D | sync
 
-Rules of this file
-  * Bytes are runs of one letter; `.` is NUL. On a real disk whose every block was full of `z`
-    first, a `z` in a file is an old block of somebody else.
-  * A state is text as well: `1000a+500.` is a thousand `a` and five hundred NULs, `g=f` says that
-    g is a second name of f, `~` stands for bytes of unknown content.
-  * A crash while step k+1 runs may leave what a crash after it may, had no sync been its end: that
-    is what `allowed_after(k)` gives.
+Bytes are written as runs of one letter, and `.` is NUL, so `1000a+500.` is a thousand bytes `a` and
+five hundred NULs. A crash state uses the same notation, in which `g=f` says that g is a second name
+of f, and `~` stands for bytes of unknown content. The real disk is filled with `z` beforehand, so a
+`z` in a file comes from an old block that the file system has exposed.
 """
 
 from __future__ import annotations
@@ -60,30 +57,30 @@ _SCOPES = {
 
 @dataclass(frozen=True, slots=True)
 class LitmusStep:
-    """One call: its verb, the name it works on, and what else it takes."""
+    """Describes one call by its verb, the path that it works on, and its other arguments."""
 
     verb: str
     path: str = ""
     to: str = ""
     number: int = 0
-    """A write's offset, a truncation's size."""
+    """The offset of a write, or the size after a truncation."""
     data: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
 class Litmus:
-    """A program, what stands on the disk first, and per model: states allowed and measured."""
+    """Holds a program, its first files, and its known states for each file-system model."""
 
     name: str
     files: str
     steps: str
     allowed: dict[str, str] = field(default_factory=dict)
-    """All that the model says, worked out by hand."""
+    """All states that each file-system model should allow. They were worked out by hand."""
     measured: dict[str, str] = field(default_factory=dict)
     """What was seen on real file systems."""
 
     def start(self) -> CrashState:
-        """What stands on the disk first."""
+        """Return the files that are on the disk before the first step."""
         return start_of(self.files)
 
     def program(self) -> tuple[LitmusStep, ...]:
@@ -91,7 +88,7 @@ class Litmus:
 
 
 def step_of(text: str) -> LitmusStep:
-    """A step from its text. ValueError when it is none."""
+    """Parse one step. Raise ValueError if the text is not a step."""
     verb, *words = text.split()
     if _WORDS.get(verb) != len(words):
         raise ValueError(f"not a litmus step: {text.strip()!r}")
@@ -106,17 +103,17 @@ def step_of(text: str) -> LitmusStep:
 
 
 def bytes_of(text: str) -> bytes:
-    """`1000a+500.` as bytes. ValueError for anything else."""
+    """Parse a text such as `1000a+500.` into bytes. Raise ValueError if it has another form."""
     parts = [_RUN.fullmatch(part) for part in text.split("+")] if text else []
     if None in parts:
-        raise ValueError(f"not a text for bytes: {text!r}")
+        raise ValueError(f"{text!r} does not describe bytes. Write them as in 1000a+500.")
     return b"".join(
         int(part[1]) * (b"\0" if part[2] == "." else part[2].encode()) for part in parts if part
     )
 
 
 def start_of(text: str) -> CrashState:
-    """The image that `files` describes."""
+    """Parse the `files` of a program into a crash state."""
     contents: dict[str, Content] = {}
     inodes: dict[str, str] = {}
     for word in text.split():
@@ -171,14 +168,18 @@ def _place(disk: Recorder, path: str) -> tuple[int, str]:
 
 @dataclass(frozen=True, slots=True)
 class LitmusRun:
-    """A program carried out on a simulated disk, and where in its log each step ended."""
+    """Holds a simulated disk on which a program has run, and the end of each step in its log."""
 
     disk: Recorder
     ends: tuple[int, ...]
-    """Length of the log after so many steps; `ends[0]` is 0."""
+    """`ends[n]` is the length of the log after n steps, so `ends[0]` is 0."""
 
     def allowed_after(self, done: int, judge: Enumerator) -> CrashStates:
-        """What a crash may leave once `done` steps have returned; the next may have begun."""
+        """Return what a crash may leave once `done` steps have returned.
+
+        The next step may have begun, so its changes may be there. If that step is a sync, it
+        guarantees nothing yet.
+        """
         end = self.ends[min(done + 1, len(self.ends) - 1)]
         if done + 1 < len(self.ends) and isinstance(self.disk.log[end - 1], Sync):
             end -= 1
@@ -199,7 +200,7 @@ def simulate(litmus: Litmus) -> LitmusRun:
 
 
 def shown(image: CrashState) -> str:
-    """An image as text."""
+    """Return a crash state as text."""
     first = {member: group[0] for group in image.groups for member in group}
     parts = []
     for place, (path, content) in enumerate(zip(image.paths, image.contents, strict=True)):
@@ -212,7 +213,7 @@ def shown(image: CrashState) -> str:
 
 def _text(content: bytes) -> str:
     letters = content.translate(_LETTERS).decode("ascii")
-    if "~" in letters:  # garbage holds letters and NULs of its own
+    if "~" in letters:  # Garbage may contain letters and NULs, so all that follows counts as `~`.
         start = letters.index("~")
         letters = letters[:start] + "~" * (len(letters) - start)
     return "+".join(f"{len(list(run))}{letter}" for letter, run in groupby(letters))
@@ -225,19 +226,19 @@ _LETTERS = bytes(
 
 
 def states(text: str) -> set[str]:
-    """`f=1a | f=` as a set; an empty part is the empty disk."""
+    """Split a text such as `f=1a | f=` into states. An empty part stands for an empty disk."""
     return {state.strip() for state in text.split("|")}
 
 
 def outside(real: CrashState, allowed: Collection[CrashState], model: Model) -> bool:
-    """Whether a real state is none of those that the model allows."""
+    """Return True if a real state matches none of those that the file-system model allows."""
     if real in allowed:
         return False
     return GARBAGE not in model.fills or not any(matches(real, one, model) for one in allowed)
 
 
 def matches(real: CrashState, image: CrashState, model: Model) -> bool:
-    """Whether a real state is this one of the model's; its garbage stands for any bytes."""
+    """Return True if a real state matches a modelled one, whose garbage stands for any bytes."""
     if real == image or GARBAGE not in model.fills:
         return real == image
     if (real.paths, real.groups) != (image.paths, image.groups):

@@ -1,6 +1,6 @@
-"""The litmus programs, each once: for the simulator's tests and for real file systems (F1).
+"""Reads the litmus programs, which test both the simulated disk and real file systems (F1).
 
-They stand in `programs.txt`, whose head says how they are written.
+They are in `programs.txt`, whose first lines explain the format.
 """
 
 from __future__ import annotations
@@ -25,5 +25,5 @@ def _read(text: str) -> Iterator[Litmus]:
 
 
 LITMUS = list(_read(Path(__file__).with_name("programs.txt").read_text(encoding="utf-8")))
-"""All of them, each under a name of its own."""
+"""All programs. Each has a name of its own."""
 BY_NAME = {litmus.name: litmus for litmus in LITMUS}
