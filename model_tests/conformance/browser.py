@@ -44,7 +44,7 @@ class Browser:
     def __init__(self, place: Path) -> None:
         program = next((found for it in _NAMES if (found := shutil.which(it))), None)
         if program is None:
-            pytest.skip("no Chromium is installed")
+            pytest.skip("Chromium is not installed: apt install chromium")
         theirs, self._to = os.pipe()
         self._from, ours = os.pipe()
         words = [program, *_OPTIONS, f"--user-data-dir={place}", "about:blank"]

@@ -38,8 +38,9 @@ def trouble(report: Report) -> list[str]:
 )
 @pytest.mark.parametrize("level", [0, 1])
 def test_example_has_its_capabilities(language: str, level: int, tmp_path: Path) -> None:
-    """The example passes levels 0 and 1 in every language (D2, D12, D16, D17, D25, D26, W3, W4,
-    W8).
+    """The example passes levels 0 and 1 in every language.
+
+    See requirements D2, D12, D16, D17, D25, D26, W3, W4 and W8.
     """
     slow = () if language == "c" else SLOW
     cases = (it for it in all_cases() if it.profile == "tasks" and it.level == level)
@@ -68,7 +69,7 @@ FAULTS = ("L4-DEAD-001", "L4-LOCK-001", "L4-SHORT-003", "L4-STAY-002")
 
 
 def test_example_tolerates_injected_errors(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The C example passes level 4, apart from the cases with failed fsyncs (F2)."""
+    """The C example passes a sample of the cases of level 4 (F2)."""
     monkeypatch.setattr(faults, "FAULTS_MAX", 6)
     report = run(load_command(adapter("c", tmp_path)), Options(case_ids=FAULTS))
     assert trouble(report) == []
@@ -76,8 +77,9 @@ def test_example_tolerates_injected_errors(tmp_path: Path, monkeypatch: pytest.M
 
 
 def test_an_adapter_that_trusts_its_files_fails(tmp_path: Path) -> None:
-    """An adapter without checksums prints a torn line, and the suite blames the backend
-    (D28, F3).
+    """An adapter without checksums prints a torn line, and the suite blames the backend.
+
+    See requirements D28 and F3.
     """
     words = adapter("c", tmp_path).words  # This skips the test if there is no compiler.
     source = (EXAMPLES / "c_adapter.c").read_text(encoding="utf-8")
@@ -99,8 +101,9 @@ DISK = (
 
 @pytest.mark.slow
 def test_the_engine_over_stdio() -> None:
-    """Ownership, working directories, umasks, threads and forks can be tested through an adapter
-    (W2, W14, D15, D23, D27).
+    """Ownership, working directories, umasks, threads and forks can be tested through an adapter.
+
+    See requirements W2, W14, D15, D23 and D27.
     """
     ids = (
         *("L0-FILE-001", "L0-FILE-003", "L0-FILE-008", "L0-FILE-011", "L0-SEQ-003", "L0-OPT-001"),

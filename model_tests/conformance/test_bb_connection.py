@@ -31,7 +31,7 @@ REMOTE = "mutants.stores.remote:RemoteStore"
 EXAMPLE = "lychgate_conformance.adapters.sqlite_store:Wal"
 needs_sockets = pytest.mark.skipif(blind() != "", reason=blind())
 needs_strace = pytest.mark.skipif(
-    strace_path() is None, reason="needs strace: install the package of that name"
+    strace_path() is None, reason="strace is not installed: apt install strace"
 )
 
 
@@ -152,8 +152,9 @@ def test_a_remote_store_gets_every_check_but_crash_states() -> None:
 
 
 def test_without_access_to_sockets_nothing_is_measured(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The verdict is NOT MEASURED, because the suite cannot tell whether there is a connection
-    (Q1).
+    """The verdict is NOT MEASURED, because the suite cannot tell whether there is a connection.
+
+    See requirement Q1.
     """
     monkeypatch.setattr(scope, "taken", Mock(side_effect=PermissionError))
     assert "pidfd_getfd" in str(unseen(Capabilities(), "dead:a"))

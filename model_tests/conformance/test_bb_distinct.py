@@ -15,7 +15,7 @@ from lychgate_conformance.verdict import effect_of
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(strace_path() is None, reason="needs strace: install that package"),
+    pytest.mark.skipif(strace_path() is None, reason="strace is not installed: apt install strace"),
 ]
 
 

@@ -28,7 +28,7 @@ from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.verdict import Failed, NotMeasured
 
 pytestmark = pytest.mark.skipif(
-    strace_path() is None, reason="needs strace: install the package of that name"
+    strace_path() is None, reason="strace is not installed: apt install strace"
 )
 
 SMALL = Bounds(states_max=250)

@@ -25,7 +25,7 @@ MUTANT = "lychgate_conformance.mutants:dead-not-fsynced"
 def report(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the path of a report in which an acknowledged dead task is lost."""
     if strace_path() is None:
-        pytest.skip("needs strace: install the package of that name")
+        pytest.skip("strace is not installed: apt install strace")
     found = run(load_target(MUTANT), Options(case_ids=("L3-DLQ-001",)))
     assert found.results[0].verdict is Verdict.FAIL
     path = tmp_path_factory.mktemp("report") / "report.json"
@@ -39,8 +39,9 @@ Captured = pytest.CaptureFixture[str]
 def test_the_crash_state_is_given_to_the_adapter_again(
     report: Path, tmp_path: Path, capsys: Captured
 ) -> None:
-    """The replay uses the same bytes and sees the same result, and `--keep` saves the
-    files (D17).
+    """The replay uses the same bytes and sees the same result, and `--keep` saves the files.
+
+    See requirement D17.
     """
     (result,) = json.loads(report.read_text())["results"]
     digest = result["image"]["digest"]

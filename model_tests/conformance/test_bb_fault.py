@@ -32,7 +32,7 @@ from lychgate_conformance.runner.run import StopRule
 from mutants.stores.remote import RemoteStore
 
 needs_strace = pytest.mark.skipif(
-    strace_path() is None, reason="needs strace: install the package of that name"
+    strace_path() is None, reason="strace is not installed: apt install strace"
 )
 
 SMALL = Bounds(states_max=60, further_max=1)
@@ -250,8 +250,9 @@ def test_a_short_write_is_a_real_one(faulters: Faulters) -> None:
 
 @needs_strace
 def test_a_short_write_whose_rest_is_written(faulters: Faulters) -> None:
-    """As after a signal, the next write succeeds, because the suite lifts the limit in between
-    (W8).
+    """As after a signal, the next write succeeds, because the suite lifts the limit in between.
+
+    See requirement W8.
     """
     faulter = faulters(f"{MUTANTS}:short-write-begun-anew")
     script = Script.of("open dead:a")

@@ -54,7 +54,7 @@ def runners() -> Iterator[Runners]:
         " | open @1,answer | 2/open | ",
     ],
 )
-def test_a_schedule_is_its_text(text: str) -> None:
+def test_a_schedule_survives_a_round_trip_through_text(text: str) -> None:
     assert str(Schedule.of(text)) == text
 
 
@@ -98,9 +98,10 @@ def test_a_worker_killed_in_a_pause_may_have_done_its_operation(runners: Runners
     assert seen == {"1": "9/list = []", "answer": "9/list = ['a']"}
 
 
-def test_two_stops_show_two_holders_of_one_lock(runners: Runners) -> None:
-    """A store that unlinks its lock file fails this schedule, and one that keeps it
-    passes (D24).
+def test_two_pauses_show_two_holders_of_one_lock(runners: Runners) -> None:
+    """A store that unlinks its lock file fails this schedule, and one that keeps it passes.
+
+    See requirement D24.
     """
     text = "open 2/open 3/open | dead:b @2,5 | 2/drop:a | 3/dead:c"
     played = runners(load_target(f"{MUTANTS}:lock-file-unlinked")).play(Schedule.of(text))
@@ -138,7 +139,7 @@ def test_a_correct_store_in_c_is_not_blamed(tmp_path: Path) -> None:
     `mutants/languages.txt` adds bugs to it that level 5 finds (D13).
     """
     if shutil.which("cc") is None:
-        pytest.skip("c is not installed: no cc on PATH")
+        pytest.skip("no C compiler is installed: apt install gcc")
     target = load_command(LANGUAGES["c"].command(tmp_path))
     ids = ("L5-ADD-001", "L5-TWICE-001", "L5-KILL-001")
     report = run(target, Options(case_ids=ids))
@@ -164,7 +165,7 @@ def test_a_machine_whose_calls_are_not_known_measures_nothing(
         Tracer()
 
 
-def test_a_word_without_a_call_on_the_store_is_not_measured() -> None:
+def test_a_pause_that_cannot_happen_is_not_measured() -> None:
     """A case must not pass because its pause could not happen."""
     (found,) = run(
         load_target("lychgate_conformance.mutants.stores.durable:Durable", {"uses_path": True}),

@@ -32,7 +32,7 @@ from lychgate_conformance.crash.state import Symlink, crash_state_of
 from lychgate_conformance.crash.timeline import Timeline
 
 pytestmark = pytest.mark.skipif(
-    strace.strace_path() is None, reason="needs strace: install the package of that name"
+    strace.strace_path() is None, reason="strace is not installed: apt install strace"
 )
 
 
@@ -330,8 +330,9 @@ def test_nothing_is_read_through_what_an_adapter_leaves(tmp_path: Path) -> None:
 def test_on_btrfs_a_directory_may_be_lost_though_the_second_fsync_works(
     change: str, is_hollow: bool, tmp_path: Path
 ) -> None:
-    """We measured this on btrfs. ext4 and xfs fail every later fsync, so a success is
-    trusted (F2).
+    """We measured this on btrfs. On ext4 and xfs, every fsync after a failed one fails too.
+
+    See requirement F2.
     """
     (tmp_path / "world").mkdir()
     (tmp_path / "world/old").touch()

@@ -36,7 +36,7 @@ def history(text: str, frequency: float = 0.0, **capabilities: object) -> TaskSc
         if word.kind == "drop":
             reply = {"ok": len(word.keys)}
         answered.append(Answered(word, call, reply, place))
-    held = replace(DISK, **capabilities)  # type: ignore[arg-type]  # by name
+    held = replace(DISK, **capabilities)  # type: ignore[arg-type]  # Tests pass any field.
     return TaskScriptHistory(answered, held, frequency)
 
 
@@ -52,7 +52,7 @@ def seen(found: TaskScriptHistory, acked: int, host_crash: bool = True) -> set[I
     return {ids(it) for it in found.views(acked, host_crash)}
 
 
-def test_words_and_their_text() -> None:
+def test_a_script_is_parsed_and_printed() -> None:
     text = "open 2/open task:a*9000 2/dead:b drop:a+b sync exit"
     assert str(Script(parse_words(text))) == text
     assert {it.worker for it in Script.of(text).words} == {1, 2}
@@ -113,7 +113,7 @@ def test_acknowledgements_are_the_last_lines_of_each_adapter() -> None:
     assert [it.at for it in place_acks(lines, answered, [1, 2])][:4] == [3, 4, 9, 12]
 
 
-def test_acknowledged_words_by_log_length() -> None:
+def test_the_length_of_the_log_says_which_operations_were_acknowledged() -> None:
     answered = history("open dead:a dead:b")
     assert [answered.acked(upto) for upto in range(5)] == [0, 1, 2, 3, 3]
 
@@ -129,8 +129,9 @@ def test_acknowledged_words_by_log_length() -> None:
     ],
 )
 def test_a_script_is_fitted_to_its_backend(text: str, lacks: str, expected: str) -> None:
-    """A script leaves out the methods that the backend lacks, and uses `tick` if it exists (D1,
-    D2).
+    """A script leaves out the methods that the backend lacks, and uses `tick` if it exists.
+
+    See requirements D1 and D2.
     """
     methods = ALL_METHODS - set(lacks.split())
     assert " ".join(map(str, fitted(parse_words(text), methods))) == expected

@@ -72,7 +72,7 @@ def test_a_call_within_which_its_thread_was_killed() -> None:
     assert found[1] == Gone(7, "killed by SIGKILL", 1_700_000_000_000_005_000, 2)
 
 
-def test_a_call_that_never_leaves() -> None:
+def test_a_call_that_never_returns() -> None:
     call = one(f"7  {T0} exit_group(0) = ?")
     assert call.result is None and not call.worked
 

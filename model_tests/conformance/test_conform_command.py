@@ -191,8 +191,9 @@ def test_a_method_that_is_lacking_is_not_supported(
     bad: str,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """The cases that need the method are listed as not supported, and the others run without it
-    (D2).
+    """The cases that need the method are listed as not supported, and the others run without it.
+
+    See requirement D2.
     """
     case_id, method = lacking
     chosen = [word for it in (*tried, case_id) for word in ("--case", it)]

@@ -33,7 +33,7 @@ from lychgate_conformance.program.record import Ignored, ProgramRun, run_command
 from lychgate_tools.page import from_program
 
 needs_strace = pytest.mark.skipif(
-    shutil.which("strace") is None, reason="strace is not installed: it records the program"
+    shutil.which("strace") is None, reason="strace is not installed: apt install strace"
 )
 
 TOOLS = """
@@ -125,7 +125,7 @@ def _must_pass_and_then_fail(
 @example([Pattern("replace", 100, files=300)], 177)
 @example([Pattern("append", 1, rounds=500, is_new=True)], 333)
 @example([Pattern("move", 12_000, files=100)], 101)
-def test_safe_programs_pass_and_each_sync_is_missed(some: list[Pattern], choice: int) -> None:
+def test_safe_programs_pass_and_fail_without_any_one_sync(some: list[Pattern], choice: int) -> None:
     lines: list[str] = []
     start = {}
     for number, pattern in enumerate(some):

@@ -16,7 +16,7 @@ from dev.crash import results
 PAGE = Path(__file__).parents[2] / "docs" / "crash-results.md"
 
 needs_strace = pytest.mark.skipif(
-    shutil.which("strace") is None, reason="strace is not installed: it records the program"
+    shutil.which("strace") is None, reason="strace is not installed: apt install strace"
 )
 
 

@@ -77,8 +77,9 @@ def play(steps: list[tuple[object, ...]], unit: int = 4096) -> Recorder:
 @settings(max_examples=250, deadline=None)
 @given(st.lists(STEPS, max_size=8))
 def test_the_free_order_is_every_subset(steps: list[tuple[object, ...]]) -> None:
-    """Combining versions, sizes and names gives the same crash states as trying all
-    subsets (F1).
+    """Combining versions, sizes and names gives the same crash states as trying all subsets.
+
+    See requirement F1.
     """
     disk = play(steps)
     if len(disk.log) > 13:
@@ -178,8 +179,9 @@ def contents(disk: Recorder, name: str = "f", **limits: int) -> set[object]:
 
 
 def test_portable_has_every_prefix_and_the_same_length_as_nuls() -> None:
-    """The last write may be torn at any byte, or its new size may survive without its
-    bytes (D28).
+    """The last write may be torn at any byte, or its new size may survive without its bytes.
+
+    See requirement D28.
     """
     disk = crash_state_of({"f": b"old"}).mount()
     disk.write(disk.nodes[ROOT].entries["f"], 3, b"NEW")
@@ -214,8 +216,9 @@ def test_an_overwrite_may_be_torn_between_old_and_new() -> None:
 
 
 def test_what_this_inode_held_before_may_come_back() -> None:
-    """After a truncation, an append whose data is lost shows either zeros or the old
-    bytes (D29).
+    """After a truncation, an append whose data is lost shows either zeros or the old bytes.
+
+    See requirement D29.
     """
     disk = crash_state_of({"f": b"line\ntorn"}).mount()
     inode = disk.nodes[ROOT].entries["f"]
@@ -239,8 +242,9 @@ def test_hidden_bytes_are_carried_to_the_next_mount() -> None:
 
 
 def test_a_rename_inside_a_directory_is_atomic_and_two_names_are_not() -> None:
-    """A crash leaves the state before or after a rename, but separate changes are
-    independent (F1).
+    """A crash leaves the state before or after a rename, but separate changes are independent.
+
+    See requirement F1.
     """
     disk = crash_state_of({"f": b"1", "g": b"2"}).mount()
     disk.rename(ROOT, "g", ROOT, "f")
@@ -276,9 +280,10 @@ def test_lost_pages_reach_no_image_until_they_are_rewritten() -> None:
     assert contents(disk) == {b"oldnew!"}
 
 
-def test_a_lost_directory_entry_never_comes() -> None:
-    """After a failed directory fsync, the next one succeeds without writing the lost
-    entry (D19).
+def test_a_lost_directory_entry_never_becomes_durable() -> None:
+    """After a failed directory fsync, the next one succeeds without writing the lost entry.
+
+    See requirement D19.
     """
     disk = crash_state_of({}).mount()
     disk.create(ROOT, "f")

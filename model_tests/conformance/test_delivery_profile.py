@@ -48,7 +48,7 @@ def is_well(result: Result) -> bool:
 
 def need_strace() -> None:
     if strace_path() is None:
-        pytest.skip("needs strace: install the package of that name")
+        pytest.skip("strace is not installed: apt install strace")
 
 
 @pytest.mark.parametrize("level", [0, pytest.param(1, marks=pytest.mark.slow)])
@@ -63,7 +63,7 @@ def test_the_engine_has_every_capability_that_it_declares(level: int) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("case_id", ids_of(2, 3, 4, 5) if MORE else FEW_INTERRUPTIONS)
 def test_the_engine_survives_kills_crashes_and_errors(case_id: str) -> None:
-    """The engine passes the cases of levels 2 to 5 (L2, L4, L5, L7, L10, L11, L12)."""
+    """The engine passes a sample of the cases of levels 2 to 5 (L2, L4, L5, L7, L10, L11, L12)."""
     need_strace()
     report = run(load_target("delivery"), Options(case_ids=(case_id,)))
     assert all(map(is_well, report.results)), trouble(report)
@@ -91,7 +91,7 @@ def test_other_queues_survive_kills_crashes_and_errors(spec: str) -> None:
 def node_queue() -> Command:
     node = shutil.which("node")
     if node is None:
-        pytest.skip("node is not installed: no node on PATH")
+        pytest.skip("Node.js is not installed: apt install nodejs")
     return Command((node, str(EXAMPLES / "node_queue.mjs")))
 
 

@@ -21,8 +21,9 @@ WAIT_S = 120.0
 def test_an_interrupted_run_reports_what_it_did(
     number: signal.Signals, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The exit code is 130, the report says that it is partial, and no process or directory stays
-    (F3).
+    """The exit code is 130, the report says that it is partial, and no process or directory stays.
+
+    See requirement F3.
     """
     cases, report = tmp_path / "cases", tmp_path / "report"
     words = ["conform", "--level", "0", "--path", str(cases), "--report", str(report), "--"]

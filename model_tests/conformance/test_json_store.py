@@ -23,7 +23,7 @@ CrashStates = Callable[..., Iterator[Path]]
 Program = dict[str, Any]
 
 needs_strace = pytest.mark.skipif(
-    shutil.which("strace") is None, reason="strace is not installed: it records the program"
+    shutil.which("strace") is None, reason="strace is not installed: apt install strace"
 )
 
 

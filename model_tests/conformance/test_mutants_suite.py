@@ -56,7 +56,7 @@ def test_the_score_counts_mutants_and_cases_of_a_level() -> None:
     assert row[0] == "0 contract" and row[2:] == (1, 2, 1, "50%")
 
 
-def test_what_is_planned_is_of_the_level() -> None:
+def test_the_plan_contains_only_the_requested_level() -> None:
     quick, whole = plan((1,), (), quick=True), plan((1,), (), quick=False)
     assert quick.wanted.keys() == whole.wanted.keys()
     assert all(len(ids) == 1 and ids[0][1] == "1" for ids in quick.wanted.values())

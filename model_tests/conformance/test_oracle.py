@@ -121,7 +121,7 @@ def test_the_first_call_that_cannot_be_explained_is_named() -> None:
     assert "dead=['a']" in str(found)
 
 
-def test_a_history_of_which_too_little_is_known_is_given_up() -> None:
+def test_the_oracle_gives_up_on_a_history_with_too_many_unknown_outcomes() -> None:
     """The search is bounded, so that it cannot exhaust the machine's memory."""
     adds = [did(i, i, AddDead(KnownDead(str(i), "x")), fate=Fate.MAYBE) for i in range(30)]
     with pytest.raises(oracle.TooMany):
@@ -206,7 +206,7 @@ def test_a_host_crash_may_lose_what_was_not_durable_yet_and_nothing_else() -> No
     assert {it.pending for it in seen} == {frozenset({t}), frozenset({t, u})}
 
 
-def test_after_a_host_crash_a_read_binds_nothing_that_was_not_acknowledged() -> None:
+def test_a_host_crash_may_lose_a_record_that_was_read_but_not_acknowledged() -> None:
     """A record that was read but never acknowledged may be lost (D34)."""
     flight = did(0, 9, AddDead(A), fate=Fate.MAYBE)
     history = [flight, did(1, 2, ListDead(), (A,), worker=1)]

@@ -16,7 +16,7 @@ from lychgate_conformance.runner.summary import bugs_of
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(strace_path() is None, reason="needs strace: install that package"),
+    pytest.mark.skipif(strace_path() is None, reason="strace is not installed: apt install strace"),
 ]
 
 DISK_CASES = (

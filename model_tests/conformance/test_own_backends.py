@@ -31,7 +31,7 @@ def trouble(report: Report) -> list[str]:
 def test_disk(area: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Disk supports and passes every case, except those for Nil (D1 to D34, W1 to W14, F2)."""
     if area[1] in "234" and strace_path() is None:
-        pytest.skip("needs strace: install the package of that name")
+        pytest.skip("strace is not installed: apt install strace")
     ids = tuple(case.id for case in all_cases() if case.id[:-4] == area)
     if "LYCHGATE_EXAMPLES" not in os.environ:
         monkeypatch.setattr(crash, "BOUNDS", FEWER)
@@ -59,7 +59,7 @@ def test_aio_disk() -> None:
 def test_plain_stores(store: str, case_ids: tuple[str, ...]) -> None:
     """A store needs only `put`, `get`, `delete` and `list`, or `push` and `pop` (F2)."""
     if strace_path() is None:
-        pytest.skip("needs strace: install the package of that name")
+        pytest.skip("strace is not installed: apt install strace")
     target = load_target(f"examples.plain_sqlite:{store}")
     report = run(target, Options(case_ids=case_ids, jobs=2))
     assert [it.verdict for it in report.results] == [Verdict.PASS] * len(case_ids), trouble(report)

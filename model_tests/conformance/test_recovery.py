@@ -13,7 +13,7 @@ import pytest
 from lychgate_tools.cli import main
 
 pytestmark = pytest.mark.skipif(
-    shutil.which("strace") is None, reason="strace is not installed: it records the program"
+    shutil.which("strace") is None, reason="strace is not installed: apt install strace"
 )
 
 PUT = """

@@ -29,8 +29,9 @@ def held(version: str | None) -> ListedStore:
 
 
 def test_the_page_lists_every_store_and_every_level() -> None:
-    """`./dev results --verify` finds nothing missing, and the page agrees with its data
-    (D17, F1).
+    """`./dev results --verify` finds nothing missing, and the page agrees with its data.
+
+    See requirements D17 and F1.
     """
     assert results_page.problems(PAGE) == []
     assert dev(["results", "--verify", str(PAGE)]) == 0

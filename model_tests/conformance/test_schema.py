@@ -48,8 +48,9 @@ def test_every_keyword_is_used() -> None:
 
 
 def test_every_verb_has_a_request_and_a_result() -> None:
-    """This covers the seven methods, the optional ones, and the calls of the other
-    profiles (D2).
+    """This covers the seven methods, the optional ones, and the calls of the other profiles.
+
+    See requirement D2.
     """
     names = PROTOCOL.document["$defs"]
     requests = {it.removesuffix(".request") for it in names if it.endswith(".request")}

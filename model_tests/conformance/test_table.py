@@ -85,7 +85,7 @@ def test_the_first_injected_errors_reach_every_operation(sizes: list[int], seed:
     assert {it.word for it in ordered(faults, seed)[: len(sizes)]} == set(range(len(sizes)))
 
 
-@pytest.mark.skipif(strace_path() is None, reason="needs strace: install that package")
+@pytest.mark.skipif(strace_path() is None, reason="strace is not installed: apt install strace")
 @pytest.mark.parametrize("boot", [0, 1], ids=["kill", "power cut"])
 def test_a_sample_of_crash_states_uses_its_whole_allowance(boot: int, tmp_path: Path) -> None:
     """SQLite has many moments with identical files, and duplicates must not use up the sample."""
@@ -104,7 +104,7 @@ def test_a_sample_of_crash_states_uses_its_whole_allowance(boot: int, tmp_path: 
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(strace_path() is None, reason="needs strace: install that package")
+@pytest.mark.skipif(strace_path() is None, reason="strace is not installed: apt install strace")
 def test_a_budget_buys_a_larger_sample() -> None:
     target = load_target("lychgate_conformance.mutants.stores.durable:Durable")
     plain, whole = (

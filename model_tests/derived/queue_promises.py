@@ -135,9 +135,9 @@ class Promises:
             self._an_idle_worker_polls_once(shift)
             if shift.claims:
                 self.last_work_at = now
-            if now < world.calm_at:
+            if now < world.steady_at:
                 shift.free_since = math.inf
-        if now < world.calm_at:
+        if now < world.steady_at:
             return
         for node in world.nodes:
             since = world.storage.unsynced_since(node.process)
@@ -197,7 +197,7 @@ class Promises:
             return since
         if len(world.shifts) > 1:  # On disk, another worker may have adopted the task.
             return math.inf
-        return max(since, self._handed_over_at, world.calm_at) + HAND_OVER_S + ROUNDING_S
+        return max(since, self._handed_over_at, world.steady_at) + HAND_OVER_S + ROUNDING_S
 
     def _at_work(self, shift: Shift) -> int:
         return len(shift.runs) + self._stalled[shift.node]

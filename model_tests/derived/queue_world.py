@@ -111,8 +111,8 @@ class World:
         self.tasks: dict[str, int] = {}  # This maps each label to the number of runs so far.
         self.works: dict[str, Work] = {}
         self.numbers = count(1)
-        self.calm_at = 0.0  # From this time on, the guarantees about time apply again.
-        # Unlike `calm_at`, this also covers a stalled call that blocks no other thread.
+        self.steady_at = 0.0  # From this time on, the guarantees about time apply again.
+        # Unlike `steady_at`, this also covers a stalled call that blocks no other thread.
         self.trouble_ends_at = -math.inf
         self._silence_ends_at = self._outage_ends_at = 0.0
         self.highest_clock_error = 0.0
@@ -264,7 +264,7 @@ class World:
             case "stall":
                 holds_up_others = "inside" in trap.seam or "heartbeat" in trap.seam
                 self.disturb(
-                    trap.seconds, is_calm=not holds_up_others, keeps_leases=not holds_up_others
+                    trap.seconds, stays_steady=not holds_up_others, keeps_leases=not holds_up_others
                 )
                 with self.promises.stalled(node):
                     self.scheduler.sleep(trap.seconds)
@@ -290,13 +290,15 @@ class World:
             case _:
                 raise ValueError(fault)
 
-    def disturb(self, seconds: float, is_calm: bool = False, keeps_leases: bool = False) -> None:
+    def disturb(
+        self, seconds: float, stays_steady: bool = False, keeps_leases: bool = False
+    ) -> None:
         over_at = self.scheduler.now + seconds + RECOVERY_S
         self.trouble_ends_at = max(self.trouble_ends_at, over_at)
         if self.storage.has_leases and not keeps_leases:
             self._silence_ends_at = max(self._silence_ends_at, over_at)
-        if not is_calm:
-            self.calm_at = max(self.calm_at, over_at)
+        if not stays_steady:
+            self.steady_at = max(self.steady_at, over_at)
         self.record_states()
 
     def set_clock(self, seconds: float) -> None:
@@ -321,7 +323,7 @@ class World:
         """Suspend the checks of time until the store can have freed a dead worker's claims."""
         if self.storage.has_leases:
             gone_at = max(self.scheduler.now, self.trouble_ends_at)
-            self.calm_at = max(self.calm_at, gone_at + 2 * LEASE_S)
+            self.steady_at = max(self.steady_at, gone_at + 2 * LEASE_S)
 
     def cut_power(self) -> None:
         for node in list(self.nodes):

@@ -111,7 +111,7 @@ class Delivery(Twin):
     @action
     def fsync_segment(self, out: str, then: int) -> None:
         role = "seg" if self.before["pc"] == "FsyncSegment" else "new"
-        self._step("fsync", self._file_behind(role), out)
+        self._step("fsync", self._file_of(role), out)
 
     @action
     def unlink_segment(self, out: str) -> None:
@@ -242,7 +242,7 @@ class Delivery(Twin):
 
     def _write(self, role: str, out: str) -> None:
         """Let the queue append to a file. An interrupted write stores one cell or none."""
-        file, inode = self._file_behind(role), self.before["fs"]["fd"][role]
+        file, inode = self._file_of(role), self.before["fs"]["fd"][role]
         self._expect("append", file)
         assert (call := self.system.next_call)
         old, new = (state["fs"]["ino"][inode - 1]["mem"] for state in (self.before, self.state))
@@ -283,7 +283,7 @@ class Delivery(Twin):
     def _temporary(self) -> str:
         return file_name("format.tmp" if self.before["pc"].startswith("fmt.") else "manifest.tmp")
 
-    def _file_behind(self, role: str) -> str:
+    def _file_of(self, role: str) -> str:
         inode = self.before["fs"]["fd"][role]
         return next(file_name(name) for name, it in _inodes(self.before).items() if it == inode)
 

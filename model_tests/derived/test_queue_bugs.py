@@ -41,7 +41,7 @@ class Bug(NamedTuple):
     message: str
     seam: str | None = None  # If this is set, faults occur only at this seam, which saves time.
 
-    def plant(self, monkeypatch: pytest.MonkeyPatch) -> None:
+    def inject(self, monkeypatch: pytest.MonkeyPatch) -> None:
         function = inspect.unwrap(getattr(self.owner, self.function))
         source = textwrap.dedent(inspect.getsource(function))
         assert source.count(self.old) == 1
@@ -308,7 +308,7 @@ BUGS = {
         "two successors",
     ),
     # These are bugs of the adapter.
-    "a claim leaves no mark": Bug(
+    "a claim is not recorded": Bug(
         BackendStore,
         "claim",
         "self._write_running(held, held.claim.value)",
@@ -317,7 +317,7 @@ BUGS = {
         "plain",
         MISCOUNTED + "|never ends",
     ),
-    "a run begins although its mark has failed": Bug(
+    "a run begins although recording its claim has failed": Bug(
         BackendStore,
         "claim",
         "suppress(Refused)",
@@ -569,14 +569,14 @@ BUGS = {
 
 @pytest.mark.parametrize("bug", BUGS.values(), ids=BUGS)
 def test_a_story_shows_a_bug(bug: Bug, monkeypatch: pytest.MonkeyPatch) -> None:
-    bug.plant(monkeypatch)
+    bug.inject(monkeypatch)
     with pytest.raises(AssertionError, match=bug.message):
         sweep(bug.story, bug.storage, times=2000, at=bug.seam)
 
 
 def test_hypothesis_shrinks_a_failure_to_readable_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     bug = BUGS["every idle thread polls"]
-    bug.plant(monkeypatch)
+    bug.inject(monkeypatch)
     with pytest.raises(AssertionError, match=bug.message) as failure:
         search(bug.storage, examples=500, repeatable=True)
     steps = [note for note in failure.value.__notes__ if note.startswith("state.")]

@@ -70,8 +70,9 @@ def test_wal_lines(text: str) -> None:
 
 @pytest.mark.parametrize("text", examples("dead"))
 def test_dead_lines(text: str) -> None:
-    """Each example survives a round trip, and has the keys that the page's table lists
-    (D8, D30).
+    """Each example survives a round trip, and has the keys that the page's table lists.
+
+    See requirements D8 and D30.
     """
     line = text.encode("ascii")
     assert is_valid(line + b"\n")
@@ -93,8 +94,9 @@ def test_names() -> None:
 
 
 def test_flags() -> None:
-    """The clean flag and the dirty flag each have 64 bytes, padded with spaces before the newline
-    (D32).
+    """The clean flag and the dirty flag each have 64 bytes, padded with spaces before the newline.
+
+    See requirement D32.
     """
     clean, unfinished = examples("lock")
     assert clean_flag(clean.removeprefix("clean ")) == clean.encode("ascii").ljust(63) + b"\n"

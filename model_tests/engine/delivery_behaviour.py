@@ -268,8 +268,9 @@ def can_be_looked_at_any_time() -> None:
 
 
 def close_without_room() -> None:
-    """If `close` cannot record the end of the log, it loses nothing and raises nothing
-    (L16, F2).
+    """If `close` cannot record the end of the log, it loses nothing and raises nothing.
+
+    See requirements L16 and F2.
     """
     for at in range(1, 9):
         desk = Desk()
@@ -296,8 +297,9 @@ def nothing_goes_before_it_is_judged() -> None:
 
 
 def every_item_ends() -> None:
-    """Every admitted item can be claimed, retried and finished, even with the longest reason (L7,
-    L9).
+    """Every admitted item can be claimed, retried and finished, even with the longest reason.
+
+    See requirements L7 and L9.
     """
     shapes = ((200, 1, 8), (280, 2, 8), (400, 3, 60), (150, 4, 8), (700, 2, 200), (244, 2, 60))
     for segment, segments, size in shapes:

@@ -131,8 +131,9 @@ def prefixes() -> Iterator[tuple[int, FoundItems]]:
 
 
 def truncated_anywhere() -> None:
-    """If the log ends inside a record, only that record is lost, and the queue reports
-    where (L4).
+    """If the log ends inside a record, only that record is lost, and the queue reports where.
+
+    See requirement L4.
     """
     files, known = made(SCRIPT, WIDE, closed=False), dict(prefixes())
     data = files[SEGMENT]
@@ -219,7 +220,7 @@ def unknown_kinds() -> None:
     data = files[SEGMENT]
     place = Place(0, 1, len(data))
     good = encode(Kind.ACK, 1, 6, b"", place)
-    strange = encode(9, 1, 6, b"", place)  # type: ignore[arg-type]  # a later engine's record
+    strange = encode(9, 1, 6, b"", place)  # type: ignore[arg-type]  # This type is unknown.
     told({**files, SEGMENT: data + strange}, SEGMENT, len(data), WIDE)
     newer = good[:4] + b"\x02" + good[5:]
     told({**files, SEGMENT: data + newer}, SEGMENT, len(data), WIDE)
@@ -254,8 +255,9 @@ SHORT = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=200, segments_m
 
 
 def segments() -> None:
-    """After a kill, a missing or empty segment is reported, as is a truncated earlier
-    segment (L4).
+    """After a kill, a missing or empty segment is reported, as is a truncated earlier segment.
+
+    See requirement L4.
     """
     limits = SHORT
     files = made(MANY, limits, closed=False)
@@ -278,8 +280,9 @@ COMPACTED = ["a", "b", *["claim", "retry"] * 5]
 
 
 def generations() -> None:
-    """An incomplete snapshot is reported, as are the bytes of another generation in its place (L4,
-    L10).
+    """An incomplete snapshot is reported, as are the bytes of another generation in its place.
+
+    See requirements L4 and L10.
     """
     files = made(COMPACTED, closed=False)
     (name,) = [n for n in files if "generation" in n and n.endswith("1.log")]
@@ -306,8 +309,9 @@ def generations() -> None:
 
 
 def manifests() -> None:
-    """A truncated, damaged or missing manifest is reported, and never means an empty
-    queue (L10).
+    """A truncated, damaged or missing manifest is reported, and never means an empty queue.
+
+    See requirement L10.
     """
     files = made(COMPACTED, closed=False)
     name, marker = "q/queue.manifest", "q/queue.format"

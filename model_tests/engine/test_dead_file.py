@@ -75,8 +75,9 @@ TORN = [b"x", b"\0" * 5000, b"deadbeef:half a rec", seal(b"{}")[:-1], b"\xff" * 
 
 @pytest.mark.parametrize("torn", TORN, ids=len)
 def test_a_torn_tail_is_cut_before_the_append(store: Store, torn: bytes) -> None:
-    """With a clean flag, an append truncates the torn tail, and one fsync covers both changes (D11,
-    D28).
+    """With a clean flag, an append truncates the torn tail, and one fsync covers both changes.
+
+    See requirements D11 and D28.
     """
     store.add_dead("a")
     before = store.data_file().read_bytes()
@@ -97,8 +98,9 @@ def test_a_file_that_is_one_torn_line_is_cut_to_nothing(store: Store, torn: byte
 
 
 def test_a_complete_bad_line_is_not_touched_by_an_add(store: Store) -> None:
-    """Readers skip and count a complete line with a bad CRC, and only a compaction drops it (D11,
-    D16).
+    """Readers skip and count a complete line with a bad CRC, and only a compaction drops it.
+
+    See requirements D11 and D16.
     """
     store.add_dead("a")
     bad = b"00000000:not its crc\n" + b"\0" * 64 + b"\n" + b"\n"
@@ -164,8 +166,9 @@ def test_short_reads_and_writes_change_nothing(store: Store, size: int) -> None:
 def test_a_read_that_ends_early_is_an_error_and_not_an_empty_store(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """If a read returns nothing too early, the store must not copy, truncate or list only a part
-    (F2, D17).
+    """If a read returns nothing too early, the store must not copy, truncate or list only a part.
+
+    See requirements F2 and D17.
     """
     store.add_dead("a")
     store.add_dead("b")
@@ -182,8 +185,9 @@ def test_a_read_that_ends_early_is_an_error_and_not_an_empty_store(
 
 
 def test_several_records_of_one_id(store: Store) -> None:
-    """`find` returns the newest valid record, `list` returns all, and `remove` counts the id once
-    (D26).
+    """`find` returns the newest valid record, `list` returns all, and `remove` counts the id once.
+
+    See requirement D26.
     """
     for context in (1, 2, 3):
         store.add_dead("a", context)
@@ -197,8 +201,9 @@ def test_several_records_of_one_id(store: Store) -> None:
 
 
 def test_an_invalid_newer_record_does_not_hide_an_older_one(store: Store) -> None:
-    """The newer record is skipped although its CRC is right, because it lacks required fields
-    (D26).
+    """The newer record is skipped although its CRC is right, because it lacks required fields.
+
+    See requirement D26.
     """
     store.add_dead("a", "old")
     append_raw(store, seal(b'{"task_id":"a"}'))
@@ -219,8 +224,9 @@ def test_pages_are_in_file_order(store: Store) -> None:
 
 
 def test_an_orphan_temporary_file_is_not_read_and_never_reused(store: Store) -> None:
-    """The store unlinks the leftover file and creates a new one, so no old byte can come back (D18,
-    D29).
+    """The store unlinks the leftover file and creates a new one, so no old byte can come back.
+
+    See requirements D18 and D29.
     """
     store.add_dead("a")
     store.temporary_file().write_bytes(seal(b"orphan") * 3)
@@ -246,8 +252,9 @@ def test_a_big_store_is_copied_in_pieces(store: Store, monkeypatch: pytest.Monke
 def test_a_search_finds_each_line_once_whatever_the_windows(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The search skips a line that follows a fragment, and one that has the bytes in its middle
-    (D16, D26).
+    """The search skips a line that follows a fragment, and one that has the bytes in its middle.
+
+    See requirements D16 and D26.
     """
     wanted = [seal(b"id"), seal(b"id" + b"x" * 70), seal(b"idid 12345678:id")]
     data = (b"\n\0" + seal(b"id glued") + seal(b"no id")).join(wanted)
@@ -271,8 +278,9 @@ _IDS = st.text('ab"\\', min_size=1, max_size=3)
 
 @given(st.lists(_IDS, max_size=6), st.sets(_IDS, min_size=1))
 def test_a_removal_drops_exactly_the_records_of_its_ids(stored: list[str], ids: set[str]) -> None:
-    """The ids share a prefix, and contain the quote that ends an id in the fast comparison (D12,
-    D26).
+    """The ids share a prefix, and contain the quote that ends an id in the fast comparison.
+
+    See requirements D12 and D26.
     """
     with open_disk(SimFs(Machine()), 0.0) as disk:
         for task_id in stored:
@@ -291,8 +299,9 @@ def test_a_removal_counts_removed_and_damaged_lines_separately(stored: list[byte
 
 
 def test_a_dead_task_keeps_the_end_of_its_traceback(store: Store) -> None:
-    """A long traceback loses its beginning, because its end says where the error was raised (D25,
-    D30).
+    """A long traceback loses its beginning, because its end says where the error was raised.
+
+    See requirements D25 and D30.
     """
 
     def descend(depth: int) -> None:
@@ -334,8 +343,9 @@ def test_modes_and_owner_survive_a_copy(store: Store) -> None:
 
 @pytest.mark.parametrize("exists", [True, False])
 def test_a_data_path_that_is_a_link_stays_one(tmp_path: Path, exists: bool) -> None:
-    """The temporary file, the rename and the directory fsync are in the target's
-    directory (D27).
+    """The temporary file, the rename and the directory fsync are in the target's directory.
+
+    See requirement D27.
     """
     (tmp_path / "volume").mkdir()
     (tmp_path / "storage").mkdir()
@@ -358,8 +368,9 @@ def test_a_data_path_that_is_a_link_stays_one(tmp_path: Path, exists: bool) -> N
 
 @pytest.mark.parametrize("kind", ["directory", "fifo", "link to itself"])
 def test_something_else_in_place_of_the_data_file(tmp_path: Path, kind: str) -> None:
-    """The store raises a clear error, keeps no descriptor or lock, and works after a
-    repair (F3).
+    """The store raises a clear error, keeps no descriptor or lock, and works after a repair.
+
+    See requirement F3.
     """
     path = tmp_path / "deferred-dead_tasks-0"
     match kind:

@@ -1,5 +1,6 @@
-"""The dirty flag in the lock file makes the next call repair an unfinished change (D19,
-D29, D32).
+"""The dirty flag in the lock file makes the next call repair an unfinished change.
+
+See requirements D19, D29 and D32.
 """
 
 from __future__ import annotations
@@ -99,16 +100,17 @@ def test_a_partly_written_flag_is_not_clean(store: Store) -> None:
                 data = data[:size]
             return overwrite(fd, offset, data)
 
-        store.fs.overwrite = short  # type: ignore[method-assign]  # an injected fault
+        store.fs.overwrite = short  # type: ignore[method-assign]  # This injects an error.
         store.add_dead("b")
-        store.fs.overwrite = overwrite  # type: ignore[method-assign]  # ends the fault
+        store.fs.overwrite = overwrite  # type: ignore[method-assign]  # The errors end here.
         store.add_dead("b")
         assert healed(store)
 
 
 def test_a_new_boot_is_healed_once(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The store does not trust a clean flag that was written before the last boot (D28,
-    D29, D32).
+    """The store does not trust a clean flag that was written before the last boot.
+
+    See requirements D28, D29 and D32.
     """
     store.add_dead("a")
     monkeypatch.setattr(store.fs, "boot", lambda: "another")

@@ -1,5 +1,6 @@
-"""Test how callers take, wait for and release the dead-letter lock (D13–D15, D19, D23,
-D24, D32).
+"""Test how callers take, wait for and release the dead-letter lock.
+
+See requirements D13–D15, D19, D23, D24 and D32.
 """
 
 from __future__ import annotations
@@ -93,8 +94,9 @@ class Rival:
 def test_a_call_waits_five_seconds(
     store: Store, monkeypatch: pytest.MonkeyPatch, late: float
 ) -> None:
-    """The limit also holds on a busy machine, where each sleep takes longer than
-    requested (D14).
+    """The limit also holds on a busy machine, where each sleep takes longer than requested.
+
+    See requirement D14.
     """
     rival = Rival(store, monkeypatch, lambda _: False, lambda: late)
     with pytest.raises(DeadTasksLockTimeout, match="for 5 s"):
@@ -122,8 +124,9 @@ def test_a_busy_process_starves_no_other(store: Store, monkeypatch: pytest.Monke
 
 @pytest.mark.usefixtures("impatient")
 def test_opening_a_store_whose_lock_is_held(store: Store) -> None:
-    """The store opens and finds its tasks, and leaves the dead-letter file to the lock's holder
-    (D9, D14).
+    """The store opens and finds its tasks, and leaves the dead-letter file to the lock's holder.
+
+    See requirements D9 and D14.
     """
     store.add("task")
     store.close()
@@ -310,8 +313,9 @@ def test_a_link_in_place_of_the_lock_file_is_a_clear_error(store: Store) -> None
 
 
 def test_a_directory_that_is_removed_and_created_again(store: Store) -> None:
-    """Calls raise a clear error while the directory is missing, and then start an empty
-    store (F3).
+    """Calls raise a clear error while the directory is missing, and then start an empty store.
+
+    See requirement F3.
     """
     store.add_dead("a")
     store.path.rename(store.path.parent / "away")
@@ -359,8 +363,9 @@ def test_a_lock_is_free_after_a_failure_at_its_own_steps(
 
 
 def test_a_handler_that_raises_while_waiting(store: Store) -> None:
-    """A signal handler may raise during the wait, for example to enforce the caller's time-out
-    (D14, F2).
+    """A signal handler may raise during the wait, for example to enforce the caller's time-out.
+
+    See requirements D14 and F2.
     """
     with held_by_another(store.lock_file()):
         store.fs.arm(Fault(0, TimeoutError("the caller's"), only="sleep"))

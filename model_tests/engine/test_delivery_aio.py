@@ -44,8 +44,9 @@ def test_the_life_of_an_item(tmp_path: Path) -> None:
 
 
 def test_a_cancelled_call_goes_on_and_the_next_one_waits(tmp_path: Path) -> None:
-    """No call writes or closes a descriptor while the fsync of a cancelled call is running (L13,
-    D31).
+    """No call writes or closes a descriptor while the fsync of a cancelled call is running.
+
+    See requirements L13 and D31.
     """
     fs = HeldFs()
 
@@ -71,7 +72,9 @@ def test_a_cancelled_call_goes_on_and_the_next_one_waits(tmp_path: Path) -> None
     asyncio.run(main())
 
 
-def test_a_cancelled_call_that_fails_poisons_and_is_no_stray_error(tmp_path: Path) -> None:
+def test_a_cancelled_call_that_fails_poisons_the_queue_without_a_stray_error(
+    tmp_path: Path,
+) -> None:
     """The next call learns of the failure, and asyncio has nothing to report (L11, D31)."""
     fs, stray = HeldFs(OSError(errno.EIO, "io")), list[object]()
 
@@ -129,8 +132,9 @@ async def enqueue_one(path: Path) -> None:
 
 
 def test_an_fsync_does_not_wait_for_threads_of_the_application(tmp_path: Path) -> None:
-    """The fsync runs although all threads of `asyncio.to_thread` are busy, even after a
-    fork (U18).
+    """The fsync runs although all threads of `asyncio.to_thread` are busy, even after a fork.
+
+    See requirement U18.
     """
     released = threading.Event()
 

@@ -92,8 +92,9 @@ def test_fork_leaves_the_queue_to_the_parent(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("in_a_call", [False, True])
 def test_a_forked_child_leaves_the_block(tmp_path: Path, in_a_call: bool) -> None:
-    """`close` does nothing in the child, even if another thread was in a call during the fork
-    (L16).
+    """`close` does nothing in the child, even if another thread was in a call during the fork.
+
+    See requirement L16.
     """
     fs = HeldFs()
     with DeliveryQueue(tmp_path, fs=fs) as queue:
@@ -246,8 +247,9 @@ def test_memory_does_not_hold_payloads(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("how", ["deleted", "renamed", "cut", "replaced"])
 def test_somebody_else_touches_the_log_in_use(tmp_path: Path, how: str) -> None:
-    """The next call reports it, and the queue does not reopen as empty and reuse its numbers (L16,
-    D37).
+    """The next call reports it, and the queue does not reopen as empty and reuse its numbers.
+
+    See requirements L16 and D37.
     """
     with DeliveryQueue(tmp_path / "queue") as queue:
         for number in range(3):
@@ -277,8 +279,9 @@ def test_somebody_else_touches_the_log_in_use(tmp_path: Path, how: str) -> None:
 
 
 def test_somebody_appends_to_the_segment_in_use(tmp_path: Path) -> None:
-    """Recovery would drop the next item as a torn tail, so the queue must not acknowledge it (L16,
-    D37).
+    """Recovery would drop the next item as a torn tail, so the queue must not acknowledge it.
+
+    See requirements L16 and D37.
     """
     with DeliveryQueue(tmp_path) as queue:
         queue.enqueue(b"first")

@@ -1,5 +1,6 @@
-"""Test how `DeliveryQueue` handles mistakes of callers and operators, on real files (L3,
-L6, L16).
+"""Test how `DeliveryQueue` handles mistakes of callers and operators, on real files.
+
+See requirements L3, L6 and L16.
 """
 
 from __future__ import annotations
@@ -119,8 +120,9 @@ def test_recover_reports_records_that_were_cut_off(tmp_path: Path) -> None:
 def test_an_instance_whose_lock_file_was_deleted_harms_no_successor(
     tmp_path: Path, stored: int, call: str
 ) -> None:
-    """An operator deletes the lock file because it looks stale, and starts a second
-    instance (L3).
+    """An operator deletes the lock file because it looks stale, and starts a second instance.
+
+    See requirement L3.
     """
     with DeliveryQueue(tmp_path) as first:
         for _ in range(stored):

@@ -1,5 +1,6 @@
-"""The tests notice each fsync, ordering or check that is removed from the delivery
-queue (L2-L12).
+"""The tests notice each fsync, ordering or check that is removed from the delivery queue.
+
+See requirements L2-L12.
 """
 
 from __future__ import annotations

@@ -50,8 +50,9 @@ def damaged(draw: st.DrawFn, valid: st.SearchStrategy[bytes]) -> bytes:
 
 @given(st.integers(1, 2**26), st.data())
 def test_smaller_records_never_need_more_space(segment_bytes: int, data: st.DataObject) -> None:
-    """Admission assumes the worst case, so smaller or fewer records must never need more
-    room (L9).
+    """Admission assumes the worst case, so smaller or fewer records must never need more room.
+
+    See requirement L9.
     """
     sizes = data.draw(st.lists(st.integers(1, segment_bytes), max_size=30))
     smaller = [data.draw(st.just(size) | st.integers(0, size)) for size in sizes]
@@ -60,7 +61,7 @@ def test_smaller_records_never_need_more_space(segment_bytes: int, data: st.Data
 
 
 @given(u64, positive)
-def test_a_segment_name_gives_its_numbers_back(generation: int, segment: int) -> None:
+def test_a_segment_name_survives_a_round_trip(generation: int, segment: int) -> None:
     """Parsing the name of a segment returns the numbers from which it was built (L10)."""
     assert parse_segment_name(segment_name(generation, segment)) == (generation, segment)
 
@@ -80,21 +81,22 @@ def test_a_segment_has_only_one_name(name: str) -> None:
 
 
 @given(items)
-def test_an_item_comes_back_from_its_body(item: ItemBody) -> None:
-    """Encoding and parsing an item preserves the boundary between its reason and its payload (L2,
-    L7).
+def test_an_item_survives_a_round_trip(item: ItemBody) -> None:
+    """Encoding and parsing an item preserves the boundary between its reason and its payload.
+
+    See requirements L2 and L7.
     """
     assert parse_item(item_body(item)) == item
 
 
 @given(u32, u64, u64)
-def test_a_claim_comes_back_from_its_body(attempt: int, until_ms: int, length_ms: int) -> None:
+def test_a_claim_survives_a_round_trip(attempt: int, until_ms: int, length_ms: int) -> None:
     """Encoding and parsing a claim preserves its fields (L5)."""
     assert parse_claim(claim_body(attempt, until_ms, length_ms)) == (attempt, until_ms, length_ms)
 
 
 @given(u64, u64)
-def test_a_retry_comes_back_from_its_body(until_ms: int, length_ms: int) -> None:
+def test_a_retry_survives_a_round_trip(until_ms: int, length_ms: int) -> None:
     """Encoding and parsing a retry preserves its fields (L5)."""
     assert parse_retry(retry_body(until_ms, length_ms)) == (until_ms, length_ms)
 
@@ -107,7 +109,7 @@ def test_any_bytes_are_exactly_one_item_or_none(body: bytes) -> None:
 
 
 @given(manifests)
-def test_a_manifest_comes_back_from_its_bytes(manifest: Manifest) -> None:
+def test_a_manifest_survives_a_round_trip(manifest: Manifest) -> None:
     """Encoding and parsing a manifest preserves its fields (L10)."""
     assert parse_manifest(encode_manifest(manifest)) == manifest
 

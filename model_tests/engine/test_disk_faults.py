@@ -200,7 +200,7 @@ def _never_late(store: Store) -> None:
             fault.late = False
         return fault
 
-    store.fs._due = chosen  # type: ignore[method-assign]  # an injected fault
+    store.fs._due = chosen  # type: ignore[method-assign]  # This injects an error.
 
 
 @pytest.mark.parametrize("code", ERRNOS[:2])

@@ -1,5 +1,6 @@
-"""Test the disk backend with large, deep and hostile values, and at the limits of the system (D25,
-D30, D31, F3).
+"""Test the disk backend with large, deep and hostile values, and at the limits of the system.
+
+See requirements D25, D30, D31 and F3.
 """
 
 from __future__ import annotations
@@ -54,8 +55,9 @@ def test_what_is_too_large_is_refused_before_anything_happens(
 
 
 def test_a_context_too_deep_for_its_reader_is_given_as_bytes(store: Store) -> None:
-    """The value is written with a shallow call stack, and read with one that is almost full (D25,
-    D30, W7).
+    """The value is written with a shallow call stack, and read with one that is almost full.
+
+    See requirements D25, D30 and W7.
     """
     deep: object = "core"
     for _ in range(600):
@@ -134,7 +136,7 @@ def test_ids_to_remove_may_come_from_anywhere(store: Store) -> None:
     for ids in ("abc", [1], [""], [None], 3):
         kind, said = (TypeError, "not iterable") if ids == 3 else (Refused, "id")
         with pytest.raises(kind, match=said):
-            store.disk.remove_dead_tasks(ids)  # type: ignore[arg-type]  # the test
+            store.disk.remove_dead_tasks(ids)  # type: ignore[arg-type]  # It is wrong on purpose.
         assert store.trace == []
     assert store.disk.remove_dead_tasks(name for name in "ax") == 1
     assert store.disk.remove_dead_tasks({"b", "c"}) == 2
@@ -162,7 +164,7 @@ def test_invalid_numbers_are_rejected(store: Store) -> None:
 def test_an_invalid_path_is_rejected(path: object) -> None:
     """An invalid path raises ConfigError (D5)."""
     with pytest.raises(ConfigError):
-        Disk(path)  # type: ignore[arg-type]  # that is the test
+        Disk(path)  # type: ignore[arg-type]  # It is wrong on purpose.
 
 
 @pytest.mark.parametrize("frequency", [-1, "1", None, True, float("nan"), float("inf"), 10**400])

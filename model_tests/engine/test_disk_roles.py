@@ -27,8 +27,9 @@ def worker(path: Path) -> Disk:
 
 @pytest.mark.timed
 def test_a_worker_adopts_what_a_producer_adds(tmp_path: Path) -> None:
-    """While both processes live, the worker gets each task once, and the producer can add more
-    (U10, W15).
+    """While both processes live, the worker gets each task once, and the producer can add more.
+
+    See requirements U10 and W15.
     """
     with producer(tmp_path) as web, worker(tmp_path) as runs:
         own = runs.add_task("its own")

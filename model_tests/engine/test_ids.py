@@ -73,8 +73,9 @@ def test_the_next_stamp_is_above_the_last(last: int, now: float) -> None:
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_forked_child_makes_ids_of_its_own(tmp_path: Path) -> None:
-    """Parent and child continue from the same timestamp, so the random part must differ
-    (W4, W13).
+    """Parent and child continue from the same timestamp, so the random part must differ.
+
+    See requirements W4 and W13.
     """
     ids = TaskIds(OsFs())
     ids.next()

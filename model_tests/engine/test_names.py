@@ -104,7 +104,7 @@ def test_the_names_are_those_of_the_format() -> None:
 def test_a_prefix_that_can_start_no_file_name_is_refused(prefix: object, tmp_path: Path) -> None:
     """The backend rejects the prefix before it creates any file (D7)."""
     with pytest.raises(ConfigError):
-        Disk(tmp_path / "storage", prefix)  # type: ignore[arg-type]  # that is the test
+        Disk(tmp_path / "storage", prefix)  # type: ignore[arg-type]  # It is wrong on purpose.
     assert not (tmp_path / "storage").exists()
 
 

@@ -158,8 +158,9 @@ def test_fifty_processes_and_half_of_them_killed(
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a small file system")
 def test_a_full_disk(tmp_path: Path, record_property: Callable[[str, object], None]) -> None:
-    """Acknowledged records survive, and the same objects work again when there is space
-    (D18, F2).
+    """Acknowledged records survive, and the same objects work again when there is space.
+
+    See requirements D18 and F2.
     """
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2m", "tmpfs", str(tmp_path)], check=True)
     try:
@@ -192,8 +193,9 @@ def test_a_full_disk(tmp_path: Path, record_property: Callable[[str, object], No
 def test_a_hundred_thousand_dead_tasks(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
-    """Listing a page needs memory only for that page, and a large removal rewrites the file once
-    (D12, D16).
+    """Listing a page needs memory only for that page, and a large removal rewrites the file once.
+
+    See requirements D12 and D16.
     """
     size = write_dead(tmp_path, DEAD).stat().st_size
     _, small = work("list", tmp_path)

@@ -35,8 +35,9 @@ def fs() -> Iterator[OsFs]:
 
 
 def test_files_are_private_and_close_on_exec(fs: OsFs, tmp_path: Path) -> None:
-    """Files get mode 0600 whatever the umask is, and no other program inherits a descriptor (D23,
-    D27).
+    """Files get mode 0600 whatever the umask is, and no other program inherits a descriptor.
+
+    See requirements D23 and D27.
     """
     old = os.umask(0)
     try:
@@ -242,8 +243,9 @@ def test_an_open_that_fails_late_leaks_nothing(
 
 
 def test_a_lock_belongs_to_its_description(fs: OsFs, tmp_path: Path) -> None:
-    """A second open file description in the same process is locked out, but the holder is not (D13,
-    D15).
+    """A second open file description in the same process is locked out, but the holder is not.
+
+    See requirements D13 and D15.
     """
     path = f"{tmp_path}/lock"
     one, two = fs.open(path, OpenMode.LOCK), fs.open(path, OpenMode.LOCK)
@@ -289,8 +291,9 @@ def test_a_name_is_the_inode_and_not_a_link_to_it(fs: OsFs, tmp_path: Path) -> N
 def test_the_owner_is_kept_where_permitted(
     fs: OsFs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A process that may not change the owner still sets the group, and always sets the
-    mode (D27).
+    """A process that may not change the owner still sets the group, and always sets the mode.
+
+    See requirement D27.
     """
     fd = fs.open(f"{tmp_path}/new", OpenMode.CREATE_NEW)
     asked: list[tuple[int, int]] = []
@@ -317,8 +320,9 @@ def test_the_owner_is_kept_where_permitted(
 
 
 def test_no_file_gets_the_descriptor_of_a_standard_stream(tmp_path: Path) -> None:
-    """A daemon closes its standard streams, and what it prints later must not land in a
-    store (F3).
+    """A daemon closes its standard streams, and what it prints later must not land in a store.
+
+    See requirement F3.
     """
     program = f"""
 import os
@@ -352,8 +356,9 @@ def test_a_backend_that_is_dropped_gives_its_locks_back(tmp_path: Path) -> None:
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_forked_child_closes_what_it_inherits(fs: OsFs, tmp_path: Path) -> None:
-    """The child closes them at once, so that the parent's death releases the parent's locks (D23,
-    W13).
+    """The child closes them at once, so that the parent's death releases the parent's locks.
+
+    See requirements D23 and W13.
     """
     fd = fs.open(f"{tmp_path}/lock", OpenMode.LOCK)
     assert fs.try_lock(fd)
@@ -370,8 +375,9 @@ def test_a_forked_child_closes_what_it_inherits(fs: OsFs, tmp_path: Path) -> Non
 
 
 def test_a_reused_process_id_is_another_process(fs: OsFs, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A process must not mistake the files of an ancestor with the same pid for its own
-    (D23, W13).
+    """A process must not mistake the files of an ancestor with the same pid for its own.
+
+    See requirements D23 and W13.
     """
     seen = {fs.pid()}
     for pid in (20, os.getpid(), 20, os.getpid()):
@@ -383,8 +389,9 @@ def test_a_reused_process_id_is_another_process(fs: OsFs, monkeypatch: pytest.Mo
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_no_descriptor_slips_through_a_fork_of_another_thread(fs: OsFs, tmp_path: Path) -> None:
-    """A fork never falls between opening a descriptor and recording it, or the reverse on close
-    (D23).
+    """A fork never falls between opening a descriptor and recording it, or the reverse on close.
+
+    See requirement D23.
     """
     stop = threading.Event()
 
@@ -463,8 +470,9 @@ def test_the_boot_id_is_never_empty(monkeypatch: pytest.MonkeyPatch, tmp_path: P
 
 
 def test_random_bytes_never_come_twice(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Bytes repeat neither when the buffer is refilled, nor after a fork without Python's hooks
-    (W4).
+    """Bytes repeat neither when the buffer is refilled, nor after a fork without Python's hooks.
+
+    See requirement W4.
     """
     parent, child = OsFs(), OsFs()
     drawn = {parent.random(7) for _ in range(2000)}

@@ -104,8 +104,9 @@ def test_a_due_time_is_never_in_the_past(now: float, delay: float) -> None:
     ],
 )
 def test_times_that_are_refused(when: tuple[Any, Any]) -> None:
-    """NaN, infinity, a delay together with a time, and a datetime without a zone are
-    refused (U1).
+    """NaN, infinity, a delay together with a time, and a datetime without a zone are refused.
+
+    See requirement U1.
     """
     with pytest.raises(Refused):
         publish_time(0.0, *when)
@@ -117,9 +118,12 @@ def test_timedelta() -> None:
 
 
 @given(st.lists(st.integers(0, 12), max_size=30), st.integers(0, 9), st.integers(1, 10))
-def test_pressure_has_two_marks(backlogs: list[int], low: int, gap: int) -> None:
-    """Backpressure starts at the high-water mark, ends at the low one, and stays between
-    them (U5).
+def test_backpressure_has_a_high_and_a_low_water_mark(
+    backlogs: list[int], low: int, gap: int
+) -> None:
+    """Backpressure starts at the high-water mark, ends at the low one, and stays between them.
+
+    See requirement U5.
     """
     high = low + gap
     was = False

@@ -80,8 +80,9 @@ STEPS = ["Lock", "Write", "SetFlag", "Fsync", "ClearFlag"]
 
 @pytest.mark.parametrize("last", STEPS)
 def test_a_killed_holder_frees_the_lock_and_the_store_is_healed(tmp_path: Path, last: str) -> None:
-    """The kernel releases the lock, and the next change rewrites the file if the flag is dirty
-    (D10, D32).
+    """The kernel releases the lock, and the next change rewrites the file if the flag is dirty.
+
+    See requirements D10 and D32.
     """
     with Disk(tmp_path) as store:
         add_dead(store, "a")
@@ -96,8 +97,9 @@ def test_a_killed_holder_frees_the_lock_and_the_store_is_healed(tmp_path: Path, 
 
 @pytest.mark.parametrize("last", ["CreateCopy", "Copy", "FsyncCopy", "Rename"])
 def test_a_killed_compaction_loses_nothing(tmp_path: Path, last: str) -> None:
-    """Readers see the old file or the new one, and the next removal deletes the temporary file
-    (D12, D18).
+    """Readers see the old file or the new one, and the next removal deletes the temporary file.
+
+    See requirements D12 and D18.
     """
     with Disk(tmp_path) as store:
         for name in "abc":
@@ -139,8 +141,9 @@ def test_a_killed_process_leaves_its_tasks_to_the_next(tmp_path: Path) -> None:
 
 
 def test_a_lock_held_at_fork_is_freed_by_the_parents_death(tmp_path: Path) -> None:
-    """The lock is released although the child, which has a copy of the object, is still alive
-    (D23).
+    """The lock is released although the child, which has a copy of the object, is still alive.
+
+    See requirement D23.
     """
     with Disk(tmp_path) as store:
         add_dead(store, "a")
@@ -211,8 +214,9 @@ def test_a_child_that_leaves_by_the_with_block_does_the_parent_no_harm(tmp_path:
 def test_a_call_that_another_thread_makes_at_fork_does_not_stop_the_child(
     tmp_path: Path, is_dead: bool
 ) -> None:
-    """That thread holds a lock in memory, and does not exist in the child to release it
-    (W13, D15).
+    """That thread holds a lock in memory, and does not exist in the child to release it.
+
+    See requirements W13 and D15.
     """
     fs, has_turn, forked = FaultyFs(), threading.Event(), threading.Event()
     with Disk(tmp_path, fs=fs) as store:
@@ -236,8 +240,9 @@ def test_a_call_that_another_thread_makes_at_fork_does_not_stop_the_child(
 
 
 def test_forking_while_threads_work(tmp_path: Path) -> None:
-    """Whenever the fork happens, the child can use the store, and the parent is unaffected (W13,
-    D23).
+    """Whenever the fork happens, the child can use the store, and the parent is unaffected.
+
+    See requirements W13 and D23.
     """
     with Disk(tmp_path, fsync_frequency=1000) as store:
         stop, failures = threading.Event(), list[BaseException]()

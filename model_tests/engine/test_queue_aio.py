@@ -69,8 +69,9 @@ def test_a_task_that_cancels_itself_has_failed() -> None:
 
 
 def test_a_coroutine_runs_on_the_loop_while_a_function_blocks() -> None:
-    """The function waits for the coroutine, so it would deadlock if it ran on the loop too (U9,
-    D4).
+    """The function waits for the coroutine, so it would deadlock if it ran on the loop too.
+
+    See requirements U9 and D4.
     """
     tasks, released, seen = Registry(), threading.Event(), list[object]()
     blocks = tasks.task(name="blocks")(lambda: seen.append(released.wait(PATIENCE_S)))
@@ -111,8 +112,9 @@ def test_the_queue_needs_neither_an_idle_loop_nor_its_executor(tmp_path: Path) -
 
 
 def test_producers_wait_for_room_and_one_may_be_cancelled() -> None:
-    """The cancelled producer stores nothing, and does not block the producers that wait after it
-    (U5).
+    """The cancelled producer stores nothing, and does not block the producers that wait after it.
+
+    See requirement U5.
     """
     tasks, ran = Registry(), list[int]()
     work = tasks.task(name="work")(lambda number: ran.append(number))
@@ -135,8 +137,9 @@ def test_producers_wait_for_room_and_one_may_be_cancelled() -> None:
 
 
 def test_a_stop_may_overtake_the_start_of_run() -> None:
-    """A server that shuts down at once calls `stop` before its asyncio task has called
-    `run` (U15).
+    """A server that shuts down at once calls `stop` before its asyncio task has called `run`.
+
+    See requirement U15.
     """
 
     async def main() -> None:

@@ -57,8 +57,9 @@ def test_arguments_are_checked_by_mypy(tmp_path: Path) -> None:
 
 
 def test_a_wrong_enqueue_stores_nothing(app: App) -> None:
-    """The caller gets an error at once for a task that could never run or never be read back (U1,
-    D25).
+    """The caller gets an error at once for a task that could never run or never be read back.
+
+    See requirements U1 and D25.
     """
     work = app.tasks.task(name="work")(lambda number: None)
     queue, cycle = app.queue(), list[object]()
@@ -70,7 +71,7 @@ def test_a_wrong_enqueue_stores_nothing(app: App) -> None:
     with pytest.raises(Refused, match="not both"):
         queue.enqueue(work, 1, delay=1, delay_until=2)
     with pytest.raises(TypeError, match="too many positional arguments"):
-        wrong = TaskCall(work, 2, 3)  # type: ignore[call-overload]  # That is the test.
+        wrong = TaskCall(work, 2, 3)  # type: ignore[call-overload]  # It is wrong on purpose.
         queue.enqueue_many([TaskCall(work, 1), wrong])
     for value in ({1: 2}, cycle, object(), float("nan")):
         with pytest.raises(Refused):
@@ -79,8 +80,9 @@ def test_a_wrong_enqueue_stores_nothing(app: App) -> None:
 
 
 def test_each_run_gets_the_arguments_that_a_restart_would_read(app: App) -> None:
-    """Tuples become lists, and neither the caller nor an earlier run can change the
-    arguments (U1).
+    """Tuples become lists, and neither the caller nor an earlier run can change the arguments.
+
+    See requirement U1.
     """
     got: list[str] = []
 
@@ -111,8 +113,9 @@ def test_a_batch_runs_in_its_order(app: App) -> None:
 
 @pytest.mark.parametrize("app", ["memory", "disk", "aio-seven"], indirect=True)
 def test_each_form_of_a_delay_means_the_same(app: App) -> None:
-    """A task's parameter may have the name of an option, and is not mistaken for that option (U1,
-    U14).
+    """A task's parameter may have the name of an option, and is not mistaken for that option.
+
+    See requirements U1 and U14.
     """
     got: list[int] = []
     remind = app.tasks.task(name="remind")(lambda delay: got.append(delay))

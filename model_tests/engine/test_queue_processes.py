@@ -159,8 +159,9 @@ def dead(path: Path) -> list[tuple[str, str]]:
 
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_a_web_process_and_a_worker(kind: str, tmp_path: Path, is_killed: bool) -> None:
-    """A running worker gets the tasks of a web process that is idle or has been killed (U10, W15,
-    U18).
+    """A running worker gets the tasks of a web process that is idle or has been killed.
+
+    See requirements U10, W15 and U18.
     """
     with (
         worker(kind, tmp_path, "mark1", "forever") as runs,
@@ -177,8 +178,9 @@ def test_a_web_process_and_a_worker(kind: str, tmp_path: Path, is_killed: bool) 
 
 
 def test_sigterm_lets_running_tasks_end(kind: str, tmp_path: Path) -> None:
-    """The worker claims no more tasks, finishes the running ones, and leaves the rest
-    stored (U9).
+    """The worker claims no more tasks, finishes the running ones, and leaves the rest stored.
+
+    See requirement U9.
     """
     with worker(kind, tmp_path, "patient", "patient", "mark3", "forever") as process:
         read_until(process, "patient")
@@ -198,8 +200,9 @@ def test_sigterm_lets_running_tasks_end(kind: str, tmp_path: Path) -> None:
 def test_a_run_that_exceeds_the_grace_period_does_not_count(
     kind: str, how: str, tmp_path: Path
 ) -> None:
-    """A deployment is not the task's failure, and a stuck task does not keep the process alive (U7,
-    U9).
+    """A deployment is not the task's failure, and a stuck task does not keep the process alive.
+
+    See requirements U7 and U9.
     """
     with worker(kind, tmp_path, how, "hasty", "forever") as process:
         read_until(process, "stuck")
@@ -227,8 +230,9 @@ def test_a_second_sigint_ends_the_grace_period(kind: str, tmp_path: Path) -> Non
 
 
 def test_a_task_that_kills_its_worker_becomes_a_dead_task(kind: str, tmp_path: Path) -> None:
-    """A task that kills its worker becomes a dead task at `crashes_max`, and the others
-    run (U7).
+    """A task that kills its worker becomes a dead task at `crashes_max`, and the others run.
+
+    See requirement U7.
     """
     for orders in (("killer", "mark5"), ()):
         assert run_worker(kind, tmp_path, *orders) == -signal.SIGKILL

@@ -99,8 +99,9 @@ def test_a_task_fails_dies_and_is_retried_by_hand(app: App) -> None:
 
 
 def test_retrying_all_dead_tasks_reads_the_store_at_most_twice() -> None:
-    """Each removal on disk copies the remaining tasks, so small batches would take quadratic time
-    (D40).
+    """Each removal on disk copies the remaining tasks, so small batches would take quadratic time.
+
+    See requirement D40.
     """
     tasks, memory, sizes = Registry(), Memory(), list[int]()
     tasks.task(name="?")(lambda: None)
@@ -117,9 +118,10 @@ def test_retrying_all_dead_tasks_reads_the_store_at_most_twice() -> None:
     assert 1600 <= sum(sizes) <= 2 * 1600
 
 
-def test_what_cannot_be_loaded_dies_as_it_was(app: App) -> None:
-    """The dead task keeps the stored value, and cannot be retried because it could never
-    run (U6).
+def test_an_unloadable_task_is_dead_lettered_unchanged(app: App) -> None:
+    """The dead task keeps the stored value, and cannot be retried because it could never run.
+
+    See requirement U6.
     """
     values = [JOB, 7, None, ["a"], {"task": 3}, JOB | {"attempts": -1}]
     backend = app.backend()
@@ -137,8 +139,9 @@ def test_what_cannot_be_loaded_dies_as_it_was(app: App) -> None:
 
 @pytest.mark.parametrize("app", ["memory", "disk", "seven"], indirect=True)
 def test_an_unknown_task_waits_for_a_release_that_knows_it(app: App) -> None:
-    """It becomes a dead task only after `unloadable_timeout`, and waiting is not an
-    attempt (U12).
+    """It becomes a dead task only after `unloadable_timeout`, and waiting is not an attempt.
+
+    See requirement U12.
     """
     new_release, runs = Registry(), list[Any]()
     known = new_release.task(name="known")(lambda: runs.append(current()))
@@ -157,7 +160,7 @@ def test_an_unknown_task_waits_for_a_release_that_knows_it(app: App) -> None:
     assert app.dead() == [("forgotten", "lychgate.Unloadable")]
 
 
-def test_a_value_that_cannot_be_written_again_dies_as_text(tmp_path: Path) -> None:
+def test_a_value_that_cannot_be_written_again_is_dead_lettered_as_text(tmp_path: Path) -> None:
     """The codec of a new release may read values that it refuses to write (D39)."""
 
     class Strict:
@@ -251,8 +254,9 @@ def test_a_backend_that_a_queue_cannot_use_is_rejected(app: App) -> None:
 
 @pytest.mark.parametrize("app", ["seven"], indirect=True)
 def test_a_worker_that_cannot_read_its_store_is_not_idle(app: App) -> None:
-    """`run(until_idle=True)` must raise, or its caller would believe that all tasks have
-    run (F2).
+    """`run(until_idle=True)` must raise, or its caller would believe that all tasks have run.
+
+    See requirement F2.
     """
     backend = app.backend()
     backend.pending_tasks = mock.Mock(side_effect=OSError("the disk is gone"))
@@ -261,8 +265,9 @@ def test_a_worker_that_cannot_read_its_store_is_not_idle(app: App) -> None:
 
 
 def test_the_hook_surrounds_each_run_in_a_fresh_context(app: App) -> None:
-    """The hook sees the task's error, and no task sees the context variables of an earlier one
-    (U9).
+    """The hook sees the task's error, and no task sees the context variables of an earlier one.
+
+    See requirement U9.
     """
     tenant, events = ContextVar("tenant", default="nobody"), list[object]()
 

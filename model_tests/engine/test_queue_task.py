@@ -94,8 +94,9 @@ def test_a_function_stays_a_function() -> None:
 
 
 def test_a_class_with_its_policy() -> None:
-    """The attributes of a task class are its retry policy, and it inherits them from its bases (U9,
-    U2).
+    """The attributes of a task class are its retry policy, and it inherits them from its bases.
+
+    See requirements U9 and U2.
     """
     tasks = Registry()
 
@@ -139,8 +140,9 @@ def test_wrong_declarations() -> None:
 
 
 def test_two_tasks_of_one_name() -> None:
-    """A stored name must identify one task, but a reloaded module may replace its own
-    tasks (U6).
+    """A stored name must identify one task, but a reloaded module may replace its own tasks.
+
+    See requirement U6.
     """
     tasks = Registry()
 
@@ -184,4 +186,4 @@ def test_the_common_registry() -> None:
 def test_invalid_limits_are_rejected(bounds: dict[str, float]) -> None:
     """An invalid limit raises ConfigError (U5, U7, U9)."""
     with pytest.raises(ConfigError):
-        Limits(**bounds)  # type: ignore[arg-type]  # wrong values on purpose
+        Limits(**bounds)  # type: ignore[arg-type]  # It is wrong on purpose.

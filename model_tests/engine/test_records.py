@@ -1,5 +1,6 @@
-"""Test the format of records with round trips, refused values and foreign bytes (W1, W7,
-D25, D30).
+"""Test the format of records with round trips, refused values and foreign bytes.
+
+See requirements W1, W7, D25 and D30.
 """
 
 from __future__ import annotations
@@ -96,7 +97,7 @@ def dead(context: object = None, **changes: object) -> DeadTask:
 
 
 @given(ids | st.text("%:3A0\n", min_size=1))
-def test_an_id_comes_back_from_its_quoted_form(task_id: str) -> None:
+def test_a_quoted_id_survives_a_round_trip(task_id: str) -> None:
     """An id may contain `:`, a newline, NUL, `%` and lone surrogates (W1, D25)."""
     field = quote_id(task_id)
     assert unquote_id(field) == task_id
@@ -104,14 +105,14 @@ def test_an_id_comes_back_from_its_quoted_form(task_id: str) -> None:
 
 
 @given(texts | st.text('\\"u0\0\n'))
-def test_text_comes_back_from_its_form_in_sql(text: str) -> None:
+def test_text_survives_a_round_trip_through_sql(text: str) -> None:
     """The stored form is ASCII without NUL, which every database accepts (Q2, D25)."""
     assert stored(text).isascii() and "\0" not in stored(text)
     assert shown(stored(text)) == text
 
 
 @given(ids, ids)
-def test_two_ids_are_two_fields(one: str, other: str) -> None:
+def test_different_ids_have_different_encodings(one: str, other: str) -> None:
     """Different ids have different encodings, in the WAL and in the dead-letter file (W1)."""
     assert (quote_id(one) == quote_id(other)) == (one == other)
     assert (id_text(one) == id_text(other)) == (one == other)
@@ -129,7 +130,7 @@ def test_an_invalid_id_is_refused(task_id: object) -> None:
 
 @pytest.mark.parametrize("codec", CODECS)
 @given(ids, values, times)
-def test_a_task_comes_back(
+def test_a_task_survives_a_round_trip(
     codec: Codec, task_id: str, task: object, publish_at: float | None
 ) -> None:
     """Any id, JSON value and due time survive a round trip (W1, W14)."""
@@ -142,7 +143,7 @@ def test_a_task_comes_back(
 
 
 @given(ids)
-def test_a_remove_comes_back(task_id: str) -> None:
+def test_a_removal_survives_a_round_trip(task_id: str) -> None:
     """The record of a removal survives a round trip (W1)."""
     assert parse_wal(wal_remove_line(task_id)[9:-1]) == WalRemove(task_id)
 
@@ -211,7 +212,7 @@ class Sulk(Exception):
 
 class Mute(Exception):
     def __str__(self) -> str:
-        return 3  # type: ignore[return-value]  # that is the test
+        return 3  # type: ignore[return-value]  # It is wrong on purpose.
 
 
 def nested(depth: int) -> object:
@@ -254,7 +255,7 @@ class BadCodec:
     def dumps(self, value: object) -> bytes:
         if isinstance(self.result, Exception):
             raise self.result
-        return self.result  # type: ignore[return-value]  # that is the test
+        return self.result  # type: ignore[return-value]  # It is wrong on purpose.
 
     def loads(self, data: bytes) -> object:
         raise Sulk
@@ -292,9 +293,9 @@ def test_a_codec_that_cannot_read_gives_the_bytes() -> None:
 def test_a_codec_name_must_fit_into_the_files(name: object) -> None:
     """A codec whose name cannot be stored in a record raises ConfigError (D30)."""
     with pytest.raises(ConfigError):
-        check_codec(BadCodec(name, b""))  # type: ignore[arg-type]  # that is the test
+        check_codec(BadCodec(name, b""))  # type: ignore[arg-type]  # It is wrong on purpose.
     with pytest.raises(ConfigError):
-        check_codec(name)  # type: ignore[arg-type]  # no codec at all
+        check_codec(name)  # type: ignore[arg-type]  # It is wrong on purpose.
 
 
 # --- Dead tasks ----------------------------------------------------------------------------------
@@ -302,7 +303,7 @@ def test_a_codec_name_must_fit_into_the_files(name: object) -> None:
 
 @pytest.mark.parametrize("codec", CODECS)
 @given(ids, values, texts, texts, texts, st.integers(0, 10**30), times)
-def test_a_dead_task_comes_back(
+def test_a_dead_task_survives_a_round_trip(
     codec: Codec,
     task_id: str,
     context: object,
@@ -312,8 +313,9 @@ def test_a_dead_task_comes_back(
     attempts: int,
     enqueued_at: float | None,
 ) -> None:
-    """Every field survives a round trip, and `record_id` finds the id without parsing
-    (D25, D30).
+    """Every field survives a round trip, and `record_id` finds the id without parsing.
+
+    See requirements D25 and D30.
     """
     written = dead(context, task_id=task_id, attempts=attempts, enqueued_at=enqueued_at)
     body = dead_line(codec, written)[9:-1]
@@ -370,8 +372,9 @@ def test_error_text_is_cut() -> None:
 
 @pytest.mark.parametrize("error", [Sulk(), Mute(), RecursionError(), ValueError("\ud800\n\0")])
 def test_an_exception_that_misbehaves_is_described(error: Exception) -> None:
-    """Only a description of the exception is stored, and no exception can make the write fail (D25,
-    D30).
+    """Only a description of the exception is stored, and no exception can make the write fail.
+
+    See requirements D25 and D30.
     """
     name, text = describe_error(error)
     assert type(error).__name__ in name
@@ -404,7 +407,7 @@ def test_a_description_stands_for_an_exception() -> None:
     ],
     ids=lambda body: repr(body[:12]),
 )
-def test_a_foreign_body_is_none(body: bytes) -> None:
+def test_a_foreign_body_is_not_a_dead_task(body: bytes) -> None:
     """A line with a valid CRC that is not a dead task is parsed as None (D16, F3)."""
     assert parse_dead(JSON, body) is None
     assert seal(body)

@@ -29,7 +29,7 @@ class Clocked(Store):
     def __init__(self, path: Path, period: float | None = PERIOD) -> None:
         super().__init__(path, dead_tasks_retention_period=period)
         self.time = START
-        self.fs.now = lambda: self.time  # type: ignore[method-assign]  # a clock for one object
+        self.fs.now = lambda: self.time  # type: ignore[method-assign]  # The test sets the time.
         self.open()
 
     def tick(self) -> float | None:
@@ -43,7 +43,7 @@ def store(tmp_path: Path) -> Iterator[Clocked]:
     opened.kill()
 
 
-def test_the_boundary(store: Clocked) -> None:
+def test_a_task_expires_exactly_when_its_period_ends(store: Clocked) -> None:
     """A task stays until its period ends.
 
     A compaction then removes it, and `stats` counts it (D35).
@@ -101,8 +101,9 @@ def test_sweeps_are_not_more_frequent_than_they_need_be(store: Clocked) -> None:
 
 @pytest.mark.parametrize("wrong", [1e12, math.inf])
 def test_a_wrong_time_of_the_caller_drops_nothing(store: Clocked, wrong: float) -> None:
-    """A sweep trusts the system's clock, and not the time that the caller passes to
-    `tick` (D35).
+    """A sweep trusts the system's clock, and not the time that the caller passes to `tick`.
+
+    See requirement D35.
     """
     store.add_dead("a")
     store.disk.tick(wrong)
@@ -183,8 +184,9 @@ def test_configure_accepts_the_period(tmp_path: Path) -> None:
 
 
 def test_a_queue_triggers_sweeps(tmp_path: Path) -> None:
-    """The queue's ticks trigger the sweeps, and a future sweep does not keep the queue busy (D1,
-    D35).
+    """The queue's ticks trigger the sweeps, and a future sweep does not keep the queue busy.
+
+    See requirements D1 and D35.
     """
     disk = Disk(tmp_path / "s", dead_tasks_retention_period=1e-6)
     disk.add_dead_task("a", None, "no", "T", 1)
@@ -210,9 +212,12 @@ texts = st.text(alphabet='",\\:failed_at1.', max_size=30)
 
 
 @given(texts, texts, texts, st.floats(-1e300, 1e300))
-def test_the_time_of_a_line(task_id: str, message: str, context: str, time: float) -> None:
-    """The fast search for `failed_at` agrees with the parser, whatever the other fields contain
-    (D35).
+def test_the_fast_search_finds_the_time_of_a_line(
+    task_id: str, message: str, context: str, time: float
+) -> None:
+    """The fast search for `failed_at` agrees with the parser, whatever the other fields contain.
+
+    See requirement D35.
     """
     dead = DeadTask(f"x{task_id}", message, 1, context, message, message, time)
     body = dead_line(JSON, dead)[9:-1]

@@ -16,8 +16,9 @@ class WrongClock(ManualClock):
 
 
 def test_a_clock_that_is_wrong_for_a_while_makes_no_task_early() -> None:
-    """While two tasks wait, the clock is set back by an hour and corrected a hundred
-    times (U11).
+    """While two tasks wait, the clock is set back by an hour and corrected a hundred times.
+
+    See requirement U11.
     """
     clock = WrongClock()
     table = Timetable(clock)

@@ -71,8 +71,9 @@ class Level(enum.IntEnum):
 
 
 def test_the_first_run_gets_what_a_restart_reads(tmp_path: Path) -> None:
-    """A task that is enqueued into a running queue gets the same values as after a
-    restart (D39).
+    """A task that is enqueued into a running queue gets the same values as after a restart.
+
+    See requirement D39.
     """
     given_, got, registry = [Size.SMALL, Level.HIGH, (date(2026, 1, 31), b"\0")], [], Registry()
 

@@ -47,8 +47,9 @@ def test_fsyncs_are_batched(tmp_path: Path) -> None:
 
 
 def test_a_batch_of_tasks_shares_one_fsync(tmp_path: Path) -> None:
-    """The tasks become durable together but stay separate, and a refused batch stores nothing (D41,
-    W6).
+    """The tasks become durable together but stay separate, and a refused batch stores nothing.
+
+    See requirements D41 and W6.
     """
     store = Store(tmp_path).open()
     first = store.add("first")
@@ -144,8 +145,9 @@ def test_a_killed_process_loses_nothing(tmp_path: Path) -> None:
 
 
 def test_tasks_whose_fsync_failed_come_from_memory(tmp_path: Path) -> None:
-    """After a failed fsync the file cannot be trusted, so this test overwrites it with
-    zeros (W9).
+    """After a failed fsync the file cannot be trusted, so this test overwrites it with zeros.
+
+    See requirement W9.
     """
     store, _ = batching(tmp_path)
     tasks = [store.add(n) for n in range(3)]
@@ -165,8 +167,9 @@ def test_tasks_whose_fsync_failed_come_from_memory(tmp_path: Path) -> None:
 
 
 def test_closing_with_a_failing_fsync_releases_everything(tmp_path: Path) -> None:
-    """`close` reports that the changes may not be durable, closes all files, and deletes
-    none (F2).
+    """`close` reports that the changes may not be durable, closes all files, and deletes none.
+
+    See requirement F2.
     """
     with no_leak():
         store, _ = batching(tmp_path)

@@ -43,8 +43,9 @@ def test_a_file_with_live_tasks_stays(store: Store) -> None:
 
 
 def test_an_unknown_id_changes_nothing(store: Store) -> None:
-    """Removing an unknown id writes nothing, with or without a log, and also a second
-    time (W10).
+    """Removing an unknown id writes nothing, with or without a log, and also a second time.
+
+    See requirement W10.
     """
     store.remove("unknown")
     assert store.trace == []
@@ -60,8 +61,9 @@ def test_an_unknown_id_changes_nothing(store: Store) -> None:
 
 
 def test_a_retry_under_the_same_id_replaces(store: Store) -> None:
-    """The last record wins, also after a restart, and the task keeps its place in the order (U2,
-    W12).
+    """The last record wins, also after a restart, and the task keeps its place in the order.
+
+    See requirements U2 and W12.
     """
     store.add("old", "id")
     store.add("other")
@@ -121,10 +123,10 @@ def test_a_failed_append_harms_no_later_task(store: Store) -> None:
             return append(fd, data[:-10])
         raise OSError(errno.ENOSPC, "full")
 
-    store.fs.append = fails_half_way  # type: ignore[method-assign]  # an injected fault
+    store.fs.append = fails_half_way  # type: ignore[method-assign]  # This injects an error.
     with pytest.raises(StorageError, match="nothing was changed"):
         store.add(2)
-    store.fs.append = append  # type: ignore[method-assign]  # ends the fault
+    store.fs.append = append  # type: ignore[method-assign]  # The errors end here.
     two = store.add(3)
     store.kill()
     again = Store(store.path).open()

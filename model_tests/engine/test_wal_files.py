@@ -59,7 +59,7 @@ def test_orphans_without_tasks_are_deleted(tmp_path: Path) -> None:
     assert store.wal_files() == []
 
 
-def test_live_sets_are_united(tmp_path: Path) -> None:
+def test_the_waiting_tasks_of_all_files_are_merged(tmp_path: Path) -> None:
     """A removal in one file never removes a task that waits in another, in either order (W12)."""
     write(tmp_path, 1, add("a"), rem("b"))
     write(tmp_path, 2, add("b"), rem("a"))
@@ -150,8 +150,9 @@ def test_a_task_that_cannot_be_read_is_kept(tmp_path: Path) -> None:
 
 
 def test_foreign_files_are_left_alone(tmp_path: Path) -> None:
-    """The store skips directories, links and FIFOs with a log's name, and files with other names
-    (W14, F3).
+    """The store skips directories, links and FIFOs with a log's name, and files with other names.
+
+    See requirements W14 and F3.
     """
     (tmp_path / f"deferred-0-20260101-1-{1:016x}").mkdir()
     (tmp_path / f"deferred-0-20260101-1-{2:016x}").symlink_to("target")
@@ -199,7 +200,7 @@ def test_a_lock_on_an_unlinked_file_is_released(tmp_path: Path) -> None:
             file.write_bytes(add("b"))
         return real(fd)
 
-    store.fs.try_lock = late  # type: ignore[method-assign]  # an injected fault
+    store.fs.try_lock = late  # type: ignore[method-assign]  # This injects an error.
     store.open()
     assert store.pending() == [] and store.wal_files() == [file]
     assert is_free(file)
@@ -208,8 +209,9 @@ def test_a_lock_on_an_unlinked_file_is_released(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("how", ["locked", "unlinked"])
 def test_a_new_file_that_another_process_took(store: Store, how: str) -> None:
-    """Another process takes the file before we lock it, so we create a new one without waiting
-    (W11).
+    """Another process takes the file before we lock it, so we create a new one without waiting.
+
+    See requirement W11.
     """
     rival = OsFs()
     real_open, real_lock = store.fs.open, store.fs.try_lock
@@ -225,7 +227,7 @@ def test_a_new_file_that_another_process_took(store: Store, how: str) -> None:
                 os.unlink(path)
         return fd
 
-    store.fs.open = open_and_lose  # type: ignore[method-assign]  # an injected fault
+    store.fs.open = open_and_lose  # type: ignore[method-assign]  # This injects an error.
     task_id = store.add(1)
     assert store.trace.count("Create") == 2
     assert store.fs.try_lock is not None and real_lock is not None
@@ -337,7 +339,9 @@ def test_somebody_overwrites_the_file_in_use(
 
 
 @pytest.mark.parametrize("error", [KeyboardInterrupt, TimeoutError])
-def test_an_interrupted_write_is_no_change_by_others(store: Store, error: type[Exception]) -> None:
+def test_an_interrupted_write_is_not_mistaken_for_a_foreign_change(
+    store: Store, error: type[Exception]
+) -> None:
     """A signal handler raises after the write, which must not look like a foreign change (D37)."""
     store.add(1, "a")
 

@@ -85,7 +85,7 @@ def make(url: str) -> Iterator[MakeSql]:
     opened: list[Sql] = []
 
     def one(**options: object) -> Sql:
-        made = Sql(url, **options)  # type: ignore[arg-type]  # the tests give what fits
+        made = Sql(url, **options)  # type: ignore[arg-type]  # The tests pass valid options.
         opened.append(made)
         made.set_running(True)
         return made

@@ -76,7 +76,7 @@ def pgbouncer(server: SqlServer, mode: str, size: int = 3) -> Iterator[str]:
     """Start PgBouncer in front of a server, and yield the URL that leads through it."""
     program = shutil.which("pgbouncer") or shutil.which("pgbouncer", path="/usr/sbin")
     if program is None:
-        pytest.skip("no pgbouncer (Debian: apt-get install pgbouncer)")
+        pytest.skip("PgBouncer is not installed: apt install pgbouncer")
     where = server.directory
     settings = where / "pgbouncer.ini"
     settings.write_text(

@@ -23,7 +23,9 @@ def claim(worker: Sql) -> list[str]:
 
 @pytest.mark.parametrize("end", ENDS)
 @pytest.mark.parametrize("meanwhile", ["waits", "claimed", *ENDS])
-def test_a_lost_claim_ends_nothing(make: MakeSql, url: str, end: str, meanwhile: str) -> None:
+def test_a_lost_claim_cannot_finish_its_task(
+    make: MakeSql, url: str, end: str, meanwhile: str
+) -> None:
     slow, quick = make(), make()
     task_id = slow.add_task("task")
     interrupt_all(quick)
@@ -39,7 +41,7 @@ def test_a_lost_claim_ends_nothing(make: MakeSql, url: str, end: str, meanwhile:
 
 
 @pytest.mark.parametrize("end", ENDS)
-def test_nobody_else_can_end_a_claimed_task(make: MakeSql, end: str) -> None:
+def test_no_other_worker_can_finish_a_claimed_task(make: MakeSql, end: str) -> None:
     owner = make()
     task_id = owner.add_task("task")
     with pytest.raises(ClaimLost):
@@ -49,7 +51,7 @@ def test_nobody_else_can_end_a_claimed_task(make: MakeSql, end: str) -> None:
 
 @pytest.mark.parametrize("has_committed", [False, True])
 @pytest.mark.parametrize("end", ENDS)
-def test_a_repeated_end_takes_effect_once(
+def test_a_repeated_finish_takes_effect_once(
     make: MakeSql, url: str, end: str, has_committed: bool
 ) -> None:
     worker = make()
@@ -146,7 +148,7 @@ def test_an_unreadable_row_becomes_a_dead_task(make: MakeSql, url: str) -> None:
     assert worker.stats()["claims_given_up"] == 1
 
 
-def test_claims_at_once_are_disjoint(make: MakeSql) -> None:
+def test_concurrent_claims_are_disjoint(make: MakeSql) -> None:
     make().add_tasks([(n, 1.0 + n % 7) for n in range(200)])
     workers = [make(batch_size=7) for _ in range(4)]
     seen: list[str] = []

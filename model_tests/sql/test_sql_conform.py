@@ -34,8 +34,9 @@ def test_cases(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """The backend keeps what it has acknowledged, whichever process is killed (D2, D13, D17, D26,
-    D31, Q1).
+    """The backend keeps what it has acknowledged, whichever process is killed.
+
+    See requirements D2, D13, D17, D26, D31 and Q1.
     """
     if backend in SERVERS:
         server: SqlServer = request.getfixturevalue(backend)
@@ -55,8 +56,9 @@ def test_the_durability_of_a_server_is_not_measured(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """The suite cannot reach a server's files, so levels 2 and 3 are NOT MEASURED, and never pass
-    (Q1).
+    """The suite cannot reach a server's files, so levels 2 and 3 are NOT MEASURED, and never pass.
+
+    See requirement Q1.
     """
     server: SqlServer = request.getfixturevalue(engine)
     monkeypatch.setenv("LYCHGATE_SQL_URL", server.plain_url)

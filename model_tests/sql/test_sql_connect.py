@@ -29,8 +29,9 @@ from tools.programs import main
     ],
 )
 def test_invalid_urls_are_rejected(url: str, why: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """The URL is rejected before any connection, as a usage error, and without its
-    password (Q9).
+    """The URL is rejected before any connection, as a usage error, and without its password.
+
+    See requirement Q9.
     """
     with pytest.raises(ConfigError, match=why) as failed:
         Sql(url)
@@ -105,8 +106,9 @@ def test_an_invalid_certificate_is_rejected(tmp_path: Path) -> None:
 
 
 def test_the_remedy_can_be_pasted(server: SqlServer) -> None:
-    """The suggested command names the database that lacks the tables, and contains no password
-    (Q3).
+    """The suggested command names the database that lacks the tables, and contains no password.
+
+    See requirement Q3.
     """
     url = server.new_schema()
     driver = driver_of(url.replace("@", ":secret@"), str)
@@ -119,8 +121,9 @@ def test_the_remedy_can_be_pasted(server: SqlServer) -> None:
 
 
 def test_a_postgres_that_refuses(postgres: SqlServer) -> None:
-    """psycopg gives no error code before a session exists, but the advice must still be
-    right (F2).
+    """psycopg gives no error code before a session exists, but the advice must still be right.
+
+    See requirement F2.
     """
     do(postgres.url(), "CREATE ROLE crowded LOGIN CONNECTION LIMIT 0")
     nobody, crowded = (postgres.url(user=name) for name in ("nobody", "crowded"))
@@ -136,8 +139,9 @@ def test_a_postgres_that_refuses(postgres: SqlServer) -> None:
 
 
 def test_a_postgres_with_other_defaults(postgres: SqlServer) -> None:
-    """Each session sets the planner options, isolation level and float digits that it relies on
-    (Q5).
+    """Each session sets the planner options, isolation level and float digits that it relies on.
+
+    See requirement Q5.
     """
     odd = {
         "enable_indexscan": "off",
@@ -157,8 +161,9 @@ def test_a_postgres_with_other_defaults(postgres: SqlServer) -> None:
 
 
 def test_a_mariadb_with_other_defaults(mariadb: SqlServer) -> None:
-    """Each session sets the options that it relies on, and `sql_safe_updates` stops no migration
-    (Q5).
+    """Each session sets the options that it relies on, and `sql_safe_updates` stops no migration.
+
+    See requirement Q5.
     """
     odd: dict[str, Any] = {
         "completion_type": "'RELEASE'",

@@ -30,8 +30,9 @@ def test_immediate_tasks_are_owned_and_delayed_ones_are_not(make: MakeSql, url: 
 
 
 def test_the_oldest_come_first_in_bounded_batches(make: MakeSql) -> None:
-    """Tasks are ordered by due time and then by id, and a batch has at most `batch_size` tasks (Q5,
-    Q9).
+    """Tasks are ordered by due time and then by id, and a batch has at most `batch_size` tasks.
+
+    See requirements Q5 and Q9.
     """
     worker = make(batch_size=4)
     for n in (3, 1, 2, 0, 5, 4):
@@ -43,8 +44,9 @@ def test_the_oldest_come_first_in_bounded_batches(make: MakeSql) -> None:
 
 @pytest.mark.parametrize("task_id", IDS)
 def test_ids_of_any_text(make: MakeSql, task_id: str) -> None:
-    """Ids with NUL, newlines or lone surrogates are stored, claimed, found and removed unchanged
-    (D25, Q2).
+    """Ids with NUL, newlines or lone surrogates are stored, claimed, found and removed unchanged.
+
+    See requirements D25 and Q2.
     """
     worker = make()
     assert worker.add_task("task", 1.0, task_id) == task_id
@@ -127,8 +129,9 @@ def test_a_task_that_nobody_owns_can_be_replaced(make: MakeSql) -> None:
 
 
 def test_dead_tasks(make: MakeSql) -> None:
-    """Pages keep their order, `find` returns the newest record, and a record keeps its fields (D2,
-    D16, D26, D30).
+    """Pages keep their order, `find` returns the newest record, and a record keeps its fields.
+
+    See requirements D2, D16, D26 and D30.
     """
     worker = make()
     for n in range(5):
@@ -208,8 +211,9 @@ class Upper:
 
 
 def test_another_codec(make: MakeSql) -> None:
-    """The backend stores the codec's bytes, and a reader without that codec gets them unchanged
-    (D30).
+    """The backend stores the codec's bytes, and a reader without that codec gets them unchanged.
+
+    See requirement D30.
     """
     worker = make(codec=Upper())
     worker.add_task("text", 1.0, "t")

@@ -16,7 +16,7 @@ from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.harness.target import load_target
 
 pytestmark = pytest.mark.skipif(
-    strace_path() is None, reason="needs strace: install the package of that name"
+    strace_path() is None, reason="strace is not installed: apt install strace"
 )
 
 

@@ -15,8 +15,9 @@ from tools.dead_stores import job
 def test_every_action(
     make: MakeSql, url: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Export and import lose nothing, and any worker can claim a task that was retried
-    (D30, U8).
+    """Export and import lose nothing, and any worker can claim a task that was retried.
+
+    See requirements D30 and U8.
     """
     worker = make()
     for task_id in ("a", "é\n", "a"):

@@ -28,8 +28,9 @@ def _until(condition: Callable[[], bool], seconds: float = 60.0) -> None:
 
 @pytest.mark.timed
 def test_a_failover() -> None:
-    """When the primary dies, the queue continues on the standby, and runs every acknowledged task
-    (Q13, Q10).
+    """When the primary dies, the queue continues on the standby, and runs every acknowledged task.
+
+    See requirements Q13 and Q10.
     """
     if (why := Primary.missing()) is not None:
         pytest.skip(why)
@@ -111,8 +112,9 @@ def _settings(url: str) -> Counter[str]:
 
 @pytest.mark.parametrize("size", [1, 3])
 def test_a_pooler_that_shares_sessions(postgres: SqlServer, size: int) -> None:
-    """The backend rejects the pooler with advice, and leaves the shared sessions
-    unchanged (Q13).
+    """The backend rejects the pooler with advice, and leaves the shared sessions unchanged.
+
+    See requirement Q13.
     """
     with pgbouncer(postgres, "transaction", size) as url:
         before = _settings(url)

@@ -1,5 +1,6 @@
-"""When a database fails, the caller gets a typed error with advice, and loses no task (Q3,
-F2, F3).
+"""When a database fails, the caller gets a typed error with advice, and loses no task.
+
+See requirements Q3, F2 and F3.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ def test_the_migration(bare_url: str) -> None:
         Sql(bare_url)
 
 
-def test_migrations_at_once(bare_url: str) -> None:
+def test_concurrent_migrations(bare_url: str) -> None:
     """If several deployments migrate at the same time, the migration is applied once (Q3)."""
     found: list[object] = []
 
@@ -92,8 +93,9 @@ def test_the_command(
 
 
 def test_no_ddl_is_run_by_the_backend(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Outside the migration, the backend sends only SELECT, INSERT, UPDATE, DELETE and settings
-    (Q3).
+    """Outside the migration, the backend sends only SELECT, INSERT, UPDATE, DELETE and settings.
+
+    See requirement Q3.
     """
     driver = driver_of(url, str)
     connection = driver.connect()
@@ -187,8 +189,9 @@ def test_unreachable(url: str, tmp_path: Path) -> None:
 
 
 def test_a_server_that_crashes(own_server: SqlServer) -> None:
-    """Calls fail while the server is down, and no task is lost and no connection leaks
-    (Q10, F2).
+    """Calls fail while the server is down, and no task is lost and no connection leaks.
+
+    See requirements Q10 and F2.
     """
     url = own_server.new_schema()
     apply(driver_of(url, str))
@@ -215,8 +218,9 @@ def test_a_server_that_crashes(own_server: SqlServer) -> None:
 
 @pytest.mark.slow
 def test_a_server_that_crashes_under_load(own_server: SqlServer) -> None:
-    """Threads add and finish tasks during the crash, and each acknowledged change happens once
-    (Q10).
+    """Threads add and finish tasks during the crash, and each acknowledged change happens once.
+
+    See requirement Q10.
     """
     url = own_server.new_schema()
     apply(driver_of(url, str))
@@ -284,8 +288,9 @@ def test_an_interrupted_migration(mariadb: SqlServer) -> None:
 
 
 def test_rows_that_another_session_holds(server: SqlServer) -> None:
-    """A change times out with a clear error and has no effect, and claims skip the locked rows
-    (F2).
+    """A change times out with a clear error and has no effect, and claims skip the locked rows.
+
+    See requirement F2.
     """
     url = server.new_schema()
     driver = driver_of(url, str)
@@ -306,9 +311,10 @@ def test_rows_that_another_session_holds(server: SqlServer) -> None:
         worker.remove_task(held)
 
 
-def test_more_than_a_packet(mariadb: SqlServer) -> None:
-    """The server would close the connection, so the backend refuses the task before sending it
-    (D25).
+def test_a_task_larger_than_max_allowed_packet_is_refused(mariadb: SqlServer) -> None:
+    """The server would close the connection, so the backend refuses the task before sending it.
+
+    See requirement D25.
     """
     url = mariadb.new_schema()
     apply(driver_of(url, str))
@@ -331,9 +337,10 @@ def test_no_database_is_made_by_opening(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_things_in_place_of_a_database(tmp_path: Path) -> None:
-    """A directory, a text file or a missing parent at the database's path gives a clear
-    error (F3).
+def test_other_files_in_place_of_a_database(tmp_path: Path) -> None:
+    """A directory, a text file or a missing parent at the database's path gives a clear error.
+
+    See requirement F3.
     """
     (tmp_path / "text").write_text("no database\n" * 100)
     for name, kind in (
@@ -365,8 +372,9 @@ def test_a_full_disk(sqlite_url: str) -> None:
 
 
 def test_a_locked_database(sqlite_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """If another writer never commits, a write times out with a clear error, and reads work (F2,
-    Q10).
+    """If another writer never commits, a write times out with a clear error, and reads work.
+
+    See requirements F2 and Q10.
     """
     monkeypatch.setattr("lychgate.sql.sqlite.BUSY_MS", 50)
     with Sql(sqlite_url) as worker:
@@ -402,8 +410,9 @@ def test_a_driver_that_is_not_installed(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 def test_the_pool_is_bounded(make: MakeSql) -> None:
-    """A call that waits too long for a connection raises, and a failed call returns its
-    own (Q8).
+    """Waiting for a connection times out, and a call that fails releases its connection.
+
+    See requirement Q8.
     """
     worker = make(pool_size=2, stale_threshold=1e300)
     pool, lane = worker._pool, worker._pool._lanes[Lane.MAIN]

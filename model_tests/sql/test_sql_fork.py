@@ -83,8 +83,9 @@ def test_a_fork_waits_for_transactions(sqlite_url: str) -> None:
 
 
 def test_a_transaction_that_does_not_end(sqlite_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A child that inherits an open transaction gets an error, because it cannot trust the locks
-    (D23).
+    """A child that inherits an open transaction gets an error, because it cannot trust the locks.
+
+    See requirement D23.
     """
     monkeypatch.setattr("lychgate.sql.pool._FORK_WAIT_S", 0.01)
     with Sql(sqlite_url) as worker:

@@ -39,8 +39,9 @@ def engine(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> s
 
 
 def test_a_worker_is_paused_within_its_transaction(engine: str) -> None:
-    """Other workers' calls take effect before or after the paused one, and no schema is left (Q5,
-    D13).
+    """Other workers' calls take effect before or after the paused one, and no schema is left.
+
+    See requirements Q5 and D13.
     """
     before = schemas()
     assert main(["conform", engine, "--case", "L5-ADD-001", "--schedule", SCHEDULE]) == 0
@@ -59,7 +60,7 @@ def schemas() -> set[str]:
 _SCHEMAS = "SELECT schema_name FROM information_schema.schemata"
 
 
-@pytest.mark.skipif(strace_path() is None, reason="needs strace: install the package of that name")
+@pytest.mark.skipif(strace_path() is None, reason="strace is not installed: apt install strace")
 def test_the_result_of_a_commit_is_lost(engine: str, tmp_path: Path) -> None:
     """The error says that the outcome is unknown, and the next call gets a new connection (Q9)."""
     target = load_target(engine)

@@ -53,8 +53,9 @@ def migrate(path: Path) -> tuple[int, int]:
 
 
 def test_a_new_database_without_a_durable_name(tmp_path: Path, broken_sync: list[str]) -> None:
-    """The next migration creates the database again, because a second fsync would prove nothing
-    (D9, F2).
+    """The next migration creates the database again, because a second fsync would prove nothing.
+
+    See requirements D9 and F2.
     """
     path = tmp_path / "tasks.db"
     with pytest.raises(SqlError, match="kernel log") as failed:
@@ -70,8 +71,9 @@ def test_a_new_database_without_a_durable_name(tmp_path: Path, broken_sync: list
 
 
 def test_a_log_without_a_durable_name(tmp_path: Path, broken_sync: list[str]) -> None:
-    """The backend accepts no task while the log's name may be lost, and creates the log again (D22,
-    F2).
+    """The backend accepts no task while the log's name may be lost, and creates the log again.
+
+    See requirements D22 and F2.
     """
     path = tmp_path / "tasks.db"
     broken_sync.append("not yet")
@@ -109,8 +111,9 @@ def test_a_log_that_a_killed_process_left(tmp_path: Path) -> None:
 def test_every_connection_syncs_before_its_first_write(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The directory fsync comes when the log exists, and before the connection writes to
-    it (D22).
+    """The directory fsync comes when the log exists, and before the connection writes to it.
+
+    See requirement D22.
     """
     path = tmp_path / "tasks.db"
     migrate(path)
@@ -145,8 +148,9 @@ def test_a_database_of_others_is_left_in_place(tmp_path: Path) -> None:
 
 
 def test_a_new_database_is_marked_and_private(tmp_path: Path) -> None:
-    """Only the owner can read the database, and the files of a killed migration are
-    deleted (D27).
+    """Only the owner can read the database, and the files of a killed migration are deleted.
+
+    See requirement D27.
     """
     path = tmp_path / "tasks.db"
     for suffix in ("", "-journal", "-wal"):
@@ -171,8 +175,9 @@ def test_a_log_without_its_database(tmp_path: Path) -> None:
 def test_a_directory_that_another_process_holds(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The wait for the directory's lock times out with a clear error, and a later open works (D14,
-    F2).
+    """The wait for the directory's lock times out with a clear error, and a later open works.
+
+    See requirements D14 and F2.
     """
     path = tmp_path / "tasks.db"
     migrate(path)
@@ -196,8 +201,9 @@ def test_a_directory_that_is_gone(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("suffixes", [("",), ("-wal",), ("", "-wal", "-shm")])
 def test_files_that_are_deleted_while_in_use(tmp_path: Path, suffixes: tuple[str, ...]) -> None:
-    """A task that is acknowledged afterwards can be found again, or a call reports the
-    loss (F3).
+    """A task that is acknowledged afterwards can be found again, or a call reports the loss.
+
+    See requirement F3.
     """
     path = tmp_path / "tasks.db"
     apply(driver_of(url_of(path), str))

@@ -19,8 +19,9 @@ def _workers(url: str) -> int:
 
 
 def test_a_producer_keeps_nothing(url: str, make: MakeSql) -> None:
-    """A producer has no row in the workers' table and owns no task, so a worker can claim at once
-    (U10, Q4).
+    """A producer has no row in the workers' table and owns no task, so a worker can claim at once.
+
+    See requirements U10 and Q4.
     """
     with Sql(url) as web:
         now, due = web.add_task("now"), web.add_task("due", 1.0)

@@ -44,9 +44,10 @@ def shop(url: str) -> str:
     return url
 
 
-def test_both_or_neither(shop: str) -> None:
-    """The order and its task are committed or rolled back together, via connection or
-    cursor (Q12).
+def test_the_order_and_its_task_commit_together(shop: str) -> None:
+    """The order and its task are committed or rolled back together, via connection or cursor.
+
+    See requirement Q12.
     """
     with Queue(Sql(shop), registry=TASKS) as queue, closing(connect(shop)) as own:
         for number in range(4):
@@ -121,8 +122,9 @@ def test_other_backends_have_no_transactions() -> None:
 
 
 def test_under_asyncio(shop: str) -> None:
-    """`aio.Queue` accepts a blocking connection, and on PostgreSQL also an asyncio connection
-    (Q12).
+    """`aio.Queue` accepts a blocking connection, and on PostgreSQL also an asyncio connection.
+
+    See requirement Q12.
     """
 
     async def enqueue() -> None:

@@ -63,7 +63,9 @@ def test_the_archive_is_made_once(machine: Machine) -> None:
 
 
 @pytest.mark.parametrize(("script", "calls"), [(REFUSES, 1), (IGNORES, 1), (BREAKS, 2)])
-def test_a_java_that_cannot_is_asked_once(machine: Machine, script: str, calls: int) -> None:
+def test_a_java_without_archives_is_tried_only_once(
+    machine: Machine, script: str, calls: int
+) -> None:
     """This Java is too old, lacks the feature, or crashes on its own archive."""
     machine.runs(script)
     assert machine.find() is None

@@ -49,8 +49,9 @@ def test_ratio_is_the_median_of_the_rounds() -> None:
 def test_every_bench_measures(
     name: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Each benchmark reports ratios and the machine's description, and leaves no file behind (D14,
-    W9).
+    """Each benchmark reports ratios and the machine's description, and leaves no file behind.
+
+    See requirements D14 and W9.
     """
     assert dev(["bench", name, "--path", str(tmp_path), "--json", *SMALL]) == 0
     said = json.loads(capsys.readouterr().out)
@@ -133,9 +134,10 @@ def test_no_room(
     assert "smaller --size" in capsys.readouterr().err
 
 
-def test_made_stores_are_stores(tmp_path: Path) -> None:
-    """The benchmarks write their stores without the engine, and the engine can read them
-    (D8, W1).
+def test_the_engine_can_read_the_generated_stores(tmp_path: Path) -> None:
+    """The benchmarks write their stores without the engine, and the engine can read them.
+
+    See requirements D8 and W1.
     """
     write_dead(tmp_path / "dead", 120)
     with Disk(tmp_path / "dead") as disk:

@@ -102,8 +102,9 @@ def test_the_tables_of_a_database(tmp_path: Path) -> None:
 def test_a_damaged_record(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The suggested command finds the damage, and includes the prefix if that is not the default
-    (D33).
+    """The suggested command finds the damage, and includes the prefix if that is not the default.
+
+    See requirement D33.
     """
     store = tmp_path / "a store"
     with Disk(store, "shop ") as disk:

@@ -112,8 +112,9 @@ def test_show_prints_the_traceback(target: str, capsys: pytest.CaptureFixture[st
 
 
 def test_remove_and_purge(target: str, run: Run) -> None:
-    """`remove` deletes all records of an id, `purge` all that match, and a dry run deletes none
-    (D12, D26).
+    """`remove` deletes all records of an id, `purge` all that match, and a dry run deletes none.
+
+    See requirements D12 and D26.
     """
     add_dead(target, *"abcab")
     assert ids(run("remove", target, "a", "--dry-run")[1]) == ["a", "a"]
@@ -155,8 +156,9 @@ def test_reading_keeps_no_worker_waiting(target: str) -> None:
 def test_export_and_import_lose_nothing(
     target: str, run: Run, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Any id, text and payload survives both kinds of store, and a second import adds nothing (D25,
-    D30).
+    """Any id, text and payload survives both kinds of store, and a second import adds nothing.
+
+    See requirements D25 and D30.
     """
     with backend(target) as worker:
         deep = {"deep": [1, 2.5, None, "é"]}

@@ -163,8 +163,9 @@ codec = Days()
 def test_a_codec_of_the_program(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The command imports the codec from the working directory, and says so if it is
-    missing (U8).
+    """The command imports the codec from the working directory, and says so if it is missing.
+
+    See requirement U8.
     """
     (tmp_path / "bookings.py").write_text(SHOP, encoding="utf-8")
     monkeypatch.chdir(tmp_path)
@@ -258,8 +259,9 @@ def test_the_current_batch_is_finished(stop: type[BaseException]) -> None:
 
 @pytest.mark.parametrize("after", range(9))
 def test_killed_anywhere(target: str, after: int) -> None:
-    """After a kill before or after any call, each task is dead or waiting, and at worst
-    both (U4).
+    """After a kill before or after any call, each task is dead or waiting, and at worst both.
+
+    See requirement U4.
     """
     add_dead(target, "a", "b", "c")
     child = os.fork()
@@ -316,8 +318,9 @@ def test_an_interrupt_of_the_command(target: str) -> None:
 
 
 def test_what_cannot_be_removed_is_counted() -> None:
-    """Such a task is both waiting and dead, which the operator must know before trying again (U4,
-    F2).
+    """Such a task is both waiting and dead, which the operator must know before trying again.
+
+    See requirements U4 and F2.
     """
 
     class Stuck(Told):

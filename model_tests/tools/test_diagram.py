@@ -36,8 +36,9 @@ def test_arrows_from_most_places_become_one() -> None:
 
 
 def test_the_lock_is_taken_checked_and_given_back(capsys: pytest.CaptureFixture[str]) -> None:
-    """The diagram, which comes from TLC's own graph, has the steps of the specification (D10, D15,
-    D24).
+    """The diagram, which comes from TLC's own graph, has the steps of the specification.
+
+    See requirements D10, D15 and D24.
     """
     assert dev(["diagram", "lock", "--json"]) == 0
     (drawn,) = json.loads(capsys.readouterr().out)
@@ -68,7 +69,7 @@ def test_the_pictures_of_the_docs_are_of_this_spec() -> None:
         assert diagram.digest_in(svg) == diagram.digest(drawn), "./dev diagram --format svg"
 
 
-@pytest.mark.skipif(shutil.which("dot") is None, reason="no `dot` on PATH: install graphviz")
+@pytest.mark.skipif(shutil.which("dot") is None, reason="`dot` needs the package graphviz")
 def test_a_picture_carries_what_it_was_drawn_from() -> None:
     """The picture contains no comment of Graphviz, because that would differ between versions."""
     drawn = Drawn("small", "a test", "None", ("idle",), (("idle", "busy", ("Call",)),))

@@ -95,8 +95,9 @@ def test_kinds_of_file_systems(kind: str, options: str, state: str) -> None:
 
 
 def test_mountinfo() -> None:
-    """The parser handles both lists of options, escaped spaces, optional fields and other lines
-    (F1).
+    """The parser handles both lists of options, escaped spaces, optional fields and other lines.
+
+    See requirement F1.
     """
     lines = [
         "36 35 98:0 /mnt1 /a\\040b rw,noatime master:1 - ext3 /dev/root rw,errors=continue\n",
@@ -108,7 +109,7 @@ def test_mountinfo() -> None:
     assert (second.point, second.kind) == ("/c", "tmpfs")
 
 
-@pytest.mark.skipif(not os.path.exists("/proc/self/mountinfo"), reason="Linux only")
+@pytest.mark.skipif(not os.path.exists("/proc/self/mountinfo"), reason="only Linux has this file")
 def test_mount_of_this_directory(tmp_path: Path) -> None:
     """The mount that is found contains the directory (F1)."""
     mount = mount_of(str(tmp_path))
@@ -128,8 +129,9 @@ def test_verdict(states: tuple[str, ...], code: int) -> None:
 
 
 def test_a_store_in_use(tmp_path: Path) -> None:
-    """The doctor reports sizes, the dirty flag and owned WAL files without taking any
-    lock (D33).
+    """The doctor reports sizes, the dirty flag and owned WAL files without taking any lock.
+
+    See requirement D33.
     """
     with Disk(tmp_path, "a-") as disk:
         disk.add_task({"n": 1})
@@ -141,10 +143,11 @@ def test_a_store_in_use(tmp_path: Path) -> None:
             assert "no owner" not in check.text
 
 
-@pytest.mark.skipif(not os.path.exists("/proc/locks"), reason="Linux only")
+@pytest.mark.skipif(not os.path.exists("/proc/locks"), reason="only Linux has this file")
 def test_leftovers(tmp_path: Path) -> None:
-    """The doctor reports a temporary file, orphaned logs, foreign files and a dirty flag
-    (D18, W2).
+    """The doctor reports a temporary file, orphaned logs, foreign files and a dirty flag.
+
+    See requirements D18 and W2.
     """
     with Disk(tmp_path) as disk:
         disk.add_task({"n": 1})
@@ -158,7 +161,7 @@ def test_leftovers(tmp_path: Path) -> None:
     assert "notes.txt" in found["other files"].text
 
 
-@pytest.mark.skipif(not os.path.exists("/proc/locks"), reason="Linux only")
+@pytest.mark.skipif(not os.path.exists("/proc/locks"), reason="only Linux has this file")
 def test_a_store_under_change(tmp_path: Path) -> None:
     """While a worker holds the lock, its temporary file is not reported as a leftover (D13)."""
     with Disk(tmp_path):
@@ -170,8 +173,9 @@ def test_a_store_under_change(tmp_path: Path) -> None:
 
 
 def test_things_in_the_place_of_files(tmp_path: Path) -> None:
-    """A directory or a dangling link in place of a file fails, and a missing lock file
-    warns (F3).
+    """A directory or a dangling link in place of a file fails, and a missing lock file warns.
+
+    See requirement F3.
     """
     (tmp_path / "x-dead_tasks-0").mkdir()
     (tmp_path / "y-dead_tasks.lock").symlink_to("nowhere")

@@ -89,7 +89,7 @@ def test_the_engine_survives_the_same_run(mutant: EngineMutant) -> None:
     assert not control(mutant)
 
 
-def test_there_are_many_and_every_one_says_what_it_breaks() -> None:
+def test_every_mutant_says_what_it_breaks() -> None:
     """There are at least 60 mutants. Each has a unique name, and cites a requirement."""
     names = [mutant.name for mutant in MUTANTS]
     assert len(names) >= 60 and len(set(names)) == len(names)
@@ -115,8 +115,9 @@ def test_every_negative_model_of_a_store_has_its_mutant() -> None:
 
 
 def test_no_mutant_writes_the_initial_files() -> None:
-    """Initial files are cached, so a later run would blame the real engine for the mutant's loss
-    (D20).
+    """Initial files are cached, so a later run would blame the real engine for the mutant's loss.
+
+    See requirement D20.
     """
     find_start.cache_clear()
     with injected(find_mutant("repair-too-far")):
@@ -159,7 +160,7 @@ def test_an_outdated_mutant_is_an_error(edit: Edit, text: str) -> None:
         find_mutant("nobody")
 
 
-def test_a_kill_is_shrunk_and_replayed() -> None:
+def test_the_run_that_catches_a_mutant_is_shrunk_and_replayed() -> None:
     """The finding shrinks to the smallest run, and one command replays it."""
     kill = shrunk(led(find_mutant("no-fsync-data")))
     assert kill.finding is not None

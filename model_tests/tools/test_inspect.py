@@ -1,5 +1,6 @@
-"""`lychgate inspect` explains every file, including damaged ones, and never writes (L4,
-L15, F3).
+"""`lychgate inspect` explains every file, including damaged ones, and never writes.
+
+See requirements L4, L15 and F3.
 """
 
 from __future__ import annotations
@@ -54,8 +55,9 @@ def test_every_kind_of_record(tmp_path: Path) -> None:
 
 
 def test_cut_and_flipped_everywhere(tmp_path: Path) -> None:
-    """After any truncation or flipped byte, the command shows where the damage is and what follows
-    (L4).
+    """After any truncation or flipped byte, the command shows where the damage is and what follows.
+
+    See requirement L4.
     """
     data = made(SCRIPT, WIDE)[SEGMENT]
     path = tmp_path / Path(SEGMENT).name
@@ -76,8 +78,9 @@ def test_cut_and_flipped_everywhere(tmp_path: Path) -> None:
 
 
 def test_json_and_codes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """The exit code is 1 for damage and 3 for a missing file, and --as names a renamed
-    file (L15).
+    """The exit code is 1 for damage and 3 for a missing file, and --as names a renamed file.
+
+    See requirement L15.
     """
     path = tmp_path / "copy"
     path.write_bytes(made(SCRIPT, WIDE)[SEGMENT] + b"torn")
@@ -97,8 +100,9 @@ def test_json_and_codes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> N
 
 
 def test_files_of_the_disk_backend(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """The command explains the WAL, the dead-letter file and the lock file, and reports bad lines
-    (D8, D16, W1).
+    """The command explains the WAL, the dead-letter file and the lock file, and reports bad lines.
+
+    See requirements D8, D16 and W1.
     """
     with Disk(tmp_path, fsync_frequency=0) as disk:
         key = disk.add_task({"n": 1})

@@ -50,8 +50,9 @@ LOG: list[Entry] = [
 
 
 def test_windows_end_at_flushes_and_begin_at_the_first_mark() -> None:
-    """A write is durable only if a flush follows it, even if it was made before the program began
-    (F1).
+    """A write is durable only if a flush follows it, even if it was made before the program began.
+
+    See requirement F1.
     """
     first, second = windows(LOG)
     assert (first.durable, [w.offset // BLOCK_BYTES for w in first.writes]) == (1, [1, 2, 3])
@@ -84,8 +85,9 @@ def test_a_small_window_is_tried_completely() -> None:
 
 
 def test_a_large_window_is_bounded_and_the_bound_is_seeded() -> None:
-    """The sample has all prefixes, each write alone and left out, and seeded random
-    subsets (F1).
+    """The sample has all prefixes, each write alone and left out, and seeded random subsets.
+
+    See requirement F1.
     """
     large = window(20)
     tried = [[{p.write for p in kept} for kept in it] for it in rounds(large, WriteBounds(seed=3))]

@@ -103,7 +103,7 @@ def test_a_driver_that_fails_is_not_measured_or_a_tool_error(
     assert "it broke" in (captured.out if code == 2 else captured.err)
 
 
-def test_a_machine_without_the_means_says_which(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_missing_prerequisite_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     """Before it starts, the command checks for root and for the mkfs program."""
     monkeypatch.setattr(jobs, "_may_mount", lambda: False)
     assert "root" in jobs.missing(FILE_SYSTEMS["ext4"]) or "Linux" in jobs.missing(
@@ -151,7 +151,7 @@ def test_an_image_that_cannot_be_mounted_is_outside_every_model(
     assert "OUTSIDE any" in capsys.readouterr().out
 
 
-def test_a_sync_that_returned_binds_earlier_images_too() -> None:
+def test_a_sync_that_returned_forbids_earlier_states() -> None:
     """The same state may be allowed before an fsync has returned, and forbidden afterwards (F1)."""
     litmus = next(one for one in LITMUS if one.name == "append-fsync")
     # The state is then outside both its own model and the portable one.

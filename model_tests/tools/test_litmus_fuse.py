@@ -27,8 +27,9 @@ def at(offset: int, size: int, data: bytes = b"") -> bytes:
 
 
 def test_the_kernel_gets_what_it_needs_to_mount_a_file() -> None:
-    """The server reports its version and a regular file, and opens that file without a
-    cache (F1).
+    """The server reports its version and a regular file, and opens that file without a cache.
+
+    See requirement F1.
     """
     server = BlockServer(SIZE)
     error, init = ask(server, INIT, struct.pack("<IIII", 7, 45, 0, 0))
@@ -51,8 +52,9 @@ def test_an_unknown_request_is_refused_and_forget_gets_no_reply() -> None:
 
 
 def test_an_unwritten_disk_has_stale_bytes_and_sectors_are_independent() -> None:
-    """Unwritten blocks contain stale bytes, and a short write leaves its neighbours
-    unchanged (F1).
+    """Unwritten blocks contain stale bytes, and a short write leaves its neighbours unchanged.
+
+    See requirement F1.
     """
     server = BlockServer(SIZE)
     assert ask(server, READ, at(100, 8)) == (0, OLD[:8])
@@ -76,8 +78,9 @@ def test_the_log_has_writes_flushes_and_marks_in_order() -> None:
 
 
 def test_states_are_kept_and_put_back() -> None:
-    """`use` discards later writes, `load` puts blocks on top, and `under` puts blocks
-    beneath (F1).
+    """`use` discards later writes, `load` puts blocks on top, and `under` puts blocks beneath.
+
+    See requirement F1.
     """
     server = BlockServer(SIZE)
     one, two = b"1" * BLOCK_BYTES, b"2" * BLOCK_BYTES

@@ -23,15 +23,17 @@ def test_the_tables_are_up_to_date() -> None:
 
 
 def test_the_page_is_made_of_its_data() -> None:
-    """docs/litmus.md is rendered from the measurements, for every program that the handbook cites
-    (F1).
+    """docs/litmus.md is rendered from the measurements, for every program that the handbook cites.
+
+    See requirement F1.
     """
     assert (DOCS / "litmus.md").read_text(encoding="utf-8") == page.render(MEASURED, PROGRAMS)
 
 
 def test_every_expected_state_is_possible() -> None:
-    """If a program could never meet its expectation, the table would call every file system broken
-    (F1).
+    """If a program could never meet its expectation, the table would call every file system broken.
+
+    See requirement F1.
     """
     programs = {litmus.name: litmus for litmus in LITMUS}
     for _, expectations in GROUPS:

@@ -44,8 +44,9 @@ def shop(tmp_path: Path) -> Iterator[Shop]:
     ],
 )
 def test_a_web_server_and_a_worker(shop: Shop, module: str, needs: str, store: str) -> None:
-    """The worker runs each task that the server has acknowledged, and both stop on SIGTERM (U10,
-    U18, Q12).
+    """The worker runs each task that the server has acknowledged, and both stop on SIGTERM.
+
+    See requirements U10, U18 and Q12.
     """
     for package in needs.split():
         if importlib.util.find_spec(package) is None:

@@ -33,8 +33,9 @@ def test_a_workload_is_explored(capsys: pytest.CaptureFixture[str]) -> None:
 
 @pytest.mark.slow
 def test_a_mutant_is_explored_in_place_of_the_engine(capsys: pytest.CaptureFixture[str]) -> None:
-    """The mutant violates a guarantee in a workload that the real engine passes, even with a kill
-    (D10).
+    """The mutant violates a guarantee in a workload that the real engine passes, even with a kill.
+
+    See requirement D10.
     """
     arguments = ["explore", "--workload", "new;0;add:a"]
     assert main([*arguments, "--mutant", "no-fsync-data"]) == ExitCode.SHORT
@@ -46,8 +47,9 @@ def test_a_mutant_is_explored_in_place_of_the_engine(capsys: pytest.CaptureFixtu
 def test_a_violation_ends_with_the_command_that_shows_it(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """A disk that ignores flushes loses a task, and the plan alone is enough to replay
-    that (F1).
+    """A disk that ignores flushes loses a task, and the plan alone is enough to replay that.
+
+    See requirement F1.
     """
     arguments = ["explore", "--workload", "new;0;task:t,sync", "--custom-model", "xfs+lying"]
     assert main([*arguments, "--json"]) == ExitCode.SHORT
@@ -110,8 +112,9 @@ def test_what_does_not_exist_is_one_line(
 
 @pytest.mark.slow
 def test_mutants_are_listed_in_a_table(capsys: pytest.CaptureFixture[str]) -> None:
-    """The table shows each mutant's requirement, the check that caught it, and its replay (D11,
-    W3).
+    """The table shows each mutant's requirement, and the JSON has a command that replays it.
+
+    See requirements D11 and W3.
     """
     names = ["no-tail-repair", "no-wal-fsync"]
     assert main(["mutants", "engine", *names, "--quick"]) == ExitCode.OK

@@ -75,8 +75,9 @@ def test_every_initial_state_survives_every_crash(start: str) -> None:
     ids=lambda part: part.name,
 )
 def test_the_first_workloads_of_every_part(part: CampaignPart) -> None:
-    """This is a sample of what `./dev explore` runs (D17, D29, D32, D34, W3, W5, W9, U3,
-    U4, F2).
+    """This is a sample of what `./dev explore` runs.
+
+    See requirements D17, D29, D32, D34, W3, W5, W9, U3, U4 and F2.
     """
     many = (
         part.bounds.kills or part.bounds.depth > 1 or part.faults != () or part.shapes != ((1,),)
@@ -98,16 +99,18 @@ def test_the_first_workloads_of_every_part(part: CampaignPart) -> None:
     ("workload", "states"), [("two;0;add:a|remove:p", 50), ("two;0;add:a/remove:p", 300)]
 )
 def test_all_schedules_with_one_preemption(workload: str, states: int) -> None:
-    """Threads have fewer schedules than processes, because they do not poll for the lock (D13, D15,
-    D31).
+    """Threads have fewer schedules than processes, because they do not poll for the lock.
+
+    See requirements D13, D15 and D31.
     """
     totals = explored(SimulatedEngine(), workload, ExplorerBounds(1)).totals
     assert not totals.findings and totals.states > states
 
 
 def test_handoff_and_retry_never_lose_a_task() -> None:
-    """In both directions, the task is added to one store before it is removed from the other (U3,
-    U4).
+    """In both directions, the task is added to one store before it is removed from the other.
+
+    See requirements U3 and U4.
     """
     totals = explored(SimulatedEngine(), "two;0;task:t,giveup:t,retry:p,done:u").totals
     assert not totals.findings and totals.images > 300
@@ -275,8 +278,9 @@ def test_images_give_the_same_on_real_files(tmp_path: Path) -> None:
 
 
 def test_a_deleted_lock_file_leaves_a_race_that_the_simulator_shows() -> None:
-    """The inode check protects only later callers, and not one that already holds the
-    lock (D24).
+    """The inode check protects only later callers, and not one that already holds the lock.
+
+    See requirement D24.
     """
     bounds = ExplorerBounds(2, stop_at="removed-came-back")
     found = findings(SimulatedEngine(), "clean;0;remove:p|unlock-file/list", bounds)
@@ -289,16 +293,18 @@ def test_a_lock_file_lost_while_nobody_holds_it_does_no_harm() -> None:
 
 
 def test_a_deleted_wal_takes_nothing_that_is_acknowledged_later() -> None:
-    """The next fsync notices the deletion, and every later crash state contains the new
-    task (D37).
+    """The next fsync notices the deletion, and every later crash state contains the new task.
+
+    See requirement D37.
     """
     for work in ("task:t,lose-wal,task:u,pending", "task:t,lose-wal,done:t,sync,task:u"):
         assert not findings(SimulatedEngine(), f"new;0;{work}", ExplorerBounds(1))
 
 
 def test_a_fork_copies_memory() -> None:
-    """The child knows the tasks that its parent had at the fork, and none that come later (D23,
-    W13).
+    """The child knows the tasks that its parent had at the fork, and none that come later.
+
+    See requirements D23 and W13.
     """
     run = SimulatedRun(SimulatedEngine(), RunPlan(parse_workload("two;0;fork,task:t,pending")))
     while run.enabled():

@@ -77,8 +77,9 @@ def test_a_forked_child_shares_the_lock_until_all_copies_are_closed() -> None:
 
 
 def test_a_child_that_closes_at_fork_holds_nothing() -> None:
-    """By default, a simulated child closes its inherited descriptors, as the real port does (D23,
-    W13).
+    """By default, a simulated child closes its inherited descriptors, as the real port does.
+
+    See requirements D23 and W13.
     """
     world = machine(lock=b"")
     parent = SimFs(world)
@@ -237,8 +238,9 @@ def test_a_failed_fsync_may_revert_the_cache() -> None:
 
 
 def test_processes_never_draw_the_same_bytes() -> None:
-    """Each process gets different bytes, but every run of the simulation gets the same
-    ones (W4).
+    """Each process gets different bytes, but every run of the simulation gets the same ones.
+
+    See requirement W4.
     """
     drawn = set()
     for boot in ("boot-1", "boot-2"):

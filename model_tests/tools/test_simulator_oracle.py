@@ -128,8 +128,9 @@ def test_a_definite_failure_must_not_be_seen() -> None:
 
 
 def test_absent_after_a_failed_add_stays_absent() -> None:
-    """A power cut may lose a record that a read has shown, but may not reveal one that it has not
-    (D29, D34).
+    """A power cut may lose a record that a read has shown, but may not reveal one that it has not.
+
+    See requirements D29 and D34.
     """
     model = oracle()
     add(model, A, MAYBE)
@@ -230,8 +231,9 @@ def test_a_call_past_due_makes_the_batch_durable() -> None:
 
 
 def test_a_replaced_task_shows_its_last_version() -> None:
-    """The store may show the last acknowledged version, or any later one that may have happened
-    (U2, W12).
+    """The store may show the last acknowledged version, or any later one that may have happened.
+
+    See requirements U2 and W12.
     """
     model = oracle()
     task(model, 11)
@@ -262,7 +264,7 @@ def test_a_worker_must_show_only_its_own_tasks() -> None:
     assert model.check_tasks([], False, frozenset(("t",)), OPEN_END)
 
 
-def test_a_task_on_its_way_is_in_one_of_the_stores() -> None:
+def test_a_task_in_a_handoff_is_in_one_of_the_stores() -> None:
     """The oracle checks this whatever the order of the calls was (U3, U4)."""
     model = oracle()
     model.finish(model.start_done("u", handoff=True), ACKED)

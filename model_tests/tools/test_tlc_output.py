@@ -58,12 +58,12 @@ def test_a_pass_and_its_numbers() -> None:
         ("liveness checked where none is declared", TEMPORAL + FINISHED + COMPLETED + STATS, False),
     ],
 )
-def test_false_greens(why: str, text: str, liveness: bool) -> None:
+def test_misleading_output_is_not_a_pass(why: str, text: str, liveness: bool) -> None:
     """TLC has printed each of these with exit code 0, or it would be easy to overlook."""
     assert verdict(text, 0, liveness).outcome == "error", why
 
 
-def test_violation_with_exit_code_zero_is_no_verdict() -> None:
+def test_a_violation_with_exit_code_zero_is_an_error() -> None:
     """With -continue, TLC reports violations and still exits with 0, so we trust neither."""
     got = verdict(INVARIANT + FIRST + COMPLETED + STATS, 0)
     assert (got.outcome, got.kind) == ("error", "verdict")
@@ -122,7 +122,7 @@ def test_deadlock() -> None:
     assert verdict(text + FIRST + LEFT, 11).said == "violates Deadlock"
 
 
-def test_a_violation_without_a_trace_is_no_verdict() -> None:
+def test_a_violation_without_a_trace_is_an_error() -> None:
     assert verdict(INVARIANT + LEFT, 12).outcome == "error"
 
 

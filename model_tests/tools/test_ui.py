@@ -32,7 +32,7 @@ def test_narrow_terminals_get_blocks(columns: int) -> None:
         assert "DeadTasks\n  TLC says: violates\n    Mutex\n  distinct:\n    1,234,567\n" in text
 
 
-def test_text_of_any_kind_is_only_shown() -> None:
+def test_control_characters_are_escaped() -> None:
     """Control characters and lone surrogates are escaped, and other text stays unchanged."""
     assert ui.plain("é a\n\x1b[31m\ud800") == "é a\\n\\x1b[31m\\ud800"
 
