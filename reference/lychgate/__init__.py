@@ -1,4 +1,4 @@
-"""lychgate: crash-safe deferred tasks and a dead-letter store on plain files.
+"""lychgate stores deferred tasks and dead tasks so that they survive a crash.
 
     from lychgate import Queue, configure, task
 
@@ -9,8 +9,9 @@
         queue.enqueue(send, "ada@example.org")
         queue.run()
 
-`Disk` and `Sql` are the backends by themselves; `lychgate.aio` has the same names for asyncio.
-Import from these two only: the modules inside may change. To read them, follow a task down:
+`Disk` and `Sql` also work without a queue, and `lychgate.aio` has the same names for asyncio.
+Import only from `lychgate` and `lychgate.aio`, because the modules inside may change. To read the
+code, follow a task from the top down:
 
     queue/       runs tasks when they are due, retries failures, dead-letters what keeps failing
     backend.py   is the interface between the queue and any backend
@@ -131,4 +132,4 @@ __all__ = [
 for _name in __all__:
     _public = globals()[_name]
     if isinstance(_public, type):
-        _public.__module__ = __name__  # what prints or pickles a class must not know our files
+        _public.__module__ = __name__  # A printed or pickled name must not depend on our layout.

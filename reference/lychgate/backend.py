@@ -1,7 +1,7 @@
-"""What a backend is: an object with seven methods, which stores tasks and does nothing else.
+"""A backend is an object with seven methods, which stores tasks and does nothing else.
 
-Any object with these methods will do, and nothing is inherited (D2). A backend never schedules,
-never retries and owns no timer (D1). Times are seconds since the Unix epoch.
+Any object with these methods will do, and it need not inherit from anything (D2). A backend never
+schedules, never retries and owns no timer (D1). Times are seconds since the Unix epoch.
 
 A queue also calls these methods if a backend has them:
 
@@ -25,7 +25,7 @@ from lychgate.errors import ConfigError, LychgateError
 from lychgate.records import DeadTask
 
 PendingTask = tuple[str, object, float | None]
-"""The id of a task, its value, and the time at which it is due, or None if that is at once."""
+"""This tuple has the id of a task, its value, and its due time, which is None for "at once"."""
 
 UNREAD = object()
 """This stands for the value of a task that the backend has not decoded."""
@@ -39,20 +39,20 @@ def is_running(value: object) -> bool:
 
 
 class Depth(NamedTuple):
-    """How many tasks are stored and not yet done."""
+    """Says how many tasks are stored and not yet done."""
 
     waiting: int
-    """This counts all of them, including those that run and those that are not yet due."""
+    """This counts all stored tasks, including those that are running or are not yet due."""
 
     due: int
-    """This counts those that are due or run."""
+    """This counts the tasks that are due or running."""
 
     oldest_s: float | None
     """A due task that no worker runs has waited at most this long. None means that none waits."""
 
 
 class Backend(Protocol):
-    """The seven required methods."""
+    """Lists the seven methods that a queue needs. `lychgate.Disk` describes them in detail."""
 
     def add_task(
         self, task: object, publish_at: float | None = None, task_id: str | None = None
@@ -60,7 +60,7 @@ class Backend(Protocol):
         """Store a task and return its id. If the id is known, replace its task."""
 
     def remove_task(self, task_id: str) -> None:
-        """Forget a task. An unknown id is no error."""
+        """Remove a task. An unknown id is not an error."""
 
     def pending_tasks(self) -> list[PendingTask]:
         """Return the tasks of this process, with `Undecodable` for a value that is unreadable."""
@@ -82,7 +82,7 @@ class Backend(Protocol):
 
 @runtime_checkable
 class SharedBackend(Backend, Protocol):
-    """A backend that passes tasks from producers, which only enqueue, to workers, which run them.
+    """Passes tasks from producers, which only enqueue, to workers, which run them.
 
     A queue uses these methods only if the backend has all of them. `Disk` is the example.
     """
@@ -98,8 +98,8 @@ class SharedBackend(Backend, Protocol):
     def adopt_tasks(self, until: float = ..., added_before: float = ...) -> list[PendingTask]:
         """Take over the oldest group of tasks that no living worker holds, and return them.
 
-        A task that is due after `until` comes as UNREAD. A group is adopted only if it began
-        before `added_before`.
+        A task that is due after `until` has UNREAD in place of its value. A group is adopted only
+        if its first task was added before `added_before`.
         """
 
     def read_tasks(self, task_ids: list[str]) -> list[PendingTask]:
@@ -110,7 +110,7 @@ class SharedBackend(Backend, Protocol):
 
 
 class AsyncBackend(Protocol):
-    """The seven methods as coroutines, for `lychgate.aio`."""
+    """Lists the seven methods of `Backend` as coroutines, for `lychgate.aio`."""
 
     async def add_task(
         self, task: object, publish_at: float | None = None, task_id: str | None = None
@@ -134,7 +134,7 @@ class AsyncBackend(Protocol):
 
 
 class ClaimLost(LychgateError):
-    """Another worker owns the task by now, so nothing was changed (Q6)."""
+    """Another worker owns the task by now, so nothing was changed. Leave the task to it (Q6)."""
 
 
 REQUIRED = tuple(name for name in vars(Backend) if not name.startswith("_"))

@@ -1,4 +1,4 @@
-"""The port through which the queue reads the time, and gets random numbers and its process id.
+"""The queue reads the time through this port, and gets random numbers and its process id from it.
 
 Due times outlive a process, so they are times of the wall clock. Every wait inside a process uses
 the monotonic clock, so that an operator who sets the wall clock back makes no wait longer (U11).
@@ -30,7 +30,7 @@ class Clock(Protocol):
 
 
 class SystemClock:
-    """The clocks of the operating system."""
+    """Uses the clocks and the random numbers of the operating system."""
 
     def now(self) -> float:
         return time.time()

@@ -1,10 +1,10 @@
-"""`configure`: the one entry that chooses a backend (D5).
+"""`configure` chooses a backend by its name, and checks the names of its options (D5).
 
     configure("disk", path="storage", prefix="deferred-", fsync_frequency=0.5)
     configure("sql", url="sqlite:///tasks.db")
-    configure(None)                  # stores nothing, and takes the options of any other
+    configure(None)                  # This stores nothing, and accepts any options.
 
-That a store is made of two files is nobody's business: there is no option for one of them.
+The log and the dead-letter file share all options, because callers see them as one store.
 """
 
 from __future__ import annotations
@@ -34,20 +34,22 @@ _OPTIONS: Mapping[object, tuple[str, ...]] = {
 
 
 def checked(backend: object, options: Mapping[str, object]) -> None:
-    """Raise ConfigError for a backend or an option that there is not."""
+    """Raise ConfigError if the backend or one of the options does not exist."""
     if backend is None:
         return
     known = _OPTIONS.get(backend) if isinstance(backend, str) else None
     if known is None:
-        names = ", ".join(repr(name) for name in _OPTIONS)  # not `backend`: it may be a URL (Q14)
+        # The message does not repeat `backend`, which may be a URL with a password (Q14).
+        names = ", ".join(repr(name) for name in _OPTIONS)
         raise ConfigError(f"there is no such backend; choose {names} or None")
     unknown = [name for name in options if name not in known]
     if unknown:
         raise ConfigError(
             f"{backend!r} has no option {', '.join(unknown)}; its options are {', '.join(known)}"
         )
-    if ":/" in str(options.get("path", "")):  # else the error of a system call shows it (Q14)
-        raise ConfigError("path is a directory; for a database use configure('sql', url=…)")
+    # A failed system call would show such a URL, with its password, as a file name (Q14).
+    if ":/" in str(options.get("path", "")):
+        raise ConfigError("path must be a directory; for a database, use configure('sql', url=…)")
     if backend == "sql" and "url" not in options:
         raise ConfigError("'sql' needs url, such as sqlite:///tasks.db or postgresql://host/name")
 
@@ -69,7 +71,11 @@ def configure(backend: str | None = "disk", **options: Any) -> Disk | Sql | Nil:
 
 
 def configure(backend: str | None = "disk", **options: Any) -> Disk | Sql | Nil:
-    """Open the backend of that name. Raises ConfigError, StorageError, SqlError, SchemaError."""
+    """Open a backend: "disk" returns a `Disk`, "sql" an `Sql`, and None a `Nil`.
+
+    `options` are those of that class. Raises ConfigError for an unknown name or an invalid option,
+    StorageError or SqlError if the store cannot be opened, and SchemaError if tables are missing.
+    """
     checked(backend, options)
     if backend == "sql":
         return Sql(**options)

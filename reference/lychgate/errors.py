@@ -1,8 +1,8 @@
-"""Every error that the engine raises on purpose. One root, a remedy in each message.
+"""The errors that the engine raises on purpose share one root, and each message says what to do.
 
-`definite` is the one thing that a caller must know after a failure:
-  * True: nothing happened; the call may be repeated as it is.
-  * False: it may have happened; a caller that repeats it must allow for a duplicate (D17, D19).
+After a failure, a caller needs to know `definite`. If it is True, the call has had no effect, and
+may be repeated as it is. If it is False, the change may have happened, so a caller that repeats the
+call must allow for a duplicate (D17, D19).
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import errno as _errno
 
 
 class LychgateError(Exception):
-    """The root of all errors of this package."""
+    """All errors of lychgate derive from this one. `definite` means that nothing was changed."""
 
     definite: bool = True
 
@@ -22,30 +22,30 @@ def had_no_effect(error: BaseException) -> bool:
 
 
 class ConfigError(LychgateError, ValueError):
-    """An option has a value that cannot be meant; nothing was opened."""
+    """An option or a declaration is invalid, and nothing was changed. Correct it."""
 
 
 class UnsupportedPlatform(LychgateError):
-    """The engine cannot give its guarantees on this system (F1)."""
+    """The system lacks `flock` or the fsync of directories. Use Linux, macOS or a BSD (F1)."""
 
 
 class ClosedError(LychgateError):
-    """The backend was closed; open a new one."""
+    """The backend was closed. Open a new one."""
 
 
 class Refused(LychgateError, ValueError):
-    """The task or record cannot be stored (too large, not encodable); nothing was written (D25)."""
+    """An argument is invalid, too large or not encodable. Nothing was written; change it (D25)."""
 
 
 class DeadTasksLockTimeout(LychgateError, TimeoutError):
-    """The dead-task store stayed locked for the whole waiting time; it is unchanged (D14)."""
+    """The dead-letter store stayed locked for 5 s. Nothing was changed, so call again (D14)."""
 
 
 class StorageError(LychgateError, OSError):
-    """A call on the file system failed (F2).
+    """A system call on the store's files has failed (F2).
 
-    `action` says what was being done, `errno` the system's reason, `filename` the file, and
-    `definite` says whether the operation may have taken effect all the same.
+    `action` says what the engine was doing, `errno` is the system's reason, and `filename` is the
+    file. If `definite` is False, the change may have been made although the call has failed.
     """
 
     def __init__(self, action: str, cause: OSError, path: str, definite: bool) -> None:
@@ -53,11 +53,15 @@ class StorageError(LychgateError, OSError):
         what = "nothing was changed" if definite else "the change may or may not have happened"
         remedy = _REMEDIES.get(code, "fix the cause and call again")
         self._reason = cause.strerror or str(cause)
-        super().__init__(code, f"{self._reason} in {action}: {what}; {remedy}", path)
+        where = f" at {path!r}" if path else ""
+        super().__init__(code, f"{action} failed{where} ({self._reason}): {what}; {remedy}", path)
         self.action = action
         self.definite = definite
 
-    def __reduce__(self) -> tuple[object, ...]:  # to travel between processes
+    def __str__(self) -> str:
+        return str(self.strerror)  # OSError would add the number, and name the file a second time.
+
+    def __reduce__(self) -> tuple[object, ...]:  # The error must survive pickling.
         cause = OSError(self.errno, self._reason)
         return type(self), (self.action, cause, self.filename, self.definite)
 
@@ -70,13 +74,13 @@ _REMEDIES = {
     _errno.EACCES: "give this user access to the path and call again",
     _errno.EPERM: "remove what another user put there, or give it to this user (chown)",
     _errno.EROFS: "make the file system writable and call again",
-    _errno.EIO: "look at the kernel log: the device failed; acknowledged records are kept",
-    _errno.ENOENT: "make the directory again, or open the backend anew",
+    _errno.EIO: "look for a failed device in the kernel log; acknowledged records are kept",
+    _errno.ENOENT: "create the directory again, or open a new backend",
     _errno.ESTALE: "call again, and keep clean-up jobs and other programs out of the directory",
     _errno.EDEADLK: "let a signal handler set a flag, or call from another thread",
-    _errno.ENOTDIR: "a file stands where a directory belongs: move it away",
-    _errno.EISDIR: "a directory stands where a file belongs: move it away",
-    _errno.ELOOP: "a symlink stands where a file belongs: move it away, or make it as this user",
+    _errno.ENOTDIR: "a file is in the place of a directory, so move it away or choose another path",
+    _errno.EISDIR: "a directory is in the place of a file, so move it away",
+    _errno.ELOOP: "a symlink is in the place of a file, so move it away or create it as this user",
     _errno.EMLINK: "remove the other name, or put a copy in the file's place",
-    _errno.ENXIO: "a FIFO, socket or device stands where a file belongs: move it away",
+    _errno.ENXIO: "a FIFO, socket or device is in the place of a file, so move it away",
 }

@@ -1,11 +1,11 @@
-"""Task ids that never repeat (W4).
+"""Makes task ids that never repeat (W4). An id has two parts:
 
     {microseconds, 20 digits}-{16 hex digits}
 
-The first part is Lamport's clock. It is above the wall clock, above every id made here before, and
-above the id of every adopted task, so it grows even when a clock goes backward. The second part is
-random: two containers may have the same process id and the same clock on one volume, and a forked
-child has its parent's clock.
+The first part is a Lamport clock. It is at least the wall clock, and greater than that of every id
+made or adopted here before, so it grows even when the wall clock is set back. The second part is
+random, because two containers on one volume may have the same process id and the same clock, and
+because a forked child has its parent's clock.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _FORM = re.compile(r"([0-9]{20})-[0-9a-f]{16}", re.ASCII)
 
 
 class Source(Protocol):
-    """The clock and the random bytes of `Fs` or of `Clock`."""
+    """Gives the time and random bytes, as both `Fs` and `Clock` do."""
 
     def now(self) -> float: ...
 
@@ -26,19 +26,19 @@ class Source(Protocol):
 
 
 class TaskIds:
-    """The ids of one backend object."""
+    """Makes the ids of one backend or queue."""
 
     def __init__(self, source: Source) -> None:
         self._source = source
         self._last = 0
 
     def next(self) -> str:
-        """A fresh id."""
+        """Return a fresh id."""
         self._last = next_stamp(self._last, self._source.now())
         return f"{self._last:020d}-{self._source.random(8).hex()}"
 
     def observe(self, task_id: str) -> None:
-        """Note an id found in a file; ids that the caller chose say nothing about time."""
+        """Make later ids greater than this one. An id that a caller chose is ignored."""
         if match := _FORM.fullmatch(task_id):
             self._last = max(self._last, int(match.group(1)))
 
@@ -51,11 +51,11 @@ class TaskIds:
 
 
 def next_stamp(last: int, now: float) -> int:
-    """The next clock value: microseconds of `now`, but always above `last`."""
+    """Return `now` in microseconds, or `last` plus one if that is greater."""
     return max(last + 1, int(now * 1_000_000))
 
 
 def added_at(task_id: str) -> float:
-    """When an id was made, in seconds since the epoch; 0 for one that the caller chose."""
+    """Return when an id was made, in seconds since the epoch, or 0 if a caller chose the id."""
     match = _FORM.fullmatch(task_id)
     return int(match.group(1)) / 1_000_000 if match else 0.0

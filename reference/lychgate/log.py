@@ -1,7 +1,7 @@
-"""The engine's loggers. No id of a task, name of a file or error can forge a line of the log.
+"""Sets up the engine's loggers, so that no id, file name or error can forge a line of the log.
 
-Ids, names and messages come from anybody who can enqueue. Control characters in them are escaped,
-line breaks included; so are those in the messages of a traceback, whose own lines stay as they are.
+Ids, names and messages come from anybody who can enqueue, so we escape their control characters,
+including line breaks. In a traceback we escape the messages, and keep its own line breaks.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Iterator
 
 
 def escaped(text: str) -> str:
-    """The text in one line, with every character escaped that a terminal would act on."""
+    """Return the text as one line, and escape every character that a terminal would act on."""
     if text.isprintable():
         return text
     return "".join(
@@ -31,7 +31,7 @@ class Escaping(logging.Filter):
                 for it in record.args
             )
         if record.exc_info and record.exc_info[1] is not None:
-            record.exc_text = _traceback(record.exc_info[1])  # handlers take it as it is
+            record.exc_text = _traceback(record.exc_info[1])  # Handlers print this unchanged.
         return True
 
 
@@ -43,7 +43,7 @@ def _traceback(error: BaseException) -> str:
 
 
 def _messages(first: BaseException) -> Iterator[str]:
-    """What an error, its notes and those behind it say, where it is more than plain text."""
+    """Yield those messages and notes of an error and its causes that have control characters."""
     errors: list[BaseException | None] = [first]  # A chain may be too long for a recursion.
     seen: set[int] = set()
     while errors:
@@ -53,7 +53,7 @@ def _messages(first: BaseException) -> Iterator[str]:
         seen.add(id(error))
         try:
             said = [str(error), *getattr(error, "__notes__", [])]
-        except Exception:  # a broken `__str__`: the traceback does without it as well
+        except Exception:  # The traceback leaves out a broken `__str__` as well.
             said = []
         yield from (it for it in said if isinstance(it, str) and not it.isprintable())
         errors += [error.__cause__, error.__context__]

@@ -1,6 +1,6 @@
-"""`Nil`: the backend that stores nothing (D4). Tasks run, and are gone with the process.
+"""`Nil` is the backend that stores nothing. Tasks run, and are lost when the process ends (D4).
 
-It accepts any options, so that one configuration can be switched to it as it stands.
+It accepts any options, so that a configuration can switch to it without further changes.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from lychgate.records import DeadTask
 
 
 class Nil:
-    """A backend without a store. Ids are unique within the object."""
+    """Has the methods of `Disk`, but stores nothing. Its ids are unique within the object."""
 
     def __init__(self, **options: object) -> None:
         self._ids = count(1)
@@ -57,7 +57,7 @@ class Nil:
 
 
 class AioNil:
-    """The same for `lychgate.aio`."""
+    """Has the methods of `Nil` as coroutines. Applications know it as `lychgate.aio.Nil`."""
 
     def __init__(self, **options: object) -> None:
         self._nil = Nil()

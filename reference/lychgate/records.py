@@ -1,10 +1,11 @@
-"""Records of a backend: ids, values that a codec turns into bytes, and dead tasks (D30).
+"""Checks and encodes what every backend stores: ids, values and dead tasks (D30).
 
-Rules of this file
-  * A value goes through a codec. JSON is the default; pickle never is. Bytes are stored with their
-    codec's name, so that a process without that codec keeps them whole (`Undecodable`).
-  * Writing rejects (`Refused`) what could not be read back. Reading never raises on foreign bytes.
-  * How the files of the disk backend spell all this is in `disk/format.py`.
+A codec turns a value into bytes. The default is JSON and not pickle, because reading a pickle can
+run code. The bytes are stored with the name of their codec, so that a process without that codec
+can keep them unchanged, as an `Undecodable`.
+
+Writing raises `Refused` for anything that could not be read back. Reading never raises because of
+the bytes, so that one bad record does not hide the others. `disk/format.py` has the file format.
 """
 
 from __future__ import annotations
@@ -20,10 +21,10 @@ from lychgate import values
 from lychgate.errors import ConfigError, Refused
 
 RECORD_BYTES_MAX = 128 * 1024 * 1024
-"""Bytes of the largest record that a backend stores."""
+"""A backend stores no record that has more bytes than this."""
 
 ERROR_TEXT_MAX = 8192
-"""Characters of an error message that are kept; the rest is cut (D25)."""
+"""An error message is cut after this many characters (D25)."""
 
 TRACEBACK_TEXT_MAX = 4096
 """At most this many characters are kept of a traceback, namely its end."""
@@ -35,7 +36,11 @@ _CODEC_NAME = re.compile(r"[A-Za-z0-9_.+-]{1,64}", re.ASCII)
 
 
 class Codec(Protocol):
-    """Turns values into bytes and back. `name` is stored with the bytes of all but JSON."""
+    """Turns values into bytes and back.
+
+    `name` is stored with the bytes. It has 1 to 64 letters, digits or characters of `_.+-`. If
+    `dumps` raises, the caller gets Refused. If `loads` raises, the caller gets an `Undecodable`.
+    """
 
     name: str
 
@@ -45,10 +50,10 @@ class Codec(Protocol):
 
 
 class JsonCodec:
-    """JSON in ASCII, and in it times, decimals, UUIDs and bytes (`values.py`).
+    """Encodes JSON values, times, decimals, UUIDs and bytes as one line of ASCII (`values.py`).
 
-    It has no raw newline, and every string survives, lone surrogates included; but two of them in a
-    row are rejected, since JSON's escapes cannot tell them from the one character that they make.
+    Every string is read back unchanged, even with lone surrogates. Only a pair of surrogates is
+    rejected, because JSON's escapes cannot tell it from the one character that it encodes.
     """
 
     name = "json"
@@ -65,7 +70,7 @@ JSON = JsonCodec()
 
 @dataclass(frozen=True, slots=True)
 class Undecodable:
-    """A stored value that this process cannot decode: kept and listed as bytes (D30)."""
+    """Holds a stored value that this process cannot decode: its codec's name and its bytes."""
 
     codec: str
     data: bytes
@@ -73,7 +78,11 @@ class Undecodable:
 
 @dataclass(frozen=True, slots=True)
 class DeadTask:
-    """A dead task. Times are seconds since the Unix epoch; `attempts` counts runs (D30)."""
+    """Describes a task that has failed for good (D30).
+
+    `task_class` is the name of the task, `attempts` counts its runs, and `context` is the value
+    that is needed to run it again. Times are seconds since the Unix epoch.
+    """
 
     task_id: str
     task_class: str
@@ -84,16 +93,16 @@ class DeadTask:
     failed_at: float
     enqueued_at: float | None = None
     traceback: str = ""
-    """The last lines of the traceback, as Python prints them. It is empty if there was none."""
+    """These are the last lines of the traceback, or an empty string if there was none."""
 
 
 # --- ids --------------------------------------------------------------------------------------
 
 
 def check_id(task_id: object) -> str:
-    """The id, or Refused: an id is non-empty text."""
+    """Return the id. Raise Refused unless it is a string that is not empty."""
     if not isinstance(task_id, str):
-        raise Refused(f"a task id is a string, not {type(task_id).__name__}")
+        raise Refused(f"a task id must be a string, not {type(task_id).__name__}")
     if not task_id:
         raise Refused("a task id must not be empty")
     if _PAIR.search(task_id):
@@ -102,7 +111,7 @@ def check_id(task_id: object) -> str:
 
 
 def id_text(task_id: str) -> bytes:
-    """An id as it stands in a dead-task line."""
+    """Return an id as it is written in the line of a dead task."""
     return json.dumps(task_id).encode("ascii")[1:-1]
 
 
@@ -110,72 +119,72 @@ def id_text(task_id: str) -> bytes:
 
 
 def check_codec(codec: Codec) -> Codec:
-    """The codec, or ConfigError: its name stands in the files."""
+    """Return the codec. Raise ConfigError if its name cannot be written into the files."""
     name = getattr(codec, "name", None)
     if not isinstance(name, str) or not _CODEC_NAME.fullmatch(name):
-        raise ConfigError("a codec's name is 1 to 64 letters, digits or any of '_.+-'")
+        raise ConfigError("a codec's name must have 1 to 64 letters, digits or any of '_.+-'")
     return codec
 
 
 def encode(codec: Codec, value: object) -> bytes:
-    """The bytes of a value. Raises Refused."""
+    """Return the bytes of a value. Raises Refused."""
     try:
         data = codec.dumps(value)
-    except Exception as error:  # a codec is foreign code and may raise anything
+    except Exception as error:  # A codec is the application's code, and may raise anything.
         raise Refused(f"the {codec.name} codec cannot encode this value: {_text(error)}") from error
     if not isinstance(data, bytes):
-        raise Refused(f"the {codec.name} codec gave {type(data).__name__} in place of bytes")
+        raise Refused(f"the {codec.name} codec returned {type(data).__name__} in place of bytes")
     if codec.name == JSON.name and (b"\n" in data or data.startswith(b"=")):
-        raise Refused("what the json codec gives is written as it is: it must be JSON in one line")
+        raise Refused("a codec named json must return JSON in one line; give it another name")
     return data
 
 
 def decode_value(codec: Codec, name: str, data: bytes) -> object:
-    """The value of bytes that the codec of that name made, or `Undecodable`."""
+    """Return the value in bytes that the codec `name` has made, or else an `Undecodable`."""
     try:
         if name == codec.name:
             return codec.loads(data)
         if name == JSON.name:
             return JSON.loads(data)
-    except Exception:  # foreign bytes or foreign code: kept as they are
+    except Exception:  # The bytes or the codec may be broken, and the bytes must not be lost.
         pass
     return Undecodable(name, data)
 
 
 def encode_value(codec: Codec, value: object) -> tuple[str, bytes]:
-    """A codec's name and the bytes of a value; `Undecodable` as it was. Raises Refused."""
+    """Return a codec's name and a value's bytes. An `Undecodable` keeps its own. Raises Refused."""
     if isinstance(value, Undecodable):
         return value.codec, value.data
     return codec.name, encode(codec, value)
 
 
 def whole(name: str, value: object) -> int:
-    """A count that a caller gave. Raises Refused."""
+    """Return a count that a caller has passed. Raise Refused unless it is an integer from 0 on."""
     if isinstance(value, bool) or not isinstance(value, int) or value < 0:
         raise Refused(f"{name} must be a whole number, 0 or more")
     return value
 
 
 def enqueued_at(context: object) -> float | None:
-    """When the task was enqueued, where its context says so (D30)."""
+    """Return when the task was enqueued, or None if its context does not say (D30)."""
     number = as_number(dict.get(context, "enqueued_at")) if isinstance(context, dict) else None
     return number if number is not None and math.isfinite(number) else None
 
 
 def checked_time(publish_at: object) -> float | None:
-    """When a task is due, None for at once. Raises Refused."""
+    """Return a due time as a float, or None for "at once". Raise Refused if it is invalid."""
     if publish_at is None:
         return None
     number = as_number(publish_at)
     if number is None:
-        raise Refused(f"publish_at is a number of seconds, not {type(publish_at).__name__}")
+        raise Refused(f"publish_at must be a number of seconds, not {type(publish_at).__name__}")
     if not math.isfinite(number) or number < 0:
         raise Refused("publish_at must be finite and not negative (seconds since the Unix epoch)")
     return number
 
 
 def as_number(value: object) -> float | None:
-    """An int or float as a float (infinite when too large); None for anything else."""
+    """Return a number as a float, which is infinite if it is too large. Otherwise return None."""
     if isinstance(value, bool) or not isinstance(value, (int, float)):
         return None
     try:
@@ -188,10 +197,10 @@ def as_number(value: object) -> float | None:
 
 
 def describe_error(exception: object) -> tuple[str, str]:
-    """Class name and message of what a task raised; never raises itself (D25).
+    """Return the class name and the message of what a task has raised. This never raises (D25).
 
-    The exception object is not stored. Text or a mapping with `class` and `message` is taken as a
-    description of an exception that this process has not got.
+    A caller that does not have the exception itself may pass its message, or a dictionary with the
+    keys `class` and `message`.
     """
     if isinstance(exception, dict):
         return public_name(_text(exception.get("class", ""))), _text(exception.get("message", ""))
@@ -222,16 +231,16 @@ def traceback_of(exception: object) -> str:
 
 
 def public_name(name: str) -> str:
-    """The name of an error class; one of ours without the modules that it lies in.
+    """Return the name of an error class. For one of ours, leave out the modules that contain it.
 
-    Our files may move, and stored names may not. Stores that release 0.1.0 wrote have names such as
-    `lychgate._queue_errors.Unloadable`: they are read as `lychgate.Unloadable`.
+    Our modules may move, and a stored name must not change with them. So a name such as
+    `lychgate.queue.errors.Unloadable` is both written and read as `lychgate.Unloadable`.
     """
     return f"lychgate.{name.rpartition('.')[2]}" if name.startswith("lychgate.") else name
 
 
 def _text(value: object) -> str:
-    """A foreign object's text, cut; a broken `__str__` must not lose the task (D25)."""
+    """Return the start of an object's text. A broken `__str__` must not lose the task (D25)."""
     try:
         return str(value)[:ERROR_TEXT_MAX]
     except Exception as error:

@@ -1,4 +1,4 @@
-"""Counters: everything that a store skipped, repaired, truncated or dropped (D33)."""
+"""Counts everything that a store has skipped, repaired, truncated or dropped (D33)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from lychgate.log import store_log
 
 
 class Stats:
-    """Named counters of one backend object; nothing is only printed."""
+    """Holds the counters of one backend or queue, so that a program can monitor them."""
 
     def __init__(self) -> None:
         self._counts: Counter[str] = Counter()
@@ -25,5 +25,5 @@ class Stats:
             store_log.warning("%s", message)
 
     def snapshot(self) -> dict[str, int]:
-        """The counters that are not zero, by name."""
+        """Return the counters that are not zero, by name."""
         return {name: self._counts[name] for name in sorted(self._counts) if self._counts[name]}

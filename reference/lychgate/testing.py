@@ -1,4 +1,4 @@
-"""A backend in memory and a clock that a test moves, for testing a program's own tasks (U16).
+"""Programs test their tasks with a backend in memory and a clock that the test moves (U16).
 
     clock = ManualClock()
     queue = Queue(Memory(), clock=clock)
@@ -7,9 +7,9 @@
     clock.move(3600)
     queue.run(until_idle=True)           # `remind` has run.
 
-`Memory` encodes what it is given as the durable backends do, and rejects the same values. It has
-keys, and several queues may share it, as they share a database. `ManualClock` also works with
-`Disk`, but a database has a clock of its own.
+`Memory` encodes its values as the durable backends do, and so rejects the same ones. It supports
+keys, and several queues may share it, as they would share a database. `ManualClock` also works with
+`Disk`, but a database server has a clock of its own.
 """
 
 from __future__ import annotations
@@ -56,7 +56,10 @@ Encoded = tuple[str, bytes]
 
 
 class ManualClock(SystemClock):
-    """Time passes only when the test says so. Retries take the shortest backoff."""
+    """Lets time pass only when the test calls `move`. `now` is in seconds since the epoch.
+
+    The random part of every retry delay is zero, so that a test knows when a retry is due.
+    """
 
     def __init__(self, now: float = 1_800_000_000.0) -> None:
         self._now = now
@@ -88,7 +91,7 @@ class Row:
 
 
 class Memory:
-    """A backend whose tasks are gone with the object. `lychgate.Disk` describes the methods."""
+    """Keeps tasks only for as long as the object lives. `lychgate.Disk` describes the methods."""
 
     def __init__(self, *, codec: Codec = JSON) -> None:
         self.codec = check_codec(codec)
@@ -155,7 +158,7 @@ class Memory:
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
         if isinstance(task_ids, str):
-            raise Refused("task_ids is a collection of ids; put the one id into a list")
+            raise Refused("task_ids must be a collection of ids; put the one id into a list")
         removed = {check_id(task_id) for task_id in task_ids}
         with self.lock:
             found = {dead.task_id for dead, _ in self._dead} & removed
@@ -174,7 +177,7 @@ class Memory:
 
 
 class MemoryStore:
-    """The interface of `queue/store.py` in its simplest form: each call holds one lock."""
+    """Implements `queue/store.py` in the simplest way: each call holds one lock."""
 
     lease = math.inf
     poll_interval = 0.02

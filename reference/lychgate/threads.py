@@ -1,4 +1,4 @@
-"""The port through which the engine starts threads and waits for them.
+"""The engine starts threads and waits for them through this port.
 
 Production passes in the threads of the operating system. A simulation passes in threads of which
 only one runs at a time, so that it decides who runs next. The stores need only `Locks`.
@@ -13,7 +13,7 @@ from typing import Any, Protocol
 
 
 class Lock(Protocol):
-    """A lock that knows its holder, as `threading.RLock` does."""
+    """This is a lock that knows which thread holds it, as `threading.RLock` does."""
 
     def acquire(self, *, timeout: float = -1) -> bool:
         """Wait for at most `timeout` seconds, or for ever if it is -1. Return True on success."""
@@ -27,7 +27,7 @@ class Lock(Protocol):
 
 
 class Condition(Protocol):
-    """A condition variable with a reentrant lock, as `threading.Condition` is."""
+    """This is a condition variable with a reentrant lock, as `threading.Condition` is."""
 
     def wait_for(self, predicate: Callable[[], bool], timeout: float | None = None) -> bool:
         """Free the lock until the predicate holds, or for `timeout` seconds. Return its value."""
@@ -60,7 +60,7 @@ class Threads(Locks, Protocol):
 
 
 class OsThreads:
-    """The threads of the operating system."""
+    """Uses the threads of the operating system."""
 
     def lock(self) -> Lock:
         return threading.RLock()

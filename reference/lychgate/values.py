@@ -1,13 +1,13 @@
-"""JSON for the values that tasks are given: times, decimals, UUIDs and bytes, too (D30).
+"""Extends JSON by times, decimals, UUIDs and bytes, so that tasks can take them as arguments (D30).
 
     datetime(2026, 1, 31, tzinfo=UTC)    {"$datetime":"2026-01-31T00:00:00+00:00"}
     {"$datetime": "an argument"}         {"$$datetime":"an argument"}
 
-Rules of this file
-  * What is written can be read back, and is equal then (D39). A key that is no string, NaN, and
-    text that JSON's escapes cannot tell apart are rejected.
-  * An object with one key that begins with `$` is a value of another type; one that a program gave
-    gets one more `$` in front. All other JSON is written as it is, by the encoder in C.
+Such a value is written as an object with one key that begins with `$`. If the program's own data
+contains an object of that form, its key gets a second `$`. All other JSON is written unchanged.
+
+Whatever is written must be read back as an equal value (D39). So we reject NaN, keys that are not
+strings, and pairs of surrogates, which JSON's escapes cannot tell from a single character.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ _READERS: Mapping[str, Callable[[Any], object]] = {
 }
 
 SCALARS = frozenset({str, int, float, bool, type(None)})
-"""Types without parts, whose values are read back exactly."""
+"""Values of these types have no parts, and are read back exactly."""
 
 _PAIR = re.compile("[\ud800-\udbff][\udc00-\udfff]")
 
 
 def _tagged(value: object) -> dict[str, object]:
-    """A value that JSON lacks. A subclass would be read back as its base, so only these types."""
+    """Encode a value that JSON lacks. A subclass is rejected, since it would come back changed."""
     kind = type(value)
     if kind in (datetime, date, time):
         assert isinstance(value, (date, time))
@@ -57,13 +57,13 @@ def _tagged(value: object) -> dict[str, object]:
     )
 
 
-# made once: it is slow
+# Creating an encoder is slow, so we do it only once.
 json_text = json.JSONEncoder(separators=(",", ":"), allow_nan=False, default=_tagged).encode
 _plain_text = json.JSONEncoder(ensure_ascii=False, default=_tagged).encode
 
 
 def dumps(value: object) -> bytes:
-    """One line of ASCII. Raises TypeError, ValueError."""
+    """Return a value as one line of ASCII. Raises TypeError and ValueError."""
     if _is_tag_like(value):
         value = _escaped(value)
     text = json_text(value)
@@ -73,29 +73,31 @@ def dumps(value: object) -> bytes:
 
 
 def loads(data: bytes) -> object:
-    """The value of such a line. Raises ValueError and others on foreign bytes."""
+    """Return the value of a line from `dumps`. Other bytes may raise any exception."""
     decoder = _TAGGED_DECODER if b'"$' in data else _DECODER
     value: object = decoder.decode(data.decode(json.detect_encoding(data), "surrogatepass"))
     return value
 
 
 def _is_tag_like(value: object) -> bool:
-    """Whether an object in it would be taken for another type. Raises TypeError for a key that
-    would come back as a string, and perhaps as one that is there already.
+    """Return True if the value contains an object that looks like one of our `$` objects.
 
-    Here and in `_escaped`, a level of nesting takes one frame of the stack, as in the encoder:
-    before Python 3.12 a comprehension would take another."""
+    Raise TypeError for a key that is not a string, because it would come back as one.
+
+    This function and `_escaped` avoid recursion inside comprehensions. Before Python 3.12 those
+    take a stack frame of their own, and we could then not nest as deeply as the encoder can.
+    """
     if isinstance(value, dict):
         try:
-            keys = "".join(value)  # the quickest check that all of them are strings
+            keys = "".join(value)  # This is the fastest check that all keys are strings.
         except TypeError:
             kind = next(type(key) for key in value if not isinstance(key, str))
-            raise TypeError(f"keys of stored objects are strings, not {kind.__name__}") from None
+            raise TypeError(f"keys of a dictionary must be strings, not {kind.__name__}") from None
         found = len(value) == 1 and keys.startswith("$")
         parts: Iterable[object] = value.values()
     else:
         found, parts = False, value if isinstance(value, (list, tuple)) else ()
-    for it in parts:  # each is looked at, for its keys
+    for it in parts:  # We do not stop at the first match, because every key must be checked.
         if type(it) not in SCALARS and _is_tag_like(it):
             found = True
     return found
@@ -119,9 +121,9 @@ def _untagged(value: dict[str, object]) -> object:
 
 
 def _reject(constant: str) -> object:
-    """What cannot be written must not be read."""
-    raise ValueError(f"{constant} is no JSON value")
+    """Reject NaN and infinity, because a value that is read must be writable again."""
+    raise ValueError(f"{constant} is not a JSON value")
 
 
-_DECODER = json.JSONDecoder(parse_constant=_reject)  # `json.loads` would make one for each call
+_DECODER = json.JSONDecoder(parse_constant=_reject)  # `json.loads` would make one for each call.
 _TAGGED_DECODER = json.JSONDecoder(parse_constant=_reject, object_hook=_untagged)

@@ -1,4 +1,4 @@
-"""Programs that use asyncio find the same names here; every method is a coroutine.
+"""This package has the classes of `lychgate` for programs that use asyncio.
 
     from lychgate import aio
 
@@ -25,7 +25,7 @@ __all__ = ["DeliveryQueue", "Disk", "Nil", "Queue", "Sql", "configure"]
 
 
 async def configure(backend: str | None = "disk", **options: Any) -> Disk | Sql | Nil:
-    """Open the backend of that name. Raises ConfigError, StorageError, SqlError, SchemaError."""
+    """Open a backend for asyncio. `lychgate.configure` describes the options and the errors."""
     checked(backend, options)
     if backend == "sql":
         return await Sql.open(**options)
@@ -35,4 +35,4 @@ async def configure(backend: str | None = "disk", **options: Any) -> Disk | Sql 
 for _name in __all__:
     _public = globals()[_name]
     if isinstance(_public, type):
-        _public.__module__, _public.__qualname__ = __name__, _name  # as in `lychgate`
+        _public.__module__, _public.__qualname__ = __name__, _name  # This hides our layout.

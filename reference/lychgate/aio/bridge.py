@@ -35,7 +35,7 @@ def blocking_backend(backend: AsyncBackend | Backend, threads: LoopThreads) -> B
 
 
 class Bridge:
-    """Has a blocking method for each method of the backend, which runs on the event loop."""
+    """Has a blocking method for each method of a backend, and runs the latter on the event loop."""
 
     loop: asyncio.AbstractEventLoop
 

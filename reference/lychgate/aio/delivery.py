@@ -1,7 +1,7 @@
 """`aio.DeliveryQueue` makes each call of `lychgate.DeliveryQueue` in a thread of the engine's own.
 
-A call that is cancelled after its thread has begun it goes on to its end, so its change may be
-made. The next call waits for that, because the queue takes only one call at a time.
+If a call is cancelled after its thread has begun, the thread still finishes it, so its change may
+be made. The next call waits for that, because the queue takes only one call at a time.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ R = TypeVar("R")
 
 
 class DeliveryQueue:
-    """`lychgate.DeliveryQueue` as coroutines. That class says what each method does and raises."""
+    """Has the methods of `lychgate.DeliveryQueue` as coroutines. That class describes them."""
 
     def __init__(self, blocking: queue.DeliveryQueue) -> None:
         self._blocking = blocking

@@ -1,7 +1,7 @@
-"""`lychgate.aio.Disk`: the disk backend as coroutines.
+"""`aio.Disk` is the disk backend for asyncio.
 
-Each call runs in a thread of the engine's own, so none blocks the event loop (D31, U18). A call
-that is cancelled after its thread has begun it goes on to its end, and its guarantees hold.
+Each call runs in a thread of the engine's own, so none blocks the event loop (D31, U18). If a call
+is cancelled after its thread has begun, the thread still finishes it, and its guarantees hold.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from lychgate.records import DeadTask
 
 
 class Disk:
-    """`lychgate.Disk` as coroutines; see there for what each method does and raises."""
+    """Has the methods of `lychgate.Disk` as coroutines. That class describes them."""
 
     def __init__(self, inner: backend.Disk) -> None:
         self.blocking = inner

@@ -34,11 +34,11 @@ R = TypeVar("R")
 KEYED_CALLS_MAX = 8
 
 CLEAN_UP_S = 1.0
-"""A coroutine that is cancelled at the end of the grace has this many seconds to clean up."""
+"""A coroutine that is cancelled at the end of the grace period has these seconds to clean up."""
 
 
 class Queue:
-    """`lychgate.Queue` under asyncio. That class says what each method does and raises."""
+    """Has the methods of `lychgate.Queue` as coroutines. That class describes them."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class Queue:
         self._setup = Setup(blocking, limits, registry, around_run, clock, threads)
         self._processes = Processes(self._setup)
         self._threads = threads
-        # Each event loop needs locks of its own. Of the producers that wait, only the first polls.
+        # Producers that wait for room share a lock in each event loop, so only the first polls.
         self._lines: WeakValueDictionary[object, asyncio.Lock] = WeakValueDictionary()
         # An enqueue with a key may wait for a transaction, and must leave threads to other calls.
         self._keyed_calls: WeakValueDictionary[object, asyncio.Semaphore] = WeakValueDictionary()
@@ -150,11 +150,11 @@ class Queue:
         return receipts
 
     async def retry_dead(self, task_id: str) -> str:
-        """Make a dead task wait again, and return its new id."""
+        """Enqueue a dead task again, and return its new id. Raises NotRetriable."""
         return await self._in_thread(partial(self._processes.mine().retry_dead, task_id))
 
     async def retry_all_dead(self) -> dict[str, str]:
-        """Make every dead task that can run wait again. Return the new ids by the old ones."""
+        """Enqueue every dead task that can run. Return a dictionary from old ids to new ones."""
         return await self._in_thread(self._processes.mine().retry_all_dead)
 
     async def stats(self) -> dict[str, int]:
@@ -166,15 +166,15 @@ class Queue:
         return await self._in_thread(self._processes.mine().store.depth)
 
     async def run(self, *, until_idle: bool = False, signals: bool = False) -> None:
-        """Run tasks until `stop` is called, or with `until_idle` until none is due or runs.
+        """Run tasks until `stop` is called, or with `until_idle` until none is due or running.
 
         With `signals`, SIGTERM and SIGINT stop the queue. In a server, leave the signals to the
-        server, and call `stop` when it ends (U15). Cancelling `run` ends the grace at once.
+        server, and call `stop` when it ends (U15). Cancelling `run` ends the grace period at once.
         """
         process = self._processes.mine()
         coroutines = Coroutines(self._threads)
         worker = coroutines.worker = process.new_worker(until_idle, coroutines.run_on_loop)
-        # asyncio's own handler of SIGINT would cancel the program, and so end the grace.
+        # asyncio's own handler of SIGINT would cancel the program, and so end the grace period.
         handling = stopping_on_signals(process.stop, [signal.SIGTERM]) if signals else nullcontext()
         self._use_running_loop()
         ended = self._threads.call_for_long(partial(process.run, worker))
@@ -191,7 +191,7 @@ class Queue:
         await coroutines.cancel()
 
     def stop(self) -> None:
-        """Begin no more runs. `run` returns when the runs have ended, or after the grace."""
+        """Begin no more runs. `run` returns when the runs or the grace period have ended."""
         self._processes.mine().stop()
 
     async def close(self) -> None:
@@ -214,7 +214,7 @@ class Queue:
 
 
 class Coroutines:
-    """The tasks of one worker that run on the event loop."""
+    """Runs the coroutines of one worker on the event loop."""
 
     worker: Worker
 
@@ -239,7 +239,7 @@ class Coroutines:
             self._tasks.discard(task)
             coroutine.close()  # It has not begun if the task was cancelled at once.
             if self._cancellations() > self._earlier_cancellations:
-                # A loop that ends cancels all its tasks together, which is a stop and no failure.
+                # A loop that ends cancels all its tasks, which counts as a stop and not a failure.
                 self.worker.end_grace()
             with ended:
                 errors.append(asyncio.CancelledError() if task.cancelled() else task.result())
@@ -255,7 +255,7 @@ class Coroutines:
         return 0 if self._run is None else self._run.cancelling()
 
     async def cancel(self) -> None:
-        """Cancel the tasks that have outlasted the grace. The worker has given them back."""
+        """Cancel the tasks that have outlasted the grace period. The worker has given them back."""
         for task in self._tasks:
             task.cancel()
         if self._tasks:

@@ -1,7 +1,7 @@
-"""`lychgate.aio.Sql`: the SQL backend as coroutines.
+"""`aio.Sql` is the SQL backend for asyncio.
 
-Drivers block, so each call runs in a thread of the engine's own (U18); the pool gives each its own
-connection (Q8). A cancelled call goes on in its thread to its end, and its guarantees hold.
+Database drivers block, so each call runs in a thread of the engine's own, with a connection of its
+own (U18, Q8). If a call is cancelled, its thread still finishes it, and its guarantees hold.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from lychgate.sql.backend import Sql as _Sql
 
 
 class Sql:
-    """`lychgate.Sql` as coroutines; see there for what each method does and raises."""
+    """Has the methods of `lychgate.Sql` as coroutines. That class describes them."""
 
     pending_scope = _Sql.pending_scope
 
@@ -28,7 +28,7 @@ class Sql:
 
     @classmethod
     async def open(cls, url: str, **options: Any) -> Self:
-        """Open the database; `options` are those of `lychgate.Sql`."""
+        """Open the database. `options` are those of `lychgate.Sql`."""
         opening = in_thread(_Sql, url, **options)
         try:
             return cls(await asyncio.shield(opening))
@@ -95,6 +95,6 @@ class Sql:
 
 
 def _close(opened: asyncio.Future[_Sql]) -> None:
-    """Nobody waits any more for what was opened."""
+    """Close a backend whose caller was cancelled while it was being opened."""
     if not opened.cancelled() and opened.exception() is None:
         in_thread(opened.result().close)

@@ -1,8 +1,8 @@
-"""Threads of the engine's own, for calls that block under asyncio (U18).
+"""Under asyncio, calls that block run in threads of the engine's own (U18).
 
 An application may fill the threads of `asyncio.to_thread` with work of its own. A heartbeat, an
-fsync or a claim must not wait behind that work, so it never runs there. Of the application's code,
-only codecs run in these threads.
+fsync or a claim must not wait for that work, so the engine has a separate pool. The only code of
+the application that runs in this pool is its codec.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ _PAUSE_S, _PAUSE_EVERY_S = 0.0001, 0.005
 _LONG_CALL_PAUSE_EVERY_S = 0.02
 
 _calls: WeakValueDictionary[int, set[Future[Any]]] = WeakValueDictionary()
-"""The calls under way, by the id of their loop. Only the loop's timer keeps a set alive."""
+"""These are the calls under way, by the id of their loop. Only its timer keeps a set alive."""
 
 
 class LoopThreads(Threads, Protocol):
-    """The port through which `aio.Queue` leaves the event loop. A simulation replaces it."""
+    """Lets `aio.Queue` call functions outside the event loop. A simulation replaces this port."""
 
     def call(self, function: Callable[[], R]) -> asyncio.Future[R]:
         """Begin a short call in a thread, with a copy of the caller's context variables."""
@@ -81,7 +81,7 @@ def _yield_to_threads(calls: set[Future[Any]], interval: float) -> None:
     A busy loop releases that lock for each poll, and has it back before another thread wakes up.
     Each release also restarts the time after which that thread could demand the lock.
     """
-    while calls:  # only up to the first call that is under way: there may be thousands
+    while calls:  # We stop at the first call that is under way, because there may be thousands.
         if not (call := calls.pop()).done():
             calls.add(call)
             time.sleep(_PAUSE_S)
@@ -98,4 +98,4 @@ def _pool() -> ThreadPoolExecutor:
     return _pools[0]
 
 
-os.register_at_fork(after_in_child=_pools.clear)  # a forked child has none of these threads
+os.register_at_fork(after_in_child=_pools.clear)  # A forked child has none of the pool's threads.

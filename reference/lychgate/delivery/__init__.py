@@ -1,9 +1,9 @@
-"""The leased delivery queue: an outbox for one process and one consumer.
+"""The delivery queue is an outbox with leases, for one process and one consumer.
 
     queue.py       has the calls: each appends one record to a log, and fsyncs it
     segments.py    has the files of that log
     compaction.py  copies the live items into a new generation of files
-    recovery.py    reads and judges a directory, and repairs what a crash has left
+    recovery.py    reads and checks a directory, and repairs what a crash has left
     state.py, format.py and limits.py hold the items in memory, their bytes, and their arithmetic
 
 Specification: spec/delivery/Delivery.tla. The comments in CamelCase name its actions.

@@ -1,6 +1,6 @@
 """Copies the live items into a new generation, and selects it by a rename of the manifest (L7).
 
-A queue does this when its log is full, and when it is opened after an end that was not clean.
+A queue does this when its log is full, and when the last instance has not closed it cleanly.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from lychgate.delivery.state import ItemIndex, LiveItem
 from lychgate.stats import Stats
 
 Moves = list[tuple[int, Place, int]]
-"""The number of each item, its place in the new generation, and the size of its record."""
+"""Each entry has an item's number, its place in the new generation, and the size of its record."""
 
 
 def publish(log: Log, index: ItemIndex, limits: Capacity) -> None:

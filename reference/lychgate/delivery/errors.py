@@ -1,7 +1,7 @@
-"""Named results and errors of the delivery queue (L15).
+"""Names the results and the errors of the delivery queue (L15).
 
-What a caller can expect in the course of business is a `Result`. What says that the queue cannot
-be used as it is, is an error; its `result` names it as well.
+An outcome that a caller must expect in normal use is returned as a `Result`. If the queue cannot be
+used as it is, the call raises an error, whose attribute `result` also gives a name.
 """
 
 from __future__ import annotations
@@ -13,19 +13,19 @@ from lychgate.errors import ConfigError, LychgateError
 
 
 class Result(Enum):
-    """What became of a call."""
+    """Says what became of a call."""
 
     OK = "OK"
-    EMPTY = "EMPTY"  # nothing can be claimed now
-    # With the next three, `enqueue` has taken nothing and has used no number (L6, L9).
-    FULL = "FULL"  # there will be room when enough items have been acked
-    TOO_LARGE = "TOO_LARGE"  # not even an empty queue with these limits takes the payload
-    QUARANTINE_FULL = "QUARANTINE_FULL"  # quarantined items alone leave no room for the payload
-    NOT_FOUND = "NOT_FOUND"  # no item ever had this number
-    NOT_CLAIMED = "NOT_CLAIMED"  # the item waits; claim it first
-    ALREADY_DONE = "ALREADY_DONE"  # acked or quarantined before; nothing was changed (L8)
-    CLAIM_LOST = "CLAIM_LOST"  # the receipt is that of an earlier claim
-    # errors:
+    EMPTY = "EMPTY"  # No item can be claimed now.
+    # With the next three, `enqueue` has stored nothing and has used no number (L6, L9).
+    FULL = "FULL"  # There will be room when enough items have been acknowledged.
+    TOO_LARGE = "TOO_LARGE"  # Not even an empty queue with these limits would take the payload.
+    QUARANTINE_FULL = "QUARANTINE_FULL"  # The quarantined items alone leave no room for it.
+    NOT_FOUND = "NOT_FOUND"  # No item has ever had this number.
+    NOT_CLAIMED = "NOT_CLAIMED"  # The item is waiting, so claim it first.
+    ALREADY_DONE = "ALREADY_DONE"  # The item was acknowledged or quarantined before (L8).
+    CLAIM_LOST = "CLAIM_LOST"  # The receipt is that of an earlier claim.
+    # The following names belong to errors, and no call returns them.
     CORRUPT = "CORRUPT"
     LOCKED = "LOCKED"
     POISONED = "POISONED"
@@ -34,40 +34,40 @@ class Result(Enum):
 
 
 class DeliveryError(LychgateError):
-    """The root of the queue's own errors."""
+    """All errors of the delivery queue itself derive from this one."""
 
     result: Result
 
 
 class DeliveryLocked(DeliveryError):
-    """Another instance has the directory (L3); close it first."""
+    """Another instance has locked the directory. Close that instance first (L3)."""
 
     result = Result.LOCKED
 
 
 class DeliveryBusy(DeliveryError):
-    """Another call of this instance is under way: its owner makes them take turns (L13)."""
+    """Another call of this instance is under way. Make only one call at a time (L13)."""
 
     result = Result.BUSY
 
 
 class DeliveryPoisoned(DeliveryError):
-    """An earlier write, sync or publication failed: call `recover` or open the queue anew (L11)."""
+    """An earlier change has failed halfway. Call `recover`, or open the queue again (L11)."""
 
     result = Result.POISONED
 
 
 class DeliveryLimits(DeliveryError, ConfigError):
-    """What is in the directory does not fit these limits with its headroom (L12); raise them."""
+    """The stored items do not fit these limits. Open the queue with larger ones (L12)."""
 
     result = Result.LIMITS
 
 
 class DeliveryCorrupt(DeliveryError):
-    """The files are not what a crash can leave (L4). Nothing was changed.
+    """The files are damaged in a way that no crash explains, and nothing was changed (L4).
 
-    `path` is the file and `offset` the byte where it stops making sense; `lychgate inspect` shows
-    what stands there.
+    `path` is the file, `offset` is the first damaged byte, and `what` describes the damage. Look at
+    the file with `lychgate inspect`, and restore it from a copy.
     """
 
     result = Result.CORRUPT

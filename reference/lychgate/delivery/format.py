@@ -1,6 +1,6 @@
-"""The bytes of the delivery queue: records, manifest, format marker. Pure functions.
+"""Encodes and parses the records and the manifest of the delivery queue. It does no I/O.
 
-A record, little-endian (docs/formats.md has the same table):
+A record has these fields, in little-endian order. docs/formats.md has the same table.
 
      0  4  "LGDQ"                      16  8  event number: 1, 2, 3, … in its generation
      4  1  version, 1                  24  4  length of the body, n
@@ -9,11 +9,11 @@ A record, little-endian (docs/formats.md has the same table):
      8  8  sequence of its item      32+n  4  "LGDC": the commit footer
                                      36+n  4  the same CRC-32
 
-The CRC covers generation, segment number and offset (three 64-bit numbers that are not written),
-the first 28 bytes and the body. So a record is valid only where it was written: bytes of another
-generation, segment or place never pass, whatever a crash or a payload brings up.
+The CRC covers the first 28 bytes, the body, and three 64-bit numbers that are not written: the
+generation, the segment number and the offset. So a record is valid only where it was written.
+Neither old bytes that a crash brings back nor a payload that looks like a record can pass for one.
 
-A record is torn, invalid or of an unknown kind; which of these may be cut off is not decided here.
+This file only reports bytes that are not a record. `recovery.py` decides if a crash explains them.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ _CRC_AT = 28
 HEADER_BYTES = _HEADER.size
 OVERHEAD_BYTES = _HEADER.size + _FOOTER.size
 ITEM_BYTES = OVERHEAD_BYTES + _ITEM.size
-"""An item's record without reason and payload."""
+"""The record of an item has this many bytes, besides its reason and its payload."""
 CLAIM_BYTES = OVERHEAD_BYTES + _CLAIM.size
-"""The longest control record without a quarantine's reason."""
+"""No record that changes an item is longer than this, except that of a quarantine."""
 MANIFEST_BYTES = _MANIFEST.size
 MANIFEST_MAGIC = b"LGDM"
 _MANIFEST_END = b"MDGL"
@@ -57,7 +57,7 @@ assert (HEADER_BYTES, OVERHEAD_BYTES, MANIFEST_BYTES, len(FORMAT_MARKER)) == (32
 
 
 class Kind(IntEnum):
-    """Record types."""
+    """Names the types of records."""
 
     ITEM = 1
     CLAIM = 2
@@ -67,7 +67,7 @@ class Kind(IntEnum):
 
 
 class State(IntEnum):
-    """Where an item stands. An acked item is no longer there."""
+    """Names the states of an item. An acknowledged item has none, because it is gone."""
 
     PENDING = 1
     CLAIMED = 2
@@ -75,7 +75,7 @@ class State(IntEnum):
 
 
 class Place(NamedTuple):
-    """Where a record begins; the offset is bytes in its segment."""
+    """Says where a record begins. The offset counts bytes from the start of the segment."""
 
     generation: int
     segment: int
@@ -83,7 +83,7 @@ class Place(NamedTuple):
 
 
 class Record(NamedTuple):
-    """A valid record. `size` is bytes, header and footer counted."""
+    """Holds a valid record. `size` is in bytes, and includes the header and the footer."""
 
     kind: Kind
     sequence: int
@@ -94,8 +94,10 @@ class Record(NamedTuple):
 
 
 class Bad(NamedTuple):
-    """What stands at `offset` is no record. `foreign`: it is one of a version or type that this
-    engine does not know, so it must not be taken for a torn one. `sealed`: its checksum fits.
+    """Says that the bytes at `offset` are not a record that we can use.
+
+    `foreign` means that they have a version or type that we do not know, so they must not be taken
+    for a torn record. `sealed` means that their checksum is right.
     """
 
     offset: int
@@ -118,7 +120,7 @@ def _crc(place: Place, header: bytes, body: bytes) -> int:
 
 
 def encode(kind: Kind, sequence: int, event: int, body: bytes, place: Place) -> bytes:
-    """The record's bytes at a place."""
+    """Return the bytes of a record that is to be written at `place`."""
     header = _HEADER.pack(MAGIC, VERSION, kind, 0, sequence, event, len(body), 0)[:_CRC_AT]
     crc = _crc(place, header, body)
     data = b"".join((header, crc.to_bytes(4, "little"), body, _FOOTER.pack(FOOTER_MAGIC, crc)))
@@ -127,7 +129,7 @@ def encode(kind: Kind, sequence: int, event: int, body: bytes, place: Place) -> 
 
 
 def decode(data: bytes, at: int, place: Place) -> Record | Bad:
-    """The record that begins at index `at` of `data`, whose place on disk is `place`."""
+    """Return the record that begins at index `at` of `data`, and at `place` on the disk."""
     offset, end = place.offset, at + HEADER_BYTES
     if len(data) < end:
         return Bad(offset, f"{len(data) - at} bytes where a header has {HEADER_BYTES}")
@@ -153,7 +155,7 @@ _KINDS = {int(kind): kind for kind in Kind}
 
 
 def records(data: bytes, generation: int, segment: int) -> Iterator[Record | Bad]:
-    """The records of a whole segment in order; after a bad one nothing more."""
+    """Yield the records of a whole segment in their order, and stop after the first bad one."""
     at = 0
     while at < len(data):
         found = decode(data, at, Place(generation, segment, at))
@@ -164,7 +166,10 @@ def records(data: bytes, generation: int, segment: int) -> Iterator[Record | Bad
 
 
 def later(data: bytes, after: int, generation: int, segment: int) -> int | None:
-    """Where a valid record stands behind the invalid bytes at `after`: no crash leaves one (L4)."""
+    """Return the offset of a valid record after the invalid bytes at `after`, or None.
+
+    A crash damages only the last record, so such a record proves other damage (L4).
+    """
     at = data.find(MAGIC, after + 1)
     while at >= 0:
         found = decode(data, at, Place(generation, segment, at))
@@ -178,13 +183,13 @@ def later(data: bytes, after: int, generation: int, segment: int) -> int | None:
 
 
 def item_body(item: ItemBody) -> bytes:
-    """An item with all that is known of it: enqueued, or copied into a snapshot."""
+    """Return the body of the record that `enqueue` or a compaction writes for an item."""
     head = _ITEM.pack(item.state, 0, len(item.reason), item.attempts, item.until_ms, item.length_ms)
     return head + item.reason + item.payload
 
 
 def parse_item(body: bytes) -> ItemBody | None:
-    """The item, None when the body is not one."""
+    """Return the item in the body of a record, or None if the body is invalid."""
     if len(body) < _ITEM.size:
         return None
     state, zero, length, attempts, until, span = _ITEM.unpack_from(body)
@@ -202,7 +207,7 @@ def claim_body(attempt: int, until_ms: int, length_ms: int) -> bytes:
 
 
 def parse_claim(body: bytes) -> tuple[int, int, int] | None:
-    """Attempt, end and length of a claim."""
+    """Return the attempt, the end and the length of a lease, or None if the body is invalid."""
     if len(body) != _CLAIM.size:
         return None
     attempt, until, length = _CLAIM.unpack(body)
@@ -214,7 +219,7 @@ def retry_body(until_ms: int, length_ms: int) -> bytes:
 
 
 def parse_retry(body: bytes) -> tuple[int, int] | None:
-    """End and length of a delay."""
+    """Return the end and the length of a delay, or None if the body is invalid."""
     if len(body) != _RETRY.size:
         return None
     until, length = _RETRY.unpack(body)
@@ -226,8 +231,11 @@ def parse_retry(body: bytes) -> tuple[int, int] | None:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """Selects a generation. Its log reaches at least to `offset` of `segment` (0, 0: it may be
-    empty), and `high` is the highest sequence that was given when the manifest was written."""
+    """Selects a generation, whose log reaches at least to `offset` in `segment`.
+
+    If both are 0, the log may be empty. `high` is the highest sequence number that had been used
+    when the manifest was written.
+    """
 
     generation: int
     segment: int
@@ -250,7 +258,7 @@ def encode_manifest(manifest: Manifest) -> bytes:
 
 
 def parse_manifest(data: bytes) -> Manifest | str:
-    """The manifest, or what is wrong with it."""
+    """Return the manifest, or a text that says what is wrong with it."""
     if len(data) != MANIFEST_BYTES:
         return f"{len(data)} bytes where a manifest has {MANIFEST_BYTES}"
     magic, version, generation, segment, offset, high, crc, end = _MANIFEST.unpack(data)
@@ -261,5 +269,5 @@ def parse_manifest(data: bytes) -> Manifest | str:
     if crc != crc32(data[:40]) or any(data[5:8]):
         return "the checksum is wrong"
     if (segment == 0) != (offset == 0):
-        return "a snapshot boundary that cannot be"
+        return "the recorded end of the log is impossible"
     return Manifest(generation, segment, offset, high)

@@ -1,14 +1,15 @@
-"""The arithmetic of room and of leases: pure functions (DeliverySpace.tla, DeliverySpec.tla).
+"""Computes the room in the log, and the ends of leases (DeliverySpace.tla, DeliverySpec.tla).
 
-Room. A log is a `Fill`: how many segments, and the bytes in the last one. Records are never split,
-so a segment's end may stay empty. The rule of admission (L9): were every item quarantined for the
-longest reason and the queue compacted, then one more control record must fit. It suffices, because
-next fit never takes more segments for smaller or fewer records. Each item is counted with the bytes
-of one claim besides, as far as a segment has room for them. They are not needed for safety, but
-without them a full queue would compact at every claim.
+A record is never split, so one that does not fit begins the next segment ("next fit"). The queue
+admits an item only if it survives the worst case (L9): if every item were quarantined with the
+longest reason and the log were compacted, one more record that changes an item must still fit.
+That is enough, because next fit never needs more segments for smaller or fewer records.
 
-Leases. One that ends at `until` and is `length` long holds while until - 2·length <= now < until.
-Without the lower bound a clock that was set back would hold an item for as long as it was wrong.
+We also count the bytes of one claim for each item, as far as a segment has room for them. Safety
+does not need them, but without them a full queue would compact at every claim.
+
+A lease holds while until - 2·length <= now < until. Without the lower bound, a clock that was set
+back by a year would hold an item for a year.
 """
 
 from __future__ import annotations
@@ -27,12 +28,12 @@ from lychgate.delivery.format import (
 from lychgate.errors import ConfigError
 
 SPAN_MS_MAX = 100 * 366 * 24 * 3600 * 1000
-"""The longest lease or delay, in milliseconds: a hundred years."""
+"""No lease or delay is longer than this many milliseconds, which are a hundred years."""
 
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """What a queue may hold (L6). Sizes are bytes."""
+    """Says how much a queue may hold (L6). Sizes are in bytes."""
 
     items_max: int = 10_000
     payload_bytes_max: int = 64 * 1024
@@ -40,8 +41,10 @@ class Capacity:
     segments_max: int = 16
 
     def check(self) -> None:
-        """Raises ConfigError for values that cannot be meant. A queue too small for any item is
-        not an error: it answers TOO_LARGE."""
+        """Raise ConfigError for an invalid value.
+
+        Limits that are too small for any item are valid, and `enqueue` then returns TOO_LARGE.
+        """
         for name, top in (
             ("items_max", 2**31),
             ("payload_bytes_max", 2**30),
@@ -54,22 +57,22 @@ class Capacity:
 
     @property
     def reason_bytes_max(self) -> int:
-        """The longest reason of a quarantine (L8)."""
+        """Return the size of the longest reason for a quarantine (L8)."""
         return min(REASON_BYTES_MAX, self.payload_bytes_max)
 
     @property
     def control_bytes_max(self) -> int:
-        """The longest record that is no item."""
+        """Return the size of the longest record that changes an item."""
         return max(CLAIM_BYTES, OVERHEAD_BYTES + self.reason_bytes_max)
 
     @property
     def disk_bytes_max(self) -> int:
-        """Log bytes that may ever stand on the disk; two manifests come on top (L12)."""
+        """Return the most bytes that the log can take on the disk, without the manifests (L12)."""
         return 2 * self.segments_max * self.segment_bytes
 
 
 class Fill(NamedTuple):
-    """How full a log is."""
+    """Says how many segments a log has, and how many bytes the last one has."""
 
     segments: int
     last: int
@@ -79,7 +82,7 @@ EMPTY = Fill(0, 0)
 
 
 def put(limits: Capacity, fill: Fill, size: int) -> Fill:
-    """The log with one more record; more segments than there may be when it does not fit.
+    """Return the fill after one more record. If that does not fit, it has too many segments.
 
     pre: size >= 1 and fill.segments >= 0 and fill.last >= 0
     pre: limits.segments_max + 1 >= fill.segments and limits.segment_bytes >= 1
@@ -97,19 +100,19 @@ def fits(limits: Capacity, fill: Fill) -> bool:
 
 
 def pack(limits: Capacity, sizes: Iterable[int], fill: Fill = EMPTY) -> Fill:
-    """The log with records of these sizes, next fit."""
+    """Return the fill after records of these sizes have been added in their order."""
     for size in sizes:
         fill = put(limits, fill, size)
     return fill
 
 
 def item_size(payload: int, reason: int) -> int:
-    """Bytes of an item's record."""
+    """Return the size of an item's record, from the sizes of its payload and its reason."""
     return ITEM_BYTES + payload + reason
 
 
 def worst_size(limits: Capacity, payload: int, reason: int, quarantined: bool) -> int:
-    """What admission counts for an item."""
+    """Return the bytes that the queue reserves for an item."""
     if quarantined:
         return item_size(payload, reason)
     needed = item_size(payload, limits.reason_bytes_max)
@@ -117,7 +120,7 @@ def worst_size(limits: Capacity, payload: int, reason: int, quarantined: bool) -
 
 
 def admits(limits: Capacity, worst: Fill) -> bool:
-    """Whether a packed worst case leaves room for any control record (L9)."""
+    """Return True if the worst case leaves room for any one record that changes an item (L9)."""
     return fits(limits, worst) and fits(limits, put(limits, worst, limits.control_bytes_max))
 
 
@@ -125,7 +128,7 @@ def admits(limits: Capacity, worst: Fill) -> bool:
 
 
 def ends_at(now_ms: int, length_ms: int) -> int:
-    """When a lease or delay that begins now ends.
+    """Return when a lease or delay ends that begins now.
 
     pre: 0 <= now_ms and 0 <= length_ms
     post: 0 <= __return__ <= 2**64 - 1
@@ -134,7 +137,7 @@ def ends_at(now_ms: int, length_ms: int) -> int:
 
 
 def holds(until_ms: int, length_ms: int, now_ms: int) -> bool:
-    """Whether a lease or delay keeps its item at `now_ms`.
+    """Return True if a lease or delay still holds its item at `now_ms`.
 
     post: not __return__ or 0 < until_ms - now_ms <= 2 * length_ms
     """

@@ -1,4 +1,4 @@
-"""`DeliveryQueue`: enqueue, claim with a lease, send, and then ack, retry or quarantine.
+"""`DeliveryQueue` stores items, and leases them to a consumer until it acknowledges them.
 
 Each change is one record and one fsync, so what a call returns is durable (L2, L5). Memory holds
 the state of each item and the place of its payload. If a change ends early, nobody knows what the
@@ -80,17 +80,17 @@ _DEFAULTS = Capacity()
 
 
 class Delivery(NamedTuple):
-    """A claim with the payload that is to be sent."""
+    """Holds a claim and the payload that is to be sent."""
 
     claim: Claim
     payload: bytes
 
 
 class DeliveryQueue:
-    """A durable queue in a directory of its own, for one process and one consumer.
+    """Keeps items durably in a directory of its own, for one process and one consumer.
 
     path               is the directory, which is created if it is missing.
-    items_max          limits the items that are not acked, including the quarantined ones.
+    items_max          limits the items that are not acknowledged, including quarantined ones.
     payload_bytes_max  limits the size of one payload.
     segment_bytes      limits the size of one log file.
     segments_max       limits the log files. During a compaction there are twice as many (L12).
@@ -115,7 +115,10 @@ class DeliveryQueue:
         clock: Callable[[], float] | None = None,
         fs: ResolvingFs | None = None,
     ) -> None:
-        """Raises ConfigError, DeliveryLocked, DeliveryCorrupt, DeliveryLimits and StorageError."""
+        """Open or create the queue.
+
+        Raises ConfigError, DeliveryLocked, DeliveryCorrupt, DeliveryLimits and StorageError.
+        """
         self._limits = Capacity(items_max, payload_bytes_max, segment_bytes, segments_max)
         self._limits.check()
         self._own_fs = OsFs()
@@ -133,7 +136,7 @@ class DeliveryQueue:
         self._is_changing = False  # This stays set if a change ends early, for whatever reason.
         self._is_poisoned = self._is_closed = False
         self.truncation: Truncation | None = None
-        """The torn record that opening, or the last recovery, has found and dropped (L4)."""
+        """This is the torn record that opening or the last recovery has dropped, or None (L4)."""
         try:
             self._in_turn("opening the queue", self._open)
         except BaseException:
@@ -162,7 +165,7 @@ class DeliveryQueue:
         return self._call("read", lambda: self._read(sequence))
 
     def ack(self, sequence: int, receipt: int | None = None) -> Result:
-        """Finish an item that the receiver has got.
+        """Remove an item that the receiver has confirmed.
 
         With the receipt of its claim, a late consumer gets CLAIM_LOST. Without a receipt, the first
         caller finishes the item.
@@ -192,7 +195,7 @@ class DeliveryQueue:
             yield Delivery(claim, payload)
 
     def items(self) -> list[ItemView]:
-        """Return every item that is not acked, in the order of their numbers.
+        """Return every item that is not acknowledged, in the order of their numbers.
 
         During a change, each item appears as it was before that change or after it (L16).
         """
@@ -280,7 +283,7 @@ class DeliveryQueue:
         self._is_changing = False
 
     def _close(self) -> None:
-        """If a step fails, nothing is lost: the next instance does what it does after a kill."""
+        """Close cleanly. If that fails, the next instance recovers as it would after a kill."""
         try:
             was_closed, self._is_closed = self._is_closed, True
             if not was_closed and not self._is_poisoned and self._record_end():
@@ -304,8 +307,7 @@ class DeliveryQueue:
         self._own_fs.close_all()  # An interrupt can make us forget a descriptor.
 
     def _enqueue(self, payload: bytes) -> Enqueued:
-        """Admit a payload. For one that does not fit now, ask whether it would fit into an empty
-        queue (else TOO_LARGE), and beside the quarantined items alone (else QUARANTINE_FULL)."""
+        """Store a payload if there is room, and otherwise find out whether waiting can help."""
         size = worst_size(self._limits, len(payload), 0, quarantined=False)
         if len(payload) > self._limits.payload_bytes_max or not self._admits(0, EMPTY, size):
             return Enqueued(Result.TOO_LARGE)
@@ -344,7 +346,7 @@ class DeliveryQueue:
         return Payload(Result.OK, self._log.payload(item))
 
     def _finish(self, sequence: int, receipt: int | None, kind: Kind, body: bytes) -> Result:
-        """Store what a consumer says about an item that it has claimed."""
+        """Store the ack, retry or quarantine of an item, if its claim allows that."""
         item = self._index.items.get(number(sequence))
         if receipt is not None:
             number(receipt, "receipt")
@@ -411,7 +413,7 @@ class DeliveryQueue:
                     return function()
                 except OSError as error:
                     if self._is_changing and error.errno == errno.ESTALE:
-                        self._record_end()  # Somebody has taken a file, which must be noticed.
+                        self._record_end()  # The next instance must notice the lost file.
                     raise
                 finally:
                     self._is_poisoned = self._is_changing  # A change has ended early (L11).

@@ -1,12 +1,12 @@
-"""Reads a directory, judges what it holds, and repairs what a crash or an error has left (L4, L10).
+"""Reads and checks a directory, and repairs what a crash or an error has left (L4, L10).
 
-Everything is read and judged before anything is changed. A crash can explain only a torn record at
+We read and check everything before we change anything. A crash can explain only a torn record at
 the very end of the log. Any other invalid or missing part is reported as corruption, with its file
 and offset, and is never taken for an empty queue (L16).
 
-After a clean end the files stay as they are. After any other end, all items are copied into new
-files: after a failed fsync the cache may show what the disk lacks (W9), and after a power cut old
-bytes may lie beyond the end of a file (D29).
+If the queue was closed cleanly, its files stay as they are. Otherwise we copy all items into new
+files, because after a failed fsync the page cache may show what the disk lacks (W9), and after a
+power cut old bytes may lie beyond the end of a file (D29).
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ from lychgate.stats import Stats
 
 @dataclass(frozen=True, slots=True)
 class Truncation:
-    """A torn last record that a recovery has dropped. Its offset and its size are in bytes."""
+    """Describes a torn last record that a recovery has dropped. Offset and size are in bytes."""
 
     path: str
     offset: int
@@ -50,7 +50,7 @@ class Truncation:
 
 @dataclass(slots=True)
 class Found:
-    """What a directory holds. `manifest` is None where there is no queue yet."""
+    """Holds what a directory contains. `manifest` is None if there is no queue yet."""
 
     log: Log
     index: ItemIndex
@@ -59,7 +59,7 @@ class Found:
 
 
 def read_queue(fs: Fs, directory: str, used: bool) -> Found:
-    """Read and judge a directory, and change nothing. Raises DeliveryCorrupt.
+    """Read and check a directory, and change nothing. Raises DeliveryCorrupt.
 
     `used` says that a queue is known to have been here.
     """
@@ -141,20 +141,20 @@ def replay(found: Found, segment: Segment, data: bytes, last: bool) -> Truncatio
 
 
 def _judge_bad(log: Log, segment: Segment, data: bytes, bad: Bad, last: bool, path: str) -> None:
-    """Raises DeliveryCorrupt unless a crash in the last append explains the bytes."""
+    """Raise DeliveryCorrupt unless a crash during the last append explains the bytes."""
     if bad.foreign:
         raise DeliveryCorrupt(path, bad.offset, bad.what)
     if not last:
         raise DeliveryCorrupt(path, bad.offset, f"{bad.what}, and there are later segments")
     if (segment.number, bad.offset + 1) < log.boundary:  # `record_end` explains the 1.
         raise DeliveryCorrupt(path, bad.offset, f"{bad.what}, before the end of the log")
-    behind = later(data, bad.offset, log.generation, segment.number)
-    if behind is not None:
-        raise DeliveryCorrupt(path, bad.offset, f"{bad.what}, and a record follows at {behind}")
+    valid = later(data, bad.offset, log.generation, segment.number)
+    if valid is not None:
+        raise DeliveryCorrupt(path, bad.offset, f"{bad.what}, and a record follows at {valid}")
 
 
 def repair(found: Found, limits: Capacity, trusted: bool, stats: Stats) -> None:
-    """Make what was found the state of the disk, and drop what is torn.
+    """Make the items that were found durable, and drop a torn record.
 
     There are three cases. A new queue gets its manifest and its marker. A queue that was closed
     cleanly (`trusted`) stays as it is. Any other one is copied into a new generation.

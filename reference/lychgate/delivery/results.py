@@ -1,4 +1,4 @@
-"""Results of the delivery queue, and the rules that decide them. Plain functions and values.
+"""Defines the results of the delivery queue, and the rules that decide them. It does no I/O.
 
 An item is enqueued, claimed with a lease, and then acked, retried or quarantined (L1).
 """
@@ -16,8 +16,12 @@ from lychgate.errors import Refused
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """A lease on an item. `receipt` is new with every claim: show it, and a late answer is told
-    from the one that counts. `until_ms` is wall-clock time, milliseconds since the epoch."""
+    """Describes a lease on the item with the number `sequence`.
+
+    Each claim of an item has a new `receipt`. Pass it to `ack`, `retry` or `quarantine`, so that
+    the queue can reject a consumer whose lease has gone to another one. The lease ends at
+    `until_ms`, in milliseconds since the epoch.
+    """
 
     sequence: int
     receipt: int
@@ -26,7 +30,7 @@ class Claim:
 
 @dataclass(frozen=True, slots=True)
 class Enqueued:
-    """OK with the item's number; FULL, TOO_LARGE or QUARANTINE_FULL without one."""
+    """Has OK and the item's number, or else FULL, TOO_LARGE or QUARANTINE_FULL and no number."""
 
     result: Result
     sequence: int | None = None
@@ -34,7 +38,7 @@ class Enqueued:
 
 @dataclass(frozen=True, slots=True)
 class Claimed:
-    """OK with the claim, or EMPTY."""
+    """Has OK and the claim, or else EMPTY and no claim."""
 
     result: Result
     claim: Claim | None = None
@@ -42,7 +46,7 @@ class Claimed:
 
 @dataclass(frozen=True, slots=True)
 class Payload:
-    """OK with the payload, or NOT_FOUND, or ALREADY_DONE for an item that was acked."""
+    """Has OK and the payload, or else NOT_FOUND, or ALREADY_DONE for an acknowledged item."""
 
     result: Result
     payload: bytes | None = None
@@ -50,7 +54,11 @@ class Payload:
 
 @dataclass(frozen=True, slots=True)
 class ItemView:
-    """An item as it stands: `state` is available, leased, delayed or quarantined."""
+    """Describes an item. `state` is "available", "leased", "delayed" or "quarantined".
+
+    `attempts` counts its claims. Its lease or delay ends at `until_ms`, in milliseconds since the
+    epoch. `reason` is that of its quarantine, and `payload_bytes` is the size of its payload.
+    """
 
     sequence: int
     state: str
@@ -61,8 +69,10 @@ class ItemView:
 
 
 def verdict(item: LiveItem | None, sequence: int, high: int, receipt: int | None) -> Result:
-    """Whether a consumer may say something of an item. Without a receipt the first consumer may
-    still finish after its lease ran out; with one, a late consumer is told (L5)."""
+    """Return OK if a consumer may acknowledge, retry or quarantine an item, or else the reason.
+
+    A consumer that passes no receipt may do so even after the item was claimed again (L5).
+    """
     if item is None:
         return Result.ALREADY_DONE if 0 < sequence <= high else Result.NOT_FOUND
     if item.state is State.QUARANTINED:
@@ -73,11 +83,11 @@ def verdict(item: LiveItem | None, sequence: int, high: int, receipt: int | None
 
 
 def cut_reason(reason: str | bytes, size: int) -> bytes:
-    """A reason within its budget, never cut inside a character (L8)."""
+    """Return at most `size` bytes of a reason, and never cut inside a character (L8)."""
     if isinstance(reason, bytes):
         return reason[:size]
     if not isinstance(reason, str):
-        raise Refused("a reason is text or bytes")
+        raise Refused("a reason must be text or bytes")
     data = reason.encode("utf-8", "surrogatepass")
     while size < len(data) and size > 0 and data[size] & 0xC0 == 0x80:
         size -= 1
@@ -85,7 +95,7 @@ def cut_reason(reason: str | bytes, size: int) -> bytes:
 
 
 def view(item: LiveItem, now_ms: int) -> ItemView:
-    """The item as a caller sees it."""
+    """Return the item as a caller sees it."""
     if item.state is State.QUARANTINED:
         state = "quarantined"
     elif item.available(now_ms):
@@ -97,7 +107,7 @@ def view(item: LiveItem, now_ms: int) -> ItemView:
 
 
 def span(name: str, value: int, least: int) -> int:
-    """A lease or delay in milliseconds. Raises Refused for anything else."""
+    """Return a lease or delay in milliseconds. Raise Refused if it is invalid."""
     if isinstance(value, bool) or not isinstance(value, int) or not least <= value <= SPAN_MS_MAX:
         raise Refused(f"{name} must be whole milliseconds from {least} to {SPAN_MS_MAX:,}")
     return value

@@ -1,7 +1,7 @@
-"""The files of a delivery queue.
+"""Reads and writes the files of a delivery queue.
 
-The log is a row of *segments*, which together form one *generation*. The *manifest* says which
-generation counts. It and the format marker are small files, which are only ever replaced.
+The log is a sequence of *segments*, which together form one *generation*. The *manifest* says which
+generation counts. The manifest and the format marker are small files, which are only ever replaced.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from lychgate.delivery.state import LiveItem
 LOCK = "queue.lock"
 FORMAT = "queue.format"
 MANIFEST = "queue.manifest"
-STAGED = ".tmp"
+TEMPORARY = ".tmp"
 BATCH_BYTES = 1024 * 1024
 USED_FLAG = b"unfinished after a clean end".ljust(FLAG_BYTES - 1) + b"\n"
 """This dirty flag replaces a clean one, so that every later open can report missing files (L16)."""
@@ -53,7 +53,7 @@ def parse_segment_name(name: str) -> tuple[int, int] | None:
 
 @dataclass(slots=True)
 class Segment:
-    """An open segment. Sizes and offsets are in bytes."""
+    """Describes an open segment. Sizes and offsets are in bytes."""
 
     number: int
     fd: int
@@ -67,7 +67,7 @@ class Segment:
 
 @dataclass(slots=True)
 class Log:
-    """The generation that counts. Its methods raise `OSError` if a system call fails."""
+    """Manages the generation that counts. Its methods raise `OSError` if a system call fails."""
 
     fs: Fs
     directory: str
@@ -93,7 +93,7 @@ class Log:
 
     @property
     def next_generation(self) -> int:
-        """This number is above that of every generation in the directory."""
+        """Return a number above that of every generation in the directory."""
         return 1 + max((self.generation, *(generation for generation, _ in self.inactive)))
 
     def takes(self, size: int, limits: Capacity) -> bool:
@@ -128,7 +128,7 @@ class Log:
 
     def replace(self, name: str, data: bytes) -> None:
         """Replace a small file atomically and durably."""
-        temporary = self.path(name + STAGED)
+        temporary = self.path(name + TEMPORARY)
         try:
             fd = self.fs.open(temporary, OpenMode.CREATE_NEW)  # CreateMeta
         except FileExistsError:  # An earlier attempt has left it, perhaps after a failed fsync.

@@ -1,8 +1,8 @@
-"""The items of a delivery queue, computed from its records, in the order of their numbers. No I/O.
+"""Computes the items of a delivery queue from its records. It does no I/O.
 
-Only `apply` changes the index, at replay and after a change is durable alike, so that what a
-recovery finds is what the instance had. It puts a new item in the place of the old one, because
-other threads may be looking at the old one (L16).
+Recovery and the running queue both change the index through `apply`, so a recovery finds exactly
+the state that the last instance had. `apply` replaces an item by a new object, because other
+threads may be looking at the old one (L16).
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _STALE_MAX = 1000
 
 @dataclass(slots=True)
 class LiveItem:
-    """One item. Its payload stays on the disk, in the record at `place`.
+    """Describes one item. Its payload stays on the disk, in the record at `place`.
 
     `until_ms` and `length_ms` describe its lease if it is claimed, and its delay if it is pending.
     """
@@ -46,7 +46,7 @@ class LiveItem:
 
     @property
     def size(self) -> int:
-        """Bytes of its record in a snapshot."""
+        """Return the size of the record that a compaction would write for this item."""
         return item_size(self.payload_bytes, len(self.reason))
 
     def worst(self, limits: Capacity) -> int:
@@ -54,14 +54,14 @@ class LiveItem:
         return worst_size(limits, self.payload_bytes, len(self.reason), quarantined)
 
     def available(self, now_ms: int) -> bool:
-        """Whether it can be claimed."""
+        """Return True if the item can be claimed."""
         if self.state is State.QUARANTINED:
             return False
         return not holds(self.until_ms, self.length_ms, now_ms)
 
 
 class ItemIndex:
-    """The items of a queue, and the highest number that was ever given."""
+    """Holds the items of a queue, and the highest sequence number that was ever used."""
 
     def __init__(self, high: int = 0) -> None:
         self.items: dict[int, LiveItem] = {}
@@ -72,12 +72,12 @@ class ItemIndex:
         # so `choose` checks each entry against `items`.
         self._ready: list[int] = []
         self._timed: list[tuple[int, int]] = []
-        self._latest_ms = 0  # the latest time that was seen: here, or when a lease or delay began
+        self._latest_ms = 0  # This is the latest time at which we chose, or a lease or delay began.
 
     # --- applying records ---------------------------------------------------------------------
 
     def apply(self, record: Record) -> Bad | None:
-        """Take one record over; what is wrong with it if it cannot follow the ones before."""
+        """Apply one record. If it cannot follow the earlier ones, return what is wrong with it."""
         wrong = self._apply(record)
         if wrong:
             return Bad(record.place.offset, wrong)
@@ -112,9 +112,9 @@ class ItemIndex:
         body = parse_item(record.body)
         last = next(reversed(self.items), 0)
         if body is None:
-            return "an item whose body makes no sense"
+            return "an item whose body cannot be parsed"
         if record.sequence <= last or not record.sequence:
-            return f"item {record.sequence} behind item {last}"
+            return f"item {record.sequence} after item {last}"
         item = _item(record, body)
         self.high = max(self.high, item.sequence)
         self._wake(item)
@@ -139,13 +139,13 @@ class ItemIndex:
     def _retry(self, item: LiveItem, body: bytes) -> str:
         retry = parse_retry(body)
         if retry is None:
-            return "a retry whose body makes no sense"
+            return "a retry whose body cannot be parsed"
         until_ms, length_ms = retry
         self._wake(replace(item, state=State.PENDING, until_ms=until_ms, length_ms=length_ms))
         return ""
 
     def moved(self, moves: list[tuple[int, Place, int]]) -> None:
-        """A new generation is selected: where each item's record stands in it, and its size."""
+        """Note the place and the size of each item's record in a new generation."""
         for sequence, place, size in moves:
             item = self.items[sequence]
             item.place, item.record_bytes = place, size
@@ -162,16 +162,15 @@ class ItemIndex:
             self._sort_anew()
 
     def _sort_anew(self) -> None:
-        """Without the entries that no longer count: memory depends on the items, not on what
-        became of them (L14)."""
+        """Rebuild the heaps without stale entries, so that memory depends only on the items."""
         self._timed = sorted((item.until_ms, item.sequence) for item in self.items.values())
         self._ready = []
         begins = (item.until_ms - item.length_ms for item in self.items.values())
         self._latest_ms = max(begins, default=0)
 
     def choose(self, now_ms: int) -> LiveItem | None:
-        """The item with the lowest number among those that can be claimed."""
-        if now_ms < self._latest_ms:  # the clock was set back: what holds must be looked at anew
+        """Return the item with the lowest number among those that can be claimed, or None."""
+        if now_ms < self._latest_ms:  # The clock was set back, so we check every lease again.
             self._sort_anew()
             self._ready = [s for s, item in self.items.items() if item.available(now_ms)]
         self._latest_ms = now_ms
@@ -182,17 +181,17 @@ class ItemIndex:
             item = self.items.get(self._ready[0])
             if item is not None and item.available(now_ms):
                 return item
-            heappop(self._ready)  # stale: whatever changed the item has noted when to look again
+            heappop(self._ready)  # The entry is stale. The item has a newer one, or is gone.
         return None
 
     # --- numbers ------------------------------------------------------------------------------
 
     def snapshot(self) -> list[LiveItem]:
-        """All items, for any thread: `list` makes the copy in one go."""
+        """Return all items. Any thread may call this, because `list` copies them atomically."""
         return list(self.items.values())
 
     def counts(self, now_ms: int) -> dict[str, int]:
-        """How many items stand where."""
+        """Return how many items are in each state."""
         items = self.snapshot()
         found = {f"items_{state}": 0 for state in ("available", "leased", "delayed", "quarantined")}
         for item in items:
@@ -222,5 +221,5 @@ def _item(record: Record, body: ItemBody) -> LiveItem:
 
 
 def control_size(body: int) -> int:
-    """Bytes of a record that is no item."""
+    """Return the size of a record whose body has this many bytes."""
     return OVERHEAD_BYTES + body

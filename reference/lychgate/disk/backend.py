@@ -1,8 +1,8 @@
 """`Disk` offers the methods of a backend over a write-ahead log and a dead-letter file (D2, D3).
 
 It checks the arguments, encodes the values, and passes each call on to `tasks.py` or to
-`dead_tasks.py`. It owns no thread and no timer (D1): whatever needs time is done by `tick`, by the
-next call that comes too late, and by `close`.
+`dead_tasks.py`. It owns no thread and no timer (D1). So work that becomes due later, such as an
+fsync, is done by `tick`, by the next call after the due time, or by `close`.
 """
 
 from __future__ import annotations
@@ -55,26 +55,30 @@ FSYNC_FREQUENCY_S = 0.5
 
 
 class _Stores(NamedTuple):
-    """What one process has of the two stores."""
+    """Holds one process's view of the waiting tasks and of the dead tasks."""
 
     tasks: Tasks
     dead: DeadTasks
 
 
 class Disk:
-    """A durable task store in a directory.
+    """Stores waiting tasks and dead tasks durably in a directory.
 
-    path             the directory; made if missing
-    prefix           the start of every file name; backends with different prefixes may share a path
-    fsync_frequency  seconds between fsyncs of the WAL; 0 makes every call durable before it returns
-    codec            how tasks and contexts become bytes; JSON values by default
+    path             is the directory, which is created if it is missing.
+    prefix           begins every file name. Backends with different prefixes may share a path.
+    fsync_frequency  is the number of seconds between two fsyncs of the write-ahead log. With 0,
+                     every change is durable before its call returns.
+    codec            turns tasks and contexts into bytes. The default takes JSON values.
     dead_tasks_retention_period
-                     seconds that a dead task is kept at least; None: for ever (D35)
-    fs, threads      the ports to the file system and to locks; tests pass in simulated ones
+                     is the number of seconds for which a dead task is kept. None means for ever.
+    fs, threads      are the ports to the file system and to locks. Tests pass in simulated ones.
 
-    Threads, several objects and several processes may use one path and prefix at once. A crash of
-    the process loses nothing that a call returned for; a crash of the host may lose the WAL changes
-    of the last `fsync_frequency` seconds, and never a dead task (W3, D17).
+    Threads, objects and processes may use one path and prefix at once. If the process dies, no
+    change is lost whose call has returned. A power cut may undo the changes of waiting tasks from
+    the last `fsync_frequency` seconds, but never a change of the dead tasks (W3, D17).
+
+    Times are seconds since the Unix epoch. Opening raises ConfigError and StorageError, and calls
+    after `close` raise ClosedError. The design is that of the disk backend of the framework Rage.
     """
 
     def __init__(
@@ -115,8 +119,11 @@ class Disk:
     def add_task(
         self, task: object, publish_at: float | None = None, task_id: str | None = None
     ) -> str:
-        """Store a task and return its id. The task runs at `publish_at`, or at once if that is
-        None. A known id is replaced (U2). Raises Refused (nothing is written) and StorageError."""
+        """Store a task and return its id. The task runs at `publish_at`, or at once if it is None.
+
+        `task` is any value that the codec takes. If `task_id` is known, its task is replaced (U2).
+        Raises Refused, after which nothing was written, and StorageError.
+        """
         tasks = self._open_stores().tasks
         task_id = tasks.ids.next() if task_id is None else check_id(task_id)
         tasks.change([self._addition(task_id, task, publish_at)])
@@ -125,8 +132,11 @@ class Disk:
     def add_tasks(
         self, tasks: Iterable[tuple[object, float | None]], task_ids: Sequence[str] | None = None
     ) -> list[str]:
-        """Store tasks, each with its time, and return their ids. They share at most one fsync. If
-        the process dies meanwhile, any of them may be stored. Raises what `add_task` raises."""
+        """Store pairs of a task and its due time with at most one fsync, and return their ids.
+
+        If the process dies during the call, only some of the tasks may be stored. The errors are
+        those of `add_task`.
+        """
         store = self._open_stores().tasks
         if task_ids is None:
             by_id = {store.ids.next(): task for task in tasks}
@@ -137,20 +147,23 @@ class Disk:
         return list(by_id)
 
     def remove_task(self, task_id: str) -> None:
-        """Forget a task. An unknown id changes nothing (W10). Raises StorageError."""
+        """Remove a task. An unknown id changes nothing (W10). Raises StorageError."""
         tasks = self._open_stores().tasks
         tasks.change([Change(quote_id(check_id(task_id)), wal_remove_line(task_id), None)])
 
     def pending_tasks(self) -> list[PendingTask]:
-        """Return every task that this process holds (W7). Raises StorageError."""
+        """Return (id, task, due time) for each task of this process (W7). Raises StorageError."""
         return self._decoded(self._open_stores().tasks.lines(), math.inf)
 
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
     ) -> None:
-        """Store a dead task, which is durable when this returns (D17). `context` is a value of the
-        codec. Of `exception`, the class name, the text and the end of the traceback are kept.
-        Raises Refused, DeadTasksLockTimeout (with both, nothing is written) and StorageError."""
+        """Store a dead task, which is durable when this returns (D17).
+
+        `context` is any value that the codec takes. The store keeps the class name, the message
+        and the end of the traceback of `exception`. Raises Refused and DeadTasksLockTimeout, after
+        which nothing was written, and StorageError.
+        """
         store = self._open_stores().dead
         error_class, error_message = describe_error(exception)
         dead = DeadTask(
@@ -168,32 +181,43 @@ class Disk:
         try:
             self._sweep_if_due(dead.failed_at)
         except StorageError:
-            self._stats.count("dead_sweeps_failed")  # The add is durable all the same.
+            self._stats.count("dead_sweeps_failed")  # The dead task is durable all the same.
 
     def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[DeadTask]:
-        """Return a page of the dead tasks, in the order of the file (D16). Every task whose add has
-        returned is there, and others may be (D34). Raises DeadTasksLockTimeout and StorageError."""
+        """Return up to `limit` dead tasks in the order of the file, after the first `offset` (D16).
+
+        Every acknowledged dead task is listed, and others may be (D34). Raises DeadTasksLockTimeout
+        and StorageError.
+        """
         store = self._open_stores().dead
         limit = None if limit is None else whole("limit", limit)
         offset = whole("offset", offset)
         return [] if limit == 0 else store.page(self.codec, limit, offset)
 
     def find_dead_task(self, task_id: str) -> DeadTask | None:
-        """Return the newest record of an id (D26). Raises DeadTasksLockTimeout and StorageError."""
+        """Return the newest dead task with this id, or None (D26).
+
+        Raises DeadTasksLockTimeout and StorageError.
+        """
         return self._open_stores().dead.find(self.codec, id_text(check_id(task_id)))
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
         """Drop every record of these ids durably, and return how many of the ids had one (D12).
-        Raises DeadTasksLockTimeout (nothing has changed) and StorageError."""
+
+        This copies the whole file. Raises DeadTasksLockTimeout, after which nothing has changed,
+        and StorageError.
+        """
         store = self._open_stores().dead
         if isinstance(task_ids, str):
-            raise Refused("task_ids is a collection of ids; put the one id into a list")
+            raise Refused("task_ids must be a collection of ids; put the one id into a list")
         ids = frozenset(id_text(check_id(task_id)) for task_id in task_ids)
         return store.remove(ids) if ids else 0
 
     def tick(self, now: float) -> float | None:
-        """Do what is due at `now`: fsync the log, and drop dead tasks whose retention period is
-        over. Return when to call again, or None if nothing waits (D1). Raises StorageError."""
+        """Fsync the log if that is due at `now`, and drop the dead tasks that have expired (D1).
+
+        Return when to call again, or None if nothing will become due. Raises StorageError.
+        """
         due_at = self._open_stores().tasks.tick(now)
         self._sweep_if_due(now)
         if self._sweeps is not None:
@@ -208,8 +232,8 @@ class Disk:
         """Say whether this process runs tasks. Raises StorageError.
 
         A producer leaves every task to the workers, at the latest half a second after it was added
-        (U10). A worker gets the tasks of others through `adopt_tasks`. A process that has not said
-        what it is becomes a worker at its first call, and adopts all tasks that it can get.
+        (U10). A worker gets the tasks of others through `adopt_tasks`. A process that never calls
+        this method becomes a worker at its first call, and adopts all tasks that it can get.
         """
         self._open_stores().tasks.set_running(running)
 
@@ -219,12 +243,13 @@ class Disk:
         """Take over the oldest log that no living process holds, and return its tasks (W15).
 
         A log is adopted only if its first task was added before `added_before`. A task that is due
-        after `until` comes without its value, which `read_tasks` returns. Raises StorageError.
+        after `until` has UNREAD in place of its value, which `read_tasks` can return later. Raises
+        StorageError.
         """
         return self._decoded(self._open_stores().tasks.adopt_oldest(added_before), until)
 
     def read_tasks(self, task_ids: list[str]) -> list[PendingTask]:
-        """Return those of `pending_tasks` that have one of these ids (W16)."""
+        """Return the tasks of this process that have one of these ids, as `pending_tasks` does."""
         return self._decoded(self._open_stores().tasks.lines(map(quote_id, task_ids)), math.inf)
 
     def backlog(self, limit: int) -> int:
@@ -245,7 +270,7 @@ class Disk:
         try:
             tasks.close()
         finally:
-            self._is_closed = tasks.is_closed  # The call of a signal handler may be rejected.
+            self._is_closed = tasks.is_closed  # This stays False if a nested call was rejected.
 
     def __enter__(self) -> Self:
         return self

@@ -1,4 +1,4 @@
-"""The dead tasks of a disk store: what `core/dead_letters.py` does with lines, done with records.
+"""Stores dead tasks as the lines of `core/dead_letters.py`, and reads them back.
 
 The threads of one process take turns before they try the lock file, so that they do not poll for it
 against each other, and so that their adds share an fsync. A reader has the turn and the lock only
@@ -32,7 +32,7 @@ R = TypeVar("R")
 
 
 class DeadTasks:
-    """The dead-letter file, as one process uses it. Any thread may call any method.
+    """Lets the threads of one process use the dead-letter file. Any thread may call any method.
 
     The methods raise `DeadTasksLockTimeout` and `StorageError`.
     """
@@ -58,7 +58,7 @@ class DeadTasks:
             except FileNotFoundError:
                 self._watched.report_missing_file()
             except OSError as error:
-                if error.errno != errno.ESTALE:  # That is another worker, who repairs the tail.
+                if error.errno != errno.ESTALE:  # ESTALE means that another worker is repairing it.
                     raise
             else:
                 self._watched.expects_file = True
@@ -88,7 +88,7 @@ class DeadTasks:
         return self._writers.alone(lambda: self._call("remove_dead_tasks", remove, is_definite))
 
     def expire(self, end: float) -> float:
-        """Drop the tasks that died until `end`. Return when the oldest other one died (D35)."""
+        """Drop the tasks that died at or before `end`. Return when the oldest other one died."""
         oldest = math.inf
 
         def is_over(line: bytes) -> bool:
@@ -187,10 +187,10 @@ def _foreign_lines(path: str) -> str:
 
 
 class _WatchedFs:
-    """A port that notes how far the core has come, and counts its repairs (D33).
+    """Wraps the port, to note how far the core has come and to count its repairs (D33).
 
-    Until a whole line stands in the live file, a failed add has had no effect. Until the rename, a
-    failed removal has had none.
+    If `add` fails before the live file contains a whole new line, it has had no effect. If `remove`
+    fails before the rename, it has had none either.
     """
 
     def __init__(self, fs: Fs, live_path: str, stats: Stats) -> None:

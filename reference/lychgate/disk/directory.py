@@ -15,7 +15,7 @@ or lies on a file system that never changes or has no such call."""
 def make_directory(fs: Fs, path: str) -> None:
     """Create an absolute path and its missing parents, and fsync each into its own parent.
 
-    Every level is fsynced, because the process that created an existing one may have died early.
+    We also fsync the levels that exist already, because their creator may have died before it did.
     """
     created = _create(fs, path)
     while path != "/":
@@ -33,6 +33,9 @@ def _create(fs: Fs, path: str, with_parents: bool = True) -> set[str]:
         fs.make_dir(path)
     except (FileExistsError, IsADirectoryError):
         return set()
+    except NotADirectoryError as error:  # The message must name the file that is in the way.
+        _create(fs, dirname(path))  # This raises if that file is further up.
+        raise NotADirectoryError(error.errno, error.strerror, dirname(path)) from error
     except FileNotFoundError:
         if not with_parents or path == "/":
             raise

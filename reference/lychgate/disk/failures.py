@@ -8,7 +8,7 @@ from lychgate.errors import LychgateError, StorageError
 
 
 class Reporting:
-    """A `with` block that turns an `OSError` into a `StorageError` (F2).
+    """Turns an `OSError` in its `with` block into a `StorageError` (F2).
 
     `action` and `path` are for the message. `is_definite` is asked after the failure, and returns
     True if the call has certainly had no effect.

@@ -18,13 +18,13 @@ from lychgate.disk.format import WalAdd, parse_wal, record_id
 from lychgate.errors import ConfigError
 
 RAGE_LOG = r"0-[0-9]{8}-[0-9]+-[0-9a-z]{1,7}"
-"""What follows the prefix in the name of a log of Rage. Its random part is shorter than ours."""
+"""This follows the prefix in the name of a log of Rage. Its random part is shorter than ours."""
 
 TASK_FILE = r"(.*)(?:dead_tasks(?:\.lock|-[0-9]+)|[0-9]-[0-9]{8}-[0-9]+-[0-9a-z]+)"
-"""The name of a file of any task store, ours or not. The group is its prefix."""
+"""This matches the name of a file of any task store, ours or not. The group is its prefix."""
 
 OTHER_VERSION = r"(?:[0-9]*[1-9]-[0-9]{8}-[0-9]+-[0-9a-z]+|dead_tasks-[1-9][0-9]*)"
-"""What follows the prefix in other versions. `10-…` may be ours, with a longer prefix."""
+"""This follows the prefix in other versions. `10-…` may be ours, with a longer prefix."""
 
 DELIVERY_FILE = r"queue\.format|queue\.manifest|(?:generation-[0-9]+-)?segment-[0-9]+\.log"
 
@@ -78,7 +78,7 @@ def is_foreign_log(fs: Fs, fd: int) -> bool:
 def check_dead_file(fs: Fs, live_path: str, lock_path: str) -> None:
     """Raise ConfigError if the dead-letter file is foreign, and FileNotFoundError if it is missing.
 
-    We create the lock file first, so without it no crash of ours explains a file full of junk.
+    We create the lock file first. So if that is missing, no crash of ours explains unreadable data.
     """
     with closing(fs, fs.open(live_path, OpenMode.READ)) as fd:
         has_foreign_line = False

@@ -1,14 +1,13 @@
-"""The content of lines in the write-ahead log and the dead-letter file (W1, D30).
+"""Encodes and parses the lines of the write-ahead log and of the dead-letter file (W1, D30).
 
-WAL            add:{id}:{publish_at or 0}:{payload}      rem:{id}
-Dead task      one JSON object, `task_id` first and `context` last, so that both are found by bytes:
-               a context that this process cannot read never hides its record (W7, D30)
+The body of a WAL line is `add:{id}:{publish_at or 0}:{payload}` or `rem:{id}`. An id may be any
+text, so its `%`, `:` and control characters are percent-encoded, and lone surrogates pass through.
 
-Rules of this file
-  * Ids are text of any kind. In the WAL `%`, `:` and control characters are percent-encoded; lone
-    surrogates pass through (`surrogatepass`).
-  * JSON is written as it is; any other codec's bytes are written in base64 behind its name.
-  * The checksum and the end of a line are the business of `core/lines.py`.
+The body of a dead task's line is one JSON object with `task_id` first and `context` last. We can
+then find both without a parser, so a context that cannot be read never hides its record.
+
+JSON is written unchanged. The bytes of any other codec are written in base64, after the codec's
+name. `core/lines.py` adds the checksum and the newline.
 """
 
 from __future__ import annotations
@@ -39,13 +38,13 @@ _QUOTED = re.compile(rb"%([0-9A-F]{2})")
 
 
 def quote_id(task_id: str) -> bytes:
-    """The id as one field of a WAL line, which contains no colon and no newline."""
+    """Return the id as one field of a WAL line, which contains no colon and no newline."""
     raw = task_id.encode("utf-8", "surrogatepass")
     return _UNSAFE.sub(lambda match: b"%%%02X" % match.group()[0], raw)
 
 
 def unquote_id(field: bytes) -> str:
-    """The id behind a field; ValueError when the field is no text."""
+    """Return the id in a field of a WAL line. Raise ValueError if the field is not UTF-8."""
     if b"%" in field:
         field = _QUOTED.sub(lambda match: bytes([int(match.group(1), 16)]), field)
     return field.decode("utf-8", "surrogatepass")
@@ -53,7 +52,7 @@ def unquote_id(field: bytes) -> str:
 
 def _fits(line: bytes) -> bytes:
     if len(line) > LINE_BYTES_MAX:
-        raise Refused(f"the record has {len(line)} bytes, the limit is {LINE_BYTES_MAX}")
+        raise Refused(f"the record has {len(line)} bytes, but the limit is {LINE_BYTES_MAX}")
     return line
 
 
@@ -67,7 +66,7 @@ def _payload(codec: Codec, value: object) -> bytes:
 
 
 def decode_payload(codec: Codec, payload: bytes) -> object:
-    """The value of a WAL payload, `Undecodable` when this codec cannot tell (W7)."""
+    """Return the value of a WAL payload, or an `Undecodable` if this codec cannot read it (W7)."""
     if not payload.startswith(b"="):
         return decode_value(codec, JSON.name, payload)
     try:
@@ -91,18 +90,18 @@ class WalRemove(NamedTuple):
 
 
 def wal_add_line(codec: Codec, task_id: str, task: object, publish_at: float | None) -> bytes:
-    """The line of an added task. Raises Refused."""
+    """Return the line that adds a task. Raises Refused."""
     due = 0 if publish_at is None else checked_time(publish_at)
     return _fits(seal(b"add:%b:%a:%b" % (quote_id(task_id), due, _payload(codec, task))))
 
 
 def wal_remove_line(task_id: str) -> bytes:
-    """The line of a removed task."""
+    """Return the line that removes a task."""
     return seal(b"rem:%b" % quote_id(task_id))
 
 
 def parse_wal(body: bytes) -> WalAdd | WalRemove | None:
-    """What a valid line says, or None when it says nothing that this version knows."""
+    """Return the record in the body of a valid line, or None if this version does not know it."""
     kind, _, rest = body.partition(b":")
     try:
         if kind == b"rem":
@@ -120,29 +119,29 @@ def parse_wal(body: bytes) -> WalAdd | WalRemove | None:
 
 # --- dead-task lines --------------------------------------------------------------------------
 
-_DEAD_HEAD = (  # json.dumps of a dict would take as long as the system calls of an add
+_DEAD_HEAD = (  # `json.dumps` of a dictionary would take as long as all system calls of an append.
     '{"task_id":%s,"task_class":%s,"attempts":%d,"error_class":%s,"error_message":%s,'
     '"failed_at":%r,"enqueued_at":%s'
 )
 _ID_FIRST = b'{"task_id":"'
 _ID = re.compile(re.escape(_ID_FIRST) + rb'((?:[^"\\]++|\\.)*+)"')
 _ID_AT = HEADER_BYTES + len(_ID_FIRST)
-_CONTEXT_LAST = b',"context":'  # inside a JSON string its quotes would be escaped
+_CONTEXT_LAST = b',"context":'  # No JSON string contains this, because its quotes would be escaped.
 
 
 def dead_line(codec: Codec, dead: DeadTask) -> bytes:
-    """The line of a dead task. Raises Refused."""
+    """Return the line of a dead task. Raises Refused."""
     try:
         head = _DEAD_HEAD % (
             json_text(dead.task_id),
             json_text(dead.task_class),
             dead.attempts,
             json_text(dead.error_class),
-            json_text(dead.error_message[:ERROR_TEXT_MAX]),  # a description may be longer
+            json_text(dead.error_message[:ERROR_TEXT_MAX]),  # A plain string was not cut yet.
             dead.failed_at,
             "null" if dead.enqueued_at is None else repr(dead.enqueued_at),
         )
-    except ValueError as error:  # a number of thousands of digits
+    except ValueError as error:  # Python refuses to print a number with thousands of digits.
         raise Refused(f"this dead task cannot be encoded: {error}") from error
     if dead.traceback:
         head += f',"traceback":{json_text(dead.traceback)}'
@@ -152,19 +151,19 @@ def dead_line(codec: Codec, dead: DeadTask) -> bytes:
 
 
 def _context_fields(codec: Codec, context: object) -> bytes:
-    name, data = encode_value(codec, context)  # Undecodable stays as it was stored (U6)
+    name, data = encode_value(codec, context)  # An `Undecodable` keeps its bytes (U6).
     if name == JSON.name and not isinstance(context, Undecodable):
         return _CONTEXT_LAST + data
     return b',"codec":%b,"data":"%b"' % (json_text(name).encode("ascii"), b64encode(data))
 
 
 def id_field(stored: bytes) -> bytes:
-    """How the line of an id in its stored form (`id_text`) begins, behind its checksum."""
+    """Return how the body of a line begins that has this stored id (see `id_text`)."""
     return b'%b%b"' % (_ID_FIRST, stored)
 
 
 def record_id(body: bytes) -> bytes | None:
-    """The id of a dead-task line in its stored form (`id_text`), None for foreign lines."""
+    """Return the stored id in the body of a dead task's line, or None if the line is foreign."""
     found = _ID.match(body)
     return found[1] if found else None
 
@@ -189,7 +188,7 @@ class IdFilter:
 
 
 def parse_dead(codec: Codec, body: bytes) -> DeadTask | None:
-    """The dead task of a valid line, or None when the line is foreign."""
+    """Return the dead task in the body of a valid line, or None if the line is foreign."""
     head, found, tail = body.partition(_CONTEXT_LAST)
     try:
         fields = json.loads(head + b"}" if found else body)
@@ -214,8 +213,10 @@ def parse_dead(codec: Codec, body: bytes) -> DeadTask | None:
 
 
 def failed_at(body: bytes) -> float | None:
-    """The time of death in a dead-task line, None for foreign lines. What `parse_dead` would give,
-    at a tenth of the cost: inside a JSON string these quotes would be escaped."""
+    """Return when the task in the body of a line died, or None if the line is foreign.
+
+    This costs a tenth of `parse_dead`. It is safe because a JSON string would escape the quotes.
+    """
     try:
         time = float(body.partition(b',"failed_at":')[2].partition(b",")[0])
     except ValueError:

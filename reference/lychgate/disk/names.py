@@ -1,13 +1,12 @@
-"""File names: who owns which file in a directory that several backends may share (D6, D7).
+"""Names the files of a store, in a directory that several backends may share (D6, D7).
 
-    {prefix}dead_tasks-{VERSION}        dead-task data
-    {prefix}dead_tasks-{VERSION}.tmp    the temporary file of a copy
-    {prefix}dead_tasks.lock             lock
+    {prefix}dead_tasks-{VERSION}        the dead-letter file
+    {prefix}dead_tasks-{VERSION}.tmp    the temporary file of a compaction
+    {prefix}dead_tasks.lock             the lock file
     {prefix}{VERSION}-{8 digits}-{digits}-{16 hex digits}    a WAL file: date, process id, random
 
-A name belongs to a prefix only by a full match. No dead-task name matches any WAL pattern, and no
-WAL name of one prefix matches the pattern of another: the part after the prefix has a fixed shape
-without further `-` in its last field, so the prefix can be read off the name from its end.
+A file belongs to a prefix only if its whole name matches. The part after the prefix has a fixed
+number of fields, so a name can be read from its end, and never matches two prefixes.
 """
 
 from __future__ import annotations
@@ -18,18 +17,18 @@ from lychgate.core.wal import NAME_PATTERN
 from lychgate.errors import ConfigError
 
 VERSION = "0"
-"""The version of the file formats; files of other versions are left alone."""
+"""This is the version of the file formats. Files of other versions are left alone."""
 
 _NAME_BYTES_MAX = 255
-_TAIL_BYTES_MAX = 64  # the longest thing that any name puts after the prefix
+_TAIL_BYTES_MAX = 64  # No name has more bytes than this after its prefix.
 
 
 def check_prefix(prefix: str) -> str:
-    """The prefix, or ConfigError when no file could be named with it."""
+    """Return the prefix. Raise ConfigError if a file name cannot begin with it."""
     if not isinstance(prefix, str):
         raise ConfigError(f"prefix must be a string, not {type(prefix).__name__}")
     if "/" in prefix or "\0" in prefix:
-        raise ConfigError("prefix must not contain '/' or NUL: it is the start of file names")
+        raise ConfigError("prefix must not contain '/' or NUL, because it begins file names")
     try:
         size = len(prefix.encode("utf-8", "surrogateescape"))
     except UnicodeEncodeError:
@@ -52,14 +51,14 @@ def temporary_name(data_name: str) -> str:
 
 
 def wal_name(prefix: str, date: str, pid: int, random: bytes) -> str:
-    """A new WAL file's name. `date` is YYYYMMDD, `random` 8 bytes."""
+    """Return the name of a new WAL file. `date` is YYYYMMDD, and `random` has 8 bytes."""
     name = f"{prefix}{VERSION}-{date}-{pid}-{random.hex()}"
     assert is_wal_name(prefix, name), name
     return name
 
 
 def is_wal_name(prefix: str, name: str) -> bool:
-    """Whether `name` is a WAL file of exactly this prefix and this version."""
+    """Return True if `name` is that of a WAL file of exactly this prefix and this version."""
     if not name.startswith(prefix):
         return False
     return re.fullmatch(NAME_PATTERN, name[len(prefix) :]) is not None

@@ -1,16 +1,17 @@
-"""The `Fs` port on the real system. The only module of the engine that talks to it.
+"""Implements the port `Fs` of `core/fs.py` with the system calls of the real operating system.
 
-Rules of this file
-  * One method, one call, as `core/fs.py` says. Errors pass through as `OSError`. A method that
-    raises has done nothing, also when it was interrupted (Ctrl-C) after its call.
-  * Every descriptor is close-on-exec, and a fork closes it in the child: an inherited lock
-    descriptor would keep a dead parent's lock taken for as long as the child lives (D23, W13).
-    No other thread can fork between a call and the note that is taken of its descriptor.
-  * A store never writes where somebody else points it (D38). `open` rejects links, special files,
-    files of another user and, for writing, files that have a second name. `resolve` follows a link
-    only when its owner may decide where the store lies (D27). `_is_trusted` has the rule.
-  * macOS: durable means F_FULLFSYNC. Windows is rejected: it has no flock, and its directories
-    cannot be synced (F1).
+Errors pass through as `OSError`. If an interrupt such as Ctrl-C arrives just after a system call,
+the method still keeps track of the descriptor, the lock or the size that the call has changed.
+
+Every descriptor is close-on-exec, and a forked child closes all of them. An inherited descriptor
+would otherwise keep the lock of a dead parent taken for as long as the child lives (D23, W13).
+
+Another user must not be able to redirect our writes (D38). So `open` rejects links, special files,
+files of other users and, for writing, files that have a second name. `resolve` follows a link only
+if its owner may decide where the store lies (D27). `_is_trusted` has the rule.
+
+On macOS only F_FULLFSYNC makes data durable. Windows is rejected, because it has no `flock` and
+cannot fsync a directory (F1).
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from lychgate.errors import StorageError, UnsupportedPlatform
 
 try:
     import fcntl
-except ImportError as error:  # no flock on this system
+except ImportError as error:  # This system has no flock.
     raise UnsupportedPlatform(
         "lychgate needs flock and directory fsync; run it on Linux, macOS or a BSD"
     ) from error
@@ -42,30 +43,30 @@ _FLAGS = {
     OpenMode.CREATE_NEW: os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_EXCL,
     OpenMode.LOCK: os.O_RDWR | os.O_CREAT,
 }
-# O_NONBLOCK: opening a FIFO that somebody put in a file's place must not block (F3). O_NOFOLLOW:
-# paths are resolved when a backend is opened (D27); a link that comes later is an error.
+# Without O_NONBLOCK, opening a FIFO that somebody has put in a file's place would block (F3).
+# O_NOFOLLOW rejects a link that has appeared since the backend resolved its paths (D27).
 _ALWAYS = os.O_CLOEXEC | os.O_NOCTTY | os.O_NONBLOCK | os.O_NOFOLLOW
 
-_LINKS_MAX = 40  # as in the kernel; a longer chain is left as it is, and fails when it is opened
+_LINKS_MAX = 40  # The kernel has the same limit, so opening a longer chain fails.
 
 _RESIZED = "the file was extended or cut by somebody else"
-_F_FULLFSYNC = 51  # <sys/fcntl.h> of macOS
+_F_FULLFSYNC = 51  # The value is from <sys/fcntl.h> of macOS.
 
 
 class ResolvingFs(Fs, Protocol):
-    """The core's port, and the one further method that a store needs when it is opened."""
+    """Adds to the core's port the one method that a store needs when it is opened."""
 
     def resolve(self, path: str) -> str:
         """Return the absolute path with every symlink followed, whether it exists or not."""
 
 
 class OsFs:
-    """The real file system, as one process sees it."""
+    """Gives one process access to the real file system."""
 
     def __init__(self) -> None:
         self._fds: set[int] = set()
-        self._places: dict[int, tuple[str, os.stat_result]] = {}  # as each file was opened
-        self._sizes: dict[int, int] = {}  # as this process has left each file
+        self._places: dict[int, tuple[str, os.stat_result]] = {}  # Each file was opened like this.
+        self._sizes: dict[int, int] = {}  # This process has left each file with this size.
         self._pid = os.getpid()
         self._ancestors: list[int] = []
         self._random = self._pid, BytesIO()
@@ -100,7 +101,7 @@ class OsFs:
         before = self._sizes[fd]
         try:
             self._sizes[fd] += os.write(fd, data)
-        except BaseException:  # a signal handler may have raised after the write
+        except BaseException:  # A signal handler may have raised after the write.
             if before < (size := os.fstat(fd).st_size) <= before + len(data):
                 self._sizes[fd] = size
             raise
@@ -139,8 +140,8 @@ class OsFs:
     def set_owner(self, fd: int, mode: int, uid: int, gid: int) -> None:
         found = os.fstat(fd)
         if (found.st_uid, found.st_gid) != (uid, gid):
-            # Only root may give files away; a member of the group may keep it; an id that this user
-            # namespace does not know is EINVAL. The mode is kept all the same (D27).
+            # Only root may set the owner, but a member of the group may still set the group. An id
+            # that this user namespace does not know gives EINVAL. We set the mode anyway (D27).
             for owner in (uid, -1):
                 try:
                     os.fchown(fd, owner, gid)
@@ -161,7 +162,7 @@ class OsFs:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             return False
-        except BaseException:  # a signal handler may have raised after the lock was taken
+        except BaseException:  # A signal handler may have raised after the lock was taken.
             fcntl.flock(fd, fcntl.LOCK_UN)
             raise
         return True
@@ -192,9 +193,9 @@ class OsFs:
         time.sleep(seconds)
 
     def resolve(self, path: str) -> str:
-        """`os.path.realpath`, except that a link of somebody else is an error and not followed.
+        """Return what `os.path.realpath` does, but raise StorageError at a link of another user.
 
-        A link to a file can make a store overwrite that file: root or this user must own it.
+        A link to a file can make the store overwrite that file, so root or this user must own it.
         """
         # `done` contains no link. `todo` is a stack of the remaining parts, the next one on top.
         done, todo = "/", os.path.join(os.getcwd(), path).split("/")[::-1]
@@ -210,7 +211,7 @@ class OsFs:
             is_ours = owner in (0, os.geteuid())
             if not (is_ours or (os.path.isdir(here) and _is_trusted(owner, here))):
                 cause = OSError(errno.ELOOP, f"the link belongs to user {owner}")
-                raise StorageError("resolve", cause, here, definite=True)
+                raise StorageError("following a link", cause, here, definite=True)
             target = os.readlink(here)
             done = "/" if target.startswith("/") else done
             todo += target.split("/")[::-1]
@@ -223,7 +224,7 @@ class OsFs:
         return time.monotonic()
 
     def random(self, size: int) -> bytes:
-        # From a stock: each system call hands the interpreter to another thread, which is slow.
+        # We keep a stock, because each system call makes Python switch threads, which is slow.
         pid, stock = self._random
         if pid == self.pid() and len(data := stock.read(size)) == size:
             return data
@@ -244,19 +245,19 @@ class OsFs:
         return _BOOT
 
     def forked(self) -> None:
-        """What a forked child does first: none of the parent's descriptors is its own."""
+        """Close the parent's descriptors in a forked child, and remember the parent's id."""
         self.close_all()
         self._ancestors.append(self._pid)
         self._pid = os.getpid()
 
     def close_all(self) -> None:
-        """Let everything go, as the kernel does when a process dies."""
+        """Close every descriptor, as the kernel does when a process dies."""
         while self._fds:
-            with suppress(OSError):  # a descriptor that is gone cannot hold a lock
+            with suppress(OSError):  # A descriptor that is gone cannot hold a lock.
                 os.close(self._fds.pop())
 
     def __del__(self) -> None:
-        self.close_all()  # a backend that nobody can reach must not keep its locks
+        self.close_all()  # A backend that nobody can reach must not keep its locks.
 
 
 def _fsync(fd: int) -> None:
@@ -267,10 +268,10 @@ def _fsync(fd: int) -> None:
 
 
 def _is_trusted(owner: int, path: str) -> bool:
-    """Whether a file, or a link to a directory, may be used that `owner` put at `path`.
+    """Return True if we may use a file, or a link to a directory, that `owner` has put at `path`.
 
-    Root may, and this user, and the owner of the directory, who decides about everything in it.
-    Where nobody else may write into the directory, one of these three has given the file away.
+    We trust root, this user, and the owner of the directory, who controls everything in it. If
+    nobody else may write into the directory, one of these three must have given the file away.
     """
     if owner in (0, os.geteuid()):
         return True
@@ -291,7 +292,7 @@ def _check_file(path: str, found: os.stat_result, writes: bool) -> None:
 
 
 def _above_streams(fd: int) -> int:
-    """Not 0, 1 or 2: where a standard stream is closed, a stray print would land in the store."""
+    """Move a descriptor above 2. If a standard stream is closed, a print could reach the store."""
     if fd > 2:
         return fd
     try:
@@ -301,8 +302,11 @@ def _above_streams(fd: int) -> int:
 
 
 def _read_boot() -> str:
-    """The kernel's id of this boot. Without one, an id of this process: every process then takes
-    the store for unfinished after another one's change, which is slower and no less safe."""
+    """Return the kernel's id of this boot, or else a random id of this process.
+
+    With a random id, the flag looks dirty after each change by another process. That costs a copy
+    of the file, but is just as safe.
+    """
     with suppress(OSError), open("/proc/sys/kernel/random/boot_id", encoding="ascii") as file:
         if boot := file.read().strip():
             return boot
@@ -310,7 +314,7 @@ def _read_boot() -> str:
 
 
 _BOOT = _read_boot()
-_no_fork = threading.RLock()  # held by the thread that forks, and around every open and close
+_no_fork = threading.RLock()  # No thread may fork before a new descriptor has been noted.
 _forked: weakref.WeakSet[OsFs] = weakref.WeakSet()
 
 

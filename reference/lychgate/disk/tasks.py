@@ -1,4 +1,4 @@
-"""The waiting tasks of a disk store: when `core/wal.py` is fsynced, and which process has a task.
+"""Decides when the log of `core/wal.py` is fsynced, and which process has a waiting task.
 
 A *worker* keeps its log, and adopts the logs that nobody holds. A *producer* runs no tasks. Half a
 second after its first task it closes its log, which a worker then adopts exactly as if the producer
@@ -30,7 +30,7 @@ from lychgate.stats import Stats
 from lychgate.threads import Locks
 
 HAND_OVER_S = 0.5
-"""Seconds from the first task in a producer's log to the moment when workers may have it."""
+"""A producer closes its log this many seconds after the first task in it."""
 
 FILES_MAX = 50
 """Where no worker runs, logs pile up. Above this number a producer merges them into one."""
@@ -39,13 +39,13 @@ _HEAD_BYTES = 128  # The checksum and the id of the first line of a log fit into
 
 
 class Role(enum.Enum):
-    UNDECIDED = "undecided"  # No queue has said. The first call on tasks makes this a worker.
+    UNDECIDED = "undecided"  # Nobody has called `set_running`. The first call makes this a worker.
     WORKER = "worker"
     PRODUCER = "producer"
 
 
 class Change(NamedTuple):
-    """A line for the log, the key of its task, and when the task is due. A removal has no time."""
+    """Holds a line for the log, its task's key, and the due time, which is None for a removal."""
 
     key: bytes
     line: bytes
@@ -53,7 +53,7 @@ class Change(NamedTuple):
 
 
 class Timer:
-    """A period that begins with the first change. Times are seconds of the wall clock."""
+    """Measures a period from the first change on. Times are seconds of the wall clock."""
 
     _SLACK_S = 1.0  # The caller of `tick` may have read the clock before it waited for its turn.
 
@@ -78,7 +78,7 @@ class Timer:
 
 
 class Tasks:
-    """The log of one process. Any thread may call any method, and they raise `StorageError`."""
+    """Manages the log of one process. Any thread may call any method. They raise `StorageError`."""
 
     def __init__(
         self,
@@ -215,7 +215,7 @@ class Tasks:
             raise ClosedError("this backend was closed; open a new one")
 
     def _begin_call(self) -> None:
-        """Adopt all orphans before the first call of a process that is no producer (W2)."""
+        """Adopt all orphans before the first call, unless the process has chosen a role (W2)."""
         self._check_open()
         if self.role is Role.UNDECIDED:
             for path in self._paths():
@@ -276,7 +276,7 @@ class Tasks:
                 orphan = self._wal.adopt(path) if self._may_adopt(path) else None
             except OSError:
                 if self._read(path) is not None:
-                    raise  # The error was not the orphan's, and would hit the next one as well.
+                    raise  # The orphan is readable, so the error would hit the next one as well.
                 self._stats.count("wal_files_unreadable")  # It must not stop the others (W14).
                 return None
         if orphan is not None:

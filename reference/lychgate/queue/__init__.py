@@ -1,4 +1,4 @@
-"""The task queue. A worker owns only the tasks that it runs, and the store knows all others.
+"""This is the task queue. A worker owns only the tasks that it runs, and the store has all others.
 
 Read these files first, in this order:
 
@@ -7,7 +7,7 @@ Read these files first, in this order:
     outcomes.py  counts attempts and crashes, and decides what follows from a run
     runner.py    calls the application's function
     adapter.py   gives the interface to any backend with the seven methods
-    process.py   holds what one process has of a queue: its store and its worker
+    process.py   holds the store and the worker of one process
     queue.py     is the class that applications use
 
 Specification: spec/queue/Queue.tla.

@@ -47,7 +47,7 @@ _HEARTBEAT_S = 3600.0
 
 @dataclass(slots=True)
 class Held:
-    """A claim that has not ended. It is also the store on which the core's handoff works."""
+    """Holds a claim that has not ended. It is also the store on which the core's handoff works."""
 
     claim: Claim
     publish_at: float | None
@@ -108,8 +108,8 @@ class BackendStore:
             held = self._held.get(slot) or self._choose(slot)
             if held is None:
                 return None
-            # A value that cannot be written again (D39) runs without the field. If it needs a
-            # retry, the worker makes it a dead task.
+            # If the value cannot be written again, the task runs without the field `running`. If
+            # it then needs a retry, the worker makes it a dead task (D39).
             with suppress(Refused):
                 self._write_running(held, held.claim.value)
             return held.claim
@@ -274,8 +274,8 @@ class BackendStore:
     def _call(self, worker_id: str | None = None) -> Iterator[None]:
         """Keep the process from changing between producer and worker during a call.
 
-        Only a claim passes a worker's id, and the first claim of a worker makes the process one.
-        The first call of all also tells the backend the present role.
+        Only `claim` passes a worker's id, and the first claim makes the process a worker. The very
+        first call also tells the backend the present role.
         """
         call = object()
         try:

@@ -1,4 +1,4 @@
-"""The errors that the queue raises, or stores with a dead task."""
+"""The queue raises these errors, or stores them with a dead task."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from lychgate.errors import LychgateError
 
 
 class QueueError(LychgateError):
-    """The root of the queue's own errors."""
+    """All errors of the queue itself derive from this one."""
 
 
 class QueueClosed(QueueError):
@@ -22,7 +22,7 @@ class QueueBusy(QueueError):
 
 
 class NotRetriable(QueueError):
-    """A dead task cannot wait again, because its id or its task is unknown, or it is damaged."""
+    """A dead task cannot be retried, because its id or its name is unknown, or it is damaged."""
 
 
 class StoreUnavailable(QueueError):

@@ -26,7 +26,7 @@ class Job(NamedTuple):
     attempts: int = 0  # This many runs have failed or crashed.
     crashes: int = 0  # This many of the latest runs in a row have crashed.
     alone: bool = False  # The worker that holds the claim runs no other task.
-    retry_of: str | None = None  # This is the id of the dead task whose work the job does.
+    retry_of: str | None = None  # This is the id of the dead task that the job retries.
     key: str | None = None
 
 
@@ -98,6 +98,6 @@ def _copy(value: object) -> object:
     if isinstance(value, dict):
         for key in value:
             if not isinstance(key, str):
-                raise Refused(f"the keys of a stored object are strings, not {type(key).__name__}")
+                raise Refused(f"keys of a dictionary must be strings, not {type(key).__name__}")
         return {key: _copy(item) for key, item in value.items()}
     return value

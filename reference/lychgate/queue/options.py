@@ -1,4 +1,4 @@
-"""The options of an enqueue, which are kept apart from the arguments of the task (U14).
+"""Keeps the options of `enqueue` apart from the arguments of the task (U14).
 
 queue.enqueue(remind, "ada")                             # mypy checks the arguments.
 queue.options(delay=60).enqueue(remind, "ada", delay=3)  # The second `delay` is the task's own.
@@ -21,7 +21,7 @@ _SHORT_OPTIONS = ("delay", "delay_until")
 
 
 class Options(NamedTuple):
-    """What `Queue.options` takes."""
+    """Holds the arguments of `Queue.options`."""
 
     delay: float | timedelta | None = None
     delay_until: float | datetime | None = None
@@ -30,7 +30,7 @@ class Options(NamedTuple):
 
 
 class TaskCall:
-    """A task with its arguments, for `enqueue_many`."""
+    """Holds a task with its arguments, for `enqueue_many`."""
 
     @overload
     def __init__(self, task: type[Task], /, *args: object, **kwargs: object) -> None: ...
@@ -58,7 +58,7 @@ def split_options(spec: TaskSpec, given: Mapping[str, Any]) -> tuple[Options, di
 
 
 class Enqueuer(Generic[R_co]):
-    """What `Queue.options` returns. `R_co` is an id, or under asyncio a coroutine that gives it."""
+    """Enqueues with fixed options. `R_co` is an id, or under asyncio a coroutine for one."""
 
     def __init__(self, enqueue: Callable[[TaskCall], R_co]) -> None:
         self._enqueue = enqueue

@@ -1,8 +1,8 @@
-"""The one place that counts attempts and crashes, and decides what follows from a run.
+"""Counts attempts and crashes, and decides what follows from a run. No other file does that.
 
-A *crash* is a claim that was interrupted. A task that kills its worker also interrupts its
-neighbours, and nobody can tell which of them was to blame. So a task that is one crash short of its
-limit becomes a *suspect*, which runs alone, and only a crash of such a run makes a dead task (U7).
+A *crash* is a claim that was interrupted. A task that kills its worker also interrupts the worker's
+other tasks, and nobody can tell which was to blame. So a task that is one crash short of its limit
+becomes a *suspect*, which runs alone, and only a crash of such a run makes a dead task (U7).
 """
 
 from __future__ import annotations

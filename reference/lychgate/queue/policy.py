@@ -1,9 +1,7 @@
-"""When to retry, when to dead-letter, when a task is due, when producers wait (U1, U2, U5).
+"""Decides when a task is due, when it is retried or given up, and when producers wait (U1, U2, U5).
 
-Rules of this file
-  * Plain functions of plain values: no clock, no chance. The random part of a backoff is an
-    argument. CrossHair checks the `pre:` and `post:` lines.
-  * `attempt` counts runs from 1: it is 1 when the first run has failed.
+These functions read no clock and draw no random numbers, so that CrossHair can check their `pre:`
+and `post:` lines. `attempt` counts runs from 1, so it is 1 when the first run has failed.
 """
 
 from __future__ import annotations
@@ -17,17 +15,17 @@ from lychgate.errors import ConfigError, Refused
 from lychgate.records import as_number
 
 RETRIES_MAX = 20
-"""Retries of a task that says nothing else: 21 runs, some 8 days from the first to the last."""
+"""A task has this many retries by default. Its 21 runs then take about eight days."""
 
 DRAW_MAX = 14
-"""The random part of a backoff is 0..DRAW_MAX."""
+"""The random part of a retry delay is a whole number from 0 to this one."""
 
 Interval = float | None | Callable[[int], float | None]
-"""Seconds until the next run, or a function of the attempt that says so; None: stop retrying."""
+"""This is the seconds until the next run, or a function of the attempt. None means "no retry"."""
 
 
 def backoff(attempt: int, draw: int) -> int:
-    """Seconds from a failed attempt to the next one (U2).
+    """Return the seconds from a failed attempt to the next one. The formula is Rage's (U2).
 
     pre: attempt >= 1
     pre: 0 <= draw <= 14
@@ -39,11 +37,13 @@ def backoff(attempt: int, draw: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:
-    """How often a task is retried, and how long after which error.
+    """Says how often a task is retried, and how long it waits after each kind of error.
 
-    `retry_in` maps an exception class to an `Interval`; the nearest class in the error's method
-    resolution order decides, and an error that no entry covers takes the backoff. `max_retries=0`,
-    or None for an exception class, stops retries: the task goes to the dead tasks at once.
+    `retry_in` maps an exception class to seconds, or to a function that returns the seconds for an
+    attempt. The class that is nearest to the error decides, and other errors use `backoff`. With
+    `max_retries=0`, or None in place of the seconds, the task becomes a dead task at once.
+
+    Raises ConfigError for an invalid count, and for a key that is not an exception class.
     """
 
     max_retries: int = RETRIES_MAX
@@ -52,13 +52,13 @@ class RetryPolicy:
     def __post_init__(self) -> None:
         count = self.max_retries
         if isinstance(count, bool) or not isinstance(count, int) or count < 0:
-            raise ConfigError(f"max_retries is a whole number from 0 on, not {count!r}")
+            raise ConfigError(f"max_retries must be a whole number, 0 or more, not {count!r}")
         for kind in self.retry_in:
             if not (isinstance(kind, type) and issubclass(kind, BaseException)):
-                raise ConfigError(f"retry_in maps exception classes to seconds; {kind!r} is none")
+                raise ConfigError(f"the keys of retry_in must be exception classes, not {kind!r}")
 
     def delay(self, attempt: int, error: BaseException, draw: int) -> float | None:
-        """Seconds until the next run, not negative, or None: dead-letter."""
+        """Return the seconds until the next run, or None if the task becomes a dead task."""
         if attempt > self.max_retries:
             return None
         for kind in type(error).__mro__:
@@ -68,14 +68,14 @@ class RetryPolicy:
 
 
 def _interval(interval: Interval, attempt: int, draw: int) -> float | None:
-    """What one entry of `retry_in` says. One that makes no sense must not lose the retry."""
+    """Return the seconds of an entry of `retry_in`. A broken entry must not cost the retry."""
     try:
         seconds = interval(attempt) if callable(interval) else interval
         if seconds is None:
             return None
         if math.isfinite(seconds):
             return max(0.0, float(seconds))
-    except Exception:  # the function is foreign code and may raise anything
+    except Exception:  # The function is the application's code, and may raise anything.
         pass
     return backoff(attempt, draw)
 
@@ -83,15 +83,15 @@ def _interval(interval: Interval, attempt: int, draw: int) -> float | None:
 def publish_time(
     now: float, delay: float | timedelta | None, delay_until: float | datetime | None
 ) -> float | None:
-    """When a new task is due, None for at once (U1). Raises Refused.
+    """Return when a new task is due, or None if it is due at once (U1). Raises Refused.
 
-    A time that is not in the future is "at once": None, never a time that has passed.
+    A time that is not in the future also gives None.
     """
     if delay is not None and delay_until is not None:
         raise Refused("give delay or delay_until, not both")
     if isinstance(delay_until, datetime):
         if delay_until.tzinfo is None:
-            raise Refused("delay_until needs a time zone: datetime.now(timezone.utc) has one")
+            raise Refused("delay_until needs a time zone; use datetime.now(timezone.utc)")
         delay_until = delay_until.timestamp()
     if isinstance(delay, timedelta):
         delay = delay.total_seconds()
@@ -100,23 +100,23 @@ def publish_time(
     if delay_until is None:
         return None
     if not math.isfinite(delay_until):
-        raise Refused("delay and delay_until are finite numbers of seconds")
+        raise Refused("delay and delay_until must be finite numbers of seconds")
     return delay_until if delay_until > now else None
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The bounds of a queue. Times are seconds.
+    """Sets the limits of a queue. Times are in seconds. An invalid value raises ConfigError.
 
     concurrency         This many tasks run at a time, each in a thread of its own.
-    high_water          `enqueue` waits if this many tasks are due or run (U5).
+    high_water          `enqueue` waits if this many tasks are due or running (U5).
     low_water           It then waits until this many are left. The default is 80 % of high_water.
-    enqueue_timeout     After this time it raises QueueFull.
-    grace               Runs may go on for this long after `stop` (U9).
+    enqueue_timeout     After this time, `enqueue` stops waiting and raises QueueFull.
+    grace               This is the grace period, for which runs may go on after `stop` (U9).
     time_limit          A run fails after this time, unless its task has a limit of its own. A
                         coroutine is cancelled. A thread cannot be ended, so the worker stops.
-    crashes_max         A task dies when it has crashed this many workers in a row. The last of
-                        these runs is alone, and the first never is, so 1 acts like 2 (U7).
+    crashes_max         A task becomes a dead task when it has crashed this many workers in a row.
+                        The last run must be alone and the first never is, so 1 acts like 2 (U7).
     unloadable_timeout  A due task waits this long for a release that can load it (U12).
     store_timeout       A call that stores an outcome is repeated for this long. Then the worker
                         stops, and `run` raises StoreUnavailable.
@@ -136,30 +136,30 @@ class Limits:
         for name in ("concurrency", "high_water", "crashes_max"):
             count = getattr(self, name)
             if isinstance(count, bool) or not isinstance(count, int) or count < 1:
-                raise ConfigError(f"{name} is a whole number from 1 on, not {count!r}")
+                raise ConfigError(f"{name} must be a whole number, 1 or more, not {count!r}")
         if not 0 <= self.low < self.high_water:
-            raise ConfigError("low_water is at least 0 and lower than high_water")
+            raise ConfigError("low_water must be at least 0 and lower than high_water")
         if not (0 <= self.enqueue_timeout < math.inf and 0 <= self.grace < math.inf):
-            raise ConfigError("enqueue_timeout and grace are seconds, from 0 on, finite")
+            raise ConfigError("enqueue_timeout and grace must be finite seconds, 0 or more")
         if not (self.unloadable_timeout >= 0 and self.store_timeout >= 0):
-            raise ConfigError("unloadable_timeout and store_timeout are seconds, from 0 on")
+            raise ConfigError("unloadable_timeout and store_timeout must be seconds, 0 or more")
         check_time_limit(self.time_limit)
 
     @property
     def low(self) -> int:
-        """The low-water mark, given or not."""
+        """Return the low-water mark, or its default if none was given."""
         return self.high_water * 4 // 5 if self.low_water is None else self.low_water
 
 
 def check_time_limit(seconds: float | None) -> float | None:
     """Return a time limit, or raise ConfigError."""
     if seconds is not None and not (as_number(seconds) or 0) > 0:
-        raise ConfigError(f"time_limit is a positive number of seconds or None, not {seconds!r}")
+        raise ConfigError(f"time_limit must be positive seconds or None, not {seconds!r}")
     return seconds
 
 
 def under_pressure(was: bool, backlog: int, high: int, low: int) -> bool:
-    """Whether producers wait: from the high-water mark on, until the low one is reached (U5).
+    """Return True if producers wait, which they do from the high-water mark down to the low (U5).
 
     pre: 0 <= low < high
     pre: backlog >= 0

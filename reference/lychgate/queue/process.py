@@ -1,4 +1,4 @@
-"""What one process has of a queue. `Queue` and `aio.Queue` are shells around this class.
+"""Holds the store and the worker of one process. `Queue` and `aio.Queue` are shells around it.
 
 No method but `run` and `close` waits for another thread, so each shell can wait in its own way.
 """
@@ -34,7 +34,7 @@ KEY_BYTES_MAX = 255
 
 @dataclass(frozen=True, slots=True)
 class Setup:
-    """The arguments of a queue."""
+    """Holds the arguments of a queue."""
 
     backend: Backend
     limits: Limits
@@ -148,7 +148,7 @@ class Process:
             if self._has_stopped or self._is_closed:
                 raise QueueClosed("the queue has stopped; create a new one over a new backend")
             if self._worker is not None:
-                raise QueueBusy("the queue is already running")
+                raise QueueBusy("the queue is already running; call run only once at a time")
             self._worker = worker(setup.clock, setup.threads, self._stats)
             if self._is_stopping:  # The stop has overtaken the thread or task that calls `run`.
                 self._worker.stop()
@@ -200,7 +200,7 @@ class Process:
 
 
 class Processes:
-    """A forked child gets a queue with empty memory, and leaves its parent's tasks alone (W13)."""
+    """Gives a forked child an empty `Process`, so that it leaves its parent's tasks alone (W13)."""
 
     def __init__(self, setup: Setup) -> None:
         self._setup = setup
@@ -217,5 +217,5 @@ def _checked_key(key: object) -> str | None:
     if key is None:
         return None
     if not isinstance(key, str) or not 1 <= len(key.encode(errors="replace")) <= KEY_BYTES_MAX:
-        raise Refused(f"a key is a string of 1 to {KEY_BYTES_MAX} bytes")
+        raise Refused(f"a key must be a string of 1 to {KEY_BYTES_MAX} bytes")
     return key

@@ -37,11 +37,12 @@ class Queue:
     limits      say how many tasks run at a time, and how long anything may take.
     registry    knows the tasks by their stored names.
     around_run  is called with the `Current` of each run, in the thread of that run. It returns a
-                context manager, inside which the task runs. Its errors are those of the run.
+                context manager, inside which the task runs. If it raises, the run has failed.
     clock, threads
                 are the ports to time and to threads. A test may pass in a `ManualClock`.
 
-    Any thread may enqueue, and one thread at a time may call `run`.
+    Any thread may enqueue, and one thread at a time may call `run`. The constructor raises
+    ConfigError if `backend` lacks one of the seven methods. Specification: spec/queue/Queue.tla.
     """
 
     def __init__(
@@ -82,9 +83,9 @@ class Queue:
     def enqueue(self, task: Any, /, *args: object, **kwargs: object) -> str:
         """Store a task that is to run with these arguments, and return its fresh id (U1).
 
-        `delay` and `delay_until` may stand among the arguments, unless the task has a parameter of
-        that name. Raises TypeError if the arguments do not fit the task, Refused if they cannot be
-        stored, QueueFull (U5), and what the backend raises.
+        The keyword arguments `delay` and `delay_until` are options, as in `options`, unless the
+        task has a parameter of that name. Raises TypeError if the arguments do not fit the task,
+        Refused if they cannot be stored, QueueFull if too many tasks are due, and backend errors.
         """
         options, kwargs = split_options(self._setup.registry.declared(task), kwargs)
         return self._enqueue(options, TaskCall(task, *args, **kwargs))
@@ -120,9 +121,9 @@ class Queue:
         """Return an object whose `enqueue` has these options (U14).
 
         key          While a task with this key waits for its first run, no second one is added.
-                     The result is a `Receipt`, which tells. Keys need the SQL backend (U13).
+                     The result is a `Receipt` that says so. Keys need the SQL backend (U13).
         delay        The task is due after this many seconds.
-        delay_until  The task is due at this aware datetime, or these seconds since the epoch.
+        delay_until  The task is due at this datetime with a time zone, or seconds since the epoch.
         transaction  This is your own connection or cursor to the database of an SQL backend. The
                      task exists if and only if you commit. The call never waits for room (Q12).
         """
@@ -137,7 +138,7 @@ class Queue:
     ) -> list[str]:
         """Store tasks with one write and one fsync, or in one transaction. Return their ids.
 
-        Raises what `enqueue` raises. After an error of the backend, any of them may be stored.
+        The errors are those of `enqueue`. After a backend error, only some tasks may be stored.
         """
         return [str(receipt) for receipt in self._put(calls, Options(delay, delay_until))]
 
@@ -160,11 +161,11 @@ class Queue:
         return receipts
 
     def retry_dead(self, task_id: str) -> str:
-        """Make a dead task wait again, and return its new id. Raises NotRetriable (U4, U8)."""
+        """Enqueue a dead task again, and return its new id. Raises NotRetriable (U4, U8)."""
         return self._processes.mine().retry_dead(task_id)
 
     def retry_all_dead(self) -> dict[str, str]:
-        """Make every dead task that can run wait again. Return the new ids by the old ones."""
+        """Enqueue every dead task that can run. Return a dictionary from old ids to new ones."""
         return self._processes.mine().retry_all_dead()
 
     def stats(self) -> dict[str, int]:
@@ -172,14 +173,14 @@ class Queue:
         return self._processes.mine().stats()
 
     def depth(self) -> Depth:
-        """Return how many tasks the store has, how many are due, and since when (U17)."""
+        """Return how many tasks are stored and due, and how long the oldest has waited (U17)."""
         return self._processes.mine().store.depth()
 
     def run(self, *, until_idle: bool = False, signals: bool = True) -> None:
-        """Run tasks until `stop` is called, or with `until_idle` until none is due or runs (U9).
+        """Run tasks until `stop` is called, or with `until_idle` until none is due or running (U9).
 
         With `signals`, and in the main thread, SIGTERM and SIGINT stop the queue, and a handler of
-        the program is called as well. A second SIGINT ends the grace at once.
+        the program is called as well. A second SIGINT ends the grace period at once.
 
         Raises TimeLimitExceeded if a thread hangs in a task, and StoreUnavailable if the store has
         failed for too long. The process should then end. Raises QueueBusy and QueueClosed.
@@ -189,7 +190,7 @@ class Queue:
             process.run(process.new_worker(until_idle, asyncio.run))
 
     def stop(self) -> None:
-        """Begin no more runs. `run` returns when the runs have ended, or after the grace (U9).
+        """Begin no more runs. `run` returns when the runs or the grace period have ended (U9).
 
         Any thread and any signal handler may call this. A queue that has stopped can still enqueue.
         """

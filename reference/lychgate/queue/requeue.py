@@ -1,4 +1,4 @@
-"""Makes dead tasks wait again (U4, U8). `Queue` and `lychgate dead retry` both use this file."""
+"""Enqueues dead tasks again (U4, U8). `Queue` and `lychgate dead retry` both use this file."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ def successor(dead: DeadTask, now: float, codec: Codec | None) -> NewTask:
     """Return the task that does the work of a dead one, or raise NotRetriable.
 
     Its id is derived from the dead task, so that two operators who retry it agree on one id. It
-    can read the old key, but does not hold it: a task with that key must not make it disappear.
+    remembers the old key without holding it, because a waiting task with that key would otherwise
+    suppress it.
     """
     try:
         job = from_json(dead.context)
@@ -46,14 +47,14 @@ def retry_all(
             task = successor_of(dead)
         except NotRetriable as error:
             skipped(error)
-            staying.add(dead.task_id)  # A removal would drop this record with the others of its id.
+            staying.add(dead.task_id)  # Removing its id would drop this record as well.
         else:
             successors.setdefault(dead.task_id, {})[task.task_id] = task
     dead_ids = [dead_id for dead_id in successors if dead_id not in staying]
     new_ids = {dead_id: list(successors[dead_id])[-1] for dead_id in dead_ids}
     while dead_ids:
-        # Each removal on disk copies what is left. With batches of half of it, all copies together
-        # are only as large as the file (D40).
+        # On disk, each batch copies the dead tasks that remain. If each batch is half of them, all
+        # copies together are only as large as the file (D40).
         size = max(_BATCH_MIN, len(dead_ids) // 2)
         batch, dead_ids = dead_ids[:size], dead_ids[size:]
         store.retry_dead([(old, task) for old in batch for task in successors[old].values()])

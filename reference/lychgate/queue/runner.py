@@ -24,10 +24,10 @@ from lychgate.queue.task import Current, Registry, TaskSpec, running
 from lychgate.stats import Stats
 
 Hook = Callable[[Current], AbstractContextManager[object]]
-"""A function that returns a context manager, inside which the task runs."""
+"""A hook returns a context manager, inside which the task runs."""
 
 RunCoroutine = Callable[[Coroutine[Any, Any, None]], None]
-"""A function that runs a coroutine to its end, and raises what the coroutine raises."""
+"""Such a function runs a coroutine to its end, and raises what the coroutine raises."""
 
 CANCEL_S = 5.0
 """A coroutine that is cancelled at its time limit has this many seconds to end."""
@@ -35,7 +35,7 @@ CANCEL_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """A claimed task that this release of the program can run."""
+    """Describes a claimed task that this release of the program can run."""
 
     claim: Claim
     job: Job
@@ -44,7 +44,7 @@ class Run:
 
     @property
     def hangs_after(self) -> float:
-        """The run has these seconds to end. Python can cancel a coroutine, but not a thread."""
+        """Return the seconds after which the run hangs. Only a coroutine can be cancelled."""
         return self.time_limit + CANCEL_S if self.spec.is_async else self.time_limit
 
 

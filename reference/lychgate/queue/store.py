@@ -1,4 +1,4 @@
-"""The one interface between the queue and every store.
+"""This is the one interface between the queue and every store.
 
 A stored task either *waits*, or one thread of one worker holds a *claim* on it. A claim ends when
 the worker stores an outcome. It also ends when the store finds that the worker is gone, and is
@@ -17,7 +17,7 @@ from lychgate.backend import Depth
 
 
 class NewTask(NamedTuple):
-    """A task with a fresh id. It is due at `publish_at`, or at once if that is None."""
+    """Holds a task with a fresh id. It is due at `publish_at`, or at once if that is None."""
 
     task_id: str
     value: object
@@ -26,7 +26,7 @@ class NewTask(NamedTuple):
 
 
 class Receipt(str):
-    """The id of a task that was enqueued with a key.
+    """This is the id of a task that was enqueued with a key.
 
     If `added` is False, a task with that key was already waiting, and this is its id.
     """
@@ -40,7 +40,7 @@ class Receipt(str):
 
 
 class Slot(NamedTuple):
-    """One thread of one worker. A slot holds at most one claim."""
+    """Names one thread of one worker. A slot holds at most one claim."""
 
     worker_id: str
     number: int
@@ -48,7 +48,7 @@ class Slot(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """The right to run a task once, and to say how that run has ended."""
+    """Gives a worker the right to run a task once, and to say how that run has ended."""
 
     slot: Slot
     task_id: str
@@ -140,7 +140,7 @@ class Store(Protocol):
         """
 
     def backlog(self, limit: int) -> int:
-        """Return how many tasks are due or run, as far as this process knows, up to `limit`."""
+        """Return how many tasks are due or running, as far as this process knows, up to `limit`."""
 
     def depth(self) -> Depth:
         """Count the stored tasks. This may read the whole store."""
@@ -151,7 +151,7 @@ class Store(Protocol):
 
 @runtime_checkable
 class TransactionalStore(Protocol):
-    """A store in a database that the application uses too (Q12)."""
+    """Stores tasks in a transaction of the application, which uses the same database (Q12)."""
 
     def put_within(self, transaction: Any, task: NewTask) -> Receipt:
         """Store a task through the application's connection or cursor, and commit nothing."""

@@ -1,4 +1,4 @@
-"""Declaring tasks: functions and classes with their retry policy, and the registry of their names.
+"""Declares functions and classes as tasks, and keeps the registry of their names.
 
     @task(max_retries=5, retry_in={ConnectionError: 30.0, ValueError: None})
     def send(address: str) -> None: ...
@@ -7,13 +7,11 @@
         max_retries = 3
         def run(self, path: str, width: int) -> None: ...
 
-Rules of this file
-  * What is stored of a task is its name and its arguments. The name decides after a restart which
-    code runs, so a renamed function needs `name="old.name"`, and one in a script, whose module is
-    `__main__` there and nowhere else, needs a name too. Nothing is imported by a stored name.
-  * A function stays the function that it was and can be called as ever.
-  * A task may run more than once (at least once is the guarantee). `current()` gives the id under
-    which it runs, which stays the same over all its retries.
+The queue stores only the name and the arguments of a task, and the name decides which code runs.
+So a renamed function needs `name="old.name"`. A function in a script needs a name too, because
+other processes do not know its module as `__main__`. We never import a module by a stored name.
+
+A task may run more than once. `current()` returns its id, which stays the same over all retries.
 """
 
 from __future__ import annotations
@@ -36,7 +34,7 @@ _NO_INTERVALS: Mapping[type[BaseException], Interval] = MappingProxyType({})
 
 @dataclass(frozen=True, slots=True)
 class TaskSpec:
-    """One declared task: its stored name, how to run it, and its policy."""
+    """Describes a declared task: its stored name, how to run it, and its policy."""
 
     name: str
     call: Callable[..., object]
@@ -49,11 +47,11 @@ class TaskSpec:
 
 @dataclass(frozen=True, slots=True)
 class Current:
-    """The run that is under way.
+    """Describes the run that is under way.
 
     task_id   stays the same over all retries.
-    attempt   is 1 in the first run. Runs that have failed or crashed count, and stopped ones don't.
-    retry_of  is the id of the dead task whose work this one does.
+    attempt   is 1 in the first run. Runs that failed or crashed count, but stopped ones do not.
+    retry_of  is the id of the dead task that this task retries, or None.
     key       is the key with which the task was enqueued.
     """
 
@@ -67,12 +65,12 @@ running: ContextVar[Current | None] = ContextVar("lychgate_current", default=Non
 
 
 def current() -> Current | None:
-    """The task run that this code is part of, None outside of one."""
+    """Return the run that the calling code is part of, or None outside of a task."""
     return running.get()
 
 
 class Registry:
-    """Tasks by stored name, and by the function or class that declares them."""
+    """Finds tasks by their stored names, and by the functions or classes that declare them."""
 
     def __init__(self) -> None:
         self._by_name: dict[str, TaskSpec] = {}
@@ -104,23 +102,25 @@ class Registry:
     ) -> Any:
         """Declare a function as a task, with or without options. The function is unchanged.
 
-        `time_limit` is in seconds, and replaces that of `Limits`. Raises ConfigError.
+        `name` is stored with each call, and defaults to the module and name of the function.
+        `RetryPolicy` describes `max_retries` and `retry_in`. `time_limit` is in seconds, and
+        replaces that of `Limits`. Raises ConfigError for an invalid option or a name that is taken.
         """
         policy = RetryPolicy(max_retries, retry_in)
 
         def declare(function: F) -> F:
             if not inspect.isroutine(function):
-                raise ConfigError(f"@task takes a function; {function!r} may derive from Task")
+                raise ConfigError(f"@task takes a function, not {function!r}; derive from Task")
             self._add(function, function, name, policy, inspect.signature(function), time_limit)
             return function
 
         return declare if target is None else declare(target)
 
     def add_class(self, cls: type[Task], name: str | None) -> None:
-        """Declare a class; `Task` does it for every subclass."""
+        """Declare a class as a task. `Task` calls this for each of its subclasses."""
         if not inspect.isfunction(inspect.getattr_static(cls, "run", None)):
-            raise ConfigError(f"{cls.__qualname__} has no method `run`; a base is abstract=True")
-        _, *parameters = inspect.signature(cls.run).parameters.values()  # without self
+            raise ConfigError(f"{cls.__qualname__} has no method `run`; add it, or abstract=True")
+        _, *parameters = inspect.signature(cls.run).parameters.values()  # This drops `self`.
         policy = RetryPolicy(cls.max_retries, cls.retry_in)
         self._add(cls, cls.run, name, policy, inspect.Signature(parameters), cls.time_limit)
 
@@ -158,11 +158,11 @@ class Registry:
         return self._by_name[name]
 
     def declared(self, target: object) -> TaskSpec:
-        """The task that a function or class declares. Raises ConfigError."""
+        """Return the task that a function or class declares. Raises ConfigError."""
         try:
             return self._by_target[target]
         except (KeyError, TypeError):
-            raise ConfigError(f"{target!r} is no task; decorate it with @task") from None
+            raise ConfigError(f"{target!r} is not a task; decorate it with @task") from None
 
 
 def _instantiate(cls: type[Task]) -> Callable[..., object]:
@@ -170,16 +170,16 @@ def _instantiate(cls: type[Task]) -> Callable[..., object]:
 
 
 registry = Registry()
-"""Where `@task` and `Task` declare, and where a `Queue` looks unless it is given another one."""
+"""`@task` and `Task` declare their tasks here, and a `Queue` looks here by default."""
 
 task = registry.task
 
 
 class Task:
-    """Base of tasks that are classes: one instance a run, made without arguments.
+    """Makes its subclasses tasks. For each run, the worker calls `run` on a new instance.
 
-    `class Mine(Task, name="...", registry=...)` chooses the stored name and the registry;
-    `abstract=True` makes a base class that is no task itself.
+    The constructor must take no arguments. `class Mine(Task, name="...", registry=...)` chooses the
+    stored name and the registry, and `abstract=True` declares a base class that is not a task.
     """
 
     max_retries: ClassVar[int] = RETRIES_MAX

@@ -1,4 +1,4 @@
-"""A thread that calls a backend's `tick`, because a backend owns no timer (D1).
+"""Calls a backend's `tick` in a thread, because a backend owns no timer (D1).
 
 The thread exists only while the backend has something to do, such as an fsync that is due.
 """

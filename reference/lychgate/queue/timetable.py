@@ -1,4 +1,4 @@
-"""The order in which the tasks of one process are due. It holds ids and times, and no values."""
+"""Orders the tasks of one process by their due times. It holds ids and times, but no values."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _JUMP_S = 1.0  # A smaller change between the two clocks is drift, or the time b
 
 
 class Due(NamedTuple):
-    """A task that is due. Both times are those of the wall clock."""
+    """Names a task that is due. Both times are those of the wall clock."""
 
     since: float
     order: int
@@ -23,7 +23,7 @@ class Due(NamedTuple):
 
 
 class Timetable:
-    """The caller must hold a lock.
+    """Tells which task is due next. It is not thread-safe, so the caller must hold a lock.
 
     A delayed task is due when the wall clock shows its time, or when the seconds have passed that
     were left when it was added. So a clock that is set back delays no task, and a clock that is set

@@ -1,4 +1,4 @@
-"""The worker. Each of its threads claims one task, runs it, and stores the outcome.
+"""Each thread of the worker claims one task, runs it, and stores the outcome.
 
 The store knows which tasks a worker has, and the state of a run is the line that its thread has
 reached. One more thread sends heartbeats. The thread that calls `run` only watches the time. It
@@ -31,7 +31,7 @@ from lychgate.threads import Threads
 T = TypeVar("T")
 
 LEAVE_S = 5.0
-"""After the grace, `run` waits at most this many seconds for the last calls of the store."""
+"""After the grace period, `run` waits at most these seconds for the last calls of the store."""
 
 WATCH_S = 0.5
 """The worker looks for runs that have exceeded their time limit once in this many seconds."""
@@ -45,13 +45,13 @@ class Phase(enum.IntEnum):
 
     STARTING = 0  # The first heartbeat is under way, and may free the tasks of dead workers.
     RUNNING = 1
-    STOPPING = 2  # No run begins, and those that are under way have the grace to end.
+    STOPPING = 2  # No run begins, and those that are under way have the grace period to end.
     LEAVING = 3  # The last outcomes are being stored.
     ENDED = 4  # `run` has returned, and no call of the store is repeated.
 
 
 class Lease(NamedTuple):
-    """A claim, and the monotonic time at which the call began that has last renewed it."""
+    """Holds a claim, and the monotonic time at which the call began that has last renewed it."""
 
     claim: Claim
     renewed_at: float
@@ -62,7 +62,7 @@ class GaveUp(Exception):
 
 
 class Worker:
-    """One call of `Queue.run`."""
+    """Does the work of one call of `Queue.run`."""
 
     def __init__(
         self,
@@ -108,14 +108,14 @@ class Worker:
             try:
                 self.end_grace()
                 if not self._wait(lambda: self._phase is Phase.ENDED, LEAVE_S):
-                    log.error("The store does not answer. Some tasks of this worker may run again.")
+                    log.error("The store does not respond. Tasks of this worker may run again.")
             finally:
                 self._advance(Phase.ENDED)
         if self._failure is not None:
             raise self._failure
 
     def stop(self) -> None:
-        """Begin no more runs. `run` returns when the runs have ended, or after the grace (U9)."""
+        """Begin no more runs. `run` returns when the runs or the grace period have ended (U9)."""
         self._advance(Phase.STOPPING)  # Stop
 
     def end_grace(self) -> None:
@@ -186,7 +186,7 @@ class Worker:
         error = self._runner.call(run, self._run_coroutine)  # RunSucceeds, RunFails
         with self._state:
             if self._runs.pop(slot, None) is None:
-                return None  # The grace has ended, and `_give_back` stores the outcome.
+                return None  # The grace period has ended, and `_give_back` stores the outcome.
             if self._is_stopping():
                 self._state.notify_all()
         return self._finish(run.claim, self._runner.outcome(run, error))
@@ -232,7 +232,7 @@ class Worker:
             outcome = after_refusal(value, getattr(outcome, "error", error))
             (was_held, following), began = self._repeat(partial(finish, outcome), patience)
         if not was_held:
-            text = "The claim on task %s had ended: it was interrupted, or an answer was lost."
+            text = "The claim on task %s had ended: it was interrupted, or a response was lost."
             log.warning(text, claim.task_id)
             self._stats.count("queue_claims_lost")
         elif isinstance(outcome, DeadLetter):
@@ -291,7 +291,7 @@ class Worker:
             )
 
     def _give_back(self, run: Run, deadline: float) -> None:
-        """End the claim of a run that has outlasted the grace. That run does not count (U7)."""
+        """End the claim of a run that has outlasted the grace period. It is not counted (U7)."""
         outcome: Outcome = GiveBack(run.claim.value)
         if deadline <= self._clock.elapsed():
             error = TimeLimitExceeded(f"the run took more than {run.time_limit:g} s")

@@ -48,7 +48,7 @@ R = TypeVar("R")
 
 @dataclass(slots=True)
 class _Caller:
-    """The process that calls the seven methods. A forked child is another one."""
+    """Describes the process that calls the seven methods. A forked child gets its own."""
 
     id: str
     lock: Lock  # Calls that begin or end claims take turns.
@@ -60,14 +60,15 @@ class _Caller:
 
 
 class Sql:
-    """A durable task store in SQLite, PostgreSQL, or MariaDB and MySQL.
+    """Stores waiting tasks and dead tasks durably in SQLite, PostgreSQL, MariaDB or MySQL.
 
     url                 is sqlite:///path, postgresql://… or mariadb://…
     batch_size          limits the tasks that one call of `pending_tasks` claims.
     claim_interval      is the number of seconds after which an idle worker polls again.
     heartbeat_interval  is the number of seconds between the heartbeats of a worker.
     stale_threshold     is the lease: a claim lasts at least this many seconds without a heartbeat.
-    claims_max          `pending_tasks` makes a dead task after this many workers died with it.
+    claims_max          limits the workers that may die with a task from `pending_tasks`. After
+                        that many, the task becomes a dead task.
     pool_size           limits the connections for each purpose (`pool.Lane`).
     codec               turns values into bytes.
     dead_tasks_retention_period
@@ -77,7 +78,9 @@ class Sql:
 
     Threads and processes may share a database. A change is durable when its call returns. Calls
     raise SqlError, whose `definite` says whether the change may have happened, and ClaimLost,
-    Refused, SchemaError and ClosedError.
+    Refused, SchemaError and ClosedError. Opening also raises ConfigError.
+
+    The design follows the SQL backend that was proposed for the framework Rage.
     """
 
     pending_scope = "due_unclaimed"
@@ -167,7 +170,7 @@ class Sql:
         return [str(receipt) for receipt in self._store.put(new)]
 
     def remove_task(self, task_id: str) -> None:
-        """Forget a task. An unknown id is no error. Raise ClaimLost if another worker has it."""
+        """Remove a task, if it exists. Raise ClaimLost if another worker has claimed it."""
         key = stored_id(task_id)
         self._change(
             "remove_task", key, self._sql.delete, lambda db: self._sql.delete_unclaimed(db, key)
@@ -177,7 +180,7 @@ class Sql:
         """Claim a batch of due tasks, oldest first (Q5, Q11).
 
         A task that cannot be decoded becomes a dead task, and so does one that has reached
-        `claims_max`. If an earlier call has failed, this one returns what that one has claimed.
+        `claims_max`. The result includes the tasks that an earlier, failed call has claimed.
         """
         caller = self._caller()
 
@@ -245,7 +248,7 @@ class Sql:
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
         """Drop every record of these ids, and return how many of the ids had one."""
         if isinstance(task_ids, str):
-            raise Refused("task_ids is a collection of ids; put the one id into a list")
+            raise Refused("task_ids must be a collection of ids; put the one id into a list")
         keys = [stored_id(task_id) for task_id in task_ids]
         return len(
             self._pool.transact("remove_dead_tasks", lambda db: self._sql.drop_dead(db, keys))
@@ -272,7 +275,7 @@ class Sql:
         return now + (caller.heartbeat_due - elapsed)
 
     def backlog(self, limit: int) -> int:
-        """Return how many tasks are due or run, in any process, up to `limit` (U5)."""
+        """Return how many tasks are due or running, in any process, up to `limit` (U5)."""
         return self._store.backlog(limit)
 
     def depth(self) -> Depth:
@@ -308,7 +311,7 @@ class Sql:
         if_claimed: Callable[[Connection, Fence], bool],
         otherwise: Callable[[Connection], bool],
     ) -> None:
-        """Change a task, under the caller's claim if it has one. Raise ClaimLost on False."""
+        """Change a task, under the caller's claim if it has one, or else raise ClaimLost."""
         caller = self._caller()
         with caller.lock:
             if key in caller.tokens:

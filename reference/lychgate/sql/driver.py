@@ -1,12 +1,11 @@
-"""The interface between the SQL backend and a database: connections, and differences between
-engines.
+"""This is the interface between the SQL backend and a database engine.
 
-Rules of this file
-  * Statements are written once, with `:name` for values and `{…}` for the words of `Words` that
-    engines spell in their own way. Only a driver module imports a driver.
-  * A connection serves one thread at a time; `pool.py` sees to it (Q8).
-  * A driver raises what its library raises. `failure` says what that means; `pool.py` makes
-    the error that callers see.
+Each statement is written once, with `:name` for values and `{name}` for the fields of `Words`,
+which each engine spells in its own way. Only the module of an engine imports its client library.
+
+A driver raises what its library raises. `Driver.failure` says what such an error means, and
+`pool.py` makes the error that callers see. The pool also gives a connection to only one thread at a
+time (Q8).
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ NONE: Values = {}
 
 @lru_cache(maxsize=1024)
 def pyformat(statement: str) -> str:
-    """`:name` as drivers of the other style want it; there are only so many statements."""
+    """Rewrite `:name` as `%(name)s`. There are few distinct statements, so we cache them."""
     return re.sub(r":(\w+)", r"%(\1)s", statement.replace("%", "%%"))
 
 
@@ -44,10 +43,10 @@ def is_readable(fd: int) -> bool:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Words:
-    """How one engine spells what the others spell otherwise."""
+    """Holds the parts of statements that differ between engines."""
 
     now: str
-    """Seconds since the Unix epoch by the database's clock, the same all through a statement."""
+    """This gives the database's time in seconds since the epoch. It is constant in a statement."""
     lock: str = " FOR UPDATE"
     """This follows a SELECT, and locks its rows."""
     skip: str = " FOR UPDATE SKIP LOCKED"
@@ -84,7 +83,7 @@ def _spelled(words: Words, statement: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """What an error of a driver means."""
+    """Says what an error of a client library means."""
 
     code: str
     text: str
@@ -94,7 +93,7 @@ class Failure:
     lost: bool = False
     """Only a new connection can help."""
     again: bool = False
-    """Rolled back because of what others did at the time: to be tried again at once."""
+    """A conflict with other transactions has caused a rollback, so we try again at once."""
     timed_out: bool = False
     """The client has stopped waiting. The call is not tried again, because it has had its time."""
     refused: bool = False
@@ -102,13 +101,13 @@ class Failure:
 
 
 class Connection(Protocol):
-    """One session with a database."""
+    """This is one session with a database."""
 
     def rows(self, statement: str, values: Values = NONE) -> list[Row]:
-        """Run a statement; what it gives."""
+        """Run a statement, and return its rows."""
 
     def change(self, statement: str, values: Values = NONE) -> int:
-        """Run a statement; how many rows it changed."""
+        """Run a statement, and return how many rows it has changed."""
 
     def change_each(self, statement: str, values: Sequence[Values]) -> None:
         """Run a statement once for each set of values."""
@@ -117,7 +116,7 @@ class Connection(Protocol):
         """Return True if the server has ended this idle session. This sends nothing."""
 
     def begin(self, write: bool) -> None:
-        """Begin a transaction; with `write` one that never has to be upgraded from reading."""
+        """Begin a transaction. With `write`, it never has to upgrade a read lock later."""
 
     def commit(self) -> None: ...
 
@@ -127,7 +126,7 @@ class Connection(Protocol):
 
 
 class Driver(Protocol):
-    """One engine."""
+    """Connects to one database of one engine."""
 
     name: str
     words: Words
@@ -135,32 +134,34 @@ class Driver(Protocol):
     """No statement waits for longer than this many seconds."""
 
     def connect(self) -> Connection:
-        """A new session."""
+        """Return a new session."""
 
     def migrating(self) -> AbstractContextManager[Connection]:
-        """A session to make the tables in, closed at the end of the block, which rolls back what
-        was not committed. SQLite makes the database itself where there is none."""
+        """Return a session in which to create the tables. On SQLite, also create the database.
+
+        The end of the `with` block closes the session, and rolls back what was not committed.
+        """
 
     def commits_alone(self, connection: Any) -> bool:
-        """Whether an application's connection would commit each statement by itself now."""
+        """Return True if an application's connection would now commit each statement at once."""
 
     def for_application(self, statements: list[str], values: Values) -> tuple[list[str], Values]:
         """Return statements and their values in the form that an application's cursor takes."""
 
     def failure(self, error: Exception) -> Failure | None:
-        """What an error means; None for one that is not the driver's."""
+        """Return what an error means, or None if it does not come from the client library."""
 
     @property
     def shown(self) -> str:
-        """Where the database is, without user and secrets."""
+        """Return where the database is, without the user and without secrets."""
 
     @property
     def pasted(self) -> str:
-        """The URL that a command needs in a message, without secrets (`with_user`)."""
+        """Return the URL for a command that a message suggests, without secrets (`with_user`)."""
 
 
 def url_parts(url: str) -> SplitResult:
-    """The parts of a server's URL. Raises ConfigError, which shows none of it (Q14).
+    """Return the parts of a server's URL, or raise a ConfigError that shows none of it (Q14).
 
     A special character in a password that is not percent-encoded moves a part of the password to
     another part of the URL: to the host, the port, the database, or the name of a parameter. So a
@@ -168,7 +169,7 @@ def url_parts(url: str) -> SplitResult:
     known to be harmless.
     """
     parts = None
-    with suppress(ValueError):  # its text may hold the password, and so would a chained exception
+    with suppress(ValueError):  # Its text may contain the password, so we must not chain it.
         if _SERVER_URL.fullmatch(url) and url.encode():
             parts = urlsplit(url)
     if parts is None:
@@ -177,7 +178,7 @@ def url_parts(url: str) -> SplitResult:
 
 
 def without_secrets(parts: SplitResult, names: frozenset[str] = frozenset()) -> str:
-    """The URL of a server as it may be shown: where it is, and not who asks."""
+    """Return a server's URL for a message. It says where the server is, and not who logs in."""
     host = parts.netloc.rpartition("@")[2]
     wanted = _PLACES | names
     kept = "&".join(it for it in parts.query.split("&") if it.partition("=")[0] in wanted)
@@ -185,14 +186,16 @@ def without_secrets(parts: SplitResult, names: frozenset[str] = frozenset()) -> 
 
 
 def with_user(parts: SplitResult) -> str:
-    """The same with the user, for a command to be copied. Only for a URL that a server accepted: in
-    any other one a password may stand in the user's place."""
+    """Return a server's URL with the user but without secrets, for a command that is to be copied.
+
+    Use this only after the server has accepted the URL, or the "user" may really be a password.
+    """
     user = f"{parts.username}@" if parts.username else ""
     return without_secrets(parts, frozenset({"user"})).replace("://", f"://{user}", 1)
 
 
 def apply_command(driver: Driver) -> str:
-    """What makes the tables, to be pasted into a shell."""
+    """Return the shell command that creates the tables."""
     return f"lychgate sql apply {shlex.quote(driver.pasted)}"
 
 
@@ -201,7 +204,7 @@ _HOST = rf"(?:\[[\w.:%]+\]|[^@:/?#\[\],\s]*){_PORT}"
 _SERVER_URL = re.compile(
     rf"\w+://(?:[^@/?#\[\]\s]*@)?{_HOST}(?:,{_HOST})*(?:/[^@/?#\s]*)?(?:\?[^@?#\s]*)?"
 )
-"""User and password, hosts, database, parameters: each without what could end it too early."""
+"""This matches user, hosts, database and parameters, if none contains an unescaped separator."""
 
 UNREADABLE_URL = (
     "this URL cannot be read, and is not shown because it may contain a password: "
@@ -211,4 +214,4 @@ UNREADABLE_URL = (
 _PLACES = frozenset(
     {"host", "hostaddr", "port", "dbname", "service", "options", "unix_socket", "read_default_file"}
 )
-"""Parameters of a URL that say where tables are."""
+"""These parameters of a URL say where the tables are, so a message may show them."""

@@ -1,8 +1,8 @@
-"""The errors of the SQL backend besides `ClaimLost`, `Refused` and `ConfigError`.
+"""The SQL backend raises these errors, besides `ClaimLost`, `Refused` and `ConfigError`.
 
-Nobody but a driver module sees an error of a driver: each becomes one of these, with a remedy, and
-says whether the change may have happened. Before a commit nothing has; an answer to a commit that
-never came leaves it open.
+Each error of a client library becomes one of these, which says what to do and whether the change
+may have happened. An error before the commit means that nothing was changed. If the response to a
+commit never arrives, nobody knows.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from lychgate.errors import LychgateError
 class SqlError(LychgateError):
     """The database failed, or could not be reached.
 
-    `step` is what was being done, `code` the database's own name for the reason, and `definite`
-    says whether the change may have happened all the same.
+    `step` says what the backend was doing, and `code` is the database's own name for the reason.
+    If `definite` is False, the change may have been made although the call has failed.
     """
 
     def __init__(self, step: str, code: str, text: str, remedy: str, definite: bool) -> None:
@@ -25,9 +25,12 @@ class SqlError(LychgateError):
         self.definite = definite
         self._parts = (text, remedy)
 
-    def __reduce__(self) -> tuple[object, ...]:  # to travel between processes
+    def __reduce__(self) -> tuple[object, ...]:  # The error must survive pickling.
         return type(self), (self.step, self.code, *self._parts, self.definite)
 
 
 class SchemaError(LychgateError):
-    """The tables are missing, or of another version; nothing was changed (Q3)."""
+    """The tables are missing or have another version, and nothing was changed (Q3).
+
+    Run `lychgate sql apply`, or upgrade lychgate if the tables are newer.
+    """

@@ -1,13 +1,11 @@
-"""The pools of SQLite rest while this process forks.
+"""Closes all SQLite connections while this process forks.
 
-SQLite keeps one note of locks for each file and process, and a forked child inherits it. What the
-child opens would then rest on locks that its parent alone has: when the parent closes its last
-connection, it takes the write-ahead log away under the child, and with it what the child has
-acknowledged. So nothing of SQLite's is open while a process forks; parent and child open anew.
+SQLite remembers in memory which locks the process holds, and a forked child inherits that memory
+but not the locks. When the parent closes its last connection, it would then delete the write-ahead
+log to which the child still writes, and acknowledged tasks with it.
 
-Rules of this file
-  * `rest` is called before each fork, `go_on` after it in the parent. A child's pool finds out by
-    its process id, for locks of threads that are not there may be held for ever.
+So we call `rest` before each fork, and `go_on` afterwards in the parent. The child's pool instead
+notices its new process id, because locks of threads that were not copied may be held for ever.
 """
 
 from __future__ import annotations
@@ -19,22 +17,22 @@ from typing import Protocol
 
 
 class Resting(Protocol):
-    """What has to be quiet during a fork."""
+    """This is a pool that must have no open connection during a fork."""
 
     def rest(self) -> None:
         """Close everything, and open nothing until `go_on`."""
 
     def go_on(self) -> None:
-        """The fork is over."""
+        """Allow new connections, because the fork is over."""
 
 
 def watch(it: Resting) -> None:
-    """Have it rest during forks, as long as it lives."""
+    """Make a pool close its connections before every fork, for as long as the pool lives."""
     with _no_fork:
         _watched.add(it)
 
 
-_no_fork = threading.RLock()  # held by the thread that forks
+_no_fork = threading.RLock()  # The thread that forks holds this lock.
 _watched: weakref.WeakSet[Resting] = weakref.WeakSet()
 
 

@@ -1,19 +1,17 @@
-"""MariaDB 10.6 and MySQL 8 through PyMySQL (the optional extra `mariadb`).
+"""Connects to MariaDB 10.6 and MySQL 8 through PyMySQL, which is the optional extra `mariadb`.
 
-    mariadb://user:password@host:3306/database     also mysql://
+    mariadb://user:password@host:3306/database     mysql:// works too.
     mariadb://user@localhost/database?unix_socket=/run/mysqld/mysqld.sock
-    mariadb://host/database?read_default_file=/home/me/.my.cnf      keeps the password out of here
+    mariadb://host/database?read_default_file=/home/me/.my.cnf      That file has the password.
 
-Rules of this file
-  * READ COMMITTED: every fence is one statement that reads what is committed, so nothing needs a
-    snapshot; and only under this level does InnoDB lock rows alone. REPEATABLE READ, its default,
-    locks the gaps between them as well: a claim would block the adding of tasks beyond its batch.
-  * The claim reads one index from its beginning, and every entry there is a row that it takes, so
-    it locks its batch and nothing else. FORCE INDEX keeps the plan independent of statistics.
-  * Ids are VARBINARY: compared byte by byte, where text would forgive blanks at the end.
-  * The clock is UTC_TIMESTAMP, which stands still all through a statement and knows no time zone.
-  * A statement that is too large is rejected before it is sent: the server would hang up, and a
-    lost connection looks like something else.
+Sessions use READ COMMITTED. Under InnoDB's default, REPEATABLE READ, a claim would also lock the
+gaps between rows, and so block new tasks. We need no snapshot, because one statement checks a claim
+and changes its task. A claim reads one index from its beginning and takes every row that it sees,
+so it locks nothing else. FORCE INDEX keeps that plan independent of statistics.
+
+Ids are VARBINARY, because a comparison of text would ignore blanks at the end. The clock is
+UTC_TIMESTAMP, which is constant during a statement and has no time zone. We reject a statement that
+is too large before we send it, because the server would hang up without saying why.
 """
 
 from __future__ import annotations
@@ -58,7 +56,7 @@ _SETTINGS = (
 if TYPE_CHECKING:
     _Inner = pymysql.Connection[Cursor]
 else:
-    _Inner = pymysql.Connection  # no generic type outside of type checkers
+    _Inner = pymysql.Connection  # The class is generic only for type checkers.
 
 
 def _text(value: Any) -> str:
@@ -66,7 +64,7 @@ def _text(value: Any) -> str:
 
 
 class _Client(_Inner):
-    """PyMySQL leaves the socket of a server that is not there to the collector: not so here."""
+    """Closes the Unix socket after a failed connect, which PyMySQL leaves to the collector."""
 
     def connect(self, sock: socket.socket | None = None) -> None:
         if sock is None and self.unix_socket:
@@ -79,12 +77,12 @@ class _Client(_Inner):
                     sock.close()
                 text = f"no connection through {self.unix_socket!r} ({error.strerror or error})"
                 raise pymysql.OperationalError(2002, text) from error
-            self._secure = True  # as PyMySQL has it: passwords may go through
+            self._secure = True  # PyMySQL does the same, and then sends passwords over the socket.
         super().connect(sock)
 
 
 class MariadbConnection:
-    """One session."""
+    """This is one session with MariaDB or MySQL."""
 
     def __init__(self, inner: pymysql.Connection[Any], deadline: float) -> None:
         self._inner = inner
@@ -96,7 +94,7 @@ class MariadbConnection:
     def _execute(self, statement: str, values: Values) -> Any:
         cursor = self._inner.cursor()
         query = cursor.mogrify(pyformat(statement), dict(values))
-        if len(query) >= self._bytes_max:  # a character is a byte: text is stored as ASCII
+        if len(query) >= self._bytes_max:  # We store text as ASCII, so a character is one byte.
             raise pymysql.DataError(
                 1153, f"max_allowed_packet is {self._bytes_max}, this takes {len(query)} bytes"
             )
@@ -130,7 +128,7 @@ class MariadbConnection:
 
 
 class Mariadb:
-    """The driver for one database."""
+    """Connects to one database of MariaDB or MySQL."""
 
     name = "mariadb"
     words = Words(
@@ -156,7 +154,7 @@ class Mariadb:
         try:
             inner = _Client(
                 **self._options,
-                autocommit=True,  # transactions are begun where they are meant
+                autocommit=True,  # The pool begins each transaction explicitly.
                 charset="utf8mb4",
                 binary_prefix=True,
                 client_flag=CLIENT.FOUND_ROWS,  # An UPDATE counts a row that it leaves as it was.
@@ -165,7 +163,7 @@ class Mariadb:
                 write_timeout=self.deadline,
                 conv={**conversions, FIELD_TYPE.VAR_STRING: _text},
             )
-        except (OSError, RuntimeError) as error:  # a certificate; a way to log in
+        except (OSError, RuntimeError) as error:  # A certificate or a login method is unusable.
             raise ConfigError(f"PyMySQL cannot use what it was given: {error}") from error
         try:
             return MariadbConnection(inner, self.deadline)
@@ -198,20 +196,20 @@ class Mariadb:
                 code, text, _REMEDIES.get(number, "call again"), again=True, lost=number in _LOST
             )
         if isinstance(error, pymysql.DataError):
-            remedy = "raise max_allowed_packet" if number == 1153 else "give it in smaller parts"
+            remedy = "raise max_allowed_packet" if number == 1153 else "make the task smaller"
             return Failure(code, text, remedy, refused=True)
         if number in _LOST or 2000 <= number < 3000 or isinstance(error, pymysql.InterfaceError):
-            remedy = _REMEDIES.get(number, f"see that {self.shown} is up and call again")
+            remedy = _REMEDIES.get(number, f"check that {self.shown} is up, and call again")
             return Failure(code, text, remedy, lost=True, timed_out="timed out" in text)
         return Failure(code, text, _REMEDIES.get(number, "fix the cause and call again"))
 
 
 def _options(parts: SplitResult) -> dict[str, Any]:
-    """What PyMySQL takes, from a URL. Raises ConfigError."""
+    """Return the arguments for PyMySQL that a URL describes. Raises ConfigError."""
     database = unquote(parts.path[1:])
     words = dict(parse_qsl(parts.query, keep_blank_values=True))
     unknown = [name for name in words if name not in _WORDS]
-    if not database or "/" in database or unknown:  # an unknown name may be part of a password
+    if not database or "/" in database or unknown:  # An unknown name may be part of a password.
         what = "this URL has an unknown parameter" if unknown else "name a database"
         raise ConfigError(
             f"{what}: {parts.scheme}://user:password@host:3306/database?NAME=VALUE; "
@@ -222,14 +220,14 @@ def _options(parts: SplitResult) -> dict[str, Any]:
         if value is not None:
             found[name] = unquote(cast(str, value)) if name == "user" else value
     if parts.password is not None:
-        found["password"] = unquote_to_bytes(parts.password)  # PyMySQL takes Latin-1 for text
+        found["password"] = unquote_to_bytes(parts.password)  # PyMySQL would use Latin-1.
     for name in words:
         if name in _FILES:
             try:
                 Path(words[name]).expanduser().open("rb").close()
-            except OSError as error:  # PyMySQL passes over a file that it cannot read
+            except OSError as error:  # PyMySQL would silently ignore a file that it cannot read.
                 raise ConfigError(f"{name} names {words[name]}: {error.strerror}") from error
-    if "unix_socket" in words:  # it goes nowhere; and to load certificates takes PyMySQL 20 ms
+    if "unix_socket" in words:  # A local socket needs no TLS, and loading certificates takes 20 ms.
         found["ssl_disabled"] = True
     return found
 
@@ -251,35 +249,35 @@ _LOST = frozenset(
         1160,
         1161,
         1184,
-        1698,  # no session, or a broken one
-        *_READ_ONLY,  # it was the primary before a failover
+        1698,  # Up to here, the session could not be opened or has broken.
+        *_READ_ONLY,  # The server was the primary before a failover.
         1053,
         1077,
         1079,
         1080,
         1927,
         3169,
-        4031,  # the server or an administrator ended it
-        1047,  # a node of a Galera cluster that has left it
+        4031,  # Up to here, the server or an administrator has ended the session.
+        1047,  # The server has left its Galera cluster.
     }
 )
-"""Errors that only a new connection can cure (Q13). Source: the error references of MariaDB and
-MySQL."""
+"""After these errors only a new connection can help (Q13). Source: the error references of MariaDB
+and MySQL."""
 _GRANT = "grant this role SELECT, INSERT, UPDATE and DELETE on the tables named lychgate_…"
 _REMEDIES = {
     1021: "free space on the server's device and call again",
     1040: "raise max_connections or lower pool_size, and call again",
     1044: f"name a database that exists, or {_GRANT}",
-    1045: "correct user or password",
+    1045: "correct the user or the password",
     1049: "name a database that exists",
     1114: "free space on the server's device and call again",
     1142: _GRANT,
     1143: _GRANT,
-    1205: "another session holds the rows for long; end it and call again",
+    1205: "another session has locked the rows for too long; end it and call again",
     1226: "raise max_user_connections or lower pool_size, and call again",
     1317: "the server is too slow, or was told to stop; call again",
     1665: "this server logs statements: set binlog_format to ROW or MIXED",
-    1698: "correct user or password",
+    1698: "correct the user or the password",
     1969: "the server is too slow, or another session holds the rows; call again",
-    **dict.fromkeys(_READ_ONLY, "this server takes no changes: name the primary"),
+    **dict.fromkeys(_READ_ONLY, "this server is read-only, so name the primary in the URL"),
 }

@@ -1,4 +1,4 @@
-"""Options of `configure("sql", …)`, checked before anything is opened (Q9)."""
+"""Checks the options of `configure("sql", …)` before anything is opened (Q9)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ CONNECT_TIMEOUT_S = 10
 
 @dataclass(frozen=True, slots=True)
 class SqlOptions:
-    """Numbers that make sense together. Times are seconds."""
+    """Holds the numeric options, and checks that they fit together. Times are in seconds."""
 
     batch_size: int
     claim_interval: float
@@ -36,28 +36,28 @@ class SqlOptions:
         for name in ("claim_interval", "heartbeat_interval", "stale_threshold"):
             number = as_number(getattr(self, name))
             if number is None or not math.isfinite(number) or number <= 0:
-                raise ConfigError(f"{name} must be seconds, more than 0 and finite")
+                raise ConfigError(f"{name} must be a positive, finite number of seconds")
         if self.stale_threshold <= self.heartbeat_interval:
             raise ConfigError(
-                "stale_threshold must be more than heartbeat_interval, better three times as much: "
-                "else every worker is taken for dead between two heartbeats"
+                "stale_threshold must be more than heartbeat_interval, and should be three times "
+                "as much, or every worker is taken for dead between two heartbeats"
             )
 
     @property
     def deadline(self) -> float:
-        """The client waits this long for a server, so a heartbeat can be repeated in the lease."""
+        """Return how long we wait for a server. A heartbeat can be repeated within the lease."""
         return min(max(self.stale_threshold / 3, 0.5), 20.0)
 
     @property
     def report_time(self) -> float:
-        """After an outage, a living worker sends a heartbeat within this many seconds."""
+        """Return the seconds within which a living worker sends a heartbeat after an outage."""
         return max(self.heartbeat_interval, 1.5 * self.deadline)
 
 
 def driver_of(
     url: object, resolve: Callable[[str], str], deadline: float = 90.0, clock: Clock | None = None
 ) -> Driver:
-    """The driver for a URL. Raises ConfigError, naming what to install if that is missing."""
+    """Return the driver for a URL. Raise ConfigError if the URL or its library is unusable."""
     if not isinstance(url, str) or "\0" in url:
         raise ConfigError("url must be text, such as sqlite:///tasks.db")
     scheme, found, rest = url.partition("://")
@@ -91,4 +91,4 @@ _SERVERS = {
     "mariadb": _MARIADB,
     "mysql": _MARIADB,
 }
-"""Module, class and package by the scheme of a URL: a driver is imported when it is needed."""
+"""Each scheme has its module, class and package. We import a driver only when it is needed."""

@@ -1,19 +1,18 @@
-"""The connections of one backend, and the one place where a transaction begins and ends.
+"""Keeps the connections of one backend. Every transaction begins and ends in this file.
 
     take -> BEGIN -> statements -> COMMIT -> give back
-                        └ error: ROLLBACK, definite        └ no answer: indefinite
+                        └ error: ROLLBACK, definite        └ no response: not definite
 
-Rules of this file
-  * A connection serves one transaction at a time, so threads never share one (Q8). Each `Lane` has
-    its own connections. When all of them are in use, its callers wait in the order of arrival.
-  * Until COMMIT is sent nothing has happened: an error before it is definite. The transaction is
-    tried again here if the server rolled it back because of others (a deadlock), or if only a new
-    connection can help (`Failure.lost`): the server has restarted, has become read-only after a
-    failover, or has ended the session. Such an error closes all idle connections as well (Q13).
-  * A connection whose state is in doubt is closed, never given back.
-  * After a fork the child leaves its parent's connections alone: it neither uses nor closes them,
-    for a word on a shared socket would end the parent's session. SQLite's are not even open during
-    a fork (`fork.py`).
+A connection serves one transaction at a time, so threads never share one (Q8). Each `Lane` has its
+own connections. When all of them are in use, its callers wait in the order of their arrival.
+
+An error before COMMIT is definite, so we may repeat the transaction. We do that after a conflict
+such as a deadlock, and when only a new connection can help, as after a restart or a failover of the
+server (Q13). In the second case we also close all idle connections. A connection whose state is in
+doubt is always closed.
+
+A forked child neither uses nor closes its parent's connections, because any message on the shared
+socket would break the parent's session. For SQLite, `fork.py` closes them before the fork.
 """
 
 from __future__ import annotations
@@ -32,19 +31,19 @@ from lychgate.threads import OsThreads, Threads
 R = TypeVar("R")
 
 Intercept = Callable[[str, Callable[[], Any]], Any]
-"""A test's hook around each transaction. It gets the name of the step, and a function that runs the
+"""A test wraps each transaction in this hook. It gets the step's name, and a function that runs the
 whole transaction and returns its result. The hook holds no lock. It may wait or raise before or
 after it calls the function, or keep the function and call it later, as a late commit."""
 
 _TRIES = 6
-"""How often a transaction is begun that others make fail."""
+"""We begin a transaction at most this many times."""
 
 _FORK_WAIT_S = 60.0
-"""How long a fork waits for transactions that are under way."""
+"""A fork waits at most this many seconds for the transactions that are under way."""
 
 
-def fault(driver: Driver, error: Exception, step: str, definite: bool) -> Exception:
-    """What to raise for an error: itself if it is ours or a defect, else what its driver says."""
+def translated(driver: Driver, error: Exception, step: str, definite: bool) -> Exception:
+    """Return our error for one of the client library. Return any other error unchanged."""
     failure = None if isinstance(error, LychgateError) else driver.failure(error)
     if failure is None:
         return error
@@ -67,7 +66,7 @@ class _Unfinished(Exception):
 
 
 class Lane(enum.Enum):
-    """The purpose of a connection. No lane can use up the connections of another."""
+    """Names the purpose of a connection. No lane can use up the connections of another."""
 
     MAIN = enum.auto()
     KEYS = enum.auto()  # A put with a key may wait for a transaction of the application.
@@ -77,7 +76,7 @@ class Lane(enum.Enum):
 
 @dataclass(slots=True)
 class _Connections:
-    """The connections of one lane."""
+    """Holds the connections of one lane."""
 
     size: int
     in_use: int = 0
@@ -86,7 +85,7 @@ class _Connections:
 
 
 class Pool:
-    """Connections, and transactions on them."""
+    """Runs transactions on a limited number of connections."""
 
     def __init__(
         self,
@@ -166,7 +165,8 @@ class Pool:
                     return self._once(step, work, write, self._lanes[lane], single)
                 except _Unfinished as unfinished:
                     if left == 0:
-                        raise fault(self.driver, unfinished.cause, step, True) from unfinished.cause
+                        cause = unfinished.cause
+                        raise translated(self.driver, cause, step, True) from cause
             raise AssertionError("the last try gives a result or raises")
 
         result: R = self.intercept(step, transaction)
@@ -211,14 +211,14 @@ class Pool:
                     may_commit = False  # The server has rejected the statement.
             if failure is not None and failure.again:
                 raise _Unfinished(error) from error
-            raise fault(self.driver, error, step, not may_commit) from error
+            raise translated(self.driver, error, step, not may_commit) from error
         finally:
             self._give(lane, connection, is_sound)
 
     def _rolled_back(self, connection: Connection) -> bool:
         try:
             connection.rollback()
-        except Exception:  # it is closed, which rolls back as well
+        except Exception:  # The caller closes the connection, which rolls back as well.
             return False
         return True
 
@@ -282,11 +282,11 @@ class Pool:
 
 
 _ABANDONED: list[object] = []
-"""A parent's connections in a forked child: kept, so that nothing closes them."""
+"""A forked child keeps its parent's connections here, so that the collector never closes them."""
 
 
 def _end(connection: Connection) -> None:
     try:
         connection.close()
-    except Exception:  # it is of no more use either way
+    except Exception:  # We will never use the connection again, so the error does not matter.
         pass

@@ -1,21 +1,19 @@
-"""PostgreSQL through psycopg 3 (the optional extra `postgres`).
+"""Connects to PostgreSQL through psycopg 3, which is the optional extra `postgres`.
 
-    postgresql://user@host/database     and whatever else libpq takes in a URI
+The URL is postgresql://user@host/database, or any other URI that libpq takes. If it names several
+hosts, we connect to the primary.
 
-Rules of this file
-  * psycopg has no time-out for a statement, so `_Client` waits for the socket itself. The server
-    gives up a little earlier, so that a call which only waits for a lock has a definite result.
-  * Every statement here is made for an index, and sessions say so: a planner without statistics, or
-    with those of an empty table, would read and sort the backlog at each claim.
-  * statement_timestamp() is the database's clock: it stands still all through a statement, so that
-    an index can be used. now() would be the beginning of the transaction.
-  * A session that stands idle inside a transaction is ended by the server, so that a worker which
-    is frozen there does not hold its rows for ever. A server that the network has lost is noticed
-    by the system's own probes.
-  * Whatever a role or database has for defaults, a session sets what it rests on. So the session
-    must be ours: a pooler that gives it to another program after a transaction would give it our
-    settings. Such a pooler is looked for before anything is set, and rejected (Q13).
-  * Only a server that takes changes is connected to: with several hosts in the URL, the primary.
+psycopg has no time-out for a statement, so `_Client` waits for the socket itself. The server gives
+up a little earlier, so that a call which only waits for a lock has a definite result. The server
+also ends a session that idles in a transaction, so that a frozen worker does not hold its rows.
+
+Each session sets everything that we rely on, whatever the defaults of its role are. In particular
+it prefers indexes, because a planner without good statistics would sort the whole backlog at each
+claim. A pooler that shares sessions would pass these settings on to other programs, so we look for
+one before we set anything, and reject it (Q13).
+
+The clock is statement_timestamp(). It is constant during a statement, so an index can be used, and
+unlike now() it does not stay at the beginning of the transaction.
 """
 
 from __future__ import annotations
@@ -96,7 +94,7 @@ class _Client(psycopg.Connection[Row]):
 
 
 class PostgresConnection:
-    """One session."""
+    """This is one session with PostgreSQL."""
 
     def __init__(self, inner: _Client) -> None:
         self._inner = inner
@@ -135,7 +133,7 @@ class PostgresConnection:
 
 
 class Postgres:
-    """The driver for one database."""
+    """Connects to one database of PostgreSQL."""
 
     name = "postgres"
     words = Words(now=_NOW, lock_dead=_LOCK_DEAD, changes_in_with=True)
@@ -150,7 +148,7 @@ class Postgres:
             "target_session_attrs": "read-write",
             **_PROBES,
         }
-        self._is_own = False  # whether sessions were found to be ours
+        self._is_own = False  # This becomes True when we know that no pooler shares our sessions.
         given = _parameters(url)
         self._options = {name: value for name, value in defaults.items() if name not in given}
 
@@ -173,11 +171,11 @@ class Postgres:
         return PostgresConnection(inner)
 
     def _is_shared(self, first: psycopg.Connection[Row]) -> bool:
-        """Whether a pooler gives a session of the server to several clients in turn.
+        """Return True if a pooler gives a session of the server to several clients in turn.
 
-        A pooler has a process id of its own for each client. In session mode it keeps client and
-        session together; else a second client soon meets the session of the first, or the first
-        one meets another.
+        A pooler tells each client a process id that is not the server's. In session mode, a client
+        then keeps its session. Otherwise a second client soon gets the session of the first, or the
+        first client gets another one.
         """
         own = _server_process(first)
         if own == first.info.backend_pid:
@@ -188,7 +186,7 @@ class Postgres:
                     if own in (_server_process(second), None) or _server_process(first) != own:
                         return True
                 except psycopg.OperationalError:
-                    return False  # no session is left for a second client, so none is given away
+                    return False  # A second client gets no session, so ours is not shared.
         return False
 
     def migrating(self) -> AbstractContextManager[PostgresConnection]:
@@ -212,12 +210,12 @@ class Postgres:
                 state, text, _REMEDIES.get(state, "call again"), again=True, lost=state in _LOST
             )
         if isinstance(error, psycopg.DataError) or state == "54000":
-            return Failure(state or "data", text, "give it in smaller parts", refused=True)
+            return Failure(state or "data", text, "make the task smaller", refused=True)
         is_silent = not state and isinstance(
             error, (psycopg.OperationalError, psycopg.InterfaceError)
         )
         if is_silent or state in _LOST or state[:2] in ("08", "28", "3D"):
-            remedy = _REMEDIES.get(state, f"see that {self.shown} is up and call again")
+            remedy = _REMEDIES.get(state, f"check that {self.shown} is up, and call again")
             return Failure(
                 state or "connection",
                 text,
@@ -229,15 +227,18 @@ class Postgres:
 
 
 def _parameters(url: str) -> dict[str, Any]:
-    """What the URL says. Raises ConfigError without a word of libpq's, which may quote a part of
-    the password: one with an `&` looks like another parameter (Q14)."""
+    """Return the parameters of a URL, or raise ConfigError.
+
+    We do not repeat libpq's message. It may quote a part of the password, because a password with
+    an `&` looks like another parameter (Q14).
+    """
     with suppress(psycopg.Error, UnicodeError):
         return conninfo_to_dict(url)
     raise ConfigError(f"{UNREADABLE_URL}; libpq's documentation lists the names")
 
 
 def _server_process(client: psycopg.Connection[Row]) -> int | None:
-    """The process that serves this client now; None if the pooler allows no transactions."""
+    """Return the id of the client's server process, or None if a pooler forbids transactions."""
     try:
         client.execute("BEGIN")
         ((found,),) = client.execute("SELECT pg_backend_pid()").fetchall()
@@ -262,8 +263,9 @@ _PROBES: dict[str, Any] = {
     "keepalives_count": 3,
     "tcp_user_timeout": 60_000,
 }
-"""Seconds until a silent connection is probed, between probes, their number; and milliseconds for
-which what was sent may stay without a sign."""
+"""TCP notices a lost server with these settings. They are the seconds until a silent connection is
+probed, the seconds between probes, their number, and the milliseconds that sent data may stay
+unacknowledged."""
 
 _SAID = {
     "password authentication failed": "28P01",
@@ -275,8 +277,8 @@ _SAID = {
     "does not exist": "3D000",
     "session is read-only": "25006",
 }
-"""psycopg has no code for what a server says before there is a session. In other languages than
-English, the message has the general remedy."""
+"""psycopg gives no code for an error before the session exists, so we match the text. If the server
+does not speak English, our message has only the general advice."""
 
 _SCHEMA = frozenset({"42P01", "3F000", "42703"})
 _AGAIN = frozenset({"40001", "40P01", "23505", "25006", "26000", "0A000"})
@@ -284,29 +286,29 @@ _AGAIN = frozenset({"40001", "40P01", "23505", "25006", "26000", "0A000"})
 second claim of a slot if an earlier call commits late, and the next try then finds that claim."""
 _LOST = frozenset(
     {
-        "25006",  # read-only: it was the primary before a failover
+        "25006",  # The server is read-only, because it was the primary before a failover.
         "25P02",
         "25P03",
-        "25P04",  # the transaction has failed, or the session was ended for its age
+        "25P04",  # Up to here, the transaction has failed, or was ended because of its age.
         "26000",
-        "0A000",  # somebody dropped its prepared statements, or changed the tables
+        "0A000",  # Somebody has dropped our prepared statements, or has changed the tables.
         "57P01",
         "57P02",
         "57P03",
         "57P04",
-        "57P05",  # the server or an administrator ended it
+        "57P05",  # Up to here, the server or an administrator has ended the session.
     }
 )
-"""Errors that only a new connection can cure, besides those of a connection that is broken (Q13).
+"""After these errors, as after a broken connection, only a new connection can help (Q13).
 Source: PostgreSQL's documentation, Appendix A."""
 _REMEDIES = {
     "42501": "grant this role SELECT, INSERT, UPDATE and DELETE on the tables named lychgate_…",
     "53100": "free space on the server's device and call again",
     "53300": "raise max_connections or lower pool_size, and call again",
-    "55P03": "another session holds the rows for long; end it and call again",
+    "55P03": "another session has locked the rows for too long; end it and call again",
     "57014": "the server is too slow, or another session holds the rows; call again",
-    "25006": "this server takes no changes: name the primary",
-    "28P01": "correct user or password",
-    "28000": "correct user or password, or let them in by pg_hba.conf",
+    "25006": "this server is read-only, so name the primary in the URL",
+    "28P01": "correct the user or the password",
+    "28000": "correct the user or the password, or allow this user in pg_hba.conf",
     "3D000": "name a database and a role that exist",
 }

@@ -1,7 +1,7 @@
-"""Converting ids, texts and tasks to rows of the SQL backend, and back.
+"""Converts ids, texts and tasks to rows of the SQL backend, and back.
 
-Text of any kind is stored as the inside of a JSON string in ASCII: no engine minds NUL, newlines or
-lone surrogates there, it can be read in any client, and its order is the same everywhere.
+We store any text as the inside of a JSON string in ASCII. Every engine then accepts NUL, newlines
+and lone surrogates, any client can show the text, and it sorts in the same order everywhere.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from lychgate.records import (
 from lychgate.sql.driver import Row
 
 ID_BYTES_MAX = 255
-"""Bytes of UTF-8 in a task id (Q2)."""
+"""A task id has at most this many bytes of UTF-8 (Q2)."""
 
 _INT_MAX = 2**63 - 1
 
@@ -42,7 +42,7 @@ class Payload(NamedTuple):
 
 
 class NewRow(NamedTuple):
-    """A task that is to be added. `clock` is the time by the clock that made `publish_at`."""
+    """Holds a task that is to be added. `clock` is the time by the clock that made `publish_at`."""
 
     id: str
     key: str | None
@@ -53,7 +53,7 @@ class NewRow(NamedTuple):
 
 
 class TaskRow(NamedTuple):
-    """A claimed task as it is stored."""
+    """Holds a claimed task as it is stored."""
 
     id: str
     token: int
@@ -64,7 +64,7 @@ class TaskRow(NamedTuple):
 
 
 class DeadRow(NamedTuple):
-    """A dead task that is to be added. Without `failed_at`, the database's clock gives the time."""
+    """Holds a dead task that is to be added. Without `failed_at`, the database sets the time."""
 
     id: str
     task_class: str
@@ -79,12 +79,12 @@ class DeadRow(NamedTuple):
 
 
 def stored(text: str) -> str:
-    """Text of any kind as every engine takes it."""
+    """Return any text in a form that every engine accepts."""
     return id_text(text).decode("ascii")
 
 
 def shown(text: str) -> str:
-    """The text behind its stored form; what somebody else wrote there, as it is."""
+    """Undo `stored`. Return text that another program has written unchanged."""
     try:
         value = json.loads(f'"{text}"')
     except ValueError:
@@ -93,17 +93,17 @@ def shown(text: str) -> str:
 
 
 def stored_id(task_id: str) -> str:
-    """An id in its stored form. Raises Refused."""
+    """Return an id in its stored form. Raises Refused."""
     if len(check_id(task_id).encode("utf-8", "surrogatepass")) > ID_BYTES_MAX:
         raise Refused(f"a task id has at most {ID_BYTES_MAX} bytes of UTF-8; use a shorter one")
     return stored(task_id)
 
 
 def encoded(codec: Codec, value: object) -> Payload:
-    """The codec's name and the bytes of a task or context. Raises Refused."""
+    """Return the codec's name and the bytes of a task or a context. Raises Refused."""
     name, data = encode_value(codec, value)
     if len(data) > RECORD_BYTES_MAX:
-        raise Refused(f"the task has {len(data)} bytes, the limit is {RECORD_BYTES_MAX}")
+        raise Refused(f"the task has {len(data)} bytes, but the limit is {RECORD_BYTES_MAX}")
     return Payload(name, data)
 
 
@@ -117,7 +117,7 @@ def new_row(codec: Codec, task: NewTask, clock: float) -> NewRow:
 def dead_row(
     codec: Codec, key: str, context: object, exception: object, task_class: str, attempts: int
 ) -> DeadRow:
-    """What `add_dead_task` stores. Raises Refused."""
+    """Return the row that `add_dead_task` stores. Raises Refused."""
     failure, message = describe_error(exception)
     name, data = encoded(codec, context)
     if whole("attempts", attempts) > _INT_MAX:
@@ -140,7 +140,7 @@ def given_up(codec: Codec, row: TaskRow, claims_max: int) -> DeadRow | None:
     value = decode_value(codec, row.codec, row.data)
     if isinstance(value, Undecodable):
         kind = "lychgate.Unloadable"
-        message = f"the payload cannot be decoded: it is no valid {row.codec}"
+        message = f"the payload cannot be decoded, because it is not valid {row.codec}"
     elif row.interruptions >= claims_max:
         kind = "lychgate.WorkerDied"
         message = f"{row.interruptions} workers in a row vanished while they had this task"
@@ -161,7 +161,7 @@ def given_up(codec: Codec, row: TaskRow, claims_max: int) -> DeadRow | None:
 
 
 def dead_task(codec: Codec, row: Row) -> DeadTask:
-    """A row of `Statements.dead` as the facade gives it."""
+    """Return the dead task in a row of `Statements.dead`."""
     key, kind, attempts, data, name, failure, message, failed_at, enqueued, traceback = row
     return DeadTask(
         task_id=shown(key),

@@ -1,17 +1,16 @@
-"""The tables of the SQL backend, as migrations (Q2, Q3).
+"""Creates the tables of the SQL backend, and checks their version (Q2, Q3).
 
-    lychgate_workers     who is alive: id, heartbeat_at
-    lychgate_tasks       what waits or runs; owner_id is NULL while nobody has claimed it
-    lychgate_dead_tasks  dead letters, each as its worker left it
-    lychgate_schema      the version; one row
+    lychgate_workers     has the time of each worker's last heartbeat.
+    lychgate_tasks       has the tasks. `owner_id` is NULL while no worker has claimed a task.
+    lychgate_dead_tasks  has the dead tasks.
+    lychgate_schema      has one row, with the version.
 
-Rules of this file
-  * The backend never runs DDL: `lychgate sql apply` does, with a role that may. A version that was
-    ever shipped is never changed; a change of the tables is another entry at the end.
-  * Text is kept as the inside of a JSON string in ASCII, so that every engine takes NUL and lone
-    surrogates; payloads are bytes with the name of their codec.
-  * Times are seconds since the Unix epoch by the database's clock, except for `publish_at`,
-    which a producer has set. `due_at` is never NULL: the index covers the order.
+Only `lychgate sql apply` creates tables, so the application's role needs no such right. To change
+the tables after a release, add an entry to `_MIGRATIONS`, and leave the earlier ones as they are.
+
+`rows.py` says how text is stored. Times are seconds since the Unix epoch by the database's clock,
+except for `publish_at`, which a producer has set. `due_at` is never NULL, so that one index has all
+waiting tasks in their order.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from collections.abc import Mapping, Sequence
 from lychgate.errors import ConfigError
 from lychgate.sql.driver import Connection, Driver, apply_command
 from lychgate.sql.errors import SchemaError, SqlError
-from lychgate.sql.pool import fault
+from lychgate.sql.pool import translated
 
 _TABLES = """
 CREATE TABLE lychgate_schema (
@@ -107,7 +106,7 @@ CREATE TABLE IF NOT EXISTS lychgate_dead_tasks (
 ) ENGINE = InnoDB ROW_FORMAT = DYNAMIC;
 CREATE TABLE lychgate_schema (version integer PRIMARY KEY) ENGINE = InnoDB AS SELECT 1 AS version
 """
-# 1,530 bytes: an id of 255 bytes, each written as \u0000.
+# An id of 255 bytes takes 1,530 bytes if each of them is written as \u0000.
 # InnoDB locks the gaps of a unique index. An index on `task_key` itself would have its NULLs just
 # before the first key, so a put that waits for this key would block every put without a key. For
 # the same reason the index on slots is not unique. It need not be, because a locking read in InnoDB
@@ -131,12 +130,12 @@ _MIGRATIONS: Mapping[str, Sequence[str]] = {
     "postgres": (_TABLES,),
     "mariadb": (_MARIADB_TABLES,),
 }
-"""The statements that lead from each version to the next, beginning with version 0: no tables."""
+"""These statements lead from each version to the next. Version 0 means that there are no tables."""
 
 ENGINES = tuple(_MIGRATIONS)
 
 (VERSION,) = {len(steps) for steps in _MIGRATIONS.values()}
-"""The version that this backend works with."""
+"""The backend works with this version of the tables."""
 
 _EXISTS = {
     "sqlite": "SELECT 1 FROM sqlite_schema WHERE name = 'lychgate_schema'",
@@ -149,11 +148,11 @@ _ALONE = {
     "postgres": "SELECT pg_advisory_xact_lock(7599364)",
     "mariadb": "SELECT GET_LOCK(CONCAT('lychgate-', LEFT(SHA1(DATABASE()), 16)), 60)",
 }
-"""Keeps two migrations apart where BEGIN alone does not: to the end of transaction or session."""
+"""These statements lock out a second migration, until the transaction or the session ends."""
 
 
 def statements(engine: str, since: int = 0) -> list[str]:
-    """The DDL from version `since` to this one, for people and for `apply`."""
+    """Return the statements that lead from version `since` to the present one."""
     if engine not in _MIGRATIONS:
         raise ConfigError(f"no engine named {engine!r}; there are: {', '.join(ENGINES)}")
     found: list[str] = []
@@ -169,9 +168,9 @@ def statements(engine: str, since: int = 0) -> list[str]:
 
 
 def version_of(driver: Driver, connection: Connection) -> int:
-    """The version of the tables; 0 when there are none."""
+    """Return the version of the tables, or 0 if there are none."""
     if driver.name in _EXISTS and not connection.rows(_EXISTS[driver.name]):
-        return 0  # elsewhere an error ends no transaction, and tells rights from tables
+        return 0  # MariaDB needs no such query, because an error there ends no transaction.
     try:
         found = connection.rows("SELECT version FROM lychgate_schema")
     except Exception as error:
@@ -180,12 +179,12 @@ def version_of(driver: Driver, connection: Connection) -> int:
             raise
         return 0
     if len(found) != 1:
-        raise SchemaError(f"the table lychgate_schema has {len(found)} rows, not one: restore it")
+        raise SchemaError(f"the table lychgate_schema has {len(found)} rows, not one; restore it")
     return int(found[0][0])
 
 
 def check(driver: Driver, version: int) -> None:
-    """Raise SchemaError, with the remedy, unless the backend can work with this version."""
+    """Raise a SchemaError that says what to do, unless the backend can work with this version."""
     if version > VERSION:
         raise SchemaError(
             f"the schema has version {version}, this program knows {VERSION}: upgrade lychgate"
@@ -196,18 +195,18 @@ def check(driver: Driver, version: int) -> None:
 
 
 def apply(driver: Driver) -> tuple[int, int]:
-    """Bring the tables to this version; the versions before and after. Safe to repeat.
+    """Bring the tables to the present version, and return the versions before and after.
 
-    One transaction: all of it or nothing. MariaDB commits each statement by itself; there the
-    version comes last, and what an interrupted run has made is passed over.
-    Raises SqlError, and SchemaError for newer tables.
+    It is safe to repeat this, and it runs in one transaction. MariaDB commits each statement by
+    itself, so there we write the version last, and skip the tables that an interrupted run has
+    created. Raises SqlError, and SchemaError if the tables are newer.
     """
     try:
         with driver.migrating() as connection:
             connection.begin(write=True)
             if driver.name in _ALONE and connection.rows(_ALONE[driver.name]) == [(0,)]:
                 raise SqlError(
-                    "the migration", "lock", "another one goes on for long", "call again", True
+                    "the migration", "lock", "another migration is running", "call again", True
                 )
             before = version_of(driver, connection)
             if before > VERSION:
@@ -221,11 +220,11 @@ def apply(driver: Driver) -> tuple[int, int]:
         if failure is not None and (failure.schema or failure.code in _NO_RIGHTS):
             remedy = _NO_PLACE if failure.schema else _NO_OWNER
             raise SqlError("the migration", failure.code, failure.text, remedy, True) from error
-        raise fault(driver, error, "the migration", definite=True) from error
+        raise translated(driver, error, "the migration", definite=True) from error
 
 
 def status(driver: Driver) -> int:
-    """The version of the tables; 0 when there are none. Raises SqlError."""
+    """Connect, and return the version of the tables, or 0 if there are none. Raises SqlError."""
     connection = None
     try:
         connection = driver.connect()
@@ -233,7 +232,7 @@ def status(driver: Driver) -> int:
     except Exception as error:
         if (failure := driver.failure(error)) is not None and failure.schema:
             return 0
-        raise fault(driver, error, "the schema check", definite=True) from error
+        raise translated(driver, error, "the schema check", definite=True) from error
     finally:
         if connection is not None:
             connection.close()

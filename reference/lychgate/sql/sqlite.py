@@ -1,15 +1,14 @@
-"""SQLite, the embedded engine: the standard library's driver (Q5).
+"""Connects to SQLite through the standard library (Q5).
 
     sqlite:///relative.db        sqlite:////absolute/path.db
 
-Rules of this file
-  * Every writing transaction begins with BEGIN IMMEDIATE: one writer at a time, and none that read
-    first and finds itself unable to write. The others wait inside SQLite, BUSY_MS at most.
-  * synchronous = FULL: in WAL mode, which the migration chooses, each commit is fsynced.
-  * A database is never made by opening it: that is the migration's business (Q3).
-  * Each writing transaction looks whether the names still lead to its files: SQLite would go on to
-    write into a deleted database, and nothing of that could be found again (F3).
-  * A connection is given out when the names of its files are durable (`sqlite_files.py`).
+A transaction that writes begins with BEGIN IMMEDIATE, so that it never reads first and then finds
+that it cannot write. Other writers wait inside SQLite, for at most BUSY_MS. The database is in WAL
+mode with synchronous = FULL, so each commit is fsynced.
+
+Only the migration creates a database (Q3). A connection is handed out only when the names of its
+files are durable (`sqlite_files.py`). Each writing transaction checks that these names still lead
+to the same files, because SQLite would otherwise go on writing into a deleted database (F3).
 """
 
 from __future__ import annotations
@@ -26,9 +25,9 @@ from lychgate.sql.driver import NONE, Failure, Row, Values, Words
 from lychgate.sql.sqlite_files import APPLICATION_ID, Names, Trouble, use_log
 
 BUSY_MS = 30_000
-"""How long a writer waits for others, in milliseconds."""
+"""A writer waits at most this many milliseconds for other writers."""
 
-_SWITCHES_MAX = 100  # to the write-ahead log; more only where somebody never stops switching
+_SWITCHES_MAX = 100  # We try at most this many times to switch a database to WAL mode.
 
 Remedies = dict[str, str]
 
@@ -36,13 +35,13 @@ _NOW = "((julianday('now') - 2440587.5) * 86400.0)"
 
 
 class SqliteConnection:
-    """One connection."""
+    """This is one connection to a SQLite database."""
 
     def __init__(self, inner: sqlite3.Connection, now: Callable[[], Values]) -> None:
         self.inner = inner
         self._read_clock = now
         self._now = NONE
-        self.check: Callable[[], None] = lambda: None  # raises if its files were taken away
+        self.check: Callable[[], None] = lambda: None  # This raises if the files were replaced.
 
     def rows(self, statement: str, values: Values = NONE) -> list[Row]:
         return self.inner.execute(statement, {**values, **self._now}).fetchall()
@@ -74,7 +73,7 @@ class SqliteConnection:
 
 
 class Sqlite:
-    """The driver for one file."""
+    """Connects to one SQLite file."""
 
     name = "sqlite"
 
@@ -83,7 +82,7 @@ class Sqlite:
         self.words = Words(now, lock="", skip="", is_embedded=True)
         self.deadline = BUSY_MS / 1000
         self._clock = clock
-        self._path = resolve(path)  # once: chdir does not move it
+        self._path = resolve(path)  # We resolve it once, so that a later chdir does not move it.
         self._names = Names(self._path, BUSY_MS / 1000)
 
     @property
@@ -97,8 +96,10 @@ class Sqlite:
     def connect(self) -> SqliteConnection:
         names = self._names
         with names.alone():
-            if names.has_log():  # of others, or of one that died before its name was durable
-                with closing(self._session()) as visitor:  # takes it away, unless others have it
+            # A dead process may have left a log whose name is not durable. Opening and closing a
+            # connection deletes that log, unless other connections are using it.
+            if names.has_log():
+                with closing(self._session()) as visitor:
                     _begin_log(visitor)
             return self._settled(self._session())
 
@@ -107,7 +108,7 @@ class Sqlite:
         names = self._names
         with names.alone():
             if names.exists() and self._is_hollow():
-                names.remove()  # its name may not be durable, and no further sync makes it so
+                names.remove()  # An fsync of its name may have failed, and a second proves nothing.
             if not names.exists():
                 names.make()
             with closing(self._session()) as connection:
@@ -118,13 +119,13 @@ class Sqlite:
         inner = sqlite3.connect(
             f"file:{quote(self._path)}?mode=rw",
             uri=True,
-            isolation_level=None,  # transactions are begun where they are meant
-            check_same_thread=False,  # one thread at a time: the pool sees to it
+            isolation_level=None,  # The pool begins each transaction explicitly.
+            check_same_thread=False,  # The pool gives a connection to one thread at a time.
             timeout=BUSY_MS / 1000,
         )
         try:
             for name in ("synchronous = FULL", "fullfsync = ON", "checkpoint_fullfsync = ON"):
-                inner.execute(f"PRAGMA {name}")  # the latter two: what macOS calls durable
+                inner.execute(f"PRAGMA {name}")  # macOS needs the last two for durability.
         except BaseException:
             inner.close()
             raise
@@ -134,13 +135,13 @@ class Sqlite:
         return NONE if self._clock is None else {"now": self._clock.now()}
 
     def _is_hollow(self) -> bool:
-        """Whether this is a database of ours that nobody has made a table in."""
+        """Return True if we have created this database, and it has no tables yet."""
         with closing(self._session()) as visitor:
             ((application,),) = visitor.rows("PRAGMA application_id")
             return application == APPLICATION_ID and not _begin_log(visitor)
 
     def _settled(self, connection: SqliteConnection) -> SqliteConnection:
-        """The connection, when its files have durable names; else it is closed."""
+        """Make the names of the files durable, and return the connection. Close it on an error."""
         try:
             _begin_log(connection)
             self._names.sync()
@@ -152,7 +153,7 @@ class Sqlite:
 
     def commits_alone(self, connection: Any) -> bool:
         begins_itself = getattr(connection, "isolation_level", "") is not None
-        if (autocommit := getattr(connection, "autocommit", -1)) != -1:  # since Python 3.12
+        if (autocommit := getattr(connection, "autocommit", -1)) != -1:  # Python 3.12 added this.
             begins_itself = not autocommit
         return not (begins_itself or connection.in_transaction)
 
@@ -167,7 +168,7 @@ class Sqlite:
         code = getattr(error, "sqlite_errorname", type(error).__name__)
         text = str(error)
         if isinstance(error, (OverflowError, sqlite3.DataError)) or code == "SQLITE_TOOBIG":
-            return Failure(code, text, "give it in smaller parts", refused=True)
+            return Failure(code, text, "make the task smaller", refused=True)
         if code == "SQLITE_CANTOPEN" and not self._names.exists():
             return Failure(code, text, "apply the migrations", schema=True, lost=True)
         if text.startswith(("no such table", "no such column")):
@@ -180,13 +181,15 @@ class Sqlite:
 
 
 def _begin_log(connection: SqliteConnection) -> bool:
-    """A first look, which makes the write-ahead log; whether there are any tables."""
+    """Read once, which makes SQLite create its log. Return True if there are any tables."""
     return bool(connection.rows("SELECT 1 FROM sqlite_schema LIMIT 1"))
 
 
 def _use_wal(connection: SqliteConnection) -> None:
-    """The write-ahead log, for a database that was not made here. SQLite refuses to switch on the
-    spot while anybody else uses the file: let them finish, and try again (Q10)."""
+    """Switch a database that another program has created to WAL mode.
+
+    SQLite refuses at once if anybody else uses the file, so we wait for them and try again (Q10).
+    """
     for left in reversed(range(_SWITCHES_MAX)):
         try:
             use_log(connection.inner)
@@ -194,25 +197,25 @@ def _use_wal(connection: SqliteConnection) -> None:
         except sqlite3.OperationalError as error:
             if error.sqlite_errorname != "SQLITE_BUSY" or left == 0:
                 raise
-        connection.begin(write=True)  # waits, inside SQLite
+        connection.begin(write=True)  # This waits inside SQLite until the other writers are done.
         connection.rollback()
 
 
 _AGAIN = frozenset({"SQLITE_PROTOCOL", "SQLITE_BUSY_RECOVERY", "SQLITE_BUSY_SNAPSHOT"})
-"""Another process recovers the WAL of one that was killed, or is slow at opening it."""
+"""With these errors, another process is recovering the log after a kill, or is still opening it."""
 
 _LOST = frozenset(
     {"SQLITE_IOERR", "SQLITE_NOTADB", "SQLITE_CORRUPT", "SQLITE_READONLY", "SQLITE_CANTOPEN"}
 )
 _REMEDIES: Remedies = {
-    "SQLITE_BUSY": "another process holds the database for long; end it and call again",
+    "SQLITE_BUSY": "another process has locked the database for too long; end it and call again",
     "SQLITE_LOCKED": "another connection holds the table; call again",
     "SQLITE_FULL": "free space on the device and call again",
     "SQLITE_READONLY": "make the file and its directory writable for this user and call again",
-    "SQLITE_CANTOPEN": "see that it is a file that this user may read and write, its directory too",
+    "SQLITE_CANTOPEN": "check that this user may read and write the file and its directory",
     "SQLITE_PERM": "give this user access to the file and call again",
-    "SQLITE_IOERR": "look at the kernel log: the device failed; committed tasks are kept",
-    "SQLITE_NOTADB": "this file is no SQLite database: name another",
-    "SQLITE_CORRUPT": "the database file is damaged: restore it from a copy",
+    "SQLITE_IOERR": "look for a failed device in the kernel log; committed tasks are kept",
+    "SQLITE_NOTADB": "this file is not a SQLite database, so name another one",
+    "SQLITE_CORRUPT": "the database file is damaged, so restore it from a copy",
     "SQLITE_AUTH": "give this user access to the file and call again",
 }

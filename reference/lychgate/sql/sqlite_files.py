@@ -1,21 +1,17 @@
-"""The names of a SQLite database's files, and that a crash keeps them (D9, D22, F2).
+"""Makes the names of a SQLite database and of its log survive a power cut (D9, D22, F2).
 
-SQLite syncs the directory itself when it begins a write-ahead log, and does not look at what that
-answers (decision 31): a commit could be acknowledged that lies in a file without a durable name.
-So the names are made here, and synced, before anything is written under them:
+SQLite fsyncs the directory when it creates its write-ahead log, but ignores a failure of that call.
+It could then acknowledge a commit in a file that has no durable name. So we make the names durable
+ourselves, before anything is written under them:
 
-    the database     in a file of its own, synced, then renamed into place; then the directory
-    tables           only after that: a database of ours without tables may lack a durable name,
-                     and is made anew, for a second sync does not bring back what one has lost
-    the write-ahead  made by a read, before the first write of each connection; then the directory;
-    log              if that fails the connection is closed, and the last one takes the log away;
-                     so does the next one, where its process was killed in between
+1. We create the database under a temporary name, fsync it, rename it, and fsync the directory.
+2. Only then do we create the tables. So a database of ours without tables may lack a durable name.
+   We create it again, because a second fsync does not bring back what a failed one has lost.
+3. Each new connection reads once, which creates the log, and then fsyncs the directory. If that
+   fails, we close the connection, and the last connection to close deletes the log.
 
-Rules of this file
-  * One process and thread at a time: flock on the directory. SQLite's own locks are of another kind
-    and on the files; no file that SQLite may have open is opened here, for its close would drop
-    the locks of this process.
-  * Calls fail with `Trouble`, which says what to do.
+An `flock` on the directory lets one thread of one process do this at a time. We never open a file
+that SQLite may have open, because closing it would drop all POSIX locks of this process on it.
 """
 
 from __future__ import annotations
@@ -32,18 +28,18 @@ from lychgate.core.fs import OpenMode
 from lychgate.disk.os_fs import OsFs
 
 APPLICATION_ID = 0x4C796368
-"""Marks a database file as one that was made here ("Lych"; PRAGMA application_id)."""
+"""This PRAGMA application_id ("Lych") marks a database that we have created."""
 
 _SLEEP_S = 0.005
 _NEW = ".new"
 _DATA = ("-journal", "-wal")
 _BESIDE = (*_DATA, "-shm")
 _NO_SYNC = (errno.EINVAL, errno.ENOTSUP)
-"""Errors by which a file system says that it has no sync of directories, and needs none."""
+"""With these errors, a file system says that it has no fsync of directories, and needs none."""
 
 
 class Trouble(Exception):
-    """A call failed, or a file is in the way."""
+    """A system call has failed, or a file is in the way. `remedy` says what to do."""
 
     def __init__(self, code: str, text: str, remedy: str, is_missing: bool = False) -> None:
         super().__init__(text)
@@ -55,17 +51,17 @@ class Trouble(Exception):
 
 
 class Names:
-    """The files of one database. `wait_s`: the longest wait for other processes, in seconds."""
+    """Manages the files of one database. It waits `wait_s` seconds at most for other processes."""
 
     def __init__(self, path: str, wait_s: float) -> None:
-        self._path = os.path.realpath(path)  # SQLite follows links as well
+        self._path = os.path.realpath(path)  # SQLite follows links as well.
         self._directory = os.path.dirname(self._path)
         self._wait_s = wait_s
         self._fs = OsFs()
 
     @contextmanager
     def alone(self) -> Iterator[None]:
-        """Nobody else makes names in this directory meanwhile."""
+        """Lock the directory, so that no other caller creates files in it meanwhile."""
         with _in_words(self._directory):
             fd = os.open(self._directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
@@ -74,7 +70,7 @@ class Names:
             try:
                 yield
             finally:
-                fcntl.flock(fd, fcntl.LOCK_UN)  # a child that was forked meanwhile has it as well
+                fcntl.flock(fd, fcntl.LOCK_UN)  # A forked child would keep the lock after `close`.
         finally:
             os.close(fd)
 
@@ -87,7 +83,7 @@ class Names:
             time.sleep(_SLEEP_S)
 
     def sync(self) -> None:
-        """All names of the directory are durable when this returns."""
+        """Make all names in the directory durable."""
         with _in_words(self._directory):
             try:
                 self._fs.fsync_dir(self._directory)
@@ -102,7 +98,7 @@ class Names:
         return os.path.lexists(f"{self._path}-wal")
 
     def inodes(self) -> list[int]:
-        """What the names of the database and of its log lead to; 0 for nothing."""
+        """Return the inode numbers of the database and of its log, with 0 for a missing file."""
         found = []
         for name in (self._path, f"{self._path}-wal"):
             try:
@@ -118,14 +114,14 @@ class Names:
             raise Trouble("moved", what, "restore the database from a copy")
 
     def make(self) -> None:
-        """An empty database, for its owner alone (D27), that has a write-ahead log."""
+        """Create an empty database in WAL mode, which only its owner may read (D27)."""
         with _in_words(self._path):
             for name in (f"{self._path}{it}" for it in _DATA):
                 if os.path.lexists(name) and os.lstat(name).st_size:
                     what = f"{name} has data of a database that is not there"
                     raise Trouble("orphan", what, "put the database back, or move that file away")
             new = f"{self._path}{_NEW}"
-            _unlink_all(new)  # left by a process that died here
+            _unlink_all(new)  # A process that died in this method may have left these files.
             self._fs.close(self._fs.open(new, OpenMode.CREATE_NEW))
             inner = sqlite3.connect(new, isolation_level=None)
             try:
@@ -142,13 +138,13 @@ class Names:
         self.sync()
 
     def remove(self) -> None:
-        """Take away a database that holds nothing."""
+        """Delete a database that has no tables."""
         with _in_words(self._path):
             _unlink_all(self._path)
 
 
 def use_log(inner: sqlite3.Connection) -> None:
-    """Switch to the write-ahead log. SQLite does not raise when that fails: it stays as it was."""
+    """Switch to WAL mode. We check the result, because SQLite does not raise if that fails."""
     ((mode,),) = inner.execute("PRAGMA journal_mode = WAL").fetchall()
     if mode != "wal":
         what = f"the database stays with journal_mode {mode}"
@@ -156,7 +152,7 @@ def use_log(inner: sqlite3.Connection) -> None:
 
 
 def _unlink_all(path: str) -> None:
-    """A database and what is beside it; itself last, so that no log is ever without it."""
+    """Delete a database and its other files. The database goes last, so no log is without it."""
     for suffix in (*_BESIDE, ""):
         with suppress(FileNotFoundError):
             os.unlink(f"{path}{suffix}")
@@ -168,14 +164,14 @@ def _in_words(path: str) -> Iterator[None]:
         yield
     except OSError as error:
         code = errno.errorcode.get(error.errno or 0, "OSError")
-        remedy = _REMEDIES.get(code, "look at the kernel log: the device failed, nothing was lost")
+        remedy = _REMEDIES.get(code, "look for a failed device in the kernel log; nothing was lost")
         is_missing = code in ("ENOENT", "ENOTDIR")
         text = f"{error.filename or path}: {error.strerror or error}"
         raise Trouble(code, text, remedy, is_missing) from error
 
 
 _REMEDIES = {
-    "ENOENT": "make the directory",
+    "ENOENT": "create the directory",
     "ENOTDIR": "name a file in a directory",
     "EACCES": "let this user read and write the directory",
     "EPERM": "let this user read and write the directory",

@@ -1,7 +1,7 @@
-"""The SQL statements of the backend. A method runs inside a transaction that its caller began.
+"""Has the SQL statements of the backend. Each method runs in a transaction that its caller began.
 
-A task is claimed while its `owner_id` is set, and `token` counts its claims. Every end of a claim
-is fenced: the row must still have the owner and the token of that claim (Q6).
+A task is claimed while its `owner_id` is set, and `token` counts its claims. Every statement that
+ends a claim is *fenced*: the row must still have the owner and the token of that claim (Q6).
 
 Only a worker writes its own row of `lychgate_workers`, and no claim locks that row, so a heartbeat
 waits for nobody. A claim lives while its `claimed_at` or its worker's `heartbeat_at` is recent.
@@ -78,7 +78,7 @@ SELECT claimed.* FROM ended LEFT JOIN claimed ON true"""
 
 
 class Statements:
-    """The statements in the words of one engine."""
+    """Sends the statements in the dialect of one engine."""
 
     def __init__(self, words: Words) -> None:
         self._words = words
@@ -115,9 +115,8 @@ class Statements:
         """Add a task in place of the one with its id. Return False if that one is claimed."""
         if not self.delete_unclaimed(db, row.id):
             return False
-        db.change(
-            self._say(_INSERT), row._asdict()
-        )  # If another caller wins, the pool tries again.
+        # If another caller inserts the same id first, the pool repeats this transaction.
+        db.change(self._say(_INSERT), row._asdict())
         return True
 
     # The following methods begin claims.
@@ -245,7 +244,7 @@ class Statements:
     # The following methods count tasks.
 
     def backlog(self, db: Connection, limit: int) -> int:
-        """Count the tasks that are due or run. This reads at most `limit` entries of each index."""
+        """Count the tasks that are due or running. This reads `limit` entries of each index."""
         count = f"""
         SELECT (SELECT count(*) FROM (SELECT 1 FROM {_DUE_TASKS} LIMIT :limit) AS due)
              + (SELECT count(*) FROM (SELECT 1 FROM lychgate_tasks{{by_slot}}

@@ -1,4 +1,4 @@
-"""The queue's `Store` in a database. It keeps no state, because the tables know every claim."""
+"""Implements the queue's `Store` in a database. It keeps no state: the tables have every claim."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class SqlStore:
         driver = self._pool.driver
         row = new_row(self._codec, task, self._clock.now())
         if driver.commits_alone(getattr(transaction, "connection", transaction)):
-            raise Refused("this connection has no transaction open: begin one, then enqueue")
+            raise Refused("this connection has no transaction open; begin one, and then enqueue")
         return driver.for_application(self._sql.insertion(row), row._asdict())
 
     def claim(self, slot: Slot) -> Claim | None:

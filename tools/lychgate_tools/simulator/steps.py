@@ -162,7 +162,7 @@ def _kind_of(path: str) -> str:
     name = path.rpartition("/")[2]
     if name == segments.LOCK:
         return QUEUE_LOCK
-    if name.removesuffix(segments.STAGED) in (segments.FORMAT, segments.MANIFEST):
+    if name.removesuffix(segments.TEMPORARY) in (segments.FORMAT, segments.MANIFEST):
         return META
     if segments.parse_segment_name(name):
         return SEGMENT
