@@ -304,7 +304,7 @@ def test_a_link_in_place_of_the_lock_file_is_a_clear_error(store: Store) -> None
     store.add_dead("a")
     store.lock_file().rename(store.path / "moved")
     store.lock_file().symlink_to("moved")
-    with pytest.raises(StorageError, match="symlink stands where a file belongs"):
+    with pytest.raises(StorageError, match="symlink is in the place of a file"):
         store.add_dead("b")
     assert is_free(store.path / "moved")
     store.lock_file().unlink()
@@ -319,7 +319,7 @@ def test_a_directory_that_is_removed_and_created_again(store: Store) -> None:
     """
     store.add_dead("a")
     store.path.rename(store.path.parent / "away")
-    with pytest.raises(StorageError, match="make the directory again"):
+    with pytest.raises(StorageError, match="create the directory again"):
         store.add_dead("b")
     store.check_clean()
     store.path.mkdir()

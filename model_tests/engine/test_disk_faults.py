@@ -239,7 +239,7 @@ def test_an_existing_directory_is_not_assumed_to_be_durable(tmp_path: Path) -> N
     for _ in range(2):
         store = Store(path)
         store.fs.arm(Fault(0, error, only="fsync_dir"))
-        with pytest.raises(StorageError, match="in creating the directory"):
+        with pytest.raises(StorageError, match="creating the directory failed"):
             store.open()
         store.kill()
     Store(path).open().close()

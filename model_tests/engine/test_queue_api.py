@@ -155,7 +155,7 @@ def test_a_key_suppresses_duplicates_until_the_run_begins(app: App) -> None:
     second = other.options(key="order-7").enqueue(work, 2)
     assert first == second and (first.added, second.added) == (True, False)
     for key in ("", "é" * 128, 7):
-        with pytest.raises(Refused, match="a key is"):
+        with pytest.raises(Refused, match="a key must be"):
             queue.options(key=key).enqueue(work, 4)
     queue.run(until_idle=True)
     assert runs == [(1, "order-7"), (3, "order-7")]

@@ -109,5 +109,5 @@ def test_the_types(tmp_path: Path) -> None:
 
 def test_a_key_is_checked_below_one_that_looks_like_a_tag() -> None:
     """The message names the cause (D39)."""
-    with pytest.raises(TypeError, match="keys of stored objects are strings, not int"):
+    with pytest.raises(TypeError, match="keys of a dictionary must be strings, not int"):
         JSON.dumps({"$a": {1: 1}})

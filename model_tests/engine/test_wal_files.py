@@ -258,9 +258,10 @@ def test_a_relative_path_is_resolved_once(tmp_path: Path, monkeypatch: pytest.Mo
 def test_a_file_in_place_of_the_directory(tmp_path: Path) -> None:
     """The error says that a file is in the way (F3)."""
     (tmp_path / "file").touch()
-    for path in (tmp_path / "file", tmp_path / "file" / "below"):
-        with pytest.raises(StorageError, match="a file stands where a directory belongs"):
-            Disk(path)
+    for path in ("file", "file/below", "file/further/below"):
+        with pytest.raises(StorageError, match="a file is in the place of a directory") as raised:
+            Disk(tmp_path / path)
+        assert f"failed at {str(tmp_path / 'file')!r} " in str(raised.value)
 
 
 def test_the_new_name_says_day_and_process(store: Store) -> None:
@@ -361,7 +362,7 @@ def test_a_missing_directory_is_reported_until_it_is_back(tmp_path: Path) -> Non
     store.add(1, "a")
     store.path.rename(tmp_path / "moved")
     for _ in range(2):
-        with pytest.raises(StorageError, match="make the directory again"):
+        with pytest.raises(StorageError, match="create the directory again"):
             store.add(2, "b")
     store.path.mkdir()
     store.add(3, "c")

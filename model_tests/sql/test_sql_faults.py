@@ -167,9 +167,9 @@ def test_a_role_that_is_refused(mariadb: SqlServer) -> None:
     url = mariadb.new_schema()
     do(url, "CREATE USER outside@localhost IDENTIFIED BY 'secret'")
     for where, says in (
-        (mariadb.url("s1", "nobody_at_all"), "correct user or password"),
+        (mariadb.url("s1", "nobody_at_all"), "correct the user or the password"),
         (mariadb.url("there_is_none"), "name a database that exists"),
-        (mariadb.url("s1", "outside:wrong"), "correct user or password"),
+        (mariadb.url("s1", "outside:wrong"), "correct the user or the password"),
         (mariadb.url("s1", "outside:secret"), "grant this role"),
     ):
         with pytest.raises(SqlError, match=says) as failed:
@@ -182,7 +182,7 @@ def test_a_role_that_is_refused(mariadb: SqlServer) -> None:
 )
 def test_unreachable(url: str, tmp_path: Path) -> None:
     """The error is definite, and says where the backend looked for the server (F2)."""
-    with pytest.raises(SqlError, match="is up and call again") as failed:
+    with pytest.raises(SqlError, match="is up, and call again") as failed:
         Sql(url.format(tmp_path))
     assert failed.value.definite and "secret" not in str(failed.value)
     assert f"{url.partition(':')[0]}:///shop" in str(failed.value)
@@ -302,7 +302,7 @@ def test_rows_that_another_session_holds(server: SqlServer) -> None:
         holder = driver.connect()
         holder.begin(True)
         holder.rows("SELECT 1 FROM lychgate_tasks WHERE id = :id FOR UPDATE", {"id": held})
-        with pytest.raises(SqlError, match="another session holds the rows") as failed:
+        with pytest.raises(SqlError, match="another session has locked the rows") as failed:
             worker.remove_task(held)
         assert failed.value.definite
         assert [it[0] for it in worker.pending_tasks()] == [free]
@@ -380,7 +380,7 @@ def test_a_locked_database(sqlite_url: str, monkeypatch: pytest.MonkeyPatch) -> 
     with Sql(sqlite_url) as worker:
         holder = driver_of(sqlite_url, str).connect()
         holder.begin(True)
-        with pytest.raises(SqlError, match="another process holds") as failed:
+        with pytest.raises(SqlError, match="another process has locked") as failed:
             worker.add_task("task")
         assert failed.value.definite and worker.list_dead_tasks() == []
         holder.rollback()
