@@ -299,8 +299,12 @@ TestProcesses.settings = settings(max_examples=EXAMPLES, stateful_step_count=60,
 
 FAULTS: dict[str, tuple[str, Callable[..., object], str]] = {
     "ack-before-write": ("append", lambda fs, fd, data: len(data), "^lost: "),
-    "copy-not-published": ("rename", lambda fs, old, new: None, "add_dead_task failed .*No such file"),
-    "copy-kept": ("unlink", lambda fs, path: None, "File exists in "),
+    "copy-not-published": (
+        "rename",
+        lambda fs, old, new: None,
+        "add_dead_task failed .*No such file",
+    ),
+    "copy-kept": ("unlink", lambda fs, path: None, r"failed .*\(File exists\)"),
 }
 """Each deliberate bug names a method of the port, its broken version, and the expected failure."""
 
