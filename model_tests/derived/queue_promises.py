@@ -88,6 +88,11 @@ class Shift:
 
 @dataclass(eq=False)
 class RunUnderWay:
+    """One run of a task.
+
+    At `limit_at` its time limit ends, and at `hangs_at` the worker must give up on it.
+    """
+
     number: int
     shift: Shift
     claim: Claim
@@ -109,6 +114,8 @@ class Waiting:
 
 
 class Promises:
+    """This keeps its own record of the tasks and workers, and checks the queue against it."""
+
     def __init__(self, world: World) -> None:
         self._world = world
         self._scheduler = world.scheduler
@@ -203,6 +210,9 @@ class Promises:
         return len(shift.runs) + self._stalled[shift.node]
 
     def _has_suspect(self, shift: Shift) -> bool:
+        """Return True if the worker holds a task that has crashed so often that it must
+        run alone.
+        """
         claims = [*shift.claims.values(), *shift.ending.values()]
         crashes = [_field(claim, "crashes") for claim in claims]
         return bool(
@@ -212,6 +222,7 @@ class Promises:
     # The simulated application calls the following methods.
 
     def is_undisturbed(self) -> bool:
+        """Return True if no fault has occurred yet, so that the counts must be exact."""
         return self._world.trouble_ends_at < 0 and not self.has_doubts
 
     def returned(self, shift: Shift, error: BaseException | None) -> None:

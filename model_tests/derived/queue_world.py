@@ -93,6 +93,10 @@ class RetryCall:
 
 
 class World:
+    """The simulated host: one store, the processes that use it, and the history of what
+    they did.
+    """
+
     def __init__(
         self, storage: str, limits: Limits, fsync_frequency: float, seed: int, switching: float
     ) -> None:
@@ -198,6 +202,7 @@ class World:
                 self.history[position] = replace(event, failed=True, retry_in=RETRY_S - ROUNDING_S)
 
     def end_retry(self, retry: RetryCall, retried: set[str] | None) -> None:
+        """Record how a retry has ended. `retried` is None if the outcome is unknown."""
         self.retries.remove(retry)
         for label in retry.labels:
             if retried is not None and label in retried:
@@ -218,6 +223,7 @@ class World:
         return {self.labels[dead.task_id]: dead.attempts for dead in self.storage.dead_tasks()}
 
     def look(self) -> None:
+        """Record which tasks are dead now, unless a paused process holds the lock."""
         with suppress(DeadTasksLockTimeout):
             self.record(events.Seen(self.dead_labels()))
 
@@ -235,6 +241,7 @@ class World:
     # The following methods inject the faults.
 
     def seam(self, name: str) -> None:
+        """Pass a seam. Another thread may run here, and a trap for this seam injects its fault."""
         scheduler = self.scheduler
         scheduler.pause()
         if scheduler.is_driving():
@@ -293,6 +300,11 @@ class World:
     def disturb(
         self, seconds: float, stays_steady: bool = False, keeps_leases: bool = False
     ) -> None:
+        """Record a fault that lasts `seconds`, and relax the checks until the queue has recovered.
+
+        With `stays_steady`, the guarantees about time still apply. With `keeps_leases`, the fault
+        cannot make a worker miss its heartbeats.
+        """
         over_at = self.scheduler.now + seconds + RECOVERY_S
         self.trouble_ends_at = max(self.trouble_ends_at, over_at)
         if self.storage.has_leases and not keeps_leases:
@@ -513,6 +525,7 @@ class Node:
             assert not all(accepted), "a producer passes the high-water mark"
 
     def _announce(self, work: Work, delay: float | None, key: str | None) -> TaskCall:
+        """Record that an enqueue begins, and return the call that it will enqueue."""
         world, label = self.world, f"task-{next(self.world.numbers)}"
         name = work.name if self.knows(work.name) else "function"
         due = None if delay is None else world.time() + delay - 0.01
@@ -529,6 +542,7 @@ class Node:
         return TaskCall(self._tasks[name], label, work.script, REFUSED.get(work.value, work.value))
 
     def _acknowledge(self, call: TaskCall, task_id: str) -> None:
+        """Record that an enqueue has returned this id."""
         label, stored = str(call.args[0]), self.world.labels[task_id]
         was_added = getattr(task_id, "added", True)
         assert self.world.works[label].value not in REFUSED, "an enqueue accepts a bad value"
@@ -688,6 +702,7 @@ class Node:
         return self.loop is not None and name == "coroutine"
 
     async def _behave(self, label: str, script: list[str], sleep: Any, can_enqueue: bool) -> None:
+        """Take the step of the task's script that belongs to this run."""
         step = script[min(self.world.tasks[label], len(script) - 1)]
         self.world.tasks[label] += 1
         assert self.world.tasks[label] < 50, "the work never ends"
@@ -719,6 +734,7 @@ class Node:
 
     @contextmanager
     def _around_run(self, running: Current) -> Iterator[None]:
+        """Record the start and the end of each run. The queue calls this hook around a task."""
         world, shift, number = self.world, self.shift, next(self.world.numbers)
         assert shift is not None
         label = world.labels[running.task_id]

@@ -42,6 +42,8 @@ async def to_its_end(future: asyncio.Future[R]) -> R:
 
 
 class Thread:
+    """The scheduler's record of one real thread. It can run when it is ready or at `deadline`."""
+
     def __init__(self, process: Process, name: str) -> None:
         self.process, self.name = process, name
         self.is_ready: Callable[[], bool] = never
@@ -161,6 +163,7 @@ class Scheduler:
             self.current.baton.release()
 
     def _choose_next(self) -> None:
+        """Choose the thread that runs next. If all threads wait, advance the time first."""
         self.steps += 1
         if self.steps - self._time_moved_at_step > _STEPS_AT_ONE_TIME_MAX:
             self.failures.append(AssertionError("a thread spins, and no time passes"))

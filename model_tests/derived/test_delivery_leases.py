@@ -137,6 +137,7 @@ class DeliveryLeases(Twin):
 
     @invariant()
     def offers_what_can_be_claimed(self) -> None:
+        """Check that the queue would hand out exactly the item that the specification allows."""
         if self.state["poisoned"]:
             return
         wanted = {edge.arguments["item"] for edge in self.model.edges(self.state.number, "claim")}

@@ -94,6 +94,7 @@ class DeliverySpace(Twin):
 
     @invariant()
     def other_payloads_are_rejected(self) -> None:
+        """Check that the queue rejects each payload for which the graph has no edge."""
         admitted = {it.arguments["size"] for it in self.model.edges(self.state.number, "enqueue")}
         for size in sorted(self.sizes - admitted):
             result = self.queue.enqueue(bytes(size)).result

@@ -86,6 +86,8 @@ WORK_TRAPS = traps("finish", "finish", "claim", "claim", "put", "heartbeat", "up
 
 
 class QueueMachine(RuleBasedStateMachine):
+    """Each rule is a call of the application or a fault. `teardown` judges the history."""
+
     storage = "memory"
     world: World
 
@@ -286,6 +288,9 @@ class QueueMachine(RuleBasedStateMachine):
         assert all(node.calls_under_way == 0 for node in world.nodes), "a call never returns"
 
     def _judge(self) -> None:
+        """Check that no task is left in the store, and that the specification allows
+        the history.
+        """
         world = self.world
         stored = {world.labels[task_id] for task_id in world.storage.ids()}
         for dead in world.storage.dead_tasks():
@@ -296,6 +301,7 @@ class QueueMachine(RuleBasedStateMachine):
         assert not stored, f"{stored} are stuck in the store"
 
     def _go_on(self, then: float, traps: Sequence[Trap] = ()) -> None:
+        """Set the traps, and let the threads run for as long as `then` says."""
         for trap in traps:
             is_inside = "inside" in trap.seam and trap.seam != "inside read"
             steps = self.world.storage.seams_in_a_call if is_inside else 2

@@ -28,6 +28,8 @@ STORIES: dict[str, tuple[Story, Limits, int]] = {}
 
 
 def story(workers: int, limits: Limits) -> Callable[[Story], Story]:
+    """Register a story that begins with this many running workers and with these limits."""
+
     def declare(function: Story) -> Story:
         STORIES[function.__name__] = function, limits, workers
         return function

@@ -43,6 +43,8 @@ class Event(NamedTuple):
 
 
 class RealProcess:
+    """A child process that runs real_worker.py, and what it has reported last."""
+
     def __init__(self, directory: Path) -> None:
         self.next_step: str | None = None
         self.has_started = False
@@ -76,6 +78,7 @@ class Recording:
         self._new_tasks = list(TASKS)
 
     def next_event(self) -> Event:
+        """Let a random worker take one step, or kill it, and return what has happened."""
         worker = self._chance.choice(WORKERS)
         if worker not in self.processes:
             self.processes[worker] = RealProcess(self._directory)

@@ -119,6 +119,7 @@ class SqlStore(Twin):
         return claim
 
     def receive(self, slot: int, claim: Claim | None) -> None:
+        """Check that the thread got the claim that the specification predicts, and remember it."""
         told = mapping(mapping(self.state["held"])[slot])
         got = (0, 0) if claim is None else (int(claim.task_id), claim.token)
         assert got == (told["id"], told["token"]), "the thread got another claim"
@@ -128,6 +129,7 @@ class SqlStore(Twin):
         self.claims[slot] = claim
 
     def check_fence(self, slot: int, was_held: bool) -> None:
+        """Check that the call took effect exactly if its claim was still the current one."""
         claim = self.claim_of(slot)
         row = rows_of(self.before).get(int(claim.task_id), {"slot": 0, "token": 0})
         assert was_held == ((row["slot"], row["token"]) == (slot, claim.token)), (

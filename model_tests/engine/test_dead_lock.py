@@ -293,7 +293,7 @@ def test_a_lock_file_that_is_gone_is_noticed(store: Store, how: str) -> None:
 @pytest.mark.usefixtures("impatient")
 def test_a_lock_file_that_is_replaced_again_and_again(store: Store) -> None:
     """The call times out instead of retrying forever (D24, D14)."""
-    store.fs.is_named = lambda fd, path: False  # type: ignore[method-assign]  # an injected fault
+    store.fs.is_named = lambda fd, path: False  # type: ignore[method-assign]  # It never matches.
     with pytest.raises(DeadTasksLockTimeout):
         store.add_dead("a")
     store.check_clean()

@@ -90,7 +90,7 @@ def dead(context: object = None, **changes: object) -> DeadTask:
         "failed_at": 12.5,
         "enqueued_at": None,
     }
-    return DeadTask(context=context, **{**fields, **changes})  # type: ignore[arg-type]  # of a dict
+    return DeadTask(context=context, **{**fields, **changes})  # type: ignore[arg-type]  # They vary.
 
 
 # --- Ids -----------------------------------------------------------------------------------------
@@ -168,7 +168,7 @@ def test_foreign_bodies_never_raise(body: bytes) -> None:
 def test_an_invalid_time_is_refused(publish_at: object) -> None:
     """An invalid due time raises Refused before anything is written (D25)."""
     with pytest.raises(Refused):
-        wal_add_line(JSON, "id", None, publish_at)  # type: ignore[arg-type]  # that is the test
+        wal_add_line(JSON, "id", None, publish_at)  # type: ignore[arg-type]  # It is invalid.
 
 
 def test_an_int_of_a_subclass_is_a_time() -> None:
@@ -198,7 +198,7 @@ class Liar(dict[str, object]):
     def __iter__(self) -> Iterator[str]:
         raise RuntimeError("no iteration")
 
-    def items(self) -> Iterator[tuple[str, object]]:  # type: ignore[override]  # that is the test
+    def items(self) -> Iterator[tuple[str, object]]:  # type: ignore[override]  # This is the bug.
         raise ZeroDivisionError
 
     def get(self, *args: object) -> object:

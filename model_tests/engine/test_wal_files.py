@@ -200,7 +200,7 @@ def test_a_lock_on_an_unlinked_file_is_released(tmp_path: Path) -> None:
             file.write_bytes(add("b"))
         return real(fd)
 
-    store.fs.try_lock = late  # type: ignore[method-assign]  # This injects an error.
+    store.fs.try_lock = late  # type: ignore[method-assign]  # This forces the race.
     store.open()
     assert store.pending() == [] and store.wal_files() == [file]
     assert is_free(file)
@@ -227,7 +227,7 @@ def test_a_new_file_that_another_process_took(store: Store, how: str) -> None:
                 os.unlink(path)
         return fd
 
-    store.fs.open = open_and_lose  # type: ignore[method-assign]  # This injects an error.
+    store.fs.open = open_and_lose  # type: ignore[method-assign]  # This forces the race.
     task_id = store.add(1)
     assert store.trace.count("Create") == 2
     assert store.fs.try_lock is not None and real_lock is not None

@@ -109,7 +109,7 @@ def test_no_ddl_is_run_by_the_backend(url: str, monkeypatch: pytest.MonkeyPatch)
             self: object, statement: str, values: object = None, *, inner: object = inner
         ) -> object:
             said.append(statement.lstrip("(\n ").split()[0].upper())
-            return inner(self, statement, values or {})  # type: ignore[operator]  # the method
+            return inner(self, statement, values or {})  # type: ignore[operator]  # It is a method.
 
         monkeypatch.setattr(connection_type, name, note)
     with Sql(url) as worker:
