@@ -9,35 +9,39 @@ from lychgate_tools.command_line import Program, Subcommand
 DEV = Program(
     name="./dev",
     package="dev",
-    description="These tools are for maintainers of lychgate. They work in a checkout only.",
+    description="These tools are for maintainers of lychgate. They work only in a clone.",
     example="./dev walk DeadLetterAlone",
     groups={
         "check the engine against the specification": {
-            "run": Subcommand("main_job", "run the checks of ./run"),
+            "run": Subcommand("main_job", "do what ./run does"),
             "machine": Subcommand("machine", "run a Hypothesis machine against the core"),
             "walk": Subcommand("walk.command", "test the engine along TLC's state graphs"),
             "explore": Subcommand("simulator.command", "crash the engine on a simulated disk"),
-            "contracts": Subcommand("contracts", "confirm the contracts of the plain functions"),
+            "contracts": Subcommand("contracts", "check function contracts with CrossHair"),
             "mutants": Subcommand(
                 "simulator.mutants_command", "check that deliberate bugs are caught"
             ),
         },
         "measure": {
             "bench": Subcommand(
-                "bench.command", "time the engine next to bare calls and its peers"
+                "bench.command", "compare the engine's speed with bare calls and other queues"
             ),
             "soak": Subcommand(
                 "soak.command", "test a database under load while workers are killed"
             ),
-            "litmus": Subcommand("litmus.command", "compare real file systems with their models"),
-            "crash-results": Subcommand("crash.results", "repeat docs/crash-results.md"),
+            "litmus": Subcommand(
+                "litmus.command", "compare real file systems with our file-system models"
+            ),
+            "crash-results": Subcommand(
+                "crash.results", "repeat the runs of docs/crash-results.md"
+            ),
             "crash-scale": Subcommand("crash.scale", "time `lychgate crash` on ever larger runs"),
             "results": Subcommand(
                 "results.command", "test other stores, and write docs/results.md"
             ),
         },
         "generate pages": {
-            "site": Subcommand("site.command", "make a static, searchable site of the pages"),
+            "site": Subcommand("site.command", "build a searchable web site from the pages"),
             "diagram": Subcommand("diagram", "draw the state diagrams of the protocols"),
             "page": Subcommand("page", "turn a trace file into one HTML page, or into text"),
         },

@@ -80,7 +80,7 @@ def _distrust(path: str, found: os.stat_result, owners: set[int]) -> tuple[str, 
         return f"it belongs to user {found.st_uid}, who can change it", f"move it away: {shown}"
     if found.st_nlink > 1:
         fix = f"find the other name, and replace it by a copy: find / -samefile {shown}"
-        return "it has a second hard link, through which it can be changed", fix
+        return "it has a second hard link, so the store will not write to it", fix
     if found.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
         return "other users may change it", f"chmod go-w {shown}"
     return None
@@ -117,7 +117,7 @@ def _describe_wals(wals: list[os.stat_result], locked: frozenset[int] | None) ->
     orphans = sum(wal.st_ino not in locked for wal in wals)
     if not orphans:
         return text
-    return f"{text}, of which {orphans:,} with no owner, which a worker will adopt"
+    return f"{text}; a worker will adopt the files with no owner ({orphans:,})"
 
 
 def _describe_flag(path: str) -> str:
