@@ -132,7 +132,7 @@ def test_wrong_declarations() -> None:
         def stream() -> object:
             yield 1
 
-    with pytest.raises(ConfigError, match="; derive from Task"):
+    with pytest.raises(ConfigError, match="a class must derive from Task"):
         tasks.task(Registry)
     for run in (None, staticmethod(len), 3):
         with pytest.raises(ConfigError, match="no method `run`"):

@@ -131,7 +131,7 @@ class DeliveryQueue:
         self._stats = Stats()
         self._log = Log(self._fs, self._directory)
         self._index = ItemIndex()
-        # The items need at most this much room. Only `_enqueue` and `_load` count it anew.
+        # The items need at most this much room. Only `_enqueue` and `_load` compute it again.
         self._worst = EMPTY
         self._is_changing = False  # This stays set if a change ends early, for whatever reason.
         self._is_poisoned = self._is_closed = False

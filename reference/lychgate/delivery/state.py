@@ -68,7 +68,7 @@ class ItemIndex:
         self.high = high
         self.events = 0
         # Two heaps spare `choose` a scan. An item waits in `_timed` as (until_ms, sequence), and
-        # its number moves to `_ready` at that time. A change leaves the item's old entries behind,
+        # its number moves to `_ready` at that time. A change keeps the item's old entries,
         # so `choose` checks each entry against `items`.
         self._ready: list[int] = []
         self._timed: list[tuple[int, int]] = []

@@ -22,7 +22,7 @@ def lines_starting_with(fs: Fs, fd: int, end: int, start: bytes) -> Iterator[byt
 
 
 def _offsets_backward(fs: Fs, fd: int, end: int, wanted: bytes) -> Iterator[int]:
-    """Yield each offset at which these bytes stand, the highest first."""
+    """Yield each offset at which these bytes occur, the highest first."""
     overlap = len(wanted) - 1  # The bytes may begin in one window, and end in the next.
     for stop in range(end, 0, -WINDOW_BYTES):
         first = max(0, stop - WINDOW_BYTES)

@@ -33,7 +33,7 @@ HAND_OVER_S = 0.5
 """A producer closes its log this many seconds after the first task in it."""
 
 FILES_MAX = 50
-"""Where no worker runs, logs pile up. Above this number a producer merges them into one."""
+"""If no worker runs, logs pile up. Above this number, a producer merges them into one."""
 
 _HEAD_BYTES = 128  # The checksum and the id of the first line of a log fit into this.
 

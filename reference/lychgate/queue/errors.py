@@ -10,7 +10,7 @@ class QueueError(LychgateError):
 
 
 class QueueClosed(QueueError):
-    """The queue was closed or has stopped. Create a new one over a new backend."""
+    """The queue was closed or has stopped. Create a new queue with a new backend."""
 
 
 class QueueFull(QueueError, TimeoutError):

@@ -60,7 +60,7 @@ class UnloadableTasks:
     def __init__(self, timeout: float, clock: Clock) -> None:
         self._timeout = timeout
         self._clock = clock
-        # The attempts are part of the key: a task that has run elsewhere begins to wait anew.
+        # The attempts are part of the key, so the wait begins again after a run elsewhere.
         self._first_seen: dict[tuple[str, int], float] = {}
 
     def outcome(self, claim: Claim, error: Unloadable) -> Retry | DeadLetter:

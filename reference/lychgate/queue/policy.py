@@ -140,9 +140,13 @@ class Limits:
         if not 0 <= self.low < self.high_water:
             raise ConfigError("low_water must be at least 0 and lower than high_water")
         if not (0 <= self.enqueue_timeout < math.inf and 0 <= self.grace < math.inf):
-            raise ConfigError("enqueue_timeout and grace must be finite seconds, 0 or more")
+            raise ConfigError(
+                "enqueue_timeout and grace must be finite numbers of seconds, 0 or more"
+            )
         if not (self.unloadable_timeout >= 0 and self.store_timeout >= 0):
-            raise ConfigError("unloadable_timeout and store_timeout must be seconds, 0 or more")
+            raise ConfigError(
+                "unloadable_timeout and store_timeout must be numbers of seconds, 0 or more"
+            )
         check_time_limit(self.time_limit)
 
     @property
@@ -154,7 +158,9 @@ class Limits:
 def check_time_limit(seconds: float | None) -> float | None:
     """Return a time limit, or raise ConfigError."""
     if seconds is not None and not (as_number(seconds) or 0) > 0:
-        raise ConfigError(f"time_limit must be positive seconds or None, not {seconds!r}")
+        raise ConfigError(
+            f"time_limit must be a positive number of seconds or None, not {seconds!r}"
+        )
     return seconds
 
 

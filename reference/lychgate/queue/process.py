@@ -146,7 +146,7 @@ class Process:
         worker = partial(Worker, self.store, self._runner, run_coroutine, setup.limits, until_idle)
         with self._state:
             if self._has_stopped or self._is_closed:
-                raise QueueClosed("the queue has stopped; create a new one over a new backend")
+                raise QueueClosed("the queue has stopped; create a new one with a new backend")
             if self._worker is not None:
                 raise QueueBusy("the queue is already running; call run only once at a time")
             self._worker = worker(setup.clock, setup.threads, self._stats)
@@ -196,7 +196,7 @@ class Process:
 
     def _check_open(self) -> None:
         if self._is_closed:
-            raise QueueClosed("the queue was closed; create a new one over a new backend")
+            raise QueueClosed("the queue was closed; create a new one with a new backend")
 
 
 class Processes:

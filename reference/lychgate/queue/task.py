@@ -110,7 +110,9 @@ class Registry:
 
         def declare(function: F) -> F:
             if not inspect.isroutine(function):
-                raise ConfigError(f"@task takes a function, not {function!r}; derive from Task")
+                raise ConfigError(
+                    f"@task takes a function, not {function!r}; a class must derive from Task"
+                )
             self._add(function, function, name, policy, inspect.signature(function), time_limit)
             return function
 
@@ -119,7 +121,10 @@ class Registry:
     def add_class(self, cls: type[Task], name: str | None) -> None:
         """Declare a class as a task. `Task` calls this for each of its subclasses."""
         if not inspect.isfunction(inspect.getattr_static(cls, "run", None)):
-            raise ConfigError(f"{cls.__qualname__} has no method `run`; add it, or abstract=True")
+            raise ConfigError(
+                f"{cls.__qualname__} has no method `run`; add one, or declare the class with "
+                "abstract=True"
+            )
         _, *parameters = inspect.signature(cls.run).parameters.values()  # This drops `self`.
         policy = RetryPolicy(cls.max_retries, cls.retry_in)
         self._add(cls, cls.run, name, policy, inspect.Signature(parameters), cls.time_limit)

@@ -65,11 +65,11 @@ class Words:
     lock_dead: str = ""
     """This statement waits until no other transaction changes the dead tasks."""
     returning: bool = True
-    """An INSERT can return rows."""
+    """This says whether an INSERT can return rows."""
     changes_in_with: bool = False
-    """One statement can make several changes, in a WITH clause."""
+    """This says whether one statement can make several changes, in a WITH clause."""
     is_embedded: bool = False
-    """One connection writes at a time, and none may be open during a fork (`fork.py`)."""
+    """If this is set, one connection writes at a time, and none may be open during a fork."""
 
     def spelled(self, statement: str) -> str:
         """Return the statement in this engine's words."""
@@ -95,7 +95,7 @@ class Failure:
     again: bool = False
     """A conflict with other transactions has caused a rollback, so we try again at once."""
     timed_out: bool = False
-    """The client has stopped waiting. The call is not tried again, because it has had its time."""
+    """The client has stopped waiting. We do not try again, because the deadline has passed."""
     refused: bool = False
     """The values cannot be stored at all."""
 

@@ -65,7 +65,7 @@ SELECT set_config('enable_seqscan', 'off', false),
 
 
 class _NoAnswer(psycopg.OperationalError):
-    """The server has not answered in time."""
+    """The server has not responded in time."""
 
 
 class _Client(psycopg.Connection[Row]):
