@@ -1,13 +1,12 @@
 """Applies each recorded system call to the recorder of the simulated disk.
 
-Rules of this file
-  * A call that failed has no effect, but for the fsync of a file: what it was to make durable is
-    lost until it is written anew, and the cache shows it as clean (F2). A failed fsync of a
-    directory makes nothing durable, and the next one that works does: see `_lose`.
-  * Whatever changes a file of the world and is not listed here, or is listed and cannot be
-    followed, raises `NotUnderstood` with the name of the call.
-  * A writable shared mapping can be followed only with the help of `mapped`. SQLite's `-shm` needs
-    no help, because it is rebuilt on opening.
+A call that failed has no effect, except for the fsync of a file. Linux then marks the pages as
+clean without having written them, so their data is lost until it is written again (F2). A failed
+fsync of a directory only makes nothing durable, and the next successful one repairs that.
+
+A call that changes a recorded file in a way that we cannot follow raises `NotUnderstood`, because a
+wrong recording would give a wrong verdict. A writable shared mapping can be followed only with the
+help of `mapped`. SQLite's `-shm` file needs no help, because SQLite rebuilds it on opening.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ from lychgate_conformance.crash.paths import dirty_units, failure
 
 
 def apply(effects: Effects, call: Syscall) -> None:
-    """Do what a call did. NotUnderstood when that is not known."""
+    """Apply a call to the simulated disk. Raise NotUnderstood if its effect is not known."""
     if not call.worked:
         if call.name in ("fsync", "fdatasync") and call.error in LOSES:
             _lose(effects, call)
@@ -42,7 +41,7 @@ def apply(effects: Effects, call: Syscall) -> None:
     except TraceError as error:
         raise NotUnderstood(call, error.args[0]) from error
     except OSError as error:
-        what = f"it worked, and by the trace it should not: {error}"
+        what = f"it succeeded, although the calls before it imply this error: {error}"
         raise NotUnderstood(call, what) from error
 
 
@@ -63,7 +62,7 @@ def _rename(effects: Effects, call: Syscall) -> None:
     elif leaves and arrives:
         outside.rename(old, new)
     elif flags not in ("0", "RENAME_NOREPLACE"):
-        raise NotUnderstood(call, f"the flags {flags}")
+        raise NotUnderstood(call, f"the flags {flags} are not supported")
     elif leaves:
         outside.add(new, KnownFile(_existing(effects, old)))
         disk.unlink(*effects.entry(old))
@@ -167,10 +166,13 @@ def _fsync(effects: Effects, call: Syscall) -> None:
 
 
 def _is_hollow(effects: Effects, directory: int) -> bool:
-    """Whether this fsync would return 0 on btrfs, and make nothing durable: after one that failed,
-    when nothing was changed since. Measured with `./dev litmus`' device, some writes of which
-    failed. What was fsynced under its new name is durable there, and where a file was fsynced and
-    then renamed, the second fsync of the directory fails, too."""
+    """Return True if this fsync of a directory would return 0 on btrfs, yet make nothing durable.
+
+    That happens after a failed fsync, if nothing was changed since. We measured it on the device of
+    `./dev litmus`, with writes that fail. It does not apply if a new name belongs to a file that
+    was fsynced: either that fsync has made the name durable, or, if the file was renamed later,
+    the second fsync of the directory fails too.
+    """
     log, failed = effects.disk.log, effects.failed.get(directory)
     if failed is None or not all(isinstance(it, (Ack, Sync)) for it in log[failed:]):
         return False
@@ -183,14 +185,15 @@ def _is_hollow(effects: Effects, directory: int) -> bool:
 
 
 LOSES = frozenset(("EIO", "ENOSPC", "EDQUOT", "EROFS"))
-"""Errors of a sync after which the kernel tries no more."""
+"""After a sync has failed with one of these errors, the kernel does not try the write again."""
 
 
 def _lose(effects: Effects, call: Syscall) -> None:
-    """The pages of a file are lost; the entries of a directory are only not durable.
+    """Apply a failed fsync. A file loses its dirty pages, while a directory just stays unsynced.
 
     On Linux 7.3, ext4, xfs and btrfs allow no change after the failed fsync of a directory, and on
-    the first two every later fsync fails. A run that goes on is a state of none of them: no blame.
+    the first two every later fsync fails. A run that goes on after the injected error could not
+    happen on any of them, so we do not blame the store for lost names.
     """
     inode = effects.inode(call, call.args[0])
     if inode is None:
@@ -252,11 +255,11 @@ def _chdir(effects: Effects, call: Syscall) -> None:
 
 
 def _ring(effects: Effects, call: Syscall) -> None:
-    raise NotUnderstood(call, "writes that no call shows")
+    raise NotUnderstood(call, "it allows writes that no system call shows")
 
 
 def _stranger(effects: Effects, call: Syscall) -> None:
-    raise NotUnderstood(call, "files are no longer where paths say")
+    raise NotUnderstood(call, "it changes which files the paths lead to")
 
 
 _HANDLERS: dict[str, Callable[[Effects, Syscall], None]] = {
@@ -324,7 +327,7 @@ RECORDED = tuple(_HANDLERS)
 """The calls that a recording asks strace for."""
 
 RAW = ("read", "readv")
-"""Calls of which only descriptor and result matter: the bytes stay out of the trace."""
+"""Only the descriptor and result of these calls matter, so their bytes stay out of the trace."""
 
 MUTATING = frozenset(
     (
@@ -360,4 +363,4 @@ MUTATING = frozenset(
         "syncfs",
     )
 )
-"""Calls that change what a crash may leave, where they touch the store."""
+"""These calls change what a crash may leave, if they touch the store."""

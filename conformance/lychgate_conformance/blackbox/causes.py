@@ -4,7 +4,7 @@ Each cause rests on one bad state, which `crash.fix.blame` has made as small as 
 is blamed only if that same state is good once it has the changes that the fsync would force. If no
 fsync helps, the cause describes the smallest bad state, and no fix is suggested for it.
 
-The same search under the models of ext4, XFS and Btrfs says on which of them each cause does harm.
+The same search with the file-system models of ext4, XFS and Btrfs says where each cause does harm.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _FILE_SYSTEM_STATES_MAX = 240
 
 @dataclass(slots=True)
 class Diagnosis:
-    """What is wrong with one recording under one model."""
+    """Says what is wrong with one recording under one file-system model."""
 
     examples: dict[str, CrashFailure] = field(default_factory=dict)
     """The smallest bad state of each cause."""
@@ -51,7 +51,7 @@ class Diagnosis:
     """The fsyncs that are missing."""
     has_other_causes: bool = False
     proof: CrashCounts | None = None
-    """The states that were tried with all these syncs, if none of them lacked another one."""
+    """The states that were tried with all these syncs, if no state needed a further sync."""
 
 
 def diagnose(
@@ -158,7 +158,7 @@ def _lost_without(examination: Examination, cut: Cut, sync: Missing) -> list[int
 def _without_harmless_losses(
     examination: Examination, timeline: Timeline, cut: Cut, sync: Missing
 ) -> Cut:
-    """Give a directory back each lost change without which the state is still bad.
+    """Restore each lost change of a directory, unless that would make the state good.
 
     One fsync of a directory forces the names of many files. The cause must name the file whose
     loss does the harm, and not another one that was lost with it.
@@ -182,7 +182,7 @@ def _first_loss(examination: Examination, cut: Cut, sync: Missing) -> Change:
 
 
 def _missing_sync(examination: Examination, change: Change, sync: Missing) -> str:
-    """Name a missing sync after the method that has made the change, so that cases agree."""
+    """Name a missing sync by the method that made the change, so that all cases use one name."""
     history = examination.history
     maker = history.answered[min(history.acked(change.index), len(history.answered) - 1)]
     method, waiter = maker.method, _method_at(examination, sync.at)
@@ -234,7 +234,7 @@ def _method_at(examination: Examination, at: int) -> str:
 
 
 def _suggestion(examination: Examination, found: Diagnosis) -> str:
-    """Return the line that names the missing syncs, if a listing with all of them has proven it."""
+    """Return the suggested fix, or "" unless a new search with its syncs has confirmed it."""
     if not found.syncs or found.proof is None:
         return ""
     places: dict[tuple[str, ...], list[str]] = {}
@@ -252,5 +252,5 @@ def _suggestion(examination: Examination, found: Diagnosis) -> str:
     ]
     states = f"{found.proof.states:,} crash states"
     states += " that were tried" if found.proof.left_out else ""
-    rest = ", apart from the other faults" if found.has_other_causes else ""
+    rest = ", apart from the other bugs" if found.has_other_causes else ""
     return f"suggested fix: with {', and '.join(texts)}, all {states} are good{rest}"

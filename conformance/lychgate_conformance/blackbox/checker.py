@@ -1,17 +1,17 @@
-"""Reads a crash state with a new process. One long-lived adapter checks thousands of them.
+"""Lets the backend read crash states. One long-lived adapter reads thousands of them.
 
-Rules of this file
-  * A crash state is written into a directory of its own, on a file system in memory where there is
-    one: what a sync costs there says nothing about a crash state.
-  * The adapter opens it, lists waiting and dead tasks, and closes it: by its verb `crash_check`
-    where it has one, else call by call. Requests are sent ahead.
-  * The outcome of a crash state is remembered by its content. `further` tries one crash state more
-    closely, on a fresh copy: adding works, and the next process sees the same and the
-    added.
-  * After a host crash the boot is another one: where mounts are allowed, the adapter finds another
-    boot id.
-  * A store behind a connection has no crash states: it is looked at where it is, until two looks
-    agree, since its server may still be doing what somebody has asked for who is gone.
+Each crash state is written into a directory of its own. That directory is in memory if possible,
+because real syncs would only cost time. The adapter opens the store, lists its waiting and dead
+tasks, and closes it. It does so with the single request `crash_check` if it supports that. Requests
+are sent ahead, and the outcome of each state is remembered, so that no state is read twice.
+
+`further` tests one state more closely, on a fresh copy: adding tasks must work, and a store that
+is opened again must show both the old and the new tasks.
+
+A host crash is followed by a reboot, so the adapter gets a new boot id if mounts are allowed here.
+
+A store behind a connection has no crash states, so it is read in place. Its server may still be
+executing a request of a dead client. We therefore read until two readings agree.
 """
 
 from __future__ import annotations
@@ -50,21 +50,21 @@ _LIMIT_S = 30.0
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """What was seen. `error` is empty when the store could be opened and read."""
+    """Holds what the backend showed. `error` is empty if the store could be opened and read."""
 
     view: View
     error: str = ""
 
 
 Left = CrashState | Path
-"""What somebody leaves: a crash state of the files, or the world whose store lies on a server."""
+"""A run leaves a crash state of its files or, if its store is on a server, only its world."""
 
 _LATER = parse_words("dead:after-the-crash task:after-the-crash list pending")
 
 
 @dataclass(slots=True)
 class _AskedState:
-    """A crash state whose outcome is known, or is being looked for in a directory."""
+    """Holds a crash state, and the directory in which it is being read unless it is known."""
 
     crash_state: CrashState
     directory: Path | None
@@ -75,10 +75,10 @@ class Checker:
 
     NOTHING: ClassVar[View] = View((), frozenset())
     READS: ClassVar[Mapping[str, str]] = {"pending": "pending_tasks", "dead": "list_dead_tasks"}
-    """Field in the reply to `crash_check`: the method that returns the same."""
+    """Maps each field of the reply to `crash_check` to the method that returns the same."""
 
     def __init__(self, target: Target, script: Script, boot: int = 0) -> None:
-        """It opens stores with the options of this script."""
+        """Prepare to open stores with the options of this script."""
         self._target = target
         self._script = script
         self._methods = [it for it in (*self.READS.values(), "close") if it in target.methods]
@@ -91,9 +91,9 @@ class Checker:
         self._known: dict[CrashState, Reading] = {}
         self._used: dict[CrashState, str] = {}
         self.done = 0
-        """Crash states that an adapter has really looked at."""
+        """The number of crash states that an adapter has really read."""
         self.pool: HostPool | None = None
-        """Starts its processes more quickly."""
+        """If there is a pool, it starts the adapters, which is faster."""
         self.server: ServerPlace | None = None
         """Where a server is started on each crash state, if the files are those of a server."""
 
@@ -110,14 +110,14 @@ class Checker:
             self._host = None
 
     def end(self) -> None:
-        """Leave nothing behind."""
+        """End the adapter and remove its directories."""
         self._end_host()
         shutil.rmtree(self.base, ignore_errors=True)
 
     # --- many crash states -----------------------------------------------------------------------
 
     def outcomes(self, crash_states: Iterable[CrashState]) -> Iterator[tuple[CrashState, Reading]]:
-        """The outcome of each crash state, in order. Known ones cost nothing."""
+        """Yield the outcome of each crash state, in order. Known states are not read again."""
         if self.server is not None:
             yield from ((it, self.outcome(it)) for it in crash_states)
             return
@@ -131,7 +131,7 @@ class Checker:
             yield self._next(waiting)
 
     def outcome(self, left: Left) -> Reading:
-        """The outcome of one crash state, or of the store of a world itself."""
+        """Return the outcome of one crash state, or of a store on a server."""
         if isinstance(left, Path):
             return self._settled(left)
         if self.server is not None and left not in self._known:
@@ -143,7 +143,7 @@ class Checker:
 
     @contextlib.contextmanager
     def _served(self, server: ServerPlace, crash_state: CrashState) -> Iterator[Reading]:
-        """Run the server on a crash state, and give what the backend sees there."""
+        """Run the server on a crash state, and yield what the backend sees there."""
         crash_state.write_to(server.directory)
         try:
             server.start()
@@ -188,7 +188,7 @@ class Checker:
             return Reading(self.NOTHING, f"the adapter, opening the store: {error}")
 
     def forget(self) -> None:
-        """Look at every crash state anew, also at those whose outcome is known."""
+        """Forget all outcomes, so that every crash state is read again."""
         self._known.clear()
         self._used.clear()
 
@@ -198,7 +198,7 @@ class Checker:
             return asked.crash_state, self._known[asked.crash_state]
         try:
             found = self._answer()
-        except (BackendDied, ProtocolError) as error:  # all was well before it saw this one
+        except (BackendDied, ProtocolError) as error:  # The adapter worked until it saw this state.
             found = Reading(self.NOTHING, f"the adapter, opening the store: {error}")
             self._end_host()
             for left in waiting:
@@ -211,7 +211,7 @@ class Checker:
         return asked.crash_state, found
 
     def _ask(self, crash_state: CrashState) -> Path:
-        """Write a crash state and ask for it to be looked at."""
+        """Write a crash state into a new directory, and ask the adapter to read it."""
         self._made += 1
         directory = self.base / str(self._made)
         crash_state.write_to(directory)
@@ -219,7 +219,7 @@ class Checker:
         return directory
 
     def _look(self, directory: Path) -> None:
-        """Send the requests of one look."""
+        """Send the requests that open, read and close the store in a directory."""
         requests = self._requests(self._made % 9000 + 1, directory)
         self._verbs = [it["do"] for it in requests]
         for request in requests:
@@ -232,11 +232,11 @@ class Checker:
         return [opened, *(StoreCall(handle, it).request() for it in self._methods)]
 
     def _answer(self) -> Reading:
-        """Take the replies of one look."""
+        """Take the replies to the requests of one `_look`."""
         replies = [(verb, self.host.take(_LIMIT_S)) for verb in self._verbs]
         for verb, reply in replies:
             if "error" in reply:
-                what = "opened and read it" if verb == "crash_check" else verb
+                what = "opening and reading the store" if verb == "crash_check" else verb
                 return Reading(self.NOTHING, f"{what} raised {_shown(reply)}")
         try:
             return Reading(self._read(replies))
@@ -244,14 +244,14 @@ class Checker:
             return Reading(self.NOTHING, str(error))
 
     def _read(self, replies: Sequence[tuple[str, Json]]) -> View:
-        """Return what the replies of one look show."""
+        """Return the view that the replies to one `_look` show."""
         verb, first = replies[0]
         if verb == "crash_check":
             return self._view({it: {"ok": first["ok"][name]} for name, it in self.READS.items()})
         return self._view(dict(replies))
 
     def _view(self, replies: Mapping[str, Json]) -> View:
-        """What the replies show, by method. A backend may lack the one for dead tasks."""
+        """Build a view from the reply of each method. A backend may lack `list_dead_tasks`."""
         verbs = self.READS.values()
         values = (value_of(StoreCall(0, it), replies.get(it, {"ok": []})) for it in verbs)
         tasks, records = map(result_of, values)
@@ -263,7 +263,7 @@ class Checker:
     # --- one crash state, more closely -----------------------------------------------------------
 
     def further(self, left: Left, view: View) -> str:
-        """What goes wrong when the store is used after its recovery; empty when nothing does."""
+        """Use the store after its recovery. Return what goes wrong, or "" if nothing does."""
         if isinstance(left, Path):
             return self._further(left, view)
         if left not in self._used and self.server is not None:
@@ -303,7 +303,7 @@ class Checker:
         return ""
 
     def _use(self, handle: int, view: View) -> View | str:
-        """Changes and closes an open store. Returns what it showed last, or what is wrong."""
+        """Add tasks to an open store and close it. Return its last view, or what is wrong."""
         replies: dict[str, Json] = {}
         for word in offered(_LATER, self._target.methods):
             call = call_of(word, 77, handle)
@@ -332,7 +332,7 @@ def _is_within(view: View, seen: View, rules: Rules) -> bool:
 
 def _remove(directory: str) -> None:
     """Remove a tree of our own, with fewer system calls than `shutil.rmtree`."""
-    with contextlib.suppress(OSError):  # `Checker.end` removes what is left
+    with contextlib.suppress(OSError):  # `Checker.end` removes what is left.
         for entry in list(os.scandir(directory)):
             if entry.is_dir(follow_symlinks=False):
                 _remove(entry.path)
@@ -347,8 +347,11 @@ def _shown(reply: Json) -> str:
 
 
 def memory_directory(prefix: str) -> Path:
-    """A new directory, on a file system in memory where there is one. It goes with this process at
-    the latest: an interrupt may come where nobody has taken charge of it yet."""
+    """Create a directory, on a file system in memory if there is one.
+
+    It is removed when this process exits at the latest, because an interrupt may arrive before the
+    caller has taken charge of it.
+    """
     memory = "/dev/shm"
     base = memory if os.access(memory, os.W_OK) else None
     path = Path(base or tempfile.gettempdir()) / f"{prefix}{secrets.token_hex(8)}"

@@ -1,8 +1,8 @@
-"""System calls on descriptors: open, dup, read, write, copy, truncate.
+"""Applies the system calls on descriptors: open, dup, read, write, copy and truncate.
 
-Rules of this file
-  * A write has as much effect as it returned. Appends go to the end, whatever offset they name.
-  * strace does not show the bytes that the kernel copies, so they are taken from their source.
+A write takes effect for as many bytes as it returned. With O_APPEND it goes to the end, whatever
+offset it names. strace does not show the bytes that the kernel copies from file to file, so we
+take them from their source.
 """
 
 from __future__ import annotations
@@ -65,13 +65,12 @@ def _opened_file(effects: Effects, call: Syscall, path: str, flags: frozenset[st
         return known
     real = descriptor_of(call.answer).path
     if not is_inside and (reached := effects.node(real)) is not None:
-        return KnownFile(
-            reached.number
-        )  # The way led through /proc, or through a link that is gone.
+        # The path led into the world through /proc, or through a link that is gone.
+        return KnownFile(reached.number)
     if "O_CREAT" in flags:
         return effects.create(call, path, OpKind.FILE, mode_of(call))
     if is_inside and "O_PATH" not in flags:
-        raise NotUnderstood(call, f"nothing known has the name {path}")
+        raise NotUnderstood(call, f"it opens {path}, which no recorded call has created")
     return (
         KnownFile() if "O_RDONLY" in flags else effects.outside.files.setdefault(path, KnownFile())
     )
@@ -116,7 +115,7 @@ def fcntl(effects: Effects, call: Syscall) -> None:
 
 
 def read(effects: Effects, call: Syscall) -> None:
-    where = call.args[0]  # a bare number, where the bytes stay out of the trace
+    where = call.args[0]  # This is a bare number if the bytes stay out of the trace.
     number = descriptor_of(where).number if "<" in where else number_of(where)
     entry = effects.processes.thread(call.pid).table.get(number)
     if entry is not None and call.result is not None:
@@ -186,7 +185,7 @@ def clone(effects: Effects, call: Syscall) -> None:
 
 
 def _offset(arg: str) -> int | None:
-    """The offset that a call was given by address, `[8]` or `[8] => [16]`; None without one."""
+    """Parse an offset that was passed by address, `[8]` or `[8] => [16]`. NULL gives None."""
     return None if arg == "NULL" else number_of(arg.partition("]")[0].lstrip("["))
 
 
@@ -211,7 +210,7 @@ def fallocate(effects: Effects, call: Syscall) -> None:
     size = len((file.data or b"") if file.inode is None else effects.disk.nodes[file.inode].data)
     zeroing = {"FALLOC_FL_PUNCH_HOLE", "FALLOC_FL_ZERO_RANGE"}
     if file.inode is not None and flags - zeroing - {"0", "FALLOC_FL_KEEP_SIZE"}:
-        raise NotUnderstood(call, f"the mode {call.args[1]}")
+        raise NotUnderstood(call, f"the mode {call.args[1]} is not supported")
     if flags & zeroing and start < size:
         effects.write(Opened(file, False, False), bytes(min(length, size - start)), start)
     if "FALLOC_FL_KEEP_SIZE" not in flags and start + length > size:

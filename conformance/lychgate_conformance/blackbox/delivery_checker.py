@@ -1,9 +1,9 @@
 """Reads a delivery queue in a crash state, and checks that it still works.
 
-`QueueChecker` is `Checker` with the queue's words: it opens, shows every item and closes. To go on
-means: an item is accepted under a number that nobody has, one that can be claimed is claimed and
-acked, and the next process sees just that. Every crash state also keeps the bound of
-L12, where that is claimed.
+`QueueChecker` is the `Checker` for queues: it opens the queue, lists every item and closes it. The
+queue still works if it accepts an item under an unused number, lets an item be claimed and
+acknowledged, and shows exactly these changes when it is opened again. If the backend promises a
+bound on its disk space (L12), every crash state must also stay within that bound.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from lychgate_conformance.verdict import Failed
 _LIMIT_S = 30.0
 _PAYLOAD = b"after the crash"
 _CLAIMS = 8
-"""More claims than any script has items."""
+"""This many claims are enough, because every script has fewer items."""
 _MANIFESTS_BYTES = 2 * 48
 
 
@@ -96,7 +96,7 @@ class ClaimingChecker(QueueChecker):
 
 
 def checker_for(target: Target, script: Script, boot: int) -> Checker:
-    """The checker of a script's profile."""
+    """Return the checker for the profile of a script: a task store or a delivery queue."""
     if isinstance(script, QueueScript):
         kind = QueueChecker if "items" in target.methods else ClaimingChecker
         return kind(target, script, boot)
@@ -104,7 +104,7 @@ def checker_for(target: Target, script: Script, boot: int) -> Checker:
 
 
 def _go_on(make: Callable[..., Any], view: QueueView) -> str:
-    """What goes wrong when the queue is used; empty when nothing does."""
+    """Use the queue. Return what goes wrong, or "" if nothing does."""
     seq = make("enqueue", _PAYLOAD)
     high = max((it.seq for it in view.items), default=0)
     if isinstance(seq, str):
@@ -123,7 +123,7 @@ def _go_on(make: Callable[..., Any], view: QueueView) -> str:
 
 
 def bytes_max(limits: Mapping[str, object]) -> float:
-    """What log and manifests may take under these limits; infinite without them (L12)."""
+    """Return the bytes that log and manifests may take under these limits, or infinity (L12)."""
     segments, size = limits.get("segments_max"), limits.get("segment_bytes")
     if not isinstance(segments, int) or not isinstance(size, int):
         return math.inf
@@ -131,5 +131,5 @@ def bytes_max(limits: Mapping[str, object]) -> float:
 
 
 def is_log(name: str) -> bool:
-    """Whether a file counts towards that bound."""
+    """Return True if a file counts towards `bytes_max`."""
     return "segment" in name or "manifest" in name

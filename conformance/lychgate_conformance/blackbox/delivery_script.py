@@ -1,11 +1,11 @@
-"""Scripts of the delivery queue, and what they oblige to.
+"""Defines the scripts of the delivery queue, and what the queue must show after each word.
 
     open   close   exit (without closing)   claim   items   recover
-    put:KEY   put:KEY*3000 (a payload of so many bytes)
+    put:KEY   put:KEY*3000 (with a payload of 3000 bytes)
     ack:KEY   retry:KEY   delay:KEY (retry, and not before an hour)   quarantine:KEY
 
-A key stands for the item that was put under it; what is said of it shows the receipt of its last
-claim. The clock stands still, so that every lease of a script lasts.
+A key stands for the item that was put under it. A word about that item presents the receipt of the
+item's last claim. The clock stands still, so that no lease expires during a script.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ NOBODY = 4711
 
 @dataclass(frozen=True, slots=True)
 class QueueView(View):
-    """What somebody who opens the queue sees of it: items, and no tasks."""
+    """Holds what a process sees when it opens the queue. A queue has items instead of tasks."""
 
     items: tuple[ShownItem, ...] = ()
     claimed: tuple[tuple[int, bytes], ...] | None = None
@@ -69,7 +69,7 @@ def seen(items: Sequence[ShownItem]) -> QueueView:
 
 @dataclass(frozen=True, slots=True)
 class QueueScript(Script):
-    """Words for a queue with these limits; `now_ms` where it takes the time from the suite."""
+    """Holds words and limits for a queue. `now_ms` is set if the suite controls its clock."""
 
     limits: Mapping[str, object] = field(default_factory=dict)
     now_ms: int | None = None
@@ -101,7 +101,7 @@ class QueueScript(Script):
 
 
 def _call(word: Word, place: int, answered: Sequence[Answered]) -> tuple[str, tuple[object, ...]]:
-    """The method and the arguments for a word. `place` makes every payload different."""
+    """Return the method and the arguments for a word. `place` makes every payload different."""
     match word.kind:
         case "put":
             return "enqueue", (b"%d:" % place + b"x" * word.size,)
@@ -121,8 +121,10 @@ def _call(word: Word, place: int, answered: Sequence[Answered]) -> tuple[str, tu
 
 
 def _claim_of(key: str, answered: Sequence[Answered]) -> tuple[int, int | None]:
-    """The number of the item that was put under a key, and the receipt of its last claim; a number
-    that nobody has where no answer told it."""
+    """Return the number of the item that was put under a key, and the receipt of its last claim.
+
+    If no result has revealed the number, return one that no item has.
+    """
     seq, receipt = 0, None
     for it in answered:
         if it.call is None or it.reply is None or it.error is not None:
@@ -137,11 +139,14 @@ def _claim_of(key: str, answered: Sequence[Answered]) -> tuple[int, int | None]:
 
 @dataclass(slots=True)
 class QueueScriptHistory(ScriptHistory):
-    """Words of a queue. Every answer is durable, that to a look as well: what was shown stays, what
-    was shown as absent stays absent. So all crashes leave the same."""
+    """Judges the words of a queue.
+
+    Every result is durable, even that of a read: an item that was shown stays, and one that was
+    shown as absent stays absent. So a kill and a host crash allow the same states.
+    """
 
     stands: bool
-    """Whether the clock stands still; with another one any time is as good."""
+    """Whether the clock stands still. If it runs, a call may have happened at any time."""
     initial: frozenset[QueueState] = frozenset((QueueState(),))
     _known: dict[int, frozenset[QueueState]] = field(default_factory=dict)
 
@@ -150,11 +155,11 @@ class QueueScriptHistory(ScriptHistory):
         return STANDING if self.stands else ANY_TIME
 
     def states(self, acked: int) -> frozenset[QueueState]:
-        """The states that a crash may leave after `acked` words, with the next one in flight."""
+        """Return the states that a crash may leave after `acked` words, during the next one."""
         if acked not in self._known:
             found = oracle.outcomes(self._dids(acked), self.capabilities, self.initial)
             if isinstance(found, oracle.QueueViolation):
-                raise Failed(f"an answer, before any crash: {found}")
+                raise Failed(f"a result is wrong even before any crash: {found}")
             self._known[acked] = found
         return self._known[acked]
 
@@ -181,9 +186,9 @@ class QueueScriptHistory(ScriptHistory):
         return any(oracle.matched(it, view.items, self.when) for it in self.states(acked))
 
     def _gives(self, state: QueueState, claimed: Sequence[tuple[int, bytes]]) -> bool:
-        """Tell whether claims until EMPTY can return these items in a state.
+        """Return True if claiming until EMPTY can return exactly these items in a state.
 
-        A clock that the suite sets was moved past every lease and delay for that.
+        If the suite controls the clock, it has first moved it past every lease and delay.
         """
         left = [it for it in state.entries if it.reason is None]
         for seq, payload in claimed:

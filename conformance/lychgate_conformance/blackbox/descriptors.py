@@ -1,12 +1,12 @@
-"""The descriptors and the working directory of each recorded process.
+"""Tracks the descriptors and the working directory of each recorded process.
 
-Rules of this file
-  * Only descriptors that were opened by a path are known. Any other is a pipe or a socket.
-  * Threads share a table, a fork copies it, an exec drops what is close-on-exec. A descriptor is
-    bound to an open description, and that to an inode: position and append mode are the
-    description's, shared by all that duplicated or inherited it.
-  * A child's first call may be seen before the call that made it has returned, so who made whom is
-    read from the whole trace first.
+Only descriptors that were opened by a path are tracked, because any other is a pipe or a socket.
+Threads share a table of descriptors, a fork copies it, and an exec drops those that are
+close-on-exec. A descriptor leads to an open file description, which holds the position and the
+append mode. All duplicated and inherited descriptors therefore share these two.
+
+The first call of a child may appear in the trace before its parent's fork has returned. So the
+parent of each thread is read from the whole trace first.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ MAKERS = frozenset(("clone", "clone3", "fork", "vfork"))
 
 @dataclass(slots=True)
 class Opened:
-    """An open file description."""
+    """Represents an open file description."""
 
     file: KnownFile
     appends: bool
@@ -37,7 +37,7 @@ class Opened:
 
 @dataclass(slots=True)
 class WorkingDirectory:
-    """The working directory of one process, and its umask, which threads share in the same way."""
+    """Holds a working directory and a umask, which threads share together."""
 
     directory: str
     umask: int
@@ -45,7 +45,7 @@ class WorkingDirectory:
 
 @dataclass(slots=True)
 class Thread:
-    """A thread and what it shares."""
+    """Holds what a thread may share with other threads."""
 
     table: dict[int, tuple[Opened, bool]]
     """The descriptors of its process, each with its close-on-exec flag."""
@@ -61,7 +61,7 @@ class OpenDescriptor(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Inherited:
-    """What a process had before the recording began."""
+    """Holds what a process had before the recording began."""
 
     threads: tuple[int, ...]
     place: WorkingDirectory
@@ -69,7 +69,7 @@ class Inherited:
 
 
 def inherited_by(pid: int) -> Inherited:
-    """Look at a running process. Raises OSError if it has ended."""
+    """Read the threads, directory and descriptors of a process. Raise OSError if it has ended."""
     found = []
     for number in os.listdir(f"/proc/{pid}/fd"):
         with suppress(FileNotFoundError):  # The descriptor of this very listing is gone.
@@ -93,7 +93,7 @@ def _fields(path: str) -> dict[str, str]:
 
 
 class Processes:
-    """Every thread of a trace."""
+    """Holds every thread of a trace."""
 
     def __init__(self, events: Iterable[Event], directory: str) -> None:
         self._place = WorkingDirectory(directory, _umask(os.getpid()))
@@ -105,7 +105,7 @@ class Processes:
                     self._makers[event.result] = event
 
     def thread(self, pid: int) -> Thread:
-        """The thread with this id; made when it is first asked for."""
+        """Return the thread with this id. Create it when it is first asked for."""
         found = self._threads.get(pid)
         if found is None:
             maker = self._makers.get(pid)
@@ -117,18 +117,18 @@ class Processes:
         return found
 
     def began_with(self, process: Inherited) -> Thread:
-        """Return the thread that stands for all threads of a process that ran already."""
+        """Return the one `Thread` that stands for all threads of a process that already ran."""
         thread = Thread({}, replace(process.place))
         self._threads |= dict.fromkeys(process.threads, thread)
         return thread
 
     def made(self, call: Syscall) -> None:
-        """A call that makes threads has returned: the child's table is that of this moment."""
+        """Create the child of a fork or clone now, so that it gets the present descriptors."""
         if call.result:
             self.thread(call.result)
 
     def executed(self, pid: int) -> None:
-        """The program of a process was replaced."""
+        """Apply an exec, which closes the descriptors that are close-on-exec."""
         thread = self.thread(pid)
         kept = {fd: it for fd, it in thread.table.items() if not it[1]}
         self._threads[pid] = Thread(kept, replace(thread.place))

@@ -1,11 +1,11 @@
-"""The words of a script, and the call of a task store that each of them means.
+"""Defines the words of a script. A word is one operation, which means one call of a task store.
 
     open   close   exit (without closing)
     task:ID   done:ID   dead:ID   drop:ID+ID   sync   tick   list   find:ID   pending
-    task:ID*9000   dead:ID*9000 (a payload of so many bytes)
+    task:ID*9000   dead:ID*9000 (with a payload of 9000 bytes)
     (task:ID done:ID)x100 (these words 100 times)
 
-Each is done by one worker: `2/` stands in front for the second.
+Worker 1 does each word, unless a prefix such as `2/` names another worker.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from lychgate_conformance.protocol.wire import ErrorText
 from lychgate_conformance.verdict import NotSupported
 
 CHANGES = frozenset(("task", "done", "dead", "drop", "put", "ack", "retry", "delay", "quarantine"))
-"""Words after which the store holds something else."""
+"""These words change the content of the store."""
 SILENT = ("sync", "tick")
-"""Words that change nothing that anybody can see."""
+"""These words change nothing that a caller can see."""
 READS = ("list", "find", "pending", "items")
-"""Words that only look at the store."""
+"""These words only read the store."""
 _DEAD = ("add_dead_task", "list_dead_tasks")
 _METHODS = {
     "done": ("remove_task",),
@@ -37,14 +37,14 @@ _METHODS = {
     "quarantine": ("quarantine",),
     **{name: (name,) for name in ("sync", "tick", "close", "items", "recover")},
 }
-"""Word: the methods that a backend may lack, and without which the word has no meaning."""
+"""Maps a word to the optional methods that a backend needs for it."""
 
 YEAR_9999 = 253_370_764_800.0
 
 
 @dataclass(frozen=True, slots=True)
 class Word:
-    """One step of one worker."""
+    """Describes one operation of one worker."""
 
     worker: int
     kind: str
@@ -74,12 +74,12 @@ _KINDS = (
 
 
 def parse_words(text: str) -> tuple[Word, ...]:
-    """The words of a script's text for a task store; ValueError for what is none."""
+    """Parse a script for a task store. Raise ValueError for an unknown word."""
     return words_of(text, _KINDS)
 
 
 def words_of(text: str, kinds: Sequence[str]) -> tuple[Word, ...]:
-    """The words of a script's text; ValueError for what is of none of these kinds."""
+    """Parse a script. Raise ValueError for a word that is not of one of these kinds."""
     text = re.sub(r"\((.*?)\)x(\d+)", lambda group: f"{group[1]} " * int(group[2]), text)
     found = []
     for part in text.split():
@@ -94,7 +94,7 @@ def words_of(text: str, kinds: Sequence[str]) -> tuple[Word, ...]:
 
 
 def call_of(word: Word, place: int, handle: int) -> StoreCall:
-    """The facade's call for a word. `place` makes every payload different."""
+    """Return the call that a word means. `place` makes every payload different."""
     value = {"n": place, **({"pad": "x" * word.size} if word.size else {})}
     match word.kind:
         case "task":
@@ -115,7 +115,7 @@ def call_of(word: Word, place: int, handle: int) -> StoreCall:
             return StoreCall(handle, "find_dead_task", (word.keys[0],))
         case "pending":
             return StoreCall(handle, "pending_tasks")
-        case "tick":  # late enough for whatever the store does by the clock
+        case "tick":  # An hour later, everything that the store does by the clock is due.
             return StoreCall(handle, "tick", (time.time() + 3600.0,))
         case _:
             assert word.kind in ("sync", "close"), word.kind
@@ -123,22 +123,23 @@ def call_of(word: Word, place: int, handle: int) -> StoreCall:
 
 
 def lacking(word: Word, methods: Container[str]) -> str | None:
-    """The method that a word needs and the backend lacks."""
+    """Return a method that the word needs and the backend lacks, or None."""
     return next((it for it in _METHODS.get(word.kind, ()) if it not in methods), None)
 
 
 def offered(words: Sequence[Word], methods: Container[str]) -> tuple[Word, ...]:
-    """The words for which the backend has the methods."""
+    """Return the words for which the backend has the methods."""
     return tuple(it for it in words if lacking(it, methods) is None)
 
 
 def fitted(
     words: Sequence[Word], methods: Container[str], needs_sync: bool = True
 ) -> tuple[Word, ...]:
-    """The words for a backend with these methods, with a `tick` if it has one: before the last
-    change, so that a crash hits both the timed work and what is built on it.
+    """Adapt a script to a backend with these methods.
 
-    NotSupported when no word is left that changes anything, or when it `needs_sync` and has none.
+    If the backend has `tick`, one is inserted before the last change, or after the only one, so
+    that a crash hits both the timed work and what is built on it. Raise NotSupported if no change
+    is left, or if `needs_sync` is set and the backend lacks the `sync` that the script uses.
     """
     found = offered(words, methods)
     changes = [place for place, it in enumerate(found) if it.kind in CHANGES]

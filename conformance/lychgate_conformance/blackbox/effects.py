@@ -1,7 +1,8 @@
-"""The world of a recording: its files on a simulated disk, and the processes that change them.
+"""Holds the world of a recording: its files on a simulated disk, and the processes that use them.
 
-Paths are resolved as the kernel did it: inside the world on the simulated disk, and outside on the
-real one. A call that cannot be followed raises `NotUnderstood`.
+The world is the directory that is recorded. Paths are resolved as the kernel resolved them: on the
+simulated disk inside the world, and on the real disk outside it. A call that cannot be followed
+raises `NotUnderstood`.
 """
 
 from __future__ import annotations
@@ -24,14 +25,14 @@ _OWN_DESCRIPTOR = re.compile(r"/(?:proc/(?:self|thread-self|\d+)|dev)/fd/(\d+)")
 
 
 class NotUnderstood(RecordingError):
-    """A call that may change the store's files, and that this recorder cannot follow."""
+    """A call may have changed the files of the store, but the recorder cannot follow it."""
 
     def __init__(self, call: Syscall, why: str) -> None:
         super().__init__(f"{call.name} (line {call.line} of the trace): {why}")
 
 
 class Effects:
-    """A disk, who has which descriptor, and what the handlers of `calls` need of both."""
+    """Gives the handlers of `calls` the simulated disk and the descriptors of each process."""
 
     def __init__(self, disk: Recorder, world: str, processes: Processes) -> None:
         assert os.path.isabs(world) and world == os.path.normpath(world)
@@ -40,14 +41,14 @@ class Effects:
         self.processes = processes
         self.outside = OutsideFiles(self.disk)
         self.rebuilt: tuple[str, ...] = REBUILT
-        """Ends of the names of files that the store rebuilds, and may map."""
+        """The suffixes of the files that the store rebuilds on opening, and may therefore map."""
         self.follows_maps = False
         self.failed: dict[int, int] = {}
-        """Directories whose fsync has failed, and the length of the log then."""
+        """Maps each directory whose fsync has failed to the length of the log at that time."""
         self.special: set[str] = set()
         """The paths of sockets and FIFOs in the world. No crash state contains them."""
         self.first_read: dict[int, int] = {}
-        """Files that were opened for reading, and the length of the log then."""
+        """Maps each file that was opened for reading to the length of the log at that time."""
         self.appended: set[int] = set()
         """Files that were opened with O_APPEND."""
         self._real_link = functools.cache(_real_link)
@@ -139,7 +140,8 @@ class Effects:
             return entry[0]
         if self.inside(where.path) is None or where.deleted or where.path in self.special:
             return None
-        raise NotUnderstood(call, f"descriptor {where.number} was opened nowhere: {where.path}")
+        what = f"no recorded call has opened descriptor {where.number} ({where.path})"
+        raise NotUnderstood(call, what)
 
     def inode(self, call: Syscall, arg: str) -> int | None:
         """Return the inode behind a descriptor, or None if it leads outside the world."""
@@ -151,7 +153,7 @@ class Effects:
         self.processes.thread(call.pid).table[call.result] = opened, cloexec
 
     def close_on_exec(self, call: Syscall, closes: bool) -> None:
-        """Set that flag of the call's descriptor."""
+        """Set or clear the close-on-exec flag of the call's descriptor."""
         if (opened := self.description(call, call.args[0])) is not None:
             table = self.processes.thread(call.pid).table
             table[descriptor_of(call.args[0]).number] = opened, closes
@@ -211,7 +213,7 @@ class Effects:
 
 
 def _real_link(path: str) -> str | None:
-    """Return the target of a real link. Those in /proc would lead to our own process."""
+    """Return the target of a real link. Skip /proc, whose links would lead to our own process."""
     if path.startswith(("/proc/", "/dev/fd", "/dev/std")) or not os.path.islink(path):
         return None
     return os.readlink(path)

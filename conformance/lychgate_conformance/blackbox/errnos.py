@@ -1,21 +1,21 @@
-"""The errors that each call can return, on a local file system and on a connection (level 4).
+"""Lists the errors that each call can return, on a local file system and on a connection (level 4).
 
-Rules of this file
-  * An error stands here when a program must expect it without being wrong itself: the device, the
-    space, the quota, the limits, the permissions, the locks, a signal. What only a wrong argument
-    brings (EBADF, EINVAL, EFAULT) does not. Sources: the calls' manual pages (man-pages 6) and
-    POSIX.1-2024; EROFS on what is open already is a file system that made itself read-only after
-    an error of its own (ext4 `errors=remount-ro`, an aborted journal).
-  * The order is the priority: where not all are tried, the first ones are.
-  * EINTR and EAGAIN happen once and not for ever: programs rightly try again.
-  * On a connection every other error of a send or a receive is its end. `injector` really ends it.
+An error is listed if a correct program must expect it, because it comes from the device, the space,
+the quota, a limit, a permission, a lock or a signal. Errors that only a wrong argument causes
+(EBADF, EINVAL, EFAULT) are not listed. The sources are man-pages 6 and POSIX.1-2024. A file that is
+already open gets EROFS if the file system has made itself read-only after an error of its own, as
+ext4 does with `errors=remount-ro` or an aborted journal.
 
-Left out, with the reason:
-  * `close`: Linux frees the descriptor even when close fails, and an injected error would leave it
-    open. Local file systems report nothing there.
-  * EAGAIN of `read` and `write`: regular files have none.
-  * Short reads and writes: an injected count would move no bytes. `faults` makes real ones.
-  * EINTR of `connect`: the kernel goes on connecting, and an injected one would not.
+If there is no time for all errors of a call, the first ones are tried. EINTR and EAGAIN are
+injected only once, because a program may rightly retry them for ever. Any other error of a send or
+a receive ends the connection, so `injector` really shuts it down.
+
+These errors are left out:
+  * Errors of `close`, because Linux frees the descriptor even then, whereas an injected error would
+    leave it open. Local file systems report no error there.
+  * EAGAIN of `read` and `write`, because regular files never return it.
+  * Short reads and writes, because an injected count would move no bytes. `faults` makes real ones.
+  * EINTR of `connect`, because the kernel would go on connecting, and an injected error would not.
 """
 
 from __future__ import annotations
@@ -28,16 +28,16 @@ from lychgate_conformance.blackbox.syscalls import RECEIVES, SENDS
 
 @dataclass(frozen=True, slots=True)
 class Errno:
-    """One error of one kind of call."""
+    """Describes one error of one kind of call."""
 
     name: str
     reason: str
     passing: bool = False
-    """Whether it can only be one of a moment."""
+    """Whether the error is transient, so that it is never injected for a whole run."""
     gives: str = ""
-    """What the call gives in place of an error: a number, or `all` of what was to be sent."""
+    """What the call returns in place of an error: a number, or `all` that was to be sent."""
     ends: bool = False
-    """Whether it is the end of its connection."""
+    """Whether the error ends its connection."""
 
 
 _EIO = Errno("EIO", "the device failed")
@@ -45,18 +45,18 @@ _ENOSPC = Errno("ENOSPC", "no space is left")
 _EDQUOT = Errno("EDQUOT", "the quota is used up")
 _EROFS = Errno("EROFS", "the file system made itself read-only")
 _EACCES = Errno("EACCES", "permissions were changed")
-_EPERM = Errno("EPERM", "not for this user")
-_EINTR = Errno("EINTR", "a signal came", passing=True)
+_EPERM = Errno("EPERM", "this user is not allowed to do it")
+_EINTR = Errno("EINTR", "a signal arrived", passing=True)
 _EMFILE = Errno("EMFILE", "the process has too many descriptors")
 _ENFILE = Errno("ENFILE", "the system has too many open files")
 _ENOMEM = Errno("ENOMEM", "the kernel has no memory")
 _ENOLCK = Errno("ENOLCK", "the kernel has no memory for locks")
-_EAGAIN = Errno("EAGAIN", "somebody else has the lock", passing=True)
+_EAGAIN = Errno("EAGAIN", "another process holds the lock", passing=True)
 _EMLINK = Errno("EMLINK", "the file has too many names")
-_EOPNOTSUPP = Errno("EOPNOTSUPP", "the file system does not have this call")
+_EOPNOTSUPP = Errno("EOPNOTSUPP", "the file system does not support this call")
 _EXDEV = Errno("EXDEV", "the kernel does not copy between these files")
 
-_WRITE = (_ENOSPC, _EINTR, _EIO, _EDQUOT, _EROFS)  # programs handle the second one apart
+_WRITE = (_ENOSPC, _EINTR, _EIO, _EDQUOT, _EROFS)  # Programs handle EINTR apart, so it is early.
 _READ = (_EIO, _EINTR)
 _NAME = (_EIO, _ENOSPC, _EACCES, _EROFS, _EDQUOT)
 _GONE = (_EIO, _EACCES, _EROFS)
@@ -68,9 +68,9 @@ _OWNER = (_EPERM, _EIO, _EROFS)
 
 _REFUSED = Errno("ECONNREFUSED", "no server listens")
 _NO_SOCKET = Errno("ENOENT", "the server's socket is gone")
-_BUSY = Errno("EAGAIN", "too many wait for the server", passing=True)
-_UNREACHABLE = Errno("ENETUNREACH", "there is no way to the server")
-_SLOW = Errno("ETIMEDOUT", "the server's host does not answer")
+_BUSY = Errno("EAGAIN", "too many clients wait for the server", passing=True)
+_UNREACHABLE = Errno("ENETUNREACH", "there is no route to the server")
+_SLOW = Errno("ETIMEDOUT", "the server's host does not respond")
 _ENOBUFS = Errno("ENOBUFS", "the kernel has no memory")
 _ENOTCONN = Errno("ENOTCONN", "the server has gone already")
 _SEVERED = (
@@ -106,7 +106,7 @@ OPENS = ("open", "openat", "openat2", "creat")
 _RECORD_LOCKS = ("F_SETLK", "F_SETLKW", "F_OFD_SETLK", "F_OFD_SETLKW")
 
 FAILING = (*_BY_CALL, *OPENS, "flock", "fcntl")
-"""Every call on files that has a row."""
+"""All calls on files for which errors are listed."""
 
 _ON_CONNECTION: dict[str, tuple[Errno, ...]] = {
     "socket": (_EMFILE, _ENFILE, _ENOBUFS),
@@ -142,11 +142,11 @@ STAYING = frozenset(
         "flock",
     )
 )
-"""Calls that are tried with an error that stays, too."""
+"""These calls are also tried with an error that lasts until the end of the script."""
 
 
 def errnos_of(call: Syscall, connected: bool = False) -> tuple[Errno, ...]:
-    """The errors of a call, by its arguments where they matter. `connected`: on a connection."""
+    """Return the errors that a call can have. `connected` says that it is on a connection."""
     text = " ".join(call.args)
     if connected and call.name == "connect":
         other = (_NO_SOCKET, _BUSY) if "AF_UNIX" in text else (_SLOW, _UNREACHABLE)
@@ -157,7 +157,7 @@ def errnos_of(call: Syscall, connected: bool = False) -> tuple[Errno, ...]:
         return _MAKE if call.name == "creat" or "O_CREAT" in text else _OPEN
     if call.name == "flock":
         if "LOCK_UN" in text:
-            return ()  # gives up what it has, whatever happens
+            return ()  # Unlocking cannot fail.
         return (_EAGAIN, _ENOLCK, _EINTR) if "LOCK_NB" in text else (_ENOLCK, _EINTR)
     if call.name == "fcntl":
         if call.args[1] not in _RECORD_LOCKS or "F_UNLCK" in text:

@@ -30,12 +30,12 @@ _STATES_PER_MOMENT = 3
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """How much of a recording is tried, and under which file-system model."""
+    """Says how much of a recording is tried, and under which file-system model."""
 
     states_max: int = 2000
     """The number of crash states of one recording."""
     again_max: int = 400
-    """The same for the recording of a recovery, or of a run with a kill in it."""
+    """The number of crash states of a recovery, or of a run with a kill in it."""
     further_max: int = 1000
     """The number of states between two acknowledgements in which the store is also written to."""
     failures_max: int = 2000
@@ -46,7 +46,7 @@ class Bounds:
 
 @dataclass(slots=True)
 class Recorded:
-    """A recording, and what the store has promised in it."""
+    """Holds a recording, and what the store has promised in it."""
 
     recording: Recording
     history: ScriptHistory
@@ -56,7 +56,7 @@ class Recorded:
 
 @dataclass(frozen=True, slots=True)
 class CrashFailure:
-    """A crash state in which the store breaks a promise."""
+    """Describes a crash state in which the store breaks a promise."""
 
     script: Script
     recording: Recording
@@ -70,7 +70,7 @@ class CrashFailure:
     start: CrashState | None = None
     """For a crash within a recovery: the state that the first crash has left."""
     file_systems: tuple[str, ...] = ()
-    """The models under which its cause was seen to do harm."""
+    """The file-system models under which its cause was seen to do harm."""
 
     @property
     def host_crash(self) -> bool:
@@ -87,7 +87,7 @@ class CrashFailure:
 
 @dataclass(slots=True)
 class CrashCounts:
-    """What was tried."""
+    """Counts what was tried."""
 
     states: int = 0
     moments: int = 0
@@ -101,7 +101,7 @@ class CrashCounts:
         if self.recoveries:
             text += f", {self.recoveries} recoveries crashed again"
         if self.successions:
-            text += f", {self.successions} kills after which another went on"
+            text += f", {self.successions} kills after which another worker went on"
         return text
 
     @property
@@ -116,7 +116,7 @@ class CrashCounts:
 
 
 class Examination:
-    """The crash states of one recording, from the moment at which `since` words are acknowledged.
+    """Judges the crash states of one recording, once `since` words are acknowledged.
 
     `boot` is 0 for kills, 1 for power cuts, and 2 for power cuts within a recovery.
     """

@@ -1,9 +1,8 @@
-"""A failure, in words: the history, the crash state, what was lost of the recording, who is hit.
+"""Describes a failure in words: the history, the crash state, and what the crash has lost.
 
-Rules of this file
-  * Everything shown is of this one failure; nothing has to be looked up.
-  * The digest names the content of the crash state. Names of files that hold process ids or random
-    parts differ from run to run, and so then does the digest; the case finds the failure again.
+The text is complete, so that the reader has to look nothing up. Its digest identifies the content
+of the crash state. File names that contain process ids or random parts make the digest differ from
+run to run, but running the same case finds the failure again.
 """
 
 from __future__ import annotations
@@ -28,11 +27,11 @@ _TEXT_MAX = 150
 
 
 WATCHERS: list[Callable[[CrashFailure], None]] = []
-"""Given every failure that is explained, for callers that show it in another way."""
+"""Each of these gets every failure that is explained, so that it can show it in another way."""
 
 
 def explain(failure: CrashFailure) -> str:
-    """All of it, as lines."""
+    """Return the whole description of a failure."""
     for watcher in WATCHERS:
         watcher(failure)
     what = "host crash" if failure.host_crash else "process kill"
@@ -56,19 +55,19 @@ def explain(failure: CrashFailure) -> str:
 
 
 def effect(failure: CrashFailure) -> str:
-    """What the store does wrong, whatever the ids and the history."""
+    """Return what the store does wrong, in words that do not depend on ids or the history."""
     return effect_of(problem(failure))
 
 
 def problem(failure: CrashFailure) -> str:
-    """What is wrong, in one sentence."""
+    """Return what is wrong, in one sentence."""
     if failure.outcome.error:
         return failure.outcome.error
     return failure.history.difference(failure.outcome.view, failure.acked, failure.host_crash)
 
 
 def history(failure: CrashFailure) -> Iterator[str]:
-    """The words up to the crash, each with the calls that changed something for it."""
+    """Yield the words up to the crash, each followed by its system calls that changed files."""
     answered = failure.history.answered
     begin = 0
     for place, it in enumerate(answered[: failure.acked + 1]):
@@ -83,7 +82,7 @@ def history(failure: CrashFailure) -> Iterator[str]:
 
 
 def crash_state_lines(crash_state: CrashState) -> list[str]:
-    """Files with their sizes, and what is in them."""
+    """List the files with their sizes and contents."""
     found = []
     for path, content in zip(crash_state.paths, crash_state.contents, strict=True):
         if isinstance(content, bytes):
@@ -96,7 +95,7 @@ def crash_state_lines(crash_state: CrashState) -> list[str]:
 
 
 def _content_lines(content: bytes) -> list[str]:
-    """Lines as text where they are text, else as hexadecimal; runs of NULs by their length."""
+    """Show each line as text if it is printable, or else in hexadecimal. Count trailing NULs."""
     lines = []
     for line in content.splitlines(keepends=True)[:_LINES_MAX]:
         body = line.rstrip(b"\0")

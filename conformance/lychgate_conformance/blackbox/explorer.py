@@ -1,4 +1,4 @@
-"""Records scripts on one backend, and gives the examinations of their crash states.
+"""Records scripts on one backend, and prepares the examinations of their crash states.
 
 With a server (`protocol.served`), it is the server whose files are recorded and crashed.
 """
@@ -68,7 +68,7 @@ class Explorer:
         self.left = wait or (lambda: _CALL_LIMIT_S)
 
     def checker(self, script: Script, boot: int) -> Checker:
-        """The long-lived adapter for the options of a script, in this boot."""
+        """Return the long-lived checker for the options of a script and this boot."""
         key = repr(script.opening(0, self.base)), boot
         if key not in self._checkers:
             self._checkers[key] = checker_for(self.target, script, boot)
@@ -119,7 +119,7 @@ class Explorer:
         return ""
 
     def world(self, start: CrashState | None = None) -> Path:
-        """A new directory: empty, or with these files."""
+        """Create a directory that is empty, or that holds these files."""
         self._made += 1
         world = self.base / f"world-{self._made}"
         (start or crash_state_of({})).write_to(world)
@@ -128,7 +128,7 @@ class Explorer:
     def play(
         self, script: Script, host_of: Callable[[int], KillableHost], world: Path, first: int = 0
     ) -> list[Answered]:
-        """Each worker does its words, which are numbered from `first`. Failed when one raises."""
+        """Let each worker do its words, numbered from `first`. Raise Failed if a call raises."""
         answered: list[Answered] = []
         for place, word in enumerate(script.words, first):
             host = host_of(word.worker)
@@ -183,7 +183,7 @@ class Explorer:
     def apply(
         self, events: list[Event], world: Path, start: CrashState, stdouts: list[str]
     ) -> Recording:
-        """The recording of a world, which is then removed. NotMeasured when there is none."""
+        """Return the recording of a world, and remove the world. Raise NotMeasured on failure."""
         try:
             rebuilt = self.target.capabilities.rebuilt
             directory = os.getcwd() if self.server is None else str(self.server.base)
@@ -204,8 +204,10 @@ class Explorer:
     def examinations(
         self, script: Script, boot: int, since: int = 0, recoveries: int = 0
     ) -> Iterator[Examination]:
-        """Yield the examination of a script, and then those of the recoveries from some of the
-        states that it has found good. What a recovery has shown as absent must stay absent (D29).
+        """Yield the examination of a script, and then those of recoveries from its good states.
+
+        What a recovery has shown as absent must stay absent, because a caller may have acted on
+        that (D29).
         """
         first = self.examine(script, self.run(script), boot, since)
         yield first

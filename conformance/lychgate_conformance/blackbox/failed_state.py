@@ -1,8 +1,8 @@
-"""A failed crash state in a report, so that an adapter can be tested on it again.
+"""Stores a failed crash state in a report, so that an adapter can be tested on it again.
 
-Which crash states a run builds depends on names and times that differ from run to run; the crash
-state that failed is therefore kept itself: every file, and what the adapter made of it. `lychgate
-replay REPORT --image DIGEST` puts the same bytes before the same adapter.
+The crash states of a run depend on names and times that differ from run to run. The report
+therefore keeps the failed state itself, with every file and with what the adapter showed for it.
+`lychgate replay REPORT --image DIGEST` gives the same bytes to the same adapter.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ BYTES_MAX = 1_000_000
 
 
 def evidence(crash_state: CrashState, checker: Checker, frequency: float, boot: int) -> Json:
-    """The crash state and what is seen of it, as plain values; None when it is too large."""
+    """Return a crash state and what the adapter shows for it as JSON, or None if it is large."""
     if sum(map(len, crash_state.files().values())) > BYTES_MAX:
         return None
     return {
@@ -31,21 +31,20 @@ def evidence(crash_state: CrashState, checker: Checker, frequency: float, boot: 
 
 
 def as_json(crash_state: CrashState) -> dict[str, Json]:
-    """Every name and byte as plain values."""
+    """Return every name and byte of a crash state as JSON."""
     entries = [{"path": path, **_as_json(it)} for path, it in crash_state.by_path().items()]
     return {"entries": entries, "links": [list(group) for group in crash_state.groups]}
 
 
 def crash_state_from(found: Json) -> CrashState:
-    """The crash state that `as_json` took apart."""
+    """Rebuild a crash state from the result of `as_json`."""
     entries = sorted(found["entries"], key=lambda it: str(it["path"]))
     paths, links = tuple(it["path"] for it in entries), tuple(map(tuple, found["links"]))
     return CrashState(paths, tuple(map(_content, entries)), links)
 
 
 def seen(crash_state: CrashState, checker: Checker) -> str:
-    """What an adapter makes of a crash state: what it lists, or that it cannot; and what comes
-    later."""
+    """Say what the adapter lists in a crash state, and whether it can open and use the store."""
     outcome = checker.outcome(crash_state)
     later = "" if outcome.error else checker.further(crash_state, outcome.view)
     text = "it cannot be opened" if outcome.error else str(outcome.view)

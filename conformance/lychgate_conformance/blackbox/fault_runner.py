@@ -1,13 +1,14 @@
-"""Runs with a fault: one adapter works through a script, and one thing goes wrong in it.
+"""Runs a script on one adapter, and injects one error (a `Fault`) into the run.
 
-Rules of this file
-  * One adapter serves many runs, each in a directory of its own. `injector` makes calls fail.
-    strace takes longer than the run itself. It is attached only if a run is studied or recorded,
-    or if a limit is the fault.
-  * A kill of an idle adapter leaves its files as they are, so their snapshot is what it would
-    leave; a store on a server is looked at there.
-  * A fault counts only if it was seen on a file of the store, or on a connection to it.
-    Otherwise the run is worth nothing, whatever came of it.
+One adapter serves many runs, each in a directory of its own, and `injector` makes its calls fail.
+strace takes longer than the run itself, so it is attached only if the run is studied or recorded,
+or if the error comes from a resource limit.
+
+Killing an idle adapter would leave its files as they are, so a snapshot stands in for that kill.
+A store on a server is read in place.
+
+A run counts only if the error hit a file of the store or a connection to it. Otherwise the run
+proves nothing, whatever its outcome.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ from lychgate_conformance.protocol.host import HostPool, KillableHost
 from lychgate_conformance.verdict import THROUGH, Failed, Inconclusive, NotMeasured
 
 OTHER = parse_words("2/open 2/dead:other 2/task:other 2/list 2/close")
-"""What another process does after each word, while the first one idles."""
+"""Another process does these words after each word of the script, while the first one is idle."""
 
 _CALLS = tuple(dict.fromkeys((*RECORDED, *FAILING)))
 _ATTEMPTS = 3
@@ -56,7 +57,7 @@ _NO_FAULT = Fault("no call fails", (), 0)
 
 @dataclass(frozen=True, slots=True)
 class Setup:
-    """What a script finds, and what that means to its history; None: nothing."""
+    """Holds the files on which a script starts, and the oracle's states for them (None: empty)."""
 
     crash_state: CrashState = field(default_factory=lambda: crash_state_of({}))
     states: frozenset[Any] | None = None
@@ -66,22 +67,22 @@ class Setup:
 
 @dataclass(slots=True)
 class Faulted:
-    """One run in which a fault happened."""
+    """Describes one run into which an error was injected."""
 
     fault: Fault
     script: Script
     answered: list[Answered]
-    """All words with their answers, those after the fault included."""
+    """All words with their results, including those after the injected error."""
     left: Left
     """The files at the end, or the world whose store lies on a server."""
     recorded: Recorded | None
-    """The recorded part; None where it is not wanted, or cannot be followed."""
+    """The recording, or None if it was not wanted or could not be followed."""
     struck: int
-    """The word in which the fault showed first."""
+    """The number of the word that the injected error hit first."""
     over: int
-    """The word before which the fault was over."""
+    """The number of the first word after the injected error had ended."""
     end: str = ""
-    """How the adapter ended, when it died."""
+    """How the adapter ended, if it died."""
 
 
 class FaultRunner:
@@ -96,10 +97,12 @@ class FaultRunner:
         records: bool = False,
         other: bool = False,
     ) -> None:
-        """`pool` starts the processes in which nothing fails.
+        """Prepare the runs. `pool` starts the processes in which nothing fails.
 
-        `records`: each run is recorded, for crashes of the host. `other`: another process uses
-        the store after each word, and so both before the fault and right after it."""
+        With `records`, each run is recorded, so that host crashes can be simulated in it. With
+        `other`, another process uses the store after each word, and therefore both before the
+        injected error and right after it.
+        """
         self.explorer = explorer
         self.setup = setup or Setup()
         self._pool = pool
@@ -109,13 +112,13 @@ class FaultRunner:
         self.happened = 0
         self.missed: list[str] = []
         self.unclear = 0
-        """Runs that were to be recorded and could not be followed."""
+        """The number of runs whose recording could not be followed."""
         self._host: KillableHost | None = None
         self._injector: Injector | None = None
         self._other: KillableHost | None = None
 
     def end(self) -> None:
-        """Nothing that was started is left."""
+        """End every process that this runner has started."""
         self._end_host()
         if self._other is not None:
             self._other.end()
@@ -130,7 +133,7 @@ class FaultRunner:
             self._injector = None
 
     def study(self, script: Script) -> tuple[list[Site], Recording]:
-        """A run without a fault: its sites, and the recording that they come from."""
+        """Run a script without errors. Return the calls that can fail, and the recording."""
         session, injector = self._begin(script)
         with self._watched(session, injector, None) as events:
             for word in script.words:
@@ -151,7 +154,7 @@ class FaultRunner:
         return found, recording
 
     def run(self, script: Script, fault: Fault) -> Faulted | None:
-        """A run with a fault. None when it did not happen.
+        """Run a script with an injected error. Return None if the error never hit.
 
         A few attempts are made, because the number of receives depends on timing.
         """
@@ -163,9 +166,9 @@ class FaultRunner:
         return None
 
     def control(self, script: Script) -> Faulted:
-        """The same run without a fault."""
+        """Run a script without an injected error, for comparison."""
         found = self._run(script, _NO_FAULT)
-        assert found is not None, "there is no fault to be missed"
+        assert found is not None, "there is no injected error that could be missed"
         return found
 
     def _run(self, script: Script, fault: Fault) -> Faulted | None:
@@ -182,7 +185,7 @@ class FaultRunner:
             place = struck(events, fault, below(str(session.world)), session.host.output)
         found = None
         if place is None:
-            self._end_host()  # whatever was hit instead may have done it harm
+            self._end_host()  # The error may have hit something else, and harmed the adapter.
         else:
             session.struck_at(place, fault)
             recorded = self._recorded(events, session)
@@ -201,7 +204,7 @@ class FaultRunner:
         return found
 
     def _about(self, events: Sequence[Event], session: FaultSession, injector: Injector) -> About:
-        """Which calls of a run are about the store."""
+        """Return a function that tells which calls of this run are about the store."""
         if not self._remote:
             return below(str(session.world))
         lines = {it.line for it in in_trace(injector.counted, events)}
@@ -218,7 +221,7 @@ class FaultRunner:
     # --- parts of a run -----------------------------------------------------------------------
 
     def _begin(self, script: Script) -> tuple[FaultSession, Injector]:
-        """A directory, and an adapter that has done the script before."""
+        """Return a session in a new world. A new adapter first does the script once to warm up."""
         if self._host is None or self._injector is None:
             self._injector = Injector(FAILING_ON_CONNECTIONS if self._remote else FAILING)
             self._host = self.explorer.target.new_process(self._injector.words)
@@ -238,7 +241,7 @@ class FaultRunner:
     def _watched(
         self, session: FaultSession, injector: Injector, fault: Fault | None
     ) -> Iterator[list[Event]]:
-        """Within the block, calls are counted and struck. After it, the list has the trace."""
+        """Count calls and inject errors during the block. Afterwards the list holds the trace."""
         events: list[Event] = []
         attached = None
         if fault is None or fault.limit is not None or self._records:
@@ -259,7 +262,7 @@ class FaultRunner:
                 call.injected = True
 
     def _suffer(self, session: FaultSession, fault: Fault, injector: Injector) -> None:
-        """The script with its fault; when this returns no limit is left."""
+        """Do the script with its injected error, and lift any resource limit at the end."""
         pids = family(session.host.pid)
 
         def limit(soft: int | None = None) -> None:
@@ -283,7 +286,7 @@ class FaultRunner:
             limit()
 
     def _let_other_work(self, session: FaultSession, fault: Fault) -> None:
-        """Another process works on the same store, and that it ends is what is asked for."""
+        """Let another process use the same store. Raise Failed if that process hangs."""
         if not self._goes_on or session.dead:
             return
         if self._other is None:
@@ -294,7 +297,7 @@ class FaultRunner:
             try:
                 session.ask(self._other, word)
             except Inconclusive as error:
-                self.explorer.left()  # Inconclusive all the same, when the case is out of time
+                self.explorer.left()  # This raises Inconclusive if the case is out of time.
                 text = f"{fault}: then another process waits for ever: {error}"
                 cause = "" if fault is _NO_FAULT else THROUGH + fault.cause
                 raise Failed(text, f"hangs{cause}") from error
@@ -326,7 +329,7 @@ class FaultRunner:
         return Recorded(recording, history, {1: known})
 
     def _close(self, session: FaultSession) -> None:
-        """Close the store; an adapter that cannot is not used again."""
+        """Close the store. An adapter that cannot close it is not used again."""
         if session.opened and not session.dead and self._can_close:
             session.do(Word(1, "close"))
         if session.dead or session.opened or session.answered[-1].error is not None:
@@ -338,7 +341,7 @@ class FaultRunner:
 
 
 def leave(explorer: Explorer, host: KillableHost, world: Path, script: Script) -> list[Answered]:
-    """Have a process do a script in a world and end, by itself where the script says so."""
+    """Let a process do a script in a world, and then end that process."""
     try:
         return explorer.play(script, lambda _: host, world)
     finally:
@@ -346,11 +349,11 @@ def leave(explorer: Explorer, host: KillableHost, world: Path, script: Script) -
 
 
 def _set_limit(pid: int, which: int, soft: int | None = None) -> None:
-    """Lower a limit of a process, or raise it again as far as it goes."""
+    """Lower a soft limit of a process. Without `soft`, raise it to the hard limit again."""
     try:
         _, hard = resource.prlimit(pid, which)
         resource.prlimit(pid, which, (hard if soft is None else soft, hard))
-    except ProcessLookupError:  # it has died of it
+    except ProcessLookupError:  # The process has died, perhaps of the limit.
         return
     except PermissionError as error:
         raise NotMeasured(f"limits of another process cannot be set here: {error}") from error

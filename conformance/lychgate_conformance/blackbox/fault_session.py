@@ -1,7 +1,7 @@
-"""One store of one adapter while its calls fail: what was asked of it, and what it said.
+"""Keeps the requests and replies of one store while errors are injected into its calls.
 
-Any word may raise, and the adapter may die of it. When the fault is over the store is opened again
-if it is not open, and some more words are tried.
+Any word may raise, and the adapter may even die. After the injected error has ended, the store is
+opened again if necessary, and some more words test whether it still works.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from lychgate_conformance.verdict import BackendDied, Inconclusive
 
 
 class FaultSession:
-    """One store of one adapter: what was asked of it, and what it said."""
+    """Holds what one adapter was asked to do on one store, and what it replied."""
 
     def __init__(
         self, explorer: Explorer, host: KillableHost, start: CrashState, script: Script
@@ -31,7 +31,7 @@ class FaultSession:
         self.opened = False
         self.over = 0
         self.end: BackendDied | ProtocolError | None = None
-        """How the adapter ended, when it is dead."""
+        """How the adapter ended, if it is dead."""
         self._explorer = explorer
 
     @property
@@ -39,7 +39,7 @@ class FaultSession:
         return bool(self.answered) and self.answered[-1].reply is None
 
     def do(self, word: Word) -> None:
-        """Ask for a word; what needs an open store is left out when none is open."""
+        """Ask for a word, unless the adapter is dead or the word needs a store that is closed."""
         if not self.dead and (self.opened or word.kind == "open"):
             self.ask(self.host, word)
             if word.kind in ("open", "close"):
@@ -51,14 +51,14 @@ class FaultSession:
         limit_s = self._explorer.left()
         try:
             reply = host.ask(request, limit_s)
-        except (BackendDied, ProtocolError) as error:  # it answered well where nothing had failed
+        except (BackendDied, ProtocolError) as error:  # Without injected errors it replied well.
             reply, self.end = None, error
         except Inconclusive as error:
             raise Inconclusive(f"{word}: {error}") from error
         self.answered.append(Answered(word, call, reply))
 
     def struck_at(self, place: int, fault: Fault) -> None:
-        """Note which opens a fault has struck: what they could not read they leave to the next."""
+        """Note which opens the error has hit, since they may leave unread files to a later open."""
         for number, answered in enumerate(self.answered):
             if answered.word.kind == "open":
                 if number == place or (fault.stays and place < number < self.over):
@@ -70,7 +70,7 @@ class FaultSession:
             self.do(Word(1, "recover"))
 
     def go_on(self, fault: Fault) -> None:
-        """Use the store again, now that the fault is over."""
+        """Use the store again, now that the injected error has ended."""
         self.over = len(self.answered)
         if fault.recovers:
             self.recover()

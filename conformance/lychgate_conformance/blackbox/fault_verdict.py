@@ -1,15 +1,16 @@
 """Judges a run in which a system call failed, and explains the verdict.
 
-What is asked for, first to last:
-  * the adapter lives;
-  * an error of the system is not told as a task that cannot be stored, or an option that cannot be
-    meant: a caller that believes it drops the task;
-  * when the fault is over the store can be opened, and no lock is left taken; whose store is on a
-    server connects again, if need be for the price of one more error for each lost connection;
-  * all answers together can be explained, where an error that says so means that nothing happened;
-  * so can what the next one finds; it works for them, where this adapter has refused to go on;
-  * so can what the host leaves when it crashes at any moment since the fault. A sync that failed
-    has lost what it was to make durable, until that is written anew.
+These requirements are checked in this order:
+  * The adapter stays alive.
+  * It does not report an I/O error as an invalid task or option, because a caller would then
+    discard the task.
+  * After the injected error has ended, the store can be opened, and no lock is still held. A client
+    of a server connects again, although it may report one more error for each lost connection.
+  * One order of the calls explains all results. An error that says that nothing happened is true.
+  * The same holds for what the next process finds. If this adapter has refused to go on, the store
+    works for that process.
+  * The same holds for what a host crash leaves at any moment after the injected error. A failed
+    sync has lost its data, until that data is written again.
 """
 
 from __future__ import annotations
@@ -36,12 +37,12 @@ _LOCKED = frozenset(("lock_timeout", "locked", "DeadTasksLockTimeout"))
 
 @dataclass(frozen=True, slots=True)
 class FaultFailure:
-    """A promise that a fault has broken."""
+    """Describes a promise that the store has broken after an injected error."""
 
     faulted: Faulted
     problem: str
     failure: CrashFailure | None = None
-    """The crash state on which it shows, where it is one."""
+    """The crash state that shows the failure, if it takes one."""
 
     @property
     def effect(self) -> str:
@@ -49,7 +50,7 @@ class FaultFailure:
 
     @property
     def guarantee(self) -> str:
-        """The guarantee that it breaks if it also happens where no call fails."""
+        """Return the guarantee that this failure breaks if it also happens when no call fails."""
         if self.failure is None:
             return "calls"
         return "power cut" if self.failure.host_crash else "process kill"
@@ -70,7 +71,7 @@ class FaultFailure:
             return "\n".join([*lines, explain(self.failure)])
         lines.append("history:")
         for place, it in enumerate(answered):
-            here = "   <- the fault" if place == self.faulted.struck else ""
+            here = "   <- the injected error" if place == self.faulted.struck else ""
             lines.append(f"  {it.word}   {answer(it)}{here}")
         left = self.faulted.left
         if not isinstance(left, Path):
@@ -82,7 +83,7 @@ class FaultFailure:
 
 
 def answer(answered: Answered) -> str:
-    """What a word was answered."""
+    """Describe the result of a word: ok, died, or the error that it raised."""
     if answered.reply is None:
         return "died"
     return "ok" if answered.error is None else _said(answered.error)
@@ -94,7 +95,7 @@ def _said(error: Json) -> str:
 
 
 def failures(explorer: Explorer, setup: Setup, found: Faulted) -> Iterator[FaultFailure]:
-    """What is wrong with the run itself; if nothing is, with each of its crash states."""
+    """Yield what is wrong with the run itself or, if nothing is, with each of its crash states."""
     history = found.script.history(found.answered, explorer.target.capabilities, setup.states)
     try:
         if text := _live_problem(found, history):
@@ -116,7 +117,7 @@ def _crashes(explorer: Explorer, found: Faulted) -> Examination:
 
 
 def with_file_systems(explorer: Explorer, broken: FaultFailure) -> FaultFailure:
-    """Add the models under which a power cut after the same fault does harm."""
+    """Add the file-system models under which a power cut after the same error does harm."""
     if broken.failure is None or not broken.failure.host_crash:
         return broken
     names = [explorer.bounds.model.name]
@@ -127,14 +128,14 @@ def with_file_systems(explorer: Explorer, broken: FaultFailure) -> FaultFailure:
 
 
 def judge(explorer: Explorer, setup: Setup, found: Faulted) -> FaultFailure | None:
-    """The first thing that is wrong; None when all is well."""
+    """Return the first failure of a run, or None if there is none."""
     return next(failures(explorer, setup, found), None)
 
 
 def _live_problem(found: Faulted, history: ScriptHistory) -> str:
-    """What is wrong with the answers themselves."""
+    """Return what is wrong with the results themselves, or "" if nothing is."""
     if found.end:
-        return f"the adapter ended with it: {found.end}"
+        return f"the adapter ended after the error: {found.end}"
     for place, it in enumerate(found.answered):
         if it.word.worker != 1 and (it.reply is None or it.error is not None):
             return f"then another process could not go on: {it.word} {answer(it)}"
@@ -142,11 +143,11 @@ def _live_problem(found: Faulted, history: ScriptHistory) -> str:
             continue
         names = {*it.error["bases"], it.error["code"]}
         if not _NOT_THE_TASK.isdisjoint(names):
-            return f"a failure of the system is told as a fault of the task: {it.word} {answer(it)}"
+            return f"an I/O error is reported as an invalid task or option: {it.word} {answer(it)}"
         if place >= found.over and not _LOCKED.isdisjoint(names):
             return f"a lock was left taken: {it.word} {answer(it)}"
         if place >= found.over and it.word.kind == "open":
-            return f"when it was over the store could not be opened: {answer(it)}"
+            return f"after the error had gone, the store could not be opened: {answer(it)}"
     last = [it for it in found.answered[found.over :] if it.word.worker == 1][-1:]
     if isinstance(found.left, Path) and any(it.error is not None for it in last):
         return f"with its connection lost it does not work again: {last[0].word} {answer(last[0])}"
@@ -155,11 +156,11 @@ def _live_problem(found: Faulted, history: ScriptHistory) -> str:
         return ""
     if (liar := _liar(history)) is not None:
         return f"an error says that nothing happened, and something did: {liar.word} {answer(liar)}"
-    return f"its answers cannot be explained: {violation}"
+    return f"its results cannot be explained: {violation}"
 
 
 def _liar(history: ScriptHistory) -> Answered | None:
-    """The word whose error, taken as one that says nothing, makes all answers fit."""
+    """Return the word whose error says that nothing happened, if doubting it explains the run."""
     for place, it in enumerate(history.answered):
         if it.error is not None and it.error["definite"]:
             doubted = replace(it, reply={"error": {**it.error, "definite": None}})
@@ -170,7 +171,7 @@ def _liar(history: ScriptHistory) -> Answered | None:
 
 
 def _left(explorer: Explorer, found: Faulted, history: ScriptHistory) -> CrashFailure | None:
-    """What is wrong with what is left, without a crash of the host."""
+    """Return what is wrong with the store that the run has left, without a host crash."""
     checker = explorer.checker(found.script, 0)
     outcome = checker.outcome(found.left)
     acked = len(found.answered)

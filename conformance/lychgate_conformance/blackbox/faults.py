@@ -1,16 +1,14 @@
-"""Faults: where calls of a script can be made to fail, how, and which are tried first.
+"""Plans injected errors: which calls of a script can fail, how, and which are tried first.
 
-Rules of this file
-  * Sites come from a run without a fault: every call on a file of the store or on a connection to
-    it, whether it worked or not, with its number among those of its name in the whole process.
-  * `injector` makes a call fail, and ends its connection. A short write has to write in
-    earnest, which an injected count does not. The limit on the size of files (RLIMIT_FSIZE, with
-    SIGXFSZ ignored) does it, and any user may lower and raise it for a process of theirs: the write
-    ends at the limit, the next one gets EFBIG as it would get ENOSPC from a full disk. A limit
-    reaches regular files only, so answers still come; it also is how everything that writes fails
-    from one moment on.
-  * The same for descriptors: RLIMIT_NOFILE lets every open fail with EMFILE.
-  * The order is one of a seed: first of every kind of site its first error, then the rest.
+A run without errors reveals the sites. A site is a call on a file of the store or on a connection
+to it, whether it succeeded or not. A `Fault` describes one error that is injected at a site.
+
+`injector` makes a call fail. It cannot make a short write, because an injected count would write no
+bytes. For that we lower the limit on the size of files (RLIMIT_FSIZE, with SIGXFSZ ignored), which
+any user may do for their own processes. The write then ends at the limit, and the next one gets
+EFBIG, much as it would get ENOSPC from a full disk. The limit applies only to regular files, so the
+adapter can still reply. A limit of 0 makes every write fail from one word on. In the same way,
+RLIMIT_NOFILE makes every open fail with EMFILE.
 """
 
 from __future__ import annotations
@@ -33,7 +31,7 @@ from lychgate_conformance.crash.micro_ops import SizeSet
 from lychgate_conformance.verdict import FAILED, SHORT_WRITE
 
 DESCRIPTORS = 3
-"""The limit under which every open fails; waiting for three descriptors still works."""
+"""Under this limit every open fails, but a poll of three descriptors still works."""
 
 _SYNCS = ("fsync", "fdatasync", "syncfs")
 WRITES = ("write", "writev", "pwrite64", "pwritev", "pwritev2")
@@ -41,31 +39,31 @@ WRITES = ("write", "writev", "pwrite64", "pwritev", "pwritev2")
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """One call about the store, in a run without a fault."""
+    """Describes one call about the store, in a run without injected errors."""
 
     call: Syscall
     when: int
     """Its number among the calls of this name."""
     word: int
     role: str
-    """What it is about: the name of its file without numbers, or the connection."""
+    """The name of its file without numbers, or `CONNECTION`."""
     verb: str
-    """What the word is."""
+    """The kind of the word during which the call is made."""
     connects: int = 0
-    """How many connections the process has made so far, or tried to."""
+    """The number of connections that the process has tried to make so far."""
     place: int = 0
-    """Which one of its word, on a connection: there the order alone tells what a call is for."""
+    """Its position within its word. On a connection, only that tells what a call is for."""
 
     @property
     def kind(self) -> tuple[str, ...]:
-        """Equal for calls that do the same to the same file for the same purpose."""
+        """Return a key that is equal for calls with the same name, file and purpose."""
         verb = f"{self.verb} {self.place}" if self.place else self.verb
         return verb, self.call.name, self.role
 
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """A limit of the system: which resource, and how much of it."""
+    """Describes a resource limit of a process."""
 
     resource: int
     value: int
@@ -73,32 +71,32 @@ class Limit:
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """What goes wrong in one run."""
+    """Describes the error that is injected into one run."""
 
     text: str
     kind: tuple[str, ...]
-    """Equal for faults that do the same to the same file."""
+    """This key is equal for errors that do the same to the same file."""
     word: int
     rank: int = 0
-    """How far down it stands among the faults of its site."""
+    """Its position among the errors of its site. The first is the most important."""
     strikes: tuple[Strike, ...] = ()
     limit: Limit | None = None
-    """With a strike, the limit is gone after the call that is struck."""
+    """If there is also a strike, the limit is lifted after the call that is struck."""
     stays: bool = False
-    """Whether it stays until the script is done; else it is over with its call (its word)."""
+    """Whether the error lasts until the script is done, instead of for one call or word."""
     error: str = ""
-    """The error by which its limit shows. Without one, it shows by a write that wrote a part."""
+    """The error that its limit causes. If this is empty, the limit causes a short write."""
     file: str = ""
     """For a short write or an injected error: the name of its file, without numbers."""
     recovers: bool = False
-    """Whether the caller answers an error with `recover`, and not by opening the queue again."""
+    """Whether the caller reacts to an error with `recover`, and not by opening the queue again."""
 
     def __str__(self) -> str:
         return self.text
 
     @property
     def cause(self) -> str:
-        """What a store has to handle, whatever the file and the error."""
+        """Return what a store has to handle, in words that do not depend on file or errno."""
         if self.limit is None:
             strike = self.strikes[0]
             return "a short read" if strike.reads else FAILED + strike.name
@@ -106,7 +104,7 @@ class Fault:
 
 
 def sites(events: Sequence[Event], about: About, stdout: str, verbs: Sequence[str]) -> list[Site]:
-    """Every call about the store that has a row in the table, in order."""
+    """Return every call about the store for which `errnos` lists an error, in order."""
     counts: Counter[str] = Counter()
     found: list[Site] = []
     word = place = 0
@@ -126,13 +124,13 @@ def sites(events: Sequence[Event], about: About, stdout: str, verbs: Sequence[st
 
 
 def answers(call: Syscall, stdout: str) -> bool:
-    """Whether a call ends a line of the adapter's output."""
+    """Return True if a call writes the end of a line to the adapter's output."""
     if call.name not in ("write", "writev") or descriptor_of(call.args[0]).path != stdout:
         return False
     return data_of(call).endswith(b"\n")
 
 
-_FAILS = {"0": "gives nothing", "all": "is lost"}
+_FAILS = {"0": "returns 0", "all": "is lost"}
 
 
 # --- plans --------------------------------------------------------------------------------------
@@ -159,7 +157,7 @@ def failed_changes_and_syncs(found: Sequence[Site], recording: Recording) -> Ite
 
 
 def failing(found: Iterable[Site], stays: bool = False) -> Iterator[Fault]:
-    """Each call with each error that it can have: once, or from then on."""
+    """Yield each error of each call. With `stays`, all later calls of that name fail too."""
     for site in found:
         name = site.call.name
         if site.role == CONNECTION:
@@ -182,8 +180,10 @@ def failing(found: Iterable[Site], stays: bool = False) -> Iterator[Fault]:
 
 
 def _losing(site: Site, stays: bool) -> Iterator[Fault]:
-    """A call on a connection with each error that it can have, which mostly is the connection's
-    end; with `stays` nobody can connect from then on, until the script is done."""
+    """Yield each error of a call on a connection. Most of these errors end the connection.
+
+    With `stays`, no new connection can be made until the script is done.
+    """
     name = site.call.name
     for rank, errno in enumerate(errnos_of(site.call, connected=True)):
         if stays and (errno.passing or not (errno.ends or name == "connect")):
@@ -208,9 +208,10 @@ def _losing(site: Site, stays: bool) -> Iterator[Fault]:
 def short_writes(
     found: Iterable[Site], recording: Recording, resumes: bool = False
 ) -> Iterator[Fault]:
-    """Each write that makes a file longer, cut: in its middle, before its end, at its beginning.
+    """Yield up to three short writes for each write that makes a file longer.
 
-    With `resumes` the next write works, as after a signal; else it does not, as on a full disk.
+    They end in the middle, before the last byte, and near the start. With `resumes` the next write
+    succeeds, as after a signal. Otherwise it fails, as on a full disk.
     """
     steps = ((it.call.line, recording.disk.log[it.begin : it.end]) for it in recording.steps)
     grown = {line: _end_of(ops) for line, ops in steps}
@@ -253,18 +254,18 @@ def short_reads(found: Sequence[Site], recording: Recording) -> Iterator[Fault]:
 
 
 def _end_of(ops: Sequence[object]) -> int | None:
-    """The size that a write gave to its file; None when the file did not grow."""
+    """Return the size that a write gave to its file, or None if the file did not grow."""
     sizes = [op.size for op in ops if isinstance(op, SizeSet)]
     return sizes[-1] if sizes else None
 
 
 def used_up(found: Sequence[Site], recording: Recording) -> Iterator[Fault]:
-    """From one word on nothing can be written, or nothing can be opened; where somebody tries."""
+    """Yield for each word a full disk and a lack of descriptors, if later calls would notice."""
     for word in sorted({site.word for site in found}):
         later = {site.call.name for site in found if site.word >= word}
         if not later.isdisjoint(WRITES):
             yield Fault(
-                f"from word {word + 1} on no file can grow: the disk is full",
+                f"from operation {word + 1} on, no file can grow: the disk is full",
                 ("full",),
                 word,
                 limit=Limit(resource.RLIMIT_FSIZE, 0),
@@ -273,7 +274,7 @@ def used_up(found: Sequence[Site], recording: Recording) -> Iterator[Fault]:
             )
         if not later.isdisjoint(OPENS):
             yield Fault(
-                f"from word {word + 1} on no file can be opened: there are too many",
+                f"from operation {word + 1} on, no file can be opened: too many are open",
                 ("descriptors",),
                 word,
                 limit=Limit(resource.RLIMIT_NOFILE, DESCRIPTORS),
@@ -283,7 +284,7 @@ def used_up(found: Sequence[Site], recording: Recording) -> Iterator[Fault]:
 
 
 def ordered(faults: Iterable[Fault], seed: int) -> list[Fault]:
-    """Order faults so that every beginning of the list is an even sample.
+    """Order injected errors so that every prefix of the list is an even sample.
 
     The first error of every kind of site comes first, then the second one, and so on. Within each
     such round the words of the script take turns.
@@ -307,8 +308,10 @@ def ordered(faults: Iterable[Fault], seed: int) -> list[Fault]:
 
 
 def settled(events: list[Event], stdout: str) -> list[Event]:
-    """The events, where an answer that has been read counts as written: strace may have been let
-    go before it could say so."""
+    """Return the events, with each reply that we have read counted as written.
+
+    strace may have been detached before it could record the end of that write.
+    """
     for event in events:
         if isinstance(event, Syscall) and event.result is None and answers(event, stdout):
             event.result = len(data_of(event))
@@ -316,7 +319,7 @@ def settled(events: list[Event], stdout: str) -> list[Event]:
 
 
 def struck(events: Sequence[Event], fault: Fault, about: About, stdout: str) -> int | None:
-    """The word in which the limit of a fault showed first on the store; None when it did not."""
+    """Return the number of the word in which a limit first hit the store, or None."""
     word = 0
     for event in events:
         if not isinstance(event, Syscall):
@@ -330,7 +333,7 @@ def struck(events: Sequence[Event], fault: Fault, about: About, stdout: str) -> 
 
 
 def _is_short(call: Syscall) -> bool:
-    """Whether a call that worked wrote a part of what it was given."""
+    """Return True if a write succeeded, but wrote only a part of its bytes."""
     if call.name not in WRITES or not call.result:
         return False
     return call.result < len(data_of(call))

@@ -2,13 +2,13 @@
 
     adapter ── its call ── kernel ── listener ── `Injector`: go on, fail or die
 
-Rules of this file
-  * strace can inject errors, too, but counts the calls of each thread: in Go, Java or a pool of
-    threads the same call is another thread's in the next run. Here calls of one name are counted
-    together, and only those about the store: on its files, or on connections.
-  * An adapter has to be started by `seccomp`, for which `words` stand in front of its command.
-  * A call that fails here is not made, so its connection would go on working. A kernel behaves like
-    that only for EINTR. Therefore the socket is really shut down before the call returns.
+strace can inject errors too, but it counts the calls of each thread separately. In Go, Java or a
+thread pool, another thread makes the same call in the next run. So we count all calls of one name
+together, and only those on the files of the store or on connections. For that the adapter must be
+started through `seccomp`, by putting `Injector.words` in front of its command.
+
+A call with an injected error is never made, so its connection would go on working. A real kernel
+behaves like that only for EINTR. The socket is therefore really shut down before the call returns.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ SHORT_READS = ("read", "pread64", "readv", "preadv", "preadv2")
 
 @dataclass(frozen=True, slots=True)
 class Strike:
-    """What happens to one call. Without an error, a result or a kill, it is made as usual."""
+    """Says what happens to one call. Without an error, a result or a kill, it is made as usual."""
 
     name: str
     when: int
@@ -59,7 +59,7 @@ class Strike:
 
 @dataclass(frozen=True, slots=True)
 class Counted:
-    """One call about the store."""
+    """Describes one call about the store that was counted."""
 
     tid: int
     time_ns: int
@@ -70,7 +70,7 @@ class Injector:
     """Sees each call of one adapter, from its start to its end."""
 
     def __init__(self, names: Collection[str]) -> None:
-        """`names`: the calls that may be struck; each of them takes a little longer."""
+        """Watch the calls with these names. Each watched call takes a little longer."""
         numbers = syscalls.numbers(failing=True)
         self._calls = {number: it for number, it in numbers.items() if it[0] in names}
         self._lock = threading.Lock()
@@ -85,19 +85,20 @@ class Injector:
         self.struck: list[Counted] = []
         self._listener = Listener(self._calls, self._answer)
         self.words = self._listener.words
-        """What stands in front of the adapter's command."""
+        """These words must stand in front of the adapter's command."""
 
     @property
     def problem(self) -> str:
-        """Why no call can be seen here."""
+        """Return the reason why calls cannot be watched here, or "" if they can."""
         return self._listener.problem
 
     def arm(
         self, store: Path | None, strikes: Iterable[Strike], place: Callable[[], int] = int
     ) -> None:
-        """From now on, count the calls below a directory (None: on connections), and strike.
+        """Count the calls below `store`, or on connections if it is None, and apply the strikes.
 
-        `place` says how far the adapter is; it is noted with each call."""
+        `place` returns the number of the adapter's current word, which is noted with each call.
+        """
         if self.problem:
             raise NotMeasured(f"calls of a process cannot be made to fail here: {self.problem}")
         with self._lock:
@@ -108,18 +109,18 @@ class Injector:
             self.counted, self.struck = [], []
 
     def disarm(self) -> None:
-        """Nothing fails any more."""
+        """Stop counting calls and injecting errors."""
         with self._lock:
             self._armed, self.after_strike = (), None
 
     def end(self) -> None:
-        """After the end of the adapter: nothing is left."""
+        """Release the listener. Call this after the adapter has ended."""
         self._listener.end()
 
     # --- the thread -----------------------------------------------------------------------------
 
     def _answer(self, held: HeldCall) -> None:
-        """Say how one call goes on."""
+        """Tell the kernel whether a held call goes on, fails, or returns another result."""
         tid, args = held.tid, held.args
         name, files = self._calls[held.number]
         with self._lock:
@@ -127,7 +128,7 @@ class Injector:
                 self.after_strike()
             counts = name in self._armed and self._is_about_store(tid, name, files, args)
             answer = self._count(tid, name, args) if counts else AS_USUAL
-            if not held.answer(answer) and counts:  # The call is made anew, or never.
+            if not held.answer(answer) and counts:  # A signal interrupted it, so it does not count.
                 self._counts[name] -= 1
                 self.counted.pop()
 
@@ -136,11 +137,11 @@ class Injector:
             if self._store is None:
                 return on_connection(tid, name, args)
             return any(f"{it}/".startswith(f"{self._store}/") for it in paths(tid, files, args))
-        except OSError:  # it has been killed
+        except OSError:  # The thread has been killed.
             return False
 
     def _count(self, tid: int, name: str, args: list[int]) -> tuple[int, int, int]:
-        """Count a call, and strike if it is its turn. Returns the answer for the kernel."""
+        """Count a call, and strike if it is its turn. Return the response for the kernel."""
         self._counts[name] += 1
         self.counted.append(Counted(tid, time.time_ns(), self._place()))
         strike, count = self._strikes.get(name), self._counts[name]
@@ -149,14 +150,18 @@ class Injector:
         if strike.reads:
             try:
                 done = _read_for(tid, name, args, strike.reads)
-            except OSError:  # The read goes on as usual, and the fault counts as missed.
+            except OSError:  # The read goes on as usual, and the injected error counts as missed.
                 return AS_USUAL
             self.struck.append(self.counted[-1])
             return done, 0, 0
         self.struck.append(self.counted[-1])
         if strike.kills:
             os.kill(tid, signal.SIGKILL)
-            return 0, -errno.EINTR, 0  # a call that goes on would still be made
+            return (
+                0,
+                -errno.EINTR,
+                0,
+            )  # If we let the call go on, it would be made despite the kill.
         if strike.disconnects:
             disconnect(tid, args[0], name in syscalls.RECEIVES)
         if strike.error:
@@ -187,9 +192,10 @@ def _read_for(tid: int, name: str, args: list[int], count: int) -> int:
 def disconnect(tid: int, fd: int, receives: bool) -> None:
     """End a connection of another process, for both sides.
 
-    Before a receive is lost, the server gets a moment to answer, and its answer is thrown away. So
-    the request was executed, and the client cannot know."""
-    with contextlib.suppress(OSError), taken(tid, fd) as ours:  # it may have ended already
+    Before a receive fails, the server gets a moment to reply, and its reply is thrown away. The
+    request was then executed, but the client cannot know that.
+    """
+    with contextlib.suppress(OSError), taken(tid, fd) as ours:  # It may have ended already.
         if receives:
             select.select([ours], [], [], _SERVER_S)
             with contextlib.suppress(BlockingIOError):
@@ -199,7 +205,7 @@ def disconnect(tid: int, fd: int, receives: bool) -> None:
 
 
 def in_trace(counted: Iterable[Counted], events: Sequence[Event]) -> Iterator[Syscall]:
-    """These calls as strace has seen them. It sees a call just before the injector does."""
+    """Find the counted calls in a trace. strace sees a call just before the injector does."""
     calls = [it for it in events if isinstance(it, Syscall)]
     for one in counted:
         if begun := [it for it in calls if it.pid == one.tid and it.entered <= one.time_ns]:

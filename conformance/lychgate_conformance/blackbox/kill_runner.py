@@ -1,13 +1,14 @@
-"""Real kills: SIGKILL before every call that changes the store, one run for each.
+"""Kills an adapter with SIGKILL before each call that changes the store, in one run for each call.
 
-Rules of this file
-  * The adapter is up already when it is traced: starting up costs nothing, and calls are counted
-    from there. The writing of each answer counts as well: a kill before it has done everything.
-  * What a kill after a call leaves is what the one before the next call leaves.
-  * A kill counts only when the adapter was seen to stand before its call (`pause`). One that did
-    not happen is reported, never taken for a pass.
-  * A store behind a connection: before every call on a connection, sends and receives alike. What
-    is left then is looked at on the server.
+The adapter has already started when it is traced, so its start-up is neither slowed nor counted.
+Writing a reply counts as a call too, because a kill there leaves an operation that is complete but
+not acknowledged. A kill after a call needs no run, because it equals a kill before the next call.
+
+A kill counts only if the adapter was seen paused before its call (`pause`). A kill that did not
+happen is reported, and never taken for a pass.
+
+For a store behind a connection, the adapter is killed before every send and every receive, and the
+store is then read on its server.
 """
 
 from __future__ import annotations
@@ -33,10 +34,10 @@ _WARM = 9001
 
 @dataclass(frozen=True, slots=True)
 class Killed:
-    """One kill that happened."""
+    """Describes one kill that happened."""
 
     at: str
-    """The call that the adapter stood before, as text."""
+    """The call before which the adapter was killed, as text."""
     script: Script
     history: ScriptHistory
     acked: int
@@ -44,7 +45,7 @@ class Killed:
     outcome: Reading
 
     def failure(self, problem: str) -> CrashFailure:
-        """This kill as a failure, to be explained."""
+        """Return this kill as a failure that `explain` can describe."""
         outcome = Reading(self.outcome.view, f"killed before {self.at}: {problem}")
         return CrashFailure.unrecorded(self.script, self.history, self.left, self.acked, outcome)
 
@@ -58,12 +59,12 @@ class KillRunner(TracedWorkers):
         self.missed: list[int] = []
 
     def points(self, script: Script) -> tuple[str, ...]:
-        """Every call of the script's words that is killed at, and every answer, in order."""
+        """Return every call and reply of a script before which a kill is tried, in order."""
         _, stop = self._run(script, self.world(), (ANSWER,) * len(script.words))
         return () if stop is None else stop.calls
 
     def kill(self, script: Script, number: int, checker: Checker) -> Killed | None:
-        """One run that ends before the call of this number; None when it did not get there."""
+        """Kill an adapter before the call with this number. Return None if it never got there."""
         world = self.world()
         answered, stop = self._run(script, world, (number,))
         if stop is None:
@@ -78,7 +79,7 @@ class KillRunner(TracedWorkers):
         return Killed(where, script, history, acked, left, checker.outcome(left))
 
     def attach(self, host: KillableHost, only: Container[str] | None = MUTATING) -> None:
-        if self.remote:  # it loads its client before it is traced, for a store of its own
+        if self.remote:  # A store of its own makes the adapter load its client before the trace.
             host.ask(Script(()).opening(_WARM, self.base / "warm"), self.left())
             host.ask(call_of(Word(1, "close"), 0, _WARM).request(), self.left())
         super().attach(host, only)
@@ -86,7 +87,7 @@ class KillRunner(TracedWorkers):
     def _run(
         self, script: Script, world: Path, stops: Sequence[int]
     ) -> tuple[list[Answered], Stop | None]:
-        """Kills a new adapter at the last stop. Returns its words, the last without an answer."""
+        """Kill a new adapter at the last stop. Return its words, and that stop if it got there."""
         answered: list[Answered] = []
         left = len(stops)
         host = self.host(1)

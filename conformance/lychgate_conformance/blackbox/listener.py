@@ -1,4 +1,4 @@
-"""Holds chosen system calls of a program until a function of ours has answered them.
+"""Holds chosen system calls of a program until a function of ours has decided how they go on.
 
 `seccomp` installs the filter in the program. This is the other side (seccomp_unotify(2)).
 """
@@ -23,12 +23,12 @@ _RECEIVE, _SEND = 0xC0502100, 0xC0182101
 _ASKED = struct.Struct("QIIiIQ6Q")
 _ANSWER = struct.Struct("QqiI")
 AS_USUAL = (0, 0, 1)
-"""An answer has a result, an error, and a flag that lets the kernel make the call."""
+"""A response has a result, an error, and a flag that lets the kernel make the call."""
 
 
 @dataclass(frozen=True, slots=True)
 class HeldCall:
-    """A call that waits for its answer."""
+    """Describes a call that the kernel holds until we respond."""
 
     tid: int
     number: int
@@ -37,7 +37,7 @@ class HeldCall:
     request: int
 
     def answer(self, answer: tuple[int, int, int] = AS_USUAL) -> bool:
-        """Let the thread go on. Return False if a signal has interrupted the call before."""
+        """Let the thread go on. Return False if a signal has already interrupted the call."""
         try:
             fcntl.ioctl(self.listener, _SEND, _ANSWER.pack(self.request, *answer))
         except FileNotFoundError:
@@ -46,7 +46,7 @@ class HeldCall:
 
 
 class Listener:
-    """Gives each call with one of some numbers to `handle`, in a thread of its own."""
+    """Passes each call with one of the given numbers to `handle`, in a thread of its own."""
 
     def __init__(self, numbers: Iterable[int], handle: Callable[[HeldCall], None]) -> None:
         name = f"lychgate-{uuid.uuid4()}"

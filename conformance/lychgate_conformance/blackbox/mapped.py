@@ -1,6 +1,6 @@
 """Follows what a program writes through shared memory maps.
 
-No system call shows a store to memory. So the program is held before each sync, rename, unlink,
+No system call shows a write to memory. So the program is held before each sync, rename, unlink,
 unmap and write, and the mapped files are compared with what they held at the stop before. A page
 that differs counts as written just before the held call.
 
@@ -38,7 +38,7 @@ _CHUNK_BYTES = 64 * BLOCK_BYTES
 
 @dataclass(frozen=True, slots=True)
 class MappedEvent:
-    """Changed pages of a mapped file, or an msync of some of its bytes."""
+    """Describes changed pages of a mapped file, or an msync of some of its bytes."""
 
     tid: int
     time_ns: int
@@ -69,7 +69,7 @@ def apply_mapped(effects: Effects, event: MappedEvent) -> None:
 
 @dataclass(slots=True)
 class _MappedFile:
-    """A file that we keep open, with the chunks that it held at the last stop."""
+    """Holds a file that we keep open, and the chunks that it contained at the last stop."""
 
     fd: int
     chunks: dict[int, bytes] = field(default_factory=dict)

@@ -1,8 +1,8 @@
-"""Files outside the recorded directory, which matter when the program copies or moves them in.
+"""Tracks files outside the recorded directory, because the program may copy or move them in.
 
 What the program has written there is known from its calls. Any other file is read from the real
-disk after the run. That is right only if nobody has changed it since, which the comparison at the
-end of a recording and `OutsideFiles.finish` make sure of.
+disk after the run. That is right only if nobody has changed the file since. `OutsideFiles.finish`
+and the comparison at the end of a recording check this.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _BYTES_MAX = 256 << 20
 
 @dataclass(slots=True, eq=False)
 class KnownFile:
-    """What a descriptor or an outside path leads to."""
+    """Describes the file that a descriptor or an outside path leads to."""
 
     inode: int | None = None
     """Its number on the recorded disk. If it has one, the other fields mean nothing."""
@@ -63,7 +63,7 @@ class KnownFile:
 
 
 class OutsideFiles:
-    """The outside paths that the program has made or opened for writing."""
+    """Holds the outside paths that the program has created or opened for writing."""
 
     def __init__(self, disk: Recorder) -> None:
         self._disk = disk
@@ -102,7 +102,7 @@ class OutsideFiles:
         ]
 
     def read(self, file: KnownFile, path: str, start: int, count: int | None) -> bytes:
-        """Return bytes that the kernel has copied from a file. Raises OSError if they are gone."""
+        """Return bytes that the kernel has copied from a file. Raise OSError if they are gone."""
         known = file.data if file.inode is None else self._disk.nodes[file.inode].data
         if known is not None:
             return bytes(known[start : None if count is None else start + count])
@@ -123,7 +123,9 @@ class OutsideFiles:
             return file.inode
         if file is None or file.data is None:
             if any(self.files[it].is_dirty for it in self._at_or_below(path)):
-                raise RecordingError(f"{path} was changed and then moved in: its past is unknown")
+                raise RecordingError(
+                    f"{path} was changed and then moved in, so its earlier content is unknown"
+                )
             inode = self._from_real_disk(path if os.path.lexists(path) else target, path)
         else:
             inode = self._from_calls(file, path)
@@ -155,7 +157,7 @@ class OutsideFiles:
         mode = os.lstat(real).st_mode
         kinds = {stat.S_IFDIR: OpKind.DIR, stat.S_IFLNK: OpKind.LINK, stat.S_IFREG: OpKind.FILE}
         if stat.S_IFMT(mode) not in kinds:
-            raise RecordingError(f"{path} was moved in, and is no regular file")
+            raise RecordingError(f"{path} was moved in, and is not a regular file")
         node = self._new_node(kinds[stat.S_IFMT(mode)], path, stat.S_IMODE(mode))
         self._read_already[node.number] = path
         if node.kind is OpKind.LINK:
@@ -175,8 +177,11 @@ class OutsideFiles:
         return node
 
     def finish(self, world: str) -> None:
-        """Read the files that moved on after they came in. Raises RecordingError if the program has
-        changed or removed a file of which only the real disk could tell."""
+        """Read the files that were renamed again after they were moved in.
+
+        Raise RecordingError if the program has changed or removed a file whose content we could
+        only have learnt from the real disk.
+        """
         unknown = self._read_later | self._read_already
         if not unknown:
             return
@@ -186,7 +191,9 @@ class OutsideFiles:
         for inode, source in unknown.items():
             real = f"{world}/{paths.get(inode, '')}"
             if inode in changed or (inode in self._read_later and not os.path.isfile(real)):
-                raise RecordingError(f"{source} was moved in and then changed: its past is unknown")
+                raise RecordingError(
+                    f"{source} was moved in and then changed, so its earlier content is unknown"
+                )
             if inode in self._read_later:
                 with open(real, "rb") as file:
                     _fill(self._disk.nodes[inode], file.read())

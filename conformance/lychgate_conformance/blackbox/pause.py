@@ -1,13 +1,14 @@
-"""Workers that can be stopped before any of their calls on the store, and seen to wait.
+"""Pauses a worker before any of its calls on the store, and tells whether other workers wait.
 
-Rules of this file
-  * A stop is one that `ptrace` reports; a worker that answers before it reached the call that was
-    asked for was not stopped, and the caller is told so.
-  * Whether another worker waits (for a lock that the stopped one holds) is read from the kernel:
-    every thread of it sleeps, look after look. It need not be right: a worker that is taken for
-    waiting too early makes its call beside the other's, which is a schedule as well. A client of a
-    server sleeps until it answers, so there it has to have slept for longer.
-  * The tracer is ended before the workers: with it gone, nothing is held any more.
+A pause counts only if `ptrace` reports it. If a worker replies before it has reached the chosen
+call, the caller is told that it was not paused.
+
+Another worker may wait for a lock that the paused one holds. We assume that it waits if the kernel
+shows all its threads asleep several times in a row. A wrong guess does no harm, because the two
+workers then run side by side, which is a valid schedule too. A client of a server sleeps during
+every request, so it must sleep for longer before it counts as waiting.
+
+The tracer is ended before the workers, because a worker that it holds could not end.
 """
 
 from __future__ import annotations
@@ -34,30 +35,31 @@ _PROGRAM = Path(__file__).with_name("ptrace.py")
 _MESSAGE_BYTES = 1 << 20
 _LOOK_S = 0.0005
 _LOOKS = 3
-"""So many looks in a row at which all of a worker sleeps: it waits."""
+"""A worker counts as waiting if all its threads are seen asleep this many times in a row."""
 ANSWER = -1
-"""The stop before the answer is written: everything is done, and nothing acknowledged."""
+"""This stop comes before the reply is written, when the work is done but not acknowledged."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """Where a worker is held: the number of its next call on the store, and all up to it."""
+    """Says where a worker is paused: the number of its next call, and all calls up to that one."""
 
     number: int
     calls: tuple[str, ...]
-    """As text; the last one is the call that it stands before."""
+    """The calls as text. The worker is paused before the last one."""
 
 
 class Tracer:
-    """The process that stops workers, one at a time."""
+    """Controls the process that pauses workers, one worker at a time."""
 
     def __init__(self) -> None:
         self._calls = syscalls.numbers()
         if not self._calls:
-            raise NotMeasured(f"the calls of this machine ({os.uname().machine}) have no numbers")
+            machine = os.uname().machine
+            raise NotMeasured(f"the suite does not know the numbers of system calls on {machine}")
         self._process, self._socket = start_helper("-S", "-E", str(_PROGRAM))
         self.holds = False
-        """Whether a worker stands and waits for `go` or `kill`."""
+        """Whether a worker is paused and waits for `go` or `kill`."""
         self._traces = False
 
     def attach(
@@ -67,15 +69,15 @@ class Tracer:
         limit_s: float,
         only: Container[str] | None = None,
     ) -> None:
-        """Take a worker that has started. NotMeasured when that is not allowed.
+        """Trace a worker that has started. Raise NotMeasured if that is not allowed here.
 
-        `only`: the names of the calls that count; None: all that are about a file below `base`.
-        Without a base all calls on connections count.
+        The calls on files below `base` count, or only those of them that `only` names. Without a
+        base, all calls on connections count.
         """
         if base is None:
             only = syscalls.ON_CONNECTIONS
         calls = {nr: it for nr, it in self._calls.items() if only is None or it[0] in only}
-        while self._traces:  # the end of the one before
+        while self._traces:  # The previous worker must end first.
             self._traces = self._take(limit_s)["at"] != "gone"
         self.holds = False
         below = "" if base is None else f"{base}/"
@@ -94,7 +96,7 @@ class Tracer:
         self._send(do="arm", stops=stops)
 
     def wait(self, host: KillableHost, limit_s: float) -> Stop | None:
-        """The worker's next stop; None when it has answered, or died, without one."""
+        """Return the worker's next stop, or None if it replies, dies or runs out of time first."""
         end = time.monotonic() + limit_s
         while time.monotonic() < end:
             if select.select([self._socket], [], [], _LOOK_S)[0]:
@@ -115,7 +117,7 @@ class Tracer:
         self._send(do="go")
 
     def kill(self, host: KillableHost, limit_s: float) -> None:
-        """Kill the held worker, before the call that it stands before."""
+        """Kill the paused worker before it makes its call."""
         assert self.holds, "nobody is held"
         self.holds = False
         self._send(do="kill")
@@ -124,7 +126,7 @@ class Tracer:
         host.kill()
 
     def end(self) -> None:
-        """Nobody is held or traced any more; a process that was is killed."""
+        """End the tracer. The kernel then kills any worker that it still traces."""
         self._process.kill()
         self._process.wait()
         self._socket.close()
@@ -133,36 +135,36 @@ class Tracer:
         try:
             self._socket.send(json.dumps(message).encode())
         except OSError as error:
-            raise NotMeasured(f"the process that stops workers has ended: {error}") from error
+            raise NotMeasured(f"the process that pauses workers has ended: {error}") from error
 
     def _take(self, limit_s: float) -> Mapping[str, Any]:
         self._socket.settimeout(limit_s)
         try:
             data = self._socket.recv(_MESSAGE_BYTES)
         except TimeoutError:
-            raise NotMeasured("the process that stops workers does not answer") from None
+            raise NotMeasured("the process that pauses workers does not respond") from None
         if not data:
-            raise NotMeasured("the process that stops workers has ended")
+            raise NotMeasured("the process that pauses workers has ended")
         found: Mapping[str, Any] = json.loads(data)
         return found
 
 
 class TracedWorkers:
-    """The processes of one target by number. Worker 1 is traced, and so can be stopped."""
+    """Holds the workers of one target by number. Worker 1 is traced, so that it can be paused."""
 
     def __init__(self, target: Target, pool: HostPool, left: Callable[[], float]) -> None:
         self.target = target
         self.left = left
         self.base = memory_directory("lychgate-workers-")
         self.remote = not target.capabilities.uses_path
-        """Whether the store lies behind a connection; `base` then holds nothing but its names."""
+        """Whether the store lies behind a connection. Paths below `base` then only name stores."""
         self.tracer = Tracer()
         self._pool = pool
         self._hosts: dict[int, KillableHost] = {}
         self.made = 0
 
     def host(self, worker: int) -> KillableHost:
-        """The process of a worker, started and waiting for requests."""
+        """Return the process of a worker, and start it if necessary."""
         if worker not in self._hosts:
             host = self._pool.take()
             self._hosts[worker] = host
@@ -172,12 +174,12 @@ class TracedWorkers:
         return self._hosts[worker]
 
     def drop(self, worker: int) -> None:
-        """A process that is not to be used again."""
+        """End the process of a worker, so that it is not used again."""
         host = self._hosts.pop(worker, None)
         if host is None:
             return
         if worker == 1:
-            self.tracer.end()  # first: a process that is held cannot be ended
+            self.tracer.end()  # This comes first, because a paused process cannot end.
             self.tracer = Tracer()
         host.end()
 
@@ -186,7 +188,7 @@ class TracedWorkers:
             self.drop(worker)
 
     def end(self) -> None:
-        """Nothing is left."""
+        """End the tracer and all workers, and remove their directories."""
         self.tracer.end()
         for host in self._hosts.values():
             host.end()
@@ -197,12 +199,12 @@ class TracedWorkers:
         self.tracer.attach(host, None if self.remote else self.base, self.left(), only)
 
     def kill_held(self, limit_s: float) -> None:
-        """Kills worker 1 where it is stopped."""
+        """Kill worker 1 where it is paused."""
         self.tracer.kill(self._hosts[1], limit_s)
         self._hosts.pop(1).end()
 
     def world(self) -> Path:
-        """A new, empty directory."""
+        """Create an empty directory for one run."""
         self.made += 1
         world = self.base / f"world-{self.made}"
         world.mkdir()
@@ -210,9 +212,9 @@ class TracedWorkers:
 
 
 def waits(host: KillableHost, patience_s: float, still_s: float = 0.0) -> bool:
-    """False as soon as a worker has answered; true when it sleeps, or after the patience.
+    """Return False as soon as a worker replies, or True if it sleeps or `patience_s` has passed.
 
-    `still_s`: so long it has to have slept without a break.
+    The worker must sleep for `still_s` seconds without a break.
     """
     end = time.monotonic() + patience_s
     asleep, since, before = 0, time.monotonic(), ""
@@ -230,8 +232,10 @@ def waits(host: KillableHost, patience_s: float, still_s: float = 0.0) -> bool:
 
 
 def _asleep(pid: int) -> str:
-    """How often each thread of a worker and of its children has gone to sleep, if all of them are
-    in an interruptible wait; else nothing."""
+    """Return how often each thread of a worker and its children has gone to sleep, as text.
+
+    Return "" unless all these threads are in an interruptible wait.
+    """
     found = []
     try:
         for tid in tree(pid):
@@ -240,6 +244,6 @@ def _asleep(pid: int) -> str:
             if fields["State"][0] not in ("S", "Z"):
                 return ""
             found.append(f"{tid}:{fields.get('voluntary_ctxt_switches')}")
-    except (OSError, KeyError):  # it ended; its answer, or the end of its output, tells the rest
+    except (OSError, KeyError):  # It has ended, which the caller learns from its output.
         return ""
     return " ".join(found)

@@ -1,20 +1,21 @@
-"""The process that stops a worker at a call, by ptrace. Run by its path; imports nothing of ours.
+"""Pauses a worker before a system call. It runs as a script, and imports no module of ours.
 
     suite ── socket ── this process ── ptrace ── the worker: all its threads and children
 
-Why ptrace and not strace's injection: an injected SIGSTOP acts after its call, is a signal that the
-worker's runtime may notice, is dropped under seccomp, and needs an strace to start for every stop.
-Here a stop is one that the kernel's wait has reported, before the call, and one worker serves any
-number of schedules. A process of its own, because a tracer has to wait for its tracees and
-would otherwise reap children that are somebody else's.
+We do not let strace inject SIGSTOP, because that signal acts only after the call, may be noticed by
+the worker's runtime, is dropped under seccomp, and needs a new strace for every stop. With ptrace
+the kernel reports the stop before the call, and one worker serves any number of schedules. The
+tracer is a process of its own, because waiting for tracees would reap other children of the suite.
 
-Messages are JSON. From the suite: `attach` (`pid`, `base`, `output`, `calls`) once per worker, with
-a directory as `base`, or "" where the calls that count are those on connections;
-`arm` (`stops`) before a request, `go` and `kill` while the worker is held. To the suite:
-`attached` or `failed`, `stopped` (which stop, its call, all calls since `arm`), `gone`.
-Messages that come while the worker runs are looked at when it makes its next call of these kinds;
-the suite sends `arm` before the request whose calls it is about. When the suite goes away, so does
-the worker.
+Messages are JSON. The suite sends:
+    attach     once for each worker, with `pid`, `base`, `output` and `calls`. `base` is a
+               directory, or "" if the calls on connections count.
+    arm        with `stops`, before the request whose calls are counted
+    go, kill   while the worker is paused
+
+This process sends `attached` or `failed`, `stopped` (with the number of the call and all calls
+since `arm`), and `gone`. It reads a message that arrives while the worker runs at the worker's next
+watched call. If the suite goes away, this process ends, and the kernel kills the worker.
 """
 
 from __future__ import annotations
@@ -34,7 +35,8 @@ from collections.abc import Sequence
 from typing import Any
 
 _CALL, _SEIZE, _INTERRUPT, _LISTEN, _INFO = 24, 0x4206, 0x4207, 0x4208, 0x420E
-_OPTIONS = 0x1 | 0x2 | 0x4 | 0x8 | 0x100000  # calls told apart; fork, vfork, clone; end with us
+# The options tell calls from signals, follow fork, vfork and clone, and kill tracees when we end.
+_OPTIONS = 0x1 | 0x2 | 0x4 | 0x8 | 0x100000
 _EVENT_STOP = 128
 _WAIT_ALL = 0x40000000
 _ENTRY, _EXIT = 1, 2
@@ -43,15 +45,15 @@ _LOCK_COMMANDS = (5, 6, 7, 36, 37, 38)  # F_GETLK … F_SETLKW, and the same for
 _FLOCKS = {1: "SH", 2: "EX", 5: "SH|NB", 6: "EX|NB", 8: "UN"}
 _MESSAGE_BYTES = 1 << 20
 _CWD = 0xFFFFFF9C
-_PIDFD_OPEN, _PIDFD_GETFD = 434, 438  # on every machine; some builds lack `os.pidfd_open`
+_PIDFD_OPEN, _PIDFD_GETFD = 434, 438  # Some builds of Python lack `os.pidfd_open`.
 _FAMILIES = (socket.AF_UNIX, socket.AF_INET, socket.AF_INET6)
-_SOCKET_TYPE = 0xF  # the other bits are flags
+_SOCKET_TYPE = 0xF  # The other bits are flags.
 _SHOWN_BYTES = 200
 _PRINTABLE = re.compile(rb"[ -~]{3,60}")
 _NAME_SERVICE = b"/nscd/socket"
-"""Where the C library looks first for names of users and hosts: no store."""
+"""The C library asks here for names of users and hosts, so this connection is not to a store."""
 _HOLD_S = 0.1
-"""How often a held worker is looked at."""
+"""We check at this interval whether a paused worker is still alive."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 _libc.ptrace.restype = ctypes.c_long
@@ -59,12 +61,12 @@ _libc.ptrace.argtypes = (ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c
 
 
 def ptrace(request: int, tid: int, address: int = 0, data: Any = 0) -> None:
-    """OSError when it fails."""
+    """Call ptrace(2). Raise OSError if it fails."""
     _checked(_libc.ptrace(request, tid, address, data))
 
 
 def _checked(result: int) -> int:
-    """The result of a call into libc. OSError when the call has failed."""
+    """Return the result of a call into libc. Raise OSError if the call has failed."""
     if result < 0:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number))
@@ -72,14 +74,14 @@ def _checked(result: int) -> int:
 
 
 class TraceServer:
-    """One worker after the other."""
+    """Traces one worker after another."""
 
     def __init__(self, channel: socket.socket) -> None:
         self._channel = channel
         self._info = ctypes.create_string_buffer(96)
 
     def serve(self) -> None:
-        """Until the suite goes away."""
+        """Serve the suite until it closes the socket."""
         while data := self._channel.recv(_MESSAGE_BYTES):
             message = json.loads(data)
             if message["do"] == "attach":
@@ -103,8 +105,8 @@ class TraceServer:
         self._stops: list[int] = []
         self._count = 0
         self._made: list[str] = []
-        self._open: dict[int, int] = {}  # thread: the place in `_made` of the call that it is in
-        self._seen: dict[str, str] = {}  # the socket of a connection: what it is called here
+        self._open: dict[int, int] = {}  # This maps a thread to its current call in `_made`.
+        self._seen: dict[str, str] = {}  # This maps a socket to its name, such as "connection 1".
         for tid in tree(self._pid):
             ptrace(_SEIZE, tid, 0, _OPTIONS)
             ptrace(_INTERRUPT, tid)
@@ -129,7 +131,7 @@ class TraceServer:
                 elif event:
                     number = 0
                 ptrace(_CALL, tid, 0, number)
-            except ProcessLookupError:  # killed meanwhile: its end is what the next wait tells
+            except ProcessLookupError:  # It was killed meanwhile, which the next wait reports.
                 continue
 
     def _called(self, tid: int) -> None:
@@ -155,18 +157,18 @@ class TraceServer:
         if files is None or not self._stops:
             return
         self._count += 1
-        self._made.append(f"{known[0]}({', '.join(files)})" if files else "the answer")
+        self._made.append(f"{known[0]}({', '.join(files)})" if files else "the reply")
         self._open[tid] = len(self._made) - 1
         if self._stops[0] == self._count or (self._stops[0] < 0 and not files):
             self._hold(tid)
 
     def _hold(self, tid: int) -> None:
-        """The worker stands before its call; the suite says how it goes on."""
+        """Keep the worker paused before its call, until the suite says how it goes on."""
         self._stops.pop(0)
         self._say(at="stopped", number=self._count, calls=self._made)
         while True:
             if not select.select([self._channel], [], [], _HOLD_S)[0]:
-                if _has_ended(tid):  # somebody killed it: its parent waits for us
+                if _has_ended(tid):  # It was killed, and its parent cannot reap it until we do.
                     return
                 continue
             data = self._channel.recv(_MESSAGE_BYTES)
@@ -176,7 +178,7 @@ class TraceServer:
                 case {"do": "go"}:
                     return
                 case {"do": "kill"}:
-                    os.killpg(self._pid, signal.SIGKILL)  # a worker leads a group of its own
+                    os.killpg(self._pid, signal.SIGKILL)  # Each worker leads a process group.
                     return
                 case message:
                     self._arm(message)
@@ -202,7 +204,7 @@ class TraceServer:
     # --- files --------------------------------------------------------------------------------
 
     def _files(self, tid: int, known: tuple[Any, ...], args: list[int]) -> list[str] | None:
-        """The files of a call, relative to the base; empty for an answer, None if none is ours."""
+        """Return a call's files relative to the base, [] for a reply, or None for other calls."""
         name, files = known
         if name == "fcntl" and args[1] not in _LOCK_COMMANDS:
             return None
@@ -217,7 +219,7 @@ class TraceServer:
     # --- connections --------------------------------------------------------------------------
 
     def _connection(self, tid: int, known: tuple[Any, ...], args: list[int]) -> list[str] | None:
-        """The connection of a call, and what it sends; empty for an answer, or None."""
+        """Return a call's connection and what it sends, [] for a reply, or None for other calls."""
         name, fd = known[0], args[0] & 0xFFFFFFFF
         link = _where(tid, fd, None)
         if link == self._output and name in ("write", "writev"):
@@ -236,7 +238,7 @@ class TraceServer:
 
 
 def paths(tid: int, files: Sequence[tuple[Any, Any]], args: Sequence[int]) -> list[str]:
-    """The files of a call, of which `files` says in which arguments they stand."""
+    """Return the paths of a call. `files` says which arguments name them."""
     found = []
     for fd, path in files:
         given = None if fd is None else args[fd]
@@ -245,14 +247,14 @@ def paths(tid: int, files: Sequence[tuple[Any, Any]], args: Sequence[int]) -> li
 
 
 def _where(tid: int, fd: int | None, address: int | None) -> str:
-    """What a descriptor, a path, or a path below a directory leads to."""
+    """Return the path that a descriptor, a path argument, or both together lead to."""
     text = "" if address is None else _text(tid, address)
     if text.startswith("/"):
         return os.path.normpath(text)
     at_cwd = fd is None or fd & 0xFFFFFFFF == _CWD
     link = f"/proc/{tid}/cwd" if at_cwd else f"/proc/{tid}/fd/{(fd or 0) & 0xFFFFFFFF}"
     try:
-        base = os.readlink(link)  # of an unlinked file it ends in " (deleted)": shown as it is
+        base = os.readlink(link)  # For an unlinked file this ends in " (deleted)", which we keep.
     except OSError:
         return text
     return os.path.normpath(os.path.join(base, text)) if text else base
@@ -264,7 +266,7 @@ def _bytes(tid: int, address: int, size: int) -> bytes:
 
 
 def _text(tid: int, address: int) -> str:
-    """A path in the worker's memory."""
+    """Read a path from the worker's memory."""
     data = b""
     with open(f"/proc/{tid}/mem", "rb", buffering=0) as memory:
         while b"\0" not in data and len(data) < 8192:
@@ -277,7 +279,7 @@ def _text(tid: int, address: int) -> str:
 
 
 def _words(data: bytes) -> list[str]:
-    """What can be read of a message: its longest run of printable characters, quoted."""
+    """Return the longest run of printable characters in a message, quoted, if there is one."""
     found = max(_PRINTABLE.findall(data), key=len, default=b"")
     return [f'"{found.decode("ascii").strip()}"'] if found else []
 
@@ -286,7 +288,7 @@ def _words(data: bytes) -> list[str]:
 
 
 def taken(tid: int, fd: int) -> socket.socket:
-    """A descriptor of our own for the socket of another process. OSError when there is none."""
+    """Return our own copy of another process's socket. Raise OSError if it is not a socket."""
     return socket.socket(fileno=duplicate(tid, fd))
 
 
@@ -302,7 +304,10 @@ def duplicate(tid: int, fd: int) -> int:
 
 
 def on_connection(tid: int, name: str, args: Sequence[int]) -> bool:
-    """Whether a call makes or uses a stream whose peer has a name. A pair of sockets has none."""
+    """Return True if a call creates or uses a stream socket whose peer has a name.
+
+    That leaves out the socket pairs that a runtime uses internally.
+    """
     fd, connects = args[0] & 0xFFFFFFFF, name == "connect"
     if name == "socket":
         return args[0] in _FAMILIES and args[1] & _SOCKET_TYPE == socket.SOCK_STREAM
@@ -315,7 +320,7 @@ def on_connection(tid: int, name: str, args: Sequence[int]) -> bool:
             if ours.type != socket.SOCK_STREAM or ours.family not in _FAMILIES:
                 return False
             return connects or bool(ours.getpeername())
-    except OSError:  # closed meanwhile, or not connected
+    except OSError:  # The socket was closed meanwhile, or is not connected.
         return False
 
 
@@ -328,7 +333,7 @@ def _has_ended(tid: int) -> bool:
 
 
 def tree(pid: int) -> list[int]:
-    """Every thread of a process and of its descendants."""
+    """Return every thread of a process and of its descendants."""
     found = []
     for tid in map(int, os.listdir(f"/proc/{pid}/task")):
         found.append(tid)
@@ -343,5 +348,5 @@ def tree(pid: int) -> list[int]:
 
 if __name__ == "__main__":
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # the suite has gone away
+    with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # The suite has gone away.
         TraceServer(socket.socket(fileno=int(sys.argv[1]))).serve()

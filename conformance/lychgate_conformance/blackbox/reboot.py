@@ -1,4 +1,4 @@
-"""Another boot, as far as an adapter can tell: in mounts of its own it finds another boot id."""
+"""Simulates a reboot: the adapter runs in a mount namespace that shows another boot id."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ failed=$?; rm "$id"; shift 2; [ $failed = 0 ] && exec "$@"
 
 
 def reboot_words(boot: int) -> tuple[str, ...]:
-    """Words that run a command after so many reboots; none where mounts are not allowed."""
+    """Return the prefix that runs a command as after `boot` reboots, or () if we cannot mount."""
     return _words(boot) if boot and can_reboot() else ()
 
 
@@ -25,7 +25,7 @@ def _words(boot: int) -> tuple[str, ...]:
 
 @functools.cache
 def can_reboot() -> bool:
-    """Whether processes with another boot id can be had here."""
+    """Return True if this machine lets us give a process another boot id."""
     if shutil.which("unshare") is None or not os.path.exists(_BOOT_ID):
         return False
     tried = subprocess.run([*_words(0), "cat", _BOOT_ID], capture_output=True, text=True)

@@ -1,14 +1,16 @@
-"""A recording: what a process tree did to the files of one directory, with its acknowledgements.
+"""Records what a process tree did to the files of one directory, and what it acknowledged.
 
-Rules of this file
-  * Calls are applied in the order in which they were entered: strace notes that before a call can
-    do anything, and its end perhaps after others have acted on it. A sync covers what had begun
-    before it, and counts only when it has returned, since other threads may go on meanwhile.
-  * A line on an adapter's standard output is an acknowledgement. It stands in the log where the
-    write that completed it was entered: its reader may act, and make another process act, before
-    the write is left. All that its writer did before was left by then.
-  * At the end the predicted files are compared with the real ones. A difference means that
-    something changed them that was not seen, and that the recording is worth nothing.
+Calls are applied in the order in which they began. strace notes the start of a call before the call
+can have any effect, but may note its end only after other processes have acted on the result. A
+sync covers the calls that began before it. It counts only from its return, because other threads
+may go on meanwhile.
+
+A line on an adapter's standard output is an acknowledgement. It is placed where the write that
+completed the line began, because the reader may act on the line before that write returns. All
+earlier calls of the writer had returned by then.
+
+At the end, the predicted files are compared with the real ones. A difference means that something
+unseen has changed them, so the recording cannot be trusted.
 """
 
 from __future__ import annotations
@@ -60,7 +62,7 @@ class Unexplained(RecordingError):
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One call that changed the world, or was made to fail, and the log's length around it."""
+    """Describes a call that changed the world or got an injected error, and its part of the log."""
 
     call: Syscall
     begin: int
@@ -72,7 +74,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class OutputLine:
-    """A line that an adapter has said, and the log's length at that moment."""
+    """Holds a line that an adapter has printed, and the length of the log at that moment."""
 
     adapter: int
     line: bytes
@@ -81,17 +83,17 @@ class OutputLine:
 
 @dataclass(slots=True)
 class Recording:
-    """What happened to a world."""
+    """Holds what happened to the world, which is the recorded directory."""
 
     disk: Recorder
     steps: list[Step] = field(default_factory=list)
     spoken: list[OutputLine] = field(default_factory=list)
     rebuilt: tuple[str, ...] = REBUILT
-    """Ends of the names of files that the store rebuilds."""
+    """The suffixes of the files that the store rebuilds on opening."""
     elsewhere: list[str] = field(default_factory=list)
     """The files outside the world that the run has changed."""
     first_read: dict[int, int] = field(default_factory=dict)
-    """Files that were opened for reading, and the length of the log then."""
+    """Maps each file that was opened for reading to the length of the log at that time."""
     appended: set[int] = field(default_factory=set)
     """Files that were opened with O_APPEND."""
 
@@ -106,7 +108,7 @@ class Recording:
 
 
 def read_trace(path: Path) -> list[Event]:
-    """The events of one strace's output."""
+    """Read the events from an output file of strace."""
     with path.open(encoding="ascii", errors="strict") as lines:
         return list(parse(lines))
 
@@ -128,13 +130,14 @@ def record(
 ) -> Recording:
     """Apply a trace to the crash state that the world had at first.
 
-    `stdouts` are the adapters' standard outputs as strace names them (`pipe:[123]`), `directory`
-    is where they were started. Without `is_there`, the world is gone by now: nothing is compared
-    with it. `rebuilt`: ends of the names of files that the store rebuilds. `mapped` holds what
-    was written through shared maps, if somebody has watched them. Other processes may change the
-    paths that `is_ignored` accepts. If the process `reports_exit` ends with exit code 0, that is
-    an acknowledgement, and so is a last line without a newline. Raises RecordingError if the trace
-    cannot be followed.
+    `stdouts` are the adapters' standard outputs as strace names them (`pipe:[123]`), and
+    `directory` is where the adapters were started. If `is_there` is False, the world has been
+    removed, so nothing is compared with it. `rebuilt` holds the suffixes of the files that the
+    store rebuilds. `mapped` holds what was written through shared maps, if they were watched. Other
+    processes may change the paths that `is_ignored` accepts. If the process `reports_exit` ends
+    with exit code 0, that is an acknowledgement, and so is a last line without a newline.
+
+    Raise RecordingError if the trace cannot be followed.
     """
     effects = Effects(start.mount(), str(world), Processes(events, directory))
     effects.rebuilt, effects.follows_maps = rebuilt, mapped is not None
@@ -222,7 +225,7 @@ def _relative(effects: Effects, path: str) -> str:
 
 
 def _speaker(call: Syscall, stdouts: Sequence[str]) -> int | None:
-    """Return the number of the standard output to which a call has written, if it has."""
+    """Return the number of the standard output to which a call has written, or None."""
     if call.name not in ("write", "writev") or not call.worked:
         return None
     path = descriptor_of(call.args[0]).path
@@ -231,7 +234,7 @@ def _speaker(call: Syscall, stdouts: Sequence[str]) -> int | None:
 
 @dataclass(frozen=True, slots=True)
 class _Returned:
-    """The end of a thread's sync."""
+    """Marks the moment at which a thread's sync has returned."""
 
     pid: int
     left: int
@@ -241,11 +244,11 @@ _Happening = Event | MappedEvent | _Returned
 
 
 def _in_order(events: Sequence[Event], mapped: Sequence[MappedEvent]) -> list[_Happening]:
-    """Return events by their beginning, which strace notes before the call can do anything.
+    """Sort events by their start, which strace notes before the call can have any effect.
 
-    The end may be noted late: on a busy machine another process, traced by another strace, has
-    known of the result and gone on by then. And a sync covers what was written before it began.
-    But an `open` may get the number of a descriptor that another thread closed while it ran.
+    The end of a call may be noted late. On a busy machine, a process under another strace may have
+    seen the result and gone on by then. There is one exception: an `open` may get the number of a
+    descriptor that another thread closed while it ran, so it is placed after that close.
     """
     closes: defaultdict[int, list[int]] = defaultdict(list)
     begins: defaultdict[tuple[int, str], list[Syscall]] = defaultdict(list)
@@ -281,7 +284,7 @@ def _in_order(events: Sequence[Event], mapped: Sequence[MappedEvent]) -> list[_H
 
 
 def _text(call: Syscall, effects: Effects) -> str:
-    """A call for people: its name, files relative to the world, sizes instead of bytes."""
+    """Describe a call by its name, its files relative to the world, and the sizes of its data."""
     words = []
     for arg in call.args:
         if arg.startswith('"') and "write" in call.name:
@@ -294,7 +297,7 @@ def _text(call: Syscall, effects: Effects) -> str:
             words.append(effects.inside(text) or text)
         elif "<" in arg and not arg.startswith("["):
             where = descriptor_of(arg)
-            if where.number < 0:  # the working directory says nothing about a path below the world
+            if where.number < 0:  # This is the working directory, which would only add noise.
                 continue
             words.append(effects.inside(where.path) or where.path or str(where.number))
         elif not arg.startswith("["):
@@ -344,16 +347,16 @@ def _walk(world: Path) -> Iterator[tuple[str, os.stat_result]]:
 
 
 def _bytes_of(path: str) -> bytes:
-    """The maker of the file may still live: what it is, is asked of what was opened."""
+    """Read a regular file. Check its type after opening, because a live process may replace it."""
     fd = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
     with open(fd, "rb") as file:
         if not stat.S_ISREG(os.fstat(fd).st_mode):
-            raise Unexplained(f"{path} is no regular file")
+            raise Unexplained(f"{path} is not a regular file")
         return file.read()
 
 
 def without_memory(crash_state: CrashState, rebuilt: tuple[str, ...] = REBUILT) -> CrashState:
-    """The crash state without files that are rebuilt: absent is one of their legal states."""
+    """Remove the files that the store rebuilds on opening, since it must cope without them."""
     if not any(path.endswith(rebuilt) for path in crash_state.paths):
         return crash_state
     kept = {path: it for path, it in crash_state.by_path().items() if not path.endswith(rebuilt)}
@@ -367,9 +370,9 @@ def _compare(effects: Effects, world: Path, is_ignored: Callable[[str], bool]) -
         if ours.get(path) != theirs.get(path):
             if not path.endswith(effects.rebuilt) and not is_ignored(path):
                 there, expected = _shown(theirs.get(path)), _shown(ours.get(path))
-                raise Unexplained(f"{path}: {there}, and by its calls {expected}")
+                raise Unexplained(f"{path} holds {there}, but the recorded calls leave {expected}")
     if predicted.paths == real.paths and predicted.groups != real.groups:
-        raise Unexplained("hard links are not as the calls have made them")
+        raise Unexplained("the hard links differ from those that the recorded calls have made")
     for path, inode in inodes_of(effects.disk).items():
         # An access control list sets permissions too, through calls that are not recorded.
         node = effects.disk.nodes[inode]

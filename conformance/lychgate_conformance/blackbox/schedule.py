@@ -1,12 +1,13 @@
-"""Schedules: one worker is stopped within one word, others go on, and then so does it.
+"""Defines schedules, in which worker 1 is paused during one word while other workers go on.
 
     open 2/open dead:a | dead:b @7 | 2/drop:a
     open 2/open 3/open | dead:a @2,9 | 2/dead:b | 3/dead:c
     open 2/open dead:a | drop:a @5 | 2/dead:b | kill
 
-Before the first bar is what came before; behind it the word of worker 1 and the calls on the store
-before which it is stopped (`answer`: before its answer is written); then what others do at each of
-these stops; `kill`: at the last one worker 1 is killed. `schedule_runner` plays them.
+The words before the first bar prepare the store. After that bar come the word of worker 1 and the
+numbers of the calls before which it is paused. `@reply` pauses it before it writes its reply. Each
+further part says what the other workers do during one pause. With `kill`, worker 1 is killed at the
+last pause. `schedule_runner` plays schedules.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from lychgate_conformance.crash.state import CrashState
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """What is done, and where worker 1 is stopped."""
+    """Says what the workers do, and where worker 1 is paused."""
 
     before: tuple[Word, ...]
     word: Word
@@ -34,22 +35,22 @@ class Schedule:
 
     @classmethod
     def of(cls, text: str, frequency: float = 0.0) -> Schedule:
-        """The schedule of a text; ValueError when it is none."""
+        """Parse a schedule. Raise ValueError if the text is not one."""
         before, *parts = (it.strip() for it in text.split("|"))
         killed = parts[-1:] == ["kill"]
         at, *during = parts[: len(parts) - killed] or [""]
         word, _, places = at.partition("@")
-        stops = tuple(ANSWER if it.strip() == "answer" else int(it) for it in places.split(","))
+        stops = tuple(ANSWER if it.strip() == "reply" else int(it) for it in places.split(","))
         words = parse_words(word)
         if len(words) != 1 or words[0].worker != 1 or len(during) != len(stops):
             raise ValueError("a schedule is: words | one word @ stops | words for each stop")
         groups = tuple(map(parse_words, during))
         if any(it.worker == 1 for group in groups for it in group):
-            raise ValueError("worker 1 stands while the others go on")
+            raise ValueError("worker 1 cannot do a word while it is paused")
         return cls(parse_words(before), words[0], stops, groups, killed, frequency)
 
     def __str__(self) -> str:
-        stops = ",".join("answer" if it == ANSWER else str(it) for it in self.stops)
+        stops = ",".join("reply" if it == ANSWER else str(it) for it in self.stops)
         parts = [_text(self.before), f"{self.word} @{stops}", *map(_text, self.during)]
         return " | ".join([*parts, "kill"] if self.killed else parts)
 
@@ -60,19 +61,19 @@ def _text(words: Sequence[Word]) -> str:
 
 @dataclass(slots=True)
 class Played:
-    """A schedule that was played."""
+    """Holds what happened when a schedule was played."""
 
     schedule: Schedule
     lines: list[str] = field(default_factory=list)
-    """What happened, for people."""
+    """The lines that tell a reader what happened."""
     stops: list[Stop] = field(default_factory=list)
     waited: int = 0
-    """Words that had to wait until worker 1 went on, or was killed."""
+    """The number of words that had to wait until worker 1 went on or was killed."""
     problem: str = ""
     crash_state: CrashState | None = None
-    """The files at the end, of a schedule with a problem."""
+    """The files at the end, if there was a problem."""
 
     @property
     def happened(self) -> bool:
-        """Whether worker 1 has stood everywhere it was asked to."""
+        """Return True if worker 1 was paused at every stop of the schedule."""
         return len(self.stops) == len(self.schedule.stops)

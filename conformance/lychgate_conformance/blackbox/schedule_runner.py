@@ -1,12 +1,12 @@
-"""Workers that play schedules (`schedule`), and the judgement on what came of it.
+"""Plays schedules (see `schedule`) with real workers, and judges the results.
 
-Rules of this file
-  * Somebody who waits (for a lock that the stopped worker holds) is left waiting until it has gone
-    on; then everybody has to end. A worker that waits longer than that has failed.
-  * A typed time-out of a lock is an answer while worker 1 stands, or shortly after.
-  * At the end each worker adds a task, says what it sees and closes. Then a new reader looks,
-    adds and looks again. One order of all calls must explain everything (`oracle/tasks.py`).
-  * A server may do what a killed worker has asked of it a moment after that worker's end.
+A worker may wait for a lock that the paused worker holds. It is left waiting until the paused
+worker has gone on. After that, every word must finish in time, or the backend fails. A lock
+time-out is a valid result while worker 1 is paused, and shortly afterwards.
+
+At the end each worker adds a task, lists what it sees, and closes the store. A new process then
+lists, adds and lists again. One order of all calls must explain all results (`oracle/tasks.py`).
+A server may still execute a request shortly after the worker that sent it was killed.
 """
 
 from __future__ import annotations
@@ -29,25 +29,25 @@ from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Failed, Inconclusive
 
 PATIENCE_S = 0.1
-"""How long a worker that neither sleeps nor answers is waited for while another stands."""
+"""During a pause, we wait this long for a worker that neither sleeps nor replies."""
 END_S = 20.0
-"""How long everybody has to end once nobody stands."""
+"""Every word must finish within this time once no worker is paused."""
 STILL_S = 0.1
-"""So long a worker that talks to a server sleeps when it is taken for waiting, and not for the
-server's next answer; `PATIENCE_S` is ten times as long for it."""
+"""A client of a server counts as blocked after it has slept this long, because it also sleeps
+during a normal request. We wait ten times `PATIENCE_S` for such a client."""
 LATE_S = 1.0
-"""So long a server may still do what a worker has asked of it that was killed."""
+"""A server may execute a request this long after the worker that sent it was killed."""
 GRACE_S = 1.0
-"""So long after worker 1 has ended its word a lock's time-out is still put down to it."""
+"""A lock time-out is excused for this long after worker 1 has finished its word."""
 READER = 9
 _HANDLES = 9000
 
 
 class ScheduleRunner(TracedWorkers):
-    """Workers that play schedules on one target; the same ones as long as they are sound."""
+    """Plays schedules on one target. It reuses its workers until a schedule shows a problem."""
 
     def play(self, schedule: Schedule, fresh: bool = False) -> Played:
-        """Play one schedule in a directory of its own. `fresh`: with new processes."""
+        """Play one schedule in a directory of its own. With `fresh`, start new workers first."""
         if fresh:
             self.drop_all()
         world = self.world()
@@ -66,7 +66,7 @@ class ScheduleRunner(TracedWorkers):
 
 @dataclass(slots=True)
 class _Asked:
-    """A word that was sent and has no answer yet."""
+    """Describes a word that was sent and has no reply yet."""
 
     word: Word
     call: StoreCall | None
@@ -74,7 +74,7 @@ class _Asked:
 
 
 class _Play:
-    """One schedule while it is played."""
+    """Holds the state of one schedule while it is played."""
 
     def __init__(self, runner: ScheduleRunner, world: Path, played: Played) -> None:
         self._runner = runner
@@ -86,7 +86,7 @@ class _Play:
         self._words = 0
         self._waiting: dict[int, _Asked] = {}
         self._later: list[Word] = []
-        self._ended: int | None = None  # when worker 1 had done its word, or was killed
+        self._ended: int | None = None  # This is when worker 1 finished its word, or was killed.
         schedule = played.schedule
         opens = [it for group in schedule.during for it in group if it.kind == "open"]
         self._contested = schedule.word.kind == "open" and bool(opens)
@@ -97,7 +97,7 @@ class _Play:
             self._do(word)
         first = self._paused(schedule)
         if first is not None:
-            self._say("    -- worker 1 goes on to its end")
+            self._say("    -- worker 1 resumes and finishes its operation")
             self._answer(first)
         self._ended = time.monotonic_ns()
         for asked in self._waiting.values():
@@ -106,7 +106,7 @@ class _Play:
             self._do(word)
         for worker in list(self._open):
             self._leave(worker, f"task:last{worker} list pending")
-        self._leave(READER, "open list pending dead:later list")  # it was not there before
+        self._leave(READER, "open list pending dead:later list")  # This worker is new to the store.
         self._judge()
 
     # --- words --------------------------------------------------------------------------------
@@ -128,7 +128,7 @@ class _Play:
         return asked
 
     def _answer(self, asked: _Asked) -> None:
-        """The reply to a word, written into the history."""
+        """Wait for the reply to a word, and add it to the history."""
         word = asked.word
         host = self._runner.host(word.worker)
         try:
@@ -136,7 +136,7 @@ class _Play:
         except Inconclusive:
             if self._runner.left() < 1.0:
                 raise
-            raise Failed(f"{word} does not end, though nobody stands any more") from None
+            raise Failed(f"{word} does not end, although no worker is paused any more") from None
         self._did(asked, reply)
 
     def _did(self, asked: _Asked, reply: Json) -> None:
@@ -162,10 +162,10 @@ class _Play:
     def _say(self, text: str) -> None:
         self._played.lines.append(text)
 
-    # --- while worker 1 stands ------------------------------------------------------------------
+    # --- while worker 1 is paused ---------------------------------------------------------------
 
     def _paused(self, schedule: Schedule) -> _Asked | None:
-        """Up to where worker 1 goes on for good; its word, unless it was killed within it."""
+        """Play all pauses. Return the unfinished word of worker 1, or None if it was killed."""
         runner, tracer = self._runner, self._runner.tracer
         host = runner.host(1)
         tracer.arm(schedule.stops)
@@ -180,7 +180,7 @@ class _Play:
             calls = [it.replace(f"{self._world.name}/", "") for it in stop.calls]
             for text in calls[shown:-1]:
                 self._say(f"    {text}")
-            self._say(f"    -- worker 1 stands before {calls[-1]}")
+            self._say(f"    -- worker 1 is paused before {calls[-1]}")
             shown = len(calls) - 1
             for word in group:
                 self._meanwhile(word)
@@ -216,7 +216,7 @@ class _Play:
             assert first.call is not None
             late = now + int(LATE_S * 1e9) if self._runner.remote else now
             self._dids.append(Did(1, operation_of(first.call), first.begun, late, Fate.MAYBE))
-        left = first.begun if kind == "close" else now  # the close may have let go long before
+        left = first.begun if kind == "close" else now  # A close may have released tasks early.
         self._dids.append(Did(1, oracle.End(), left, now))
         if 1 in self._open:
             self._open.remove(1)
@@ -224,7 +224,7 @@ class _Play:
     # --- the end --------------------------------------------------------------------------------
 
     def _leave(self, worker: int, words: str) -> None:
-        """What a worker sees at last; then it closes, or ends where there is no `close`."""
+        """Let a worker do its last words and close the store. Without `close`, end the worker."""
         for word in offered(parse_words(words), self._runner.target.methods):
             self._do(replace(word, worker=worker))
         if "close" in self._runner.target.methods:
@@ -242,7 +242,7 @@ class _Play:
 
 
 def _shown(word: Word, value: object) -> str:
-    """What a word returned, where that says something."""
+    """Return the result of a word as text, or "" if the result tells nothing."""
     result = result_of(value)
     if word.kind == "drop":
         return f" = {result}"

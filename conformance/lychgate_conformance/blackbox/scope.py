@@ -1,9 +1,8 @@
-"""Which calls are about the store, as strace shows them: those on files below a directory, or those
-on connections, where the backend does not claim that its store lies below its path.
+"""Decides which system calls are about the store.
 
-Rules of this file
-  * `ptrace.on_connection` says what a connection is.
-  * A backend without either skips the levels that look at calls.
+If the backend declares that its store lies below its path, these are the calls on files in that
+directory. Otherwise they are the calls on connections, as `ptrace.on_connection` defines them. A
+backend that makes neither kind of call skips the levels that watch system calls.
 """
 
 from __future__ import annotations
@@ -19,13 +18,13 @@ from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.verdict import CaseEnd, NoConnection, NotMeasured, NotSupported
 
 About = Callable[[Syscall], str | None]
-"""The role of what a call is about, equal from run to run; None: it is not about the store."""
+"""Names what a call is about in words that are equal in every run. None means not the store."""
 
 CONNECTION = "the connection"
 
 
 def below(world: str) -> About:
-    """Calls on files of this directory; their role is the name of the file, without numbers."""
+    """Return an `About` for the files in a directory, which gives their names without numbers."""
 
     def about(call: Syscall) -> str | None:
         path = path_in(call, world)
@@ -35,7 +34,7 @@ def below(world: str) -> About:
 
 
 def path_in(call: Syscall, world: str) -> str | None:
-    """The first path of a call that lies in the world, relative to it; None when none does."""
+    """Return the first path of a call that lies in the world, relative to it, or None."""
     for arg in (*call.args, call.answer):
         try:
             path = path_of(arg) if arg.startswith('"') else descriptor_of(arg).path
@@ -47,12 +46,12 @@ def path_in(call: Syscall, world: str) -> str | None:
 
 
 def role_of(path: str) -> str:
-    """A name without what changes from run to run."""
+    """Return a file's name with `*` in place of the parts that change from run to run."""
     return re.sub(r"(?<=^tmp)\w{8}|[0-9a-f]*\d[0-9a-f]*", "*", path.rpartition("/")[2])
 
 
 def blind() -> str:
-    """Why connections of other processes cannot be told here; empty where they can."""
+    """Return why we cannot inspect the sockets of other processes here, or "" if we can."""
     one, other = socket.socketpair()
     with one, other:
         try:
@@ -63,8 +62,10 @@ def blind() -> str:
 
 
 def unseen(capabilities: Capabilities, what: str, lazy: bool = False) -> CaseEnd:
-    """How a case ends that has seen no call about the store. `lazy`: what it looked at need not
-    make one, since a client may connect when it is first asked for something."""
+    """Return the exception that ends a case which has seen no call about the store.
+
+    `lazy` says that no such call was required, because a client may connect only on first use.
+    """
     if capabilities.uses_path:
         return NotMeasured(f"no call of {what} is about a file of the store")
     if why := blind():

@@ -1,13 +1,12 @@
-"""Scripts: what adapters are asked to do while they are recorded, and what that obliges them to.
+"""Defines scripts, which adapters do while they are recorded, and what a crash may then leave.
 
-A script is a list of words (see `dialect`), done one after the other, each by one worker.
+A script is a list of words (see `dialect`). They are done one after another, each by one worker.
+Each word is one request and gets one line as its reply. So after its greeting, the n-th line that
+an adapter prints is the acknowledgement of its n-th word.
 
-Rules of this file
-  * One word is one request and so one line of answer: the n-th line that an adapter says in a
-    recording is the acknowledgement of its n-th word. (A greeting comes before all of them.)
-  * What a crash may leave after the first `acked` words is the oracle's affair. Dead tasks are
-    durable at their acknowledgement (D17); waiting tasks with frequency 0, or at a later `sync` or
-    `close` of the same worker (W3).
+The oracle decides what a crash may leave after the first `acked` words. A dead task is durable once
+it is acknowledged (D17). So is a waiting task if the fsync frequency is 0. Otherwise a waiting task
+is durable after the next `sync` or `close` of the same worker (W3).
 """
 
 from __future__ import annotations
@@ -40,12 +39,12 @@ STORE = "store"
 """The store's directory below the world."""
 
 LIVES = 100
-"""A worker that opens the store again is another one to the oracle, so much further on."""
+"""Each time that a worker opens the store again, the oracle gets this added to its number."""
 
 
 @dataclass(frozen=True, slots=True)
 class Script:
-    """Words, and the options of the store that they work on."""
+    """Holds words, and the options of the store that they work on."""
 
     words: tuple[Word, ...]
     frequency: float = 0.0
@@ -58,21 +57,20 @@ class Script:
         return " ".join(map(str, self.words))
 
     def recovery(self) -> Script:
-        """What is done on a crash state whose recovery is recorded: first all that there is is
-        looked at, then something is added."""
+        """Return the script that recovers from a crash state. It lists all tasks, and then adds."""
         return Script.of("open list pending dead:recovered task:recovered close", self.frequency)
 
     def request(
         self, word: Word, place: int, world: Path, answered: Sequence[Answered] = ()
     ) -> tuple[StoreCall | None, Json]:
-        """The call and the request of a word, after those that were told."""
+        """Return the call and the request of a word. `answered` holds the words before it."""
         if word.kind == "open":
             return None, self.opening(1, world)
         call = self.call(word, place, answered)
         return call, call.request()
 
     def opening(self, handle: int, world: Path) -> Json:
-        """The request that opens the store of a world."""
+        """Return the request that opens the store of a world."""
         return open_request(handle, world / STORE, prefix=PREFIX, fsync_frequency=self.frequency)
 
     def call(self, word: Word, place: int, answered: Sequence[Answered]) -> StoreCall:
@@ -84,20 +82,20 @@ class Script:
         capabilities: Capabilities,
         initial: frozenset[Any] | None = None,
     ) -> ScriptHistory:
-        """What the words oblige to, once they are told; `initial` is what another one `left`."""
+        """Return the history of these words. `initial` is what an earlier history has `left`."""
         history = TaskScriptHistory(answered, capabilities, self.frequency)
         return history if initial is None else replace(history, initial=initial)
 
     def after_faults(self) -> tuple[Word, ...]:
-        """What is done when a fault is over, to see that the store can be used."""
+        """Return the words that test whether the store still works after an injected error."""
         return parse_words("list pending dead:later task:later list pending")
 
 
 @dataclass(frozen=True, slots=True)
 class Answered:
-    """A word, its request and the answer; `at` is where its acknowledgement stands in the log.
+    """Holds a word, its call and its reply. `at` is the position of that reply in the log.
 
-    Without an answer the worker was killed within the word; `at` is where it did its last step.
+    If there is no reply, the worker was killed during the word, and `at` is its last step.
     """
 
     word: Word
@@ -105,11 +103,11 @@ class Answered:
     reply: Json
     at: int = -1
     alone: bool = True
-    """Whether an open takes over all that others left: not where a file could not be read (W14)."""
+    """Whether an open must adopt all that others left. An unreadable file excuses it (W14)."""
 
     @property
     def error(self) -> Json | None:
-        """What it raised, None when it did not."""
+        """Return the error that the word raised, or None."""
         return None if self.reply is None else self.reply.get("error")
 
     @property
@@ -117,7 +115,7 @@ class Answered:
         return self.word.kind if self.call is None else self.call.method
 
     def operation(self) -> Operation | None:
-        """What it means to the oracle; None for a sync."""
+        """Return what the word means to the oracle, or None for a sync or a tick."""
         match self.word.kind:
             case "open":
                 return oracle.Begin(self.alone)
@@ -130,12 +128,12 @@ class Answered:
 
 
 def answer_of(call: StoreCall | None, reply: Json) -> object:
-    """The value of a call, or of an open. CallError when it raised."""
+    """Return the result of a call, or of an open. Raise CallError if the backend raised."""
     return ok_of("open", reply) if call is None else value_of(call, reply)
 
 
 def checked(word: Word, call: StoreCall | None, reply: Json) -> Answered:
-    """The told word. Failed when the call raised: no script gives a reason to."""
+    """Return a word with its reply. Raise Failed if the call raised, since scripts are valid."""
     try:
         answer_of(call, reply)
     except CallError as error:
@@ -145,14 +143,14 @@ def checked(word: Word, call: StoreCall | None, reply: Json) -> Answered:
 
 @dataclass(slots=True)
 class ScriptHistory(ABC):
-    """All words of a recording in order, and what may be seen after any number of them."""
+    """Holds all words of a recording in order, and says what a store may show after each."""
 
     answered: Sequence[Answered]
     capabilities: Capabilities
     frequency: float
 
     def acked(self, upto: int) -> int:
-        """How many words are acknowledged within the first `upto` micro-ops."""
+        """Return the number of words that are acknowledged within the first `upto` micro-ops."""
         count = 0
         for answered in self.answered:
             if answered.word.kind != "exit" and answered.at >= upto:
@@ -162,40 +160,43 @@ class ScriptHistory(ABC):
 
     @abstractmethod
     def allows(self, view: View, acked: int, host_crash: bool) -> bool:
-        """Whether this may be seen after a crash behind `acked` words. May raise TooMany."""
+        """Return True if a crash after `acked` words may leave this view. May raise TooMany."""
 
     @abstractmethod
     def left(self) -> frozenset[Any]:
-        """The states in which all words, and no crash, can have left the store."""
+        """Return the states in which the store may be after all words, without a crash."""
 
     @abstractmethod
     def contradiction(self) -> object:
-        """The first answer that no order of the words explains, where nobody crashed; or None."""
+        """Return the first result that no order of the words explains without a crash, or None."""
 
     @abstractmethod
     def difference(self, view: View, acked: int, host_crash: bool) -> str:
-        """What is wrong with a view that is not allowed, in words."""
+        """Say what is wrong with a view that is not allowed."""
 
     @abstractmethod
     def second(self, answered: Sequence[Answered], acked: int, seen_at: int) -> ScriptHistory:
-        """What a recovery obliges to that began on a crash state of this history: its states, less
-        what the first `seen_at` words have shown as absent."""
+        """Return the history of a recovery from a crash after `acked` words of this history.
+
+        It starts from the states of that crash. Whatever the first `seen_at` words of the recovery
+        have shown as absent must stay absent.
+        """
 
 
 @dataclass(slots=True)
 class TaskScriptHistory(ScriptHistory):
-    """Words of a task store."""
+    """Judges the words of a task store."""
 
     initial: frozenset[StoreState] = frozenset((StoreState(),))
     late: frozenset[StoreState] = frozenset()
     late_from: int = 1 << 30
-    """Acknowledged words from which on `late` holds in place of `initial`: what somebody has seen
-    as absent stays absent (D29)."""
+    """After this many words, `late` replaces `initial`, because a task that a caller has seen as
+    absent must stay absent (D29)."""
     _known: dict[tuple[int, bool], frozenset[StoreState]] = field(default_factory=dict)
     _views: dict[tuple[int, bool], frozenset[View]] = field(default_factory=dict)
 
     def states(self, acked: int, host_crash: bool) -> frozenset[StoreState]:
-        """The states that a crash may leave after `acked` words, with the next one in flight."""
+        """Return the states that a crash may leave after `acked` words, during the next one."""
         key = acked, host_crash
         if key not in self._known:
             dids = list(self._dids(acked))
@@ -216,7 +217,7 @@ class TaskScriptHistory(ScriptHistory):
         return found if isinstance(found, oracle.Violation) else None
 
     def views(self, acked: int, host_crash: bool) -> frozenset[View]:
-        """What the next process may see after that crash."""
+        """Return what the next process may see after a crash that follows `acked` words."""
         return views(self.states(acked, host_crash), self.rules)
 
     @property
@@ -246,7 +247,7 @@ class TaskScriptHistory(ScriptHistory):
 
     def second(self, answered: Sequence[Answered], acked: int, seen_at: int) -> TaskScriptHistory:
         initial = self.states(acked, True)
-        shown: dict[str, Any] = {"list": (), "pending": ()}  # no dead tasks, where there are none
+        shown: dict[str, Any] = {"list": (), "pending": ()}  # A backend may lack dead tasks.
         for it in answered[:seen_at]:
             if it.call is not None:
                 shown[it.word.kind] = result_of(value_of(it.call, it.reply))
@@ -297,7 +298,7 @@ class TaskScriptHistory(ScriptHistory):
 
 
 def _failed(did: Did, error: Json) -> Iterable[Did]:
-    """A word that raised: it did not happen, or nobody knows. A failed close still lets go."""
+    """Yield a word that raised, unless it surely had no effect. A failed close still releases."""
     if isinstance(did.operation, oracle.End):
         yield did
     elif not isinstance(did.operation, oracle.Begin) and error["definite"] is not True:
@@ -305,7 +306,7 @@ def _failed(did: Did, error: Json) -> Iterable[Did]:
 
 
 def canonical(view: View, rules: Rules) -> View:
-    """Dead tasks in their order, or sorted where no order is claimed."""
+    """Sort the dead tasks of a view, unless the backend promises their order."""
     if rules.list_order == "file":
         return view
     return View(tuple(sorted(view.dead, key=repr)), view.pending)
@@ -320,7 +321,7 @@ def _distance(a: View, b: View) -> int:
 
 
 def agreeing(states: frozenset[StoreState], seen: View) -> frozenset[StoreState]:
-    """The states that hold nothing but what was seen."""
+    """Return the states that hold no task beyond those that were seen."""
     pending = {it[:2] for it in seen.pending}
     return frozenset(
         state
@@ -333,10 +334,10 @@ def agreeing(states: frozenset[StoreState], seen: View) -> frozenset[StoreState]
 def place_acks(
     said: Sequence[tuple[int, int]], answered: Sequence[Answered], order: Sequence[int]
 ) -> list[Answered]:
-    """The words with the places of their acknowledgements.
+    """Return the words with the positions of their acknowledgements in the log.
 
-    `said` are the lines of a recording (adapter and log length), `order` the workers of its
-    adapters. The last lines of an adapter answer its words, one each.
+    `said` holds the adapter and the log length of each printed line, and `order` holds the worker
+    of each adapter. The last lines of an adapter are the replies to its words, one for each.
     """
     found = list(answered)
     for adapter, worker in enumerate(order):
@@ -346,7 +347,7 @@ def place_acks(
             for place, it in enumerate(answered)
             if it.word.worker == worker and it.word.kind != "exit" and it.reply is not None
         ]
-        assert len(lines) >= len(mine), "every answer is a line"
+        assert len(lines) >= len(mine), "every reply is a line"
         for place, at in zip(mine, lines[len(lines) - len(mine) :], strict=True):
             found[place] = replace(found[place], at=at)
     return found

@@ -1,12 +1,11 @@
-"""Starts a program whose system calls are shown to the suite. Run by its path; imports nothing of
-ours.
+"""Starts a program whose calls the suite can hold. It is a script, and imports nothing of ours.
 
     python seccomp.py SOCKET NUMBERS COMMAND…
 
 Before each call with one of these numbers, by any thread or child of the program, the kernel asks
 the holder of a descriptor what to do (seccomp_unotify(2)). That descriptor goes to the suite over
-SOCKET, an abstract Unix socket. The program keeps nothing of all this but its filter: when the
-suite goes away, these calls fail with ENOSYS.
+SOCKET, an abstract Unix socket. The program keeps only its filter. If the suite goes away, the
+filtered calls fail with ENOSYS.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ import sys
 import threading
 
 _NUMBERS = {"x86_64": (317, 0xC000003E), "aarch64": (277, 0xC00000B7), "riscv64": (277, 0xC00000F3)}
-"""By machine: the number of `seccomp`, and what a filter calls this machine."""
+"""Maps each machine to the number of the call `seccomp`, and to its architecture id in a filter."""
 _NO_NEW_PRIVILEGES, _MODE_FILTER = 38, 1
 _LISTENER, _ONLY_KILLS_INTERRUPT = 8, 32
 _LOAD, _EQUAL, _RETURN = 0x20, 0x15, 0x06
@@ -29,7 +28,7 @@ _ASK, _ALLOW = 0x7FC00000, 0x7FFF0000
 
 
 def listener(numbers: list[int]) -> int:
-    """Have the kernel ask about these calls of this process; the descriptor on which it does."""
+    """Install a filter for these calls, and return the descriptor on which the kernel asks."""
     seccomp, machine = _NUMBERS[os.uname().machine]
     assert 0 < len(numbers) < 250, "a jump reaches 255 instructions"
     code = [
@@ -45,7 +44,7 @@ def listener(numbers: list[int]) -> int:
     program = struct.pack("HP", len(code), ctypes.addressof(text))
     libc = ctypes.CDLL(None, use_errno=True)
     libc.prctl(_NO_NEW_PRIVILEGES, 1, 0, 0, 0)
-    for flags in (_LISTENER | _ONLY_KILLS_INTERRUPT, _LISTENER):  # the first from Linux 5.19 on
+    for flags in (_LISTENER | _ONLY_KILLS_INTERRUPT, _LISTENER):  # The first needs Linux 5.19.
         found: int = libc.syscall(seccomp, _MODE_FILTER, flags, program)
         if found >= 0:
             return found
@@ -53,7 +52,11 @@ def listener(numbers: list[int]) -> int:
 
 
 def hand_over(name: str, made: queue.SimpleQueue[tuple[str, list[int]]]) -> None:
-    """Runs in a thread that is older than the filter. Any other would wait for its own message."""
+    """Send the descriptor to the suite.
+
+    This must run in a thread that is older than the filter. Any other thread would be held in the
+    very call that sends the descriptor.
+    """
     with socket.socket(socket.AF_UNIX) as channel:
         channel.connect(f"\0{name}")
         text, fds = made.get()
@@ -65,12 +68,12 @@ def main(name: str, numbers: str, *command: str) -> None:
     sender = threading.Thread(target=hand_over, args=(name, made), daemon=True)
     sender.start()
     try:
-        made.put(("-", [listener([int(it) for it in numbers.split(",")])]))  # exec closes it
+        made.put(("-", [listener([int(it) for it in numbers.split(",")])]))  # The exec closes it.
     except (OSError, KeyError) as error:
         made.put((str(error), []))
     sender.join()
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and exec would keep that.
-    signal.signal(signal.SIGXFSZ, signal.SIG_IGN)  # a full disk raises no signal, either
+    signal.signal(signal.SIGXFSZ, signal.SIG_IGN)  # A full disk would raise no signal either.
     os.execvp(command[0], command)
 
 

@@ -1,12 +1,12 @@
-"""strace: how a command is started under it, and what its output means.
+"""Builds the command line of strace, and parses its output.
 
-Rules of this file
-  * Nothing here knows what a call does to files; that is `recording`.
-  * Text of the traced program is always in hexadecimal (`-xx`), so that no byte of a path or of a
-    payload can be taken for punctuation. Every line has a time of its own in nanoseconds and every
-    call its duration, so that the outputs of several straces can be merged.
-  * A line that cannot be read is an error (`TraceError`), never skipped.
-  * `--seccomp-bpf` makes a recording much cheaper, but only of a command that strace starts.
+This module does not know what a call does to files. That is the job of `recording`.
+
+strace prints all strings in hexadecimal (`-xx`), so that no byte of a path or a payload can be
+taken for punctuation. It prints the time of each line in nanoseconds and the duration of each call,
+so that the outputs of several straces can be merged. A line that we cannot parse raises
+`TraceError`, because skipping it might hide a change. `--seccomp-bpf` makes a recording much
+faster, but works only for a command that strace itself starts.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from pathlib import Path
 from lychgate_conformance.verdict import NotMeasured
 
 STRING_BYTES_MAX = 64 * 1024 * 1024
-"""Longer strings would be cut; a cut string is an error for a caller that needs its bytes."""
+"""strace truncates longer strings. A caller that needs their bytes then gets a TraceError."""
 
 
 class RecordingError(NotMeasured):
@@ -32,21 +32,21 @@ class RecordingError(NotMeasured):
 
 
 class TraceError(RecordingError):
-    """A line of strace's output that means nothing to us."""
+    """A line of strace's output cannot be parsed."""
 
 
 def strace_path() -> str | None:
-    """Where strace is; None when there is none."""
+    """Return the path of strace, or None if it is not installed."""
     return shutil.which("strace")
 
 
 def options(
     output: Path, calls: Iterable[str], *, quick: bool = True, raw: Sequence[str] = ()
 ) -> list[str]:
-    """The words before `-- COMMAND` or `-p PID`: follow every child, write to `output`.
+    """Return the words before `-- COMMAND` or `-p PID`, which trace all children into `output`.
 
-    `calls` that a machine does not have are left out by strace. `raw` are calls whose data is not
-    wanted.
+    strace leaves out the `calls` that this machine does not have. It does not print the data of the
+    calls in `raw`.
     """
     wanted = ",".join(f"?{name}" for name in calls)
     found = [
@@ -76,29 +76,29 @@ def options(
 
 @dataclass(frozen=True, slots=True)
 class Descriptor:
-    """A descriptor as strace shows it: its number, and what it leads to."""
+    """Holds the number of a descriptor, and the path that strace shows for it."""
 
     number: int
-    path: str  # decoded; empty when strace did not say
+    path: str  # It is decoded, and empty if strace did not show it.
     deleted: bool = False
 
 
 @dataclass(slots=True)
 class Syscall:
-    """One system call of one thread."""
+    """Describes one system call of one thread."""
 
     pid: int
     name: str
     args: tuple[str, ...]
     result: int | None
-    """None when it never returned: its thread was killed within it."""
+    """The result, or None if the thread was killed during the call."""
     error: str
     """The name of the error, empty for success."""
     entered: int  # nanoseconds
     left: int
     line: int
     answer: str = ""
-    """What stands behind the `=`, as it is."""
+    """The text after the `=`, as strace printed it."""
     injected: bool = False
 
     @property
@@ -108,7 +108,7 @@ class Syscall:
 
 @dataclass(frozen=True, slots=True)
 class Gone:
-    """A thread ended."""
+    """Says that a thread has ended."""
 
     pid: int
     how: str
@@ -128,7 +128,7 @@ _UNFINISHED = ("<unfinished ...>", "<detached ...>")
 
 
 def parse(lines: Iterable[str]) -> Iterator[Event]:
-    """The events of one strace's output, a call when it is left. TraceError on strange lines."""
+    """Yield the events of a trace, each call at its end. Raise TraceError for an unknown line."""
     begun: dict[int, tuple[str, str, int, int]] = {}
     for number, line in enumerate(lines, 1):
         line = line.rstrip("\n")
@@ -143,13 +143,13 @@ def parse(lines: Iterable[str]) -> Iterator[Event]:
                 yield _call(pid, *begun_call, now)
             yield Gone(pid, rest.strip("+ "), now, number)
         elif rest.startswith("--- "):
-            continue  # a signal changes no file
+            continue  # A signal changes no file.
         elif (resumed := _RESUMED.fullmatch(rest)) is not None:
             found = begun.pop(pid, None)
             if found is None or found[0] != resumed[1]:
                 raise TraceError(f"line {number}: {resumed[1]} resumes nothing")
             name, text, entered, first = found
-            if resumed[2].startswith(_UNFINISHED):  # a signal came in between
+            if resumed[2].startswith(_UNFINISHED):  # A signal has interrupted it again.
                 begun[pid] = found
                 continue
             yield _call(pid, name, text + resumed[2], entered, first, now)
@@ -167,7 +167,7 @@ def parse(lines: Iterable[str]) -> Iterator[Event]:
 
 
 def _call(pid: int, name: str, text: str, entered: int, line: int, left: int | None) -> Syscall:
-    """The call behind `args) = result <seconds>`, or behind an unfinished `args`."""
+    """Parse `args) = result <seconds>`, or only the `args` of a call that never finished."""
     seconds = _SECONDS.search(text)
     if seconds is not None:
         text = text[: seconds.start()]
@@ -175,7 +175,7 @@ def _call(pid: int, name: str, text: str, entered: int, line: int, left: int | N
         left = entered + duration if left is None else left
     args, end = split_args(text)
     rest = text[end:].strip()
-    answer = rest[1:].strip() if rest.startswith("=") else ""  # else it was never left
+    answer = rest[1:].strip() if rest.startswith("=") else ""  # Without `=` it never returned.
     number, failed = _NUMBER.match(answer), _ERROR.match(answer)
     base = 16 if answer.startswith("0x") else 8 if answer.startswith("0") else 10
     result, error = int(number[0], base) if number else None, failed[1] if failed else ""
@@ -188,9 +188,9 @@ _MARK = re.compile(r'[][{}(),"]')
 
 
 def split_args(text: str) -> tuple[tuple[str, ...], int]:
-    """The arguments in front of the parenthesis that closes the call, and where that ends.
+    """Return the arguments of a call, and the position after its closing parenthesis.
 
-    Quoted strings hold hexadecimal only, so that no quote or bracket in them is text.
+    Quoted strings contain only hexadecimal escapes, so they never contain a quote or a bracket.
     """
     args: list[str] = []
     expected: list[str] = []
@@ -225,39 +225,39 @@ _BASES = re.compile(r'iov_base=("[^"]*"(?:\.\.\.)?|NULL|0x[0-9a-f]+)')
 
 
 def bytes_of(arg: str) -> bytes:
-    """The bytes of a quoted argument. TraceError when it is none, or was cut."""
+    """Return the bytes of a quoted argument. Raise TraceError if it is not a complete string."""
     if len(arg) < 2 or arg[0] != '"' or arg[-1] != '"':
-        raise TraceError(f"no whole string: {arg[:60]}")
+        raise TraceError(f"this is not a complete string: {arg[:60]}")
     try:
         found = _unescaped(arg[1:-1])
     except UnicodeError:
         found = b""
     if len(found) != arg.count("\\x") or len(found) != size_of(arg):
-        raise TraceError(f"no hexadecimal string: {arg[:60]}")
+        raise TraceError(f"this is not a hexadecimal string: {arg[:60]}")
     return found
 
 
 def _unescaped(text: str) -> bytes:
-    r"""`\x2f\x74` as bytes. This codec is 30 times as fast as a regular expression."""
+    r"""Decode text such as `\x2f\x74`. This codec is 30 times as fast as a regular expression."""
     return text.encode("ascii").decode("unicode_escape").encode("latin-1")
 
 
 def size_of(arg: str) -> int:
-    """The number of bytes of a quoted argument."""
+    """Return the number of bytes in a quoted argument."""
     return (len(arg) - 2) // len(r"\x00")
 
 
 def path_of(arg: str) -> str:
-    """A path argument as Python names it."""
+    """Decode a path argument in the way that Python decodes file names."""
     return bytes_of(arg).decode("utf-8", "surrogateescape")
 
 
 @functools.lru_cache(maxsize=1000)
 def descriptor_of(arg: str) -> Descriptor:
-    """A descriptor argument, AT_FDCWD (as -100) included."""
+    """Parse a descriptor argument. AT_FDCWD gets the number -100."""
     match = _FD.fullmatch(arg)
     if match is None:
-        raise TraceError(f"no descriptor: {arg[:60]}")
+        raise TraceError(f"this is not a descriptor: {arg[:60]}")
     number = -100 if match[1] == "AT_FDCWD" else int(match[1])
     where = match[2] or ""
     if "\\x" in where:
@@ -266,18 +266,18 @@ def descriptor_of(arg: str) -> Descriptor:
 
 
 def vectors_of(arg: str) -> bytes:
-    """The bytes of an array of vectors, joined."""
+    """Return the joined bytes of an array of I/O vectors."""
     return b"".join(bytes_of(text) for text in _BASES.findall(arg))
 
 
 def data_of(call: Syscall) -> bytes:
-    """The bytes that a write of any kind was given."""
+    """Return the bytes that a write of any kind was given."""
     return vectors_of(call.args[1]) if "writev" in call.name else bytes_of(call.args[1])
 
 
 def number_of(arg: str) -> int:
-    """A numeric argument; TraceError when it is none."""
+    """Parse a numeric argument. Raise TraceError if it is not a number."""
     try:
         return int(arg.split(" ")[0], 0)
     except ValueError:
-        raise TraceError(f"no number: {arg[:60]}") from None
+        raise TraceError(f"this is not a number: {arg[:60]}") from None

@@ -1,10 +1,8 @@
-"""Adapters under strace: started, asked, ended, and their output handed over as a recording.
+"""Runs an adapter under strace, and returns its trace.
 
-Rules of this file
-  * One strace per adapter: the recordings of several are merged by time, which is one clock. A call
-    begins, as strace notes it, after everything that its process could know of has begun.
-  * The adapter is the one that any other level runs, by the same command; strace stands in front.
-  * An adapter's working directory is that of the suite.
+Each adapter gets its own strace. Their traces can be merged by time, because all use one clock, and
+strace notes the start of a call after the start of everything that its process could know about.
+The adapter runs with the same command as on any other level, in the suite's working directory.
 """
 
 from __future__ import annotations
@@ -23,10 +21,13 @@ from lychgate_conformance.verdict import NotMeasured
 
 
 def need_strace() -> None:
-    """NotMeasured when no process can be traced here."""
+    """Raise NotMeasured unless strace is installed and can trace a process here."""
     path = strace.strace_path()
     if path is None:
-        raise NotMeasured("strace is not installed (on Debian: sudo apt-get install strace)")
+        raise NotMeasured(
+            "strace is not installed, so power cuts cannot be tested. Install it, for example with "
+            "`apt install strace`. It runs only on Linux."
+        )
     tried = subprocess.run(
         [path, "-qq", "-e", "trace=none", "-o", os.devnull, "true"], capture_output=True, text=True
     )
@@ -35,17 +36,17 @@ def need_strace() -> None:
 
 
 class Traced:
-    """One adapter under strace."""
+    """Holds one adapter that runs under strace."""
 
     def __init__(self, target: Target, output: Path, prefix: Sequence[str] = ()) -> None:
-        """`prefix` are words in front of strace's own."""
+        """Start the adapter. The words of `prefix` are put in front of strace's command."""
         self.output = output
         options = strace.options(output, RECORDED, raw=RAW)
         words = [*prefix, *options, "--"]
         self.host = target.new_process(words)
-        self.stdout = self.host.output  # strace's own descriptor 1 is soon another one
+        self.stdout = self.host.output  # We read it now, because strace soon replaces its stdout.
 
     def finish(self, limit_s: float) -> list[Event]:
-        """Let it end by itself; the events of its whole life."""
+        """Let the adapter exit, and return all its events."""
         self.host.exit(limit_s)
         return read_trace(self.output)

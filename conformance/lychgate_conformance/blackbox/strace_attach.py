@@ -1,4 +1,4 @@
-"""strace on a process that runs already, so that its start is not traced."""
+"""Attaches strace to a running process, so that the start-up of the process is not traced."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from lychgate_conformance.verdict import NotMeasured
 
 
 class Attached:
-    """strace on a process that runs already."""
+    """Holds an strace that is attached to a running process and its descendants."""
 
     def __init__(self, pid: int, output: Path, calls: Sequence[str]) -> None:
         self.output = output
         words = strace.options(output, calls, quick=False)
-        words.remove("-q")  # it says when it is attached
+        words.remove("-q")  # We wait for the message that says that strace is attached.
         found = family(pid)
         words += [f"--attach={it}" for it in found]
         self._process = subprocess.Popen(
@@ -31,13 +31,13 @@ class Attached:
                 raise NotMeasured(f"strace cannot attach to a running process: {said.strip()}")
 
     def let_go(self) -> None:
-        """Detach: what is traced goes on alone. Its trace is whole when this returns."""
+        """Detach, and let the process go on alone. The trace is complete when this returns."""
         if self._process.poll() is None:
             self._process.terminate()
         self.end()
 
     def end(self) -> None:
-        """Wait for its end, which is that of what it traces; let go of what still lives."""
+        """Wait until strace ends with its process. Detach if that takes more than five seconds."""
         assert self._process.stderr is not None
         if self._process.stderr.closed:
             return
@@ -50,13 +50,13 @@ class Attached:
 
 
 def family(pid: int) -> list[int]:
-    """A process and whatever it has started that still runs."""
+    """Return a process and all its descendants that still run."""
     found = [pid]
     for one in found:
         try:
             tasks = os.listdir(f"/proc/{one}/task")
             texts = [Path(f"/proc/{one}/task/{it}/children").read_text("ascii") for it in tasks]
-        except OSError:  # it has ended, or this kernel does not tell
+        except OSError:  # The process has ended, or this kernel does not list children.
             continue
         found += [int(word) for text in texts for word in text.split()]
     return found

@@ -1,7 +1,8 @@
-"""A worker is killed within a call, another one goes on, and then the host crashes (D32, D19).
+"""Kills a worker during a call, lets another worker go on, and then crashes the host.
 
-What the first left in the cache is there for the second, and need not be on the disk: the name of a
-renamed file, say, under which the second then makes its own bytes durable.
+The second worker sees what the first left in the cache, although that may not be on the disk. For
+example, it may fsync its own bytes in a file whose rename is not yet durable. A power cut then
+loses those bytes (D32, D19).
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ def crashes_after_kills(
 
 
 def last_places(recorded: Recorded, base: str) -> list[Strike]:
-    """A kill at each call of the last word that changed something."""
+    """Return a kill for each call of the last word that changed a file."""
     answered = recorded.history.answered
     counts: Counter[str] = Counter()
     numbers: dict[tuple[int, int], int] = {}
@@ -63,7 +64,7 @@ def last_places(recorded: Recorded, base: str) -> list[Strike]:
 
 
 def _succeed(explorer: Explorer, before: Script, after: Script, place: Strike) -> Recorded | None:
-    """The recording of a kill and of what came after it; None when the kill did not happen."""
+    """Record a kill and the work of the next worker. Return None if the kill did not happen."""
     world = explorer.world()
     answered: list[Answered] = []
     output = world.with_suffix(".first")
@@ -72,7 +73,7 @@ def _succeed(explorer: Explorer, before: Script, after: Script, place: Strike) -
     stdout = first.output
     second = Traced(explorer.target, world.with_suffix(".second"))
     try:
-        first.ask({"do": "memory"}, explorer.left())  # it has started
+        first.ask({"do": "memory"}, explorer.left())  # Its reply shows that it has started.
         attached = Attached(first.pid, output, RECORDED)
         injector.arm(explorer.base, [place])
         for number, word in enumerate(before.words):

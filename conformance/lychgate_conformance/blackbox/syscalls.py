@@ -1,13 +1,13 @@
-"""The calls at which a worker is stopped: their numbers, and which arguments name a file.
+"""Lists the calls at which a worker can be paused: their numbers, and which arguments name a file.
 
-strace knows the names of calls; a tracer of our own needs their numbers, which are those of
-the machine. Two tables cover what the suite runs on: x86-64, and the generic one of Linux that
-64-bit ARM and RISC-V have. On any other machine level 5 is NOT MEASURED.
+strace knows calls by name, but our own tracer needs their numbers, which depend on the machine. The
+table covers x86-64, and the generic numbers that Linux uses on 64-bit ARM and RISC-V. On any other
+machine, level 5 is NOT MEASURED.
 
-A call counts when one of its files is below the directory of the stores. Reads and looks count as
-well as writes: what another worker changes between two of them is what level 5 is about. Calls on
-a descriptor that change nothing shared (`lseek`, `F_GETFD`) do not. Where the store lies behind a
-connection, the calls of `ON_CONNECTIONS` count, on any stream socket whose peer has a name.
+A call counts if one of its files is below the directory of the stores. Calls that only read count
+too, because level 5 tests what another worker may change between two of them. Calls that concern
+only the descriptor (`lseek`, `F_GETFD`) do not count. If the store lies behind a connection, the
+calls of `ON_CONNECTIONS` count, on any stream socket whose peer has a name.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from __future__ import annotations
 import platform
 
 Files = tuple[tuple[int | None, int | None], ...]
-"""For each file of a call: the arguments of its descriptor (or directory) and of its path."""
+"""Gives for each file of a call the positions of its descriptor and of its path argument."""
 
 _FD: Files = ((0, None),)
 _PATH: Files = ((None, 0),)
@@ -24,7 +24,7 @@ _TWO_FDS: Files = ((0, None), (1, None))
 _TWO_PATHS: Files = ((None, 0), (None, 1))
 _TWO_ATS: Files = ((0, 1), (2, 3))
 
-# name: files, number on x86-64, number in the generic table (None: the call is not there)
+# Each call has its files, its number on x86-64, and its generic number if it exists there.
 _TABLE: dict[str, tuple[Files, int, int | None]] = {
     "read": (_FD, 0, 63),
     "write": (_FD, 1, 64),
@@ -95,18 +95,18 @@ _ALSO_FAILING: dict[str, tuple[Files, int, int | None]] = {
     "syncfs": (_FD, 306, 267),
     "socket": ((), 41, 198),
 }
-"""More calls that level 4 makes fail, at which nobody is stopped."""
+"""Level 4 also makes these calls fail, but no worker is paused at them."""
 
 SENDS = frozenset(("write", "writev", "sendto", "sendmsg", "sendmmsg"))
 RECEIVES = frozenset(("read", "readv", "recvfrom", "recvmsg", "recvmmsg"))
 ON_CONNECTIONS = SENDS | RECEIVES | {"connect", "shutdown", "close"}
-"""What a client of a server does on its connection. Waiting for one (`poll`) is not among them."""
+"""A client makes these calls on its connection. `poll` is left out, because it only waits."""
 
 _GENERIC = ("aarch64", "riscv64")
 
 
 def numbers(machine: str = "", *, failing: bool = False) -> dict[int, tuple[str, Files]]:
-    """Number: name and files of the calls that count here; empty on a machine that is not known."""
+    """Map the number of each call to its name and files. An unknown machine has no calls."""
     machine = machine or platform.machine()
     table = {**_TABLE, **_ALSO_FAILING} if failing else _TABLE
     if machine == "x86_64":
@@ -121,5 +121,5 @@ def numbers(machine: str = "", *, failing: bool = False) -> dict[int, tuple[str,
 
 
 def files_of(name: str) -> Files:
-    """Which arguments of a call name its files."""
+    """Return which arguments of a call name its files."""
     return (_TABLE.get(name.replace("mknod", "mkdir")) or _ALSO_FAILING[name])[0]

@@ -1,9 +1,11 @@
-"""Samples of crash states where there are too many, and the states after the end of a process.
+"""Samples the crash states when there are too many, and lists the states that a kill leaves.
 
-A bounded set holds: every prefix of the log, everything but one or two micro-ops, nothing but one
-or two micro-ops, the torn lengths of each file's last write over both extremes, and a seeded
-sample. It is always marked PARTIAL. What the model orders is kept: ops whose needs are missing are
-left out as well, and bytes that a chosen size needs are put in.
+A sample contains every prefix of the log, everything but one or two micro-ops, and nothing but one
+or two micro-ops. It also contains each torn length of each file's last write, once with all other
+changes and once with none, and a seeded random selection. A sample is always marked PARTIAL.
+
+Every state respects the order of the file-system model: a micro-op is left out if one that it needs
+is missing, and the bytes that a chosen size needs are put in.
 """
 
 from __future__ import annotations
@@ -28,11 +30,11 @@ from lychgate_conformance.crash.state_sets import (
 )
 
 Item = int | tuple[UnitKey, int]
-"""A metadata op by its position, or a version of a unit."""
+"""An item is the position of a metadata op, or a version of a unit."""
 
 
 def kill_set(disk: Recorder, end: int, state: OrderedState, model: Model) -> CrashStates:
-    """A process died: everything it did is there, and any prefix of the write in flight."""
+    """Return the states after a kill: all calls, and any prefix of the write that is under way."""
     families = [_everything(disk, state, model)]
     if end:
         families += _torn(families[0], disk, disk.writes.get(disk.log[end - 1].call))
@@ -42,7 +44,7 @@ def kill_set(disk: Recorder, end: int, state: OrderedState, model: Model) -> Cra
 def bounded_set(
     disk: Recorder, state: OrderedState, model: Model, limits: SetLimits
 ) -> CrashStates:
-    """So much of a set as fits into the limits; marked PARTIAL."""
+    """Return a sample of the crash states that fits into the limits, marked PARTIAL."""
     items = _items(state)
     families: dict[object, Family] = {}
     tried = 0
@@ -67,7 +69,7 @@ def bounded_set(
 
 
 def _items(state: OrderedState) -> list[Item]:
-    """What may be there or not, in issue order."""
+    """Return what a crash may keep or lose, in the order in which it was issued."""
     found: list[tuple[int, Item]] = [
         (op.index, position)
         for position, op in enumerate(state.meta)
@@ -103,7 +105,7 @@ def _selections(items: list[Item], limits: SetLimits) -> Iterator[Iterable[Item]
 def _build(
     disk: Recorder, state: OrderedState, model: Model, included: Iterable[Item]
 ) -> Family | None:
-    """The family of one selection, made legal; None when it cannot be."""
+    """Adjust a selection to the model and return its family, or None if that is impossible."""
     chosen = set(state.forced)
     counts: Counts = dict(state.floor)
     for item in included:
@@ -159,7 +161,7 @@ def _last_writes(disk: Recorder, state: OrderedState) -> Iterator[WriteCall]:
 
 
 def _torn(family: Family, disk: Recorder, write: WriteCall | None) -> list[Family]:
-    """The family with every prefix of one write in the place of the whole write."""
+    """Return the families in which each prefix of one write replaces the whole write."""
     if write is None:
         return []
     found: list[Family] = []

@@ -1,13 +1,11 @@
-"""Every crash state that a crash may leave after the first `upto` micro-ops of a recorded run.
+"""Lists every state that a crash may leave after the first `upto` micro-ops of a recorded run.
 
-Rules of this file
-  * Nothing is cut silently. Where a set would be larger than `states_max`, it is replaced by
-    all prefixes, all 1- and 2-omissions, all 1- and 2-inclusions and a seeded sample (`bounded`),
-    and `partial` says so. `choices` counts the legal choices before deduplication.
-  * With a torn last write in several files that are read together, `torn_files_max` of them
-    are torn at a time, and `partial` says so.
-  * A file's states are remembered by what they are made of, so that runs that differ elsewhere
-    share them.
+If states are left out, `CrashStates.partial` says so. For example, a set that is larger than
+`states_max` is replaced by a sample (see `bounded`). And if several files that are read together
+may have a torn last write, only `torn_files_max` of them are torn at a time.
+
+The states of a file are cached by the changes that produce them, so that runs which differ only in
+other files share that work.
 """
 
 from __future__ import annotations
@@ -54,22 +52,22 @@ from lychgate_conformance.crash.state_sets import (
 def crash_states_after(
     disk: Recorder, model: Model, upto: int | None = None, limits: SetLimits = SetLimits()
 ) -> CrashStates:
-    """The crash states of a crash after `upto` micro-ops (all of them when None)."""
+    """Return the states of a crash after `upto` micro-ops, or after all if `upto` is None."""
     return Enumerator(model, limits).at(disk, upto)
 
 
 @dataclass(slots=True)
 class FreeState:
-    """A log read without order: what is forced and what is pending, per inode and directory."""
+    """Holds what is durable and what is pending for each inode, when nothing is ordered."""
 
     files: dict[int, FileState] = field(default_factory=dict)
     dirs: dict[int, DirState] = field(default_factory=dict)
 
 
 class Enumerator:
-    """One model and its limits; remembers the states of files across runs.
+    """Lists crash states under one file-system model, and caches the states of files across runs.
 
-    `part_of` says which files are read together: torn writes and sizes are counted per part.
+    `part_of` says which files are read together. The limits apply to each such part separately.
     """
 
     def __init__(
@@ -84,7 +82,7 @@ class Enumerator:
         self._variants: dict[tuple[object, ...], Variants] = {}
 
     def at(self, disk: Recorder, upto: int | None = None) -> CrashStates:
-        """The crash states of a crash after `upto` micro-ops."""
+        """Return the states of a crash after `upto` micro-ops."""
         end = len(disk.log) if upto is None else upto
         order = self.model.order
         if order is Order.ALL:
@@ -99,7 +97,7 @@ class Enumerator:
     # --- the free order -----------------------------------------------------------------------
 
     def unordered(self, disk: Recorder, upto: int) -> CrashStates | None:
-        """All crash states of a crash after `upto` micro-ops; None when they are too many."""
+        """Return all states of a crash after `upto` micro-ops, or None if there are too many."""
         state = read_free(disk, upto, self.model)
         limit = self.limits.states_max
         bindings: dict[int, list[dict[str, int]]] = {}
@@ -136,7 +134,7 @@ class Enumerator:
     def _torn_families(
         self, disk: Recorder, tree: Tree, found: dict[int, Variants], partial: set[str]
     ) -> Iterator[Family]:
-        """The tree with no file torn, then with one of them, and so on up to the limit."""
+        """Yield the tree with no file torn, then with one file torn, and so on up to the limit."""
         slots: dict[int, Slot] = {}
         torn: dict[int, dict[int, Slot]] = {}
         for path, inode in tree:
@@ -153,7 +151,7 @@ class Enumerator:
         for files in torn.values():
             most = min(len(files), self.limits.torn_files_max)
             if most < len(files):
-                partial.add(f"torn writes in {most} file(s) at a time")
+                partial.add(f"torn writes in {most} {'file' if most == 1 else 'files'} at a time")
             choices.append(
                 [
                     {inode: files[inode] for inode in chosen}
@@ -169,7 +167,7 @@ class Enumerator:
 
 
 def read_free(disk: Recorder, upto: int, model: Model) -> FreeState:
-    """What is forced and what is pending after the first `upto` micro-ops, without any order."""
+    """Return what is durable and what is pending after `upto` micro-ops, without any order."""
     state = FreeState()
     for number, node in disk.nodes.items():
         if node.kind is OpKind.FILE:

@@ -1,13 +1,13 @@
-"""Per inode: what is durable, what is pending, and every state in which a crash may leave it.
+"""Tracks what is durable and pending for one inode, and lists the states that a crash may leave.
 
-This file is the free order (`portable`, `posix-min`): every unit takes any version that was issued
-since it was forced, the size takes any value that was set since, names take any binding that a
-subset of the pending directory ops leaves. `ordered.py` restricts the same states for models that
-order things.
+This module serves the file-system models that order nothing (`portable`, `posix-min`). Each unit
+may have any version that was written since its last sync, and the size may have any value that was
+set since then. A directory may have any subset of its pending changes. `ordered.py` restricts
+these states for the models that order changes.
 
-    raw     what stands in a file's blocks, beyond its end too
-    shown   `raw` cut at the size, or filled up to it
-    hidden  `raw` beyond the size: invisible until a later size exposes it
+    raw     is the content of a file's blocks, including what lies beyond its end
+    shown   is `raw`, cut off at the size or filled up to it
+    hidden  is the part of `raw` beyond the size, which a larger size would expose
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from lychgate_conformance.crash.state import Content
 
 @dataclass(slots=True)
 class FileState:
-    """One file: what is forced (`base`, overlaid by `units`; `size`) and what is pending."""
+    """Holds what is durable in one file (`units` over `base`, and `size`), and what is pending."""
 
     base: bytes
     size: int
@@ -43,7 +43,7 @@ class FileState:
     last_write: WriteCall | None = None
 
     def force(self) -> None:
-        """All that is pending becomes durable."""
+        """Make everything durable that is pending."""
         for op in self.pending:
             if isinstance(op, UnitWrite):
                 self.units[op.unit] = op.data
@@ -53,7 +53,7 @@ class FileState:
         self.last_write = None
 
     def force_span(self, sync: Sync, unit: int) -> None:
-        """What a sync of some bytes covers becomes durable, with the sizes that came before."""
+        """Make durable what a sync of some bytes covers, and all sizes that came before."""
         covered = [op for op in self.pending if sync.covers(op, unit)]
         last = max((op.index for op in covered if isinstance(op, SizeSet)), default=-1)
         forced = {op.index for op in covered}
@@ -64,7 +64,7 @@ class FileState:
         self.pending = rest
 
     def lose(self, units: frozenset[int]) -> None:
-        """The pending versions of these units are never written."""
+        """Discard the pending versions of these units, as a failed sync does."""
         self.pending = [
             op for op in self.pending if isinstance(op, SizeSet) or op.unit not in units
         ]
@@ -72,12 +72,12 @@ class FileState:
             self.last_write = None
 
     def revert(self) -> None:
-        """Nothing that is pending is ever written."""
+        """Discard everything that is pending."""
         self.pending = []
         self.last_write = None
 
     def key(self) -> tuple[object, ...]:
-        """Equal for equal sets of states, in any run."""
+        """Return a key that is equal, in any run, for files that have the same crash states."""
         write = self.last_write
         return (
             self.base,
@@ -91,16 +91,17 @@ class FileState:
         )
 
     def floor(self, number: int, unit: int) -> bytes:
-        """The forced content of a unit."""
+        """Return the durable content of a unit."""
         found = self.units.get(number)
         return self.base[number * unit : (number + 1) * unit] if found is None else found
 
 
 @dataclass(slots=True)
 class Variants:
-    """The states of one file, each with what it hides; how many choices led to them; what was cut.
+    """Maps each state of one file to the bytes that it hides beyond its end.
 
-    `torn` are those that only a torn last write gives, `whole` all others.
+    `torn` holds the states that only a torn last write gives, and `whole` all others. `choices`
+    counts the choices that led to them, and `partial` says what was left out.
     """
 
     whole: dict[Content, bytes]
@@ -109,7 +110,7 @@ class Variants:
     partial: str = ""
 
     def add(self, raw: bytes, sizes: Iterable[int], fill: bytes, torn: bool) -> None:
-        """Every size over one `raw`. Of several hidden tails the last one is kept."""
+        """Add `raw` at each size. If equal states hide different bytes, keep the last of them."""
         whole, length = self.whole, len(raw)
         into = self.torn if torn else whole
         for size in sizes:
@@ -125,21 +126,21 @@ class Variants:
 
 
 def filling(fill: bytes, start: int, end: int) -> bytes:
-    """The bytes of a fill pattern between two offsets."""
+    """Return the bytes of a fill pattern between two offsets."""
     if len(fill) == 1:
         return fill * (end - start)
     return (fill * (end // len(fill) + 1))[start:end]
 
 
 def assemble(state: FileState, chosen: dict[int, bytes], unit: int, fill: bytes = NUL) -> bytes:
-    """`raw` from the chosen units over the forced ones."""
+    """Return `raw`, built from the chosen units over the durable ones."""
     if len(state.base) <= unit and set(chosen) | set(state.units) <= {0}:
         return chosen[0] if 0 in chosen else state.floor(0, unit)
     return joined(state.base, state.units | chosen, len(state.base), unit, fill)
 
 
 def joined(base: bytes, units: dict[int, bytes], size: int, unit: int, fill: bytes) -> bytes:
-    """These units over those of `base`, at least all that `size` bytes take; gaps are filled."""
+    """Lay these units over `base`, for at least `size` bytes, and fill the gaps."""
     last = max([-(-size // unit) - 1, *units])
     parts = []
     for number in range(last + 1):
@@ -151,7 +152,7 @@ def joined(base: bytes, units: dict[int, bytes], size: int, unit: int, fill: byt
 
 
 def free_variants(state: FileState, unit: int, model: Model, torn_max: int) -> Variants:
-    """Every state of a file when nothing orders its micro-ops."""
+    """Return every state of a file when nothing orders its micro-ops."""
     found = Variants({}, {})
 
     def add_all(versions: dict[int, list[bytes]], sizes: list[int], torn: bool) -> None:
@@ -174,7 +175,7 @@ def free_variants(state: FileState, unit: int, model: Model, torn_max: int) -> V
 
 
 def count_free(state: FileState, unit: int, model: Model) -> int:
-    """About how many states `free_variants` would build, without building any."""
+    """Estimate how many states `free_variants` would build, without building any."""
     versions, sizes = _versions_and_sizes(state, unit)
     total = len(sizes)
     if model.torn_prefixes and state.last_write is not None:
@@ -194,7 +195,7 @@ def _versions_and_sizes(state: FileState, unit: int) -> tuple[dict[int, list[byt
             sizes.add(op.size)
             if op.growth is Growth.CUT:
                 sizes.update(_slices(op, unit))
-    if max(sizes) > state.size:  # a growth may expose what the last unit hides, or zeros
+    if max(sizes) > state.size:  # Growth may expose what the last unit hides, or zeros.
         number = state.size // unit
         if number not in versions and len(state.floor(number, unit)) > state.size % unit:
             versions[number] = _floor_choices(state, number, unit)
@@ -202,14 +203,14 @@ def _versions_and_sizes(state: FileState, unit: int) -> tuple[dict[int, list[byt
 
 
 def _floor_choices(state: FileState, number: int, unit: int) -> dict[bytes, None]:
-    """The forced content, and the same without what is hidden beyond the forced size."""
+    """Return the durable content of a unit, with and without what it hides beyond the size."""
     content = state.floor(number, unit)
     kept = max(0, min(len(content), state.size - number * unit))
     return dict.fromkeys((content, content[:kept]))
 
 
 def _slices(op: SizeSet, unit: int) -> Iterator[int]:
-    """Lengths at which a truncation may stop: thirds, and the unit edges between."""
+    """Yield the sizes at which a truncation may stop: its thirds, and the edges of units."""
     span = op.before - op.size
     yield op.before - span // 3
     yield op.before - 2 * span // 3
@@ -218,7 +219,7 @@ def _slices(op: SizeSet, unit: int) -> Iterator[int]:
 
 
 def _sample(lengths: range, limit: int, found: Variants, write: WriteCall) -> list[int]:
-    """The sizes of torn growths: all of them, or so many spread evenly and then PARTIAL."""
+    """Return the sizes of a torn append. Of more than `limit`, take an even sample and say so."""
     if len(lengths) > limit:
         found.partial = f"{limit} of {len(lengths)} torn lengths"
         step = len(lengths) / limit
@@ -230,8 +231,11 @@ def _sample(lengths: range, limit: int, found: Variants, write: WriteCall) -> li
 def _torn_overwrites(
     write: WriteCall, versions: dict[int, list[bytes]], unit: int, limit: int, found: Variants
 ) -> Iterator[dict[int, list[bytes]]]:
-    """For every prefix inside what the write replaced: the units before it new, its own unit torn,
-    those behind it any."""
+    """Yield the versions that each unit may have, for each point at which an overwrite is torn.
+
+    The units before that point are new, the unit that contains it is torn, and the later units may
+    have any version.
+    """
     lengths: Iterable[int] = range(1, min(len(write.old) + 1, len(write.data)))
     count = min(len(write.old) + 1, len(write.data)) - 1
     if count > limit:
@@ -241,7 +245,7 @@ def _torn_overwrites(
         end = write.offset + length
         number = (end - 1) // unit
         if number not in versions:
-            continue  # lost with a failed sync
+            continue  # A failed sync has discarded this unit.
         choices = dict(versions)
         for whole in range(write.offset // unit, number):
             choices[whole] = [versions[whole][-1]]
@@ -249,7 +253,7 @@ def _torn_overwrites(
         start = end - number * unit
         rest = write.old[length : length + unit - start]
         torn[start : start + len(rest)] = rest
-        if write.offset + len(write.data) > write.before:  # the torn write has not grown the file
+        if write.offset + len(write.data) > write.before:  # The torn write has not grown the file.
             del torn[max(0, write.before - number * unit) :]
         choices[number] = [bytes(torn)]
         yield choices
@@ -260,25 +264,25 @@ def _torn_overwrites(
 
 @dataclass(slots=True)
 class DirState:
-    """One directory: the forced entries and the pending ops on them."""
+    """Holds the durable entries of one directory, and the pending changes to them."""
 
     entries: dict[str, int]
     pending: list[EntryOp] = field(default_factory=list)
 
     def force(self, parent: int, model: Model) -> None:
-        """All that is pending becomes durable."""
+        """Make everything durable that is pending."""
         for op in self.pending:
             for step in entry_steps(op, parent, model):
                 apply_entry(step, parent, self.entries)
         self.pending = []
 
     def lose(self, names: frozenset[str]) -> None:
-        """The pending ops on these names are never written."""
+        """Discard the pending changes to these names, as a failed sync does."""
         self.pending = [op for op in self.pending if not names_of(op) & names]
 
 
 def names_of(op: EntryOp) -> frozenset[str]:
-    """The names that an op binds or frees."""
+    """Return the names that an op adds or removes."""
     return frozenset((op.name, op.to_name)) if isinstance(op, Rename) else frozenset((op.name,))
 
 
@@ -299,7 +303,7 @@ def apply_entry(op: EntryOp, parent: int, entries: dict[str, int]) -> None:
 
 
 def entry_steps(op: EntryOp, parent: int, model: Model) -> list[EntryOp]:
-    """The independent steps of one op inside one directory, under a model."""
+    """Split an op into the steps that a crash may keep or lose separately in one directory."""
     if not isinstance(op, Rename) or op.exchanges:
         return [op]
     if op.parent == op.to_parent and model.atomic_rename:
@@ -317,7 +321,7 @@ def entry_steps(op: EntryOp, parent: int, model: Model) -> list[EntryOp]:
 
 
 def free_bindings(state: DirState, parent: int, model: Model) -> tuple[list[dict[str, int]], int]:
-    """Every outcome of a subset of the pending ops, and the number of subsets."""
+    """Return the entries that each subset of the pending ops leaves, and the number of subsets."""
     outcomes = {frozenset(state.entries.items()): dict(state.entries)}
     subsets = 1
     for op in state.pending:

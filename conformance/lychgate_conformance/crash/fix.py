@@ -27,7 +27,7 @@ _ROUNDS_MAX = 4
 
 @dataclass(frozen=True, slots=True)
 class Blame:
-    """A bad state that loses as little as possible, at a moment just after a good one.
+    """Holds a bad state that loses as little as possible, at a moment just after a good one.
 
     `sync` rules it out. It is None if no sync helps, because the state loses nothing or only a
     part of the call that is under way.
@@ -39,7 +39,7 @@ class Blame:
 
 @dataclass(frozen=True, slots=True)
 class Fix:
-    """The syncs that a run lacks. `left` is a bad state that remains with all of them."""
+    """Holds the syncs that a run lacks. `left` is a bad state that remains with all of them."""
 
     syncs: tuple[Missing, ...]
     left: Cut | None
@@ -108,7 +108,7 @@ def within(timeline: Timeline, cut: Cut, at: int) -> Cut:
 def _least_lost(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Cut:
     """Give files and directories back what they have lost, as long as the state stays bad.
 
-    Whole halves are tried first, so that a thousand files need only a few questions.
+    Whole halves are tried first, so that a thousand files need only a few calls of `is_bad`.
     """
     todo = [list(_lost_by_sync(timeline, cut).values())]
     while todo:
@@ -129,7 +129,7 @@ def suggest(
 ) -> Fix:
     """Return syncs with which none of these bad states, nor what remains of them, is bad.
 
-    That is no proof for other states. `prove` gives one.
+    Other states may still be bad. `prove` searches for those.
     """
     syncs: list[Missing] = []
     fixed = timeline

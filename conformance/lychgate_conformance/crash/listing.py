@@ -1,4 +1,4 @@
-"""Lists the crash states of a whole run, the most telling ones first.
+"""Lists the crash states of a whole run, the most revealing ones first.
 
 A run has far more crash states than anybody can try, but almost every bug shows in a simple one.
 So the states come in stages, and each stage goes through the whole run before the next begins.
@@ -63,7 +63,7 @@ class Coverage:
 
 
 class Listing:
-    """The distinct crash states of a run, as pairs of a cut and its files.
+    """Yields the distinct crash states of a run, as pairs of a cut and its files.
 
     It gives at most `most` states. With `every_moment`, the first two stages are complete in any
     case, and `most` limits only the others. Equal files count as two states if the program had
@@ -113,8 +113,11 @@ class Listing:
 
 
 def moments_of(timeline: Timeline) -> list[int]:
-    """Return the moments at which one of a timeline's changes is made, or becomes durable, and the
-    first report after each of these. Other moments have the same crash states."""
+    """Return the moments at which the crash states of a timeline change.
+
+    These are the moments at which one of its changes is made or becomes durable, and the first
+    report after each of them.
+    """
     replay, last = timeline.replay, timeline.replay.moments[-1]
     found = {0, last, *map(replay.end_of, timeline.numbers)}
     found |= {at for at in timeline.settled_at.values() if at < last}
@@ -149,8 +152,10 @@ class Identities:
 
 
 class Cuts:
-    """Every cut at some moments, stage by stage. Cuts may repeat, and the last stage of a large
-    run never ends, so the caller needs a budget."""
+    """Yields every cut at the given moments, stage by stage.
+
+    Cuts may repeat, and the last stage of a large run never ends, so the caller needs a budget.
+    """
 
     def __init__(self, timeline: Timeline, moments: Sequence[int], seed: int = 0) -> None:
         self._timeline, self._replay = timeline, timeline.replay
@@ -180,9 +185,10 @@ class Cuts:
         return (self._timeline.losing(at, ()) for at in self._shuffled(self._moments))
 
     def _durable(self) -> Iterator[Cut]:
-        """What is durable stays the same until a sync, so only one moment of each stretch counts.
+        """Yield the cuts that keep only what is durable.
 
-        A sweep finds the pending changes of all these moments, without a search for each.
+        That stays the same until the next sync, so one moment of each such stretch is enough. One
+        sweep finds the pending changes of all these moments, without a search for each.
         """
         timeline = self._timeline
         settles = set(self._before_syncs_and_reports())
@@ -211,9 +217,11 @@ class Cuts:
         return found + self._moments[-1:]
 
     def _one_lost(self) -> Iterator[Cut]:
-        """Leave out each call, and then each page. A loss shows most often at the last moment at
-        which it is possible, but a later call may hide it. So it is also tried 0, 1, 2, 4, …
-        moments after the call."""
+        """Leave out each call, and then each page.
+
+        A loss shows most often at the last moment at which it is possible, but a later call may
+        hide it. So it is also tried 0, 1, 2, 4, … moments after the call.
+        """
         changes = self._replay.changes
         parts = list(self._calls)
         for numbers in self._calls:

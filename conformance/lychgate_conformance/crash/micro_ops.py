@@ -1,19 +1,19 @@
-"""Micro-ops: what a run did to a disk, in the smallest pieces that a crash can keep or lose.
+"""Records what a run did to a disk as micro-ops, the smallest pieces that a crash can keep or lose.
 
-Rules of this file
-  * A `Recorder` is fed abstract calls that succeeded: inodes, names, bytes. It keeps the volatile
-    state (what every process sees) and a log of micro-ops (what a crash may keep). It knows
-    nothing of paths, descriptors, errors or the `Fs` port, so that a recording of a foreign
-    program feeds it as well as the simulator does.
-  * Every micro-op has an index in issue order. A call emits its bytes before its size.
-  * A write gives one `UnitWrite` per unit it touches, with the whole content of that unit: a later
-    version supersedes the earlier ones (the page cache writes pages, not calls).
-  * Growth is split at the end of the last block that the file has: inside it (`GROW_IN`) and into
-    new blocks (`GROW_NEW`). A shrinking truncation zeroes the tail of the last kept unit and frees
-    the units behind it (`zeroing`, `freed`), then sets the size.
-  * A sync that succeeded is a `Sync`; which micro-ops it forces is a matter of the model. One that
-    failed is a `SyncFailed` with the units it lost: they reach no crash state until they are
-    rewritten.
+A `Recorder` is told about the calls that succeeded, in terms of inodes, names and bytes. It keeps
+the volatile state, which every process sees, and a log of micro-ops in the order of their issue. It
+knows nothing about paths, descriptors or errors, so that both the simulator and the recording of
+any program can feed it.
+
+A unit is what the device writes atomically, which is normally one page. A write gives one
+`UnitWrite` for each unit that it touches, with the whole content of that unit, because the page
+cache writes pages and not calls. The new size follows the bytes. Growth inside the last block
+(`Growth.IN`) is separate from growth into new blocks (`Growth.NEW`). A truncation that shrinks a
+file zeroes the tail of the last unit that stays, frees the later units, and then sets the size.
+
+A successful sync is a `Sync`, and the file-system model decides which micro-ops it makes durable. A
+failed sync is a `SyncFailed`. The units that it lost appear in no crash state until they are
+written again.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ import enum
 from dataclasses import dataclass, field
 
 BLOCK_BYTES = 4096
-"""The block of the modelled file systems: where growth inside and into new blocks part."""
+"""The modelled file systems allocate space in blocks of this size."""
 
 
 class OpKind(enum.Enum):
-    """What an inode is."""
+    """Names the kinds of inode."""
 
     FILE = "file"
     DIR = "dir"
@@ -34,16 +34,16 @@ class OpKind(enum.Enum):
 
 
 class Growth(enum.Enum):
-    """How a size came to be."""
+    """Says how a file got its new size."""
 
-    IN = "in"  # inside the last block
-    NEW = "new"  # into new blocks
-    CUT = "cut"  # a truncation to a smaller or the same size
-    STRETCH = "stretch"  # a truncation to a larger size: no bytes were written
+    IN = "in"  # A write grew the file inside its last block.
+    NEW = "new"  # A write grew the file into new blocks.
+    CUT = "cut"  # A truncation set a smaller size, or the same.
+    STRETCH = "stretch"  # A truncation set a larger size, without writing any bytes.
 
 
 class Scope(enum.Enum):
-    """What a sync was called on."""
+    """Says what a sync was called on."""
 
     FILE = "fsync"
     DATA = "fdatasync"
@@ -59,7 +59,7 @@ class _Logged:
 
 @dataclass(slots=True)
 class UnitWrite(_Logged):
-    """W(i,u,v), or Z(i,u) when `zeroing`: version `version` of a unit, its content in `data`."""
+    """Gives a unit of a file the content `data`. `zeroing` means that a truncation did so."""
 
     inode: int
     unit: int
@@ -71,7 +71,7 @@ class UnitWrite(_Logged):
 
 @dataclass(slots=True)
 class SizeSet(_Logged):
-    """S(i,n): from `before` to `size`."""
+    """Changes the size of a file from `before` to `size`."""
 
     inode: int
     before: int
@@ -88,17 +88,17 @@ class _OnEntry(_Logged):
 
 @dataclass(slots=True)
 class EntryAdd(_OnEntry):
-    """D+(d,name,i)."""
+    """Adds a name for an inode to a directory."""
 
 
 @dataclass(slots=True)
 class EntryDrop(_OnEntry):
-    """D-(d,name,i)."""
+    """Removes a name of an inode from a directory."""
 
 
 @dataclass(slots=True)
 class Rename(_Logged):
-    """R(d1,n1,d2,n2,i,j): `inode` moves, `replaced` (or None) loses the name.
+    """Moves `inode` to a new name, which `replaced` loses unless it is None.
 
     With `exchanges`, `replaced` gets the old name of `inode` (RENAME_EXCHANGE)."""
 
@@ -113,13 +113,14 @@ class Rename(_Logged):
 
 @dataclass(slots=True)
 class Sync(_Logged):
-    """A sync that returned success.
+    """Records a sync that returned success.
 
-    `hollow`: of a directory, after one that failed, with nothing changed since. On btrfs it makes
-    nothing durable.
+    `hollow` marks the sync of a directory that follows a failed one, with nothing changed since. On
+    btrfs such a sync makes nothing durable.
 
     `span` holds the offsets of the only bytes that it covers, as after a write with O_DSYNC.
-    `began` is the length of the log when it was called, if other threads went on while it ran."""
+    `began` is the length of the log when it was called, if other threads went on while it ran.
+    """
 
     scope: Scope
     inode: int
@@ -128,7 +129,7 @@ class Sync(_Logged):
     began: int | None = None
 
     def covers(self, op: UnitWrite | SizeSet, unit: int) -> bool:
-        """Return True if this sync of a file asks for an earlier change of that file."""
+        """Return True if this sync of a file makes an earlier change of that file durable."""
         if self.began is not None and op.index >= self.began:
             return False
         if self.span is None:
@@ -140,10 +141,10 @@ class Sync(_Logged):
 
 @dataclass(slots=True)
 class SyncFailed(_Logged):
-    """A sync that failed and lost `lost_units` (file) or `lost_names` (directory).
+    """Records a sync that failed, and lost `lost_units` of a file or `lost_names` of a directory.
 
-    `reverted`: the cache went back to the durable state as well (btrfs); otherwise the cache shows
-    the new bytes and counts them as clean, so that no later sync writes them (ext4, xfs).
+    With `reverted`, the cache has gone back to the durable state too, as on btrfs. Otherwise it
+    shows the new bytes but counts them as clean, so no later sync writes them, as on ext4 and xfs.
     """
 
     inode: int
@@ -154,7 +155,7 @@ class SyncFailed(_Logged):
 
 @dataclass(slots=True)
 class Ack(_Logged):
-    """ACK(x): an output that somebody could have acted on."""
+    """Records an acknowledgement, which is an output that somebody could have acted on."""
 
     what: object
 
@@ -167,17 +168,17 @@ MicroOp = Change | Sync | SyncFailed | Ack
 
 
 def entry_of(op: EntryOp) -> tuple[int, str]:
-    """The directory and the name that an op changes; of a rename, the new ones."""
+    """Return the directory and the name that an op changes. For a rename, return the new ones."""
     return (op.to_parent, op.to_name) if isinstance(op, Rename) else (op.parent, op.name)
 
 
 def entries_of(op: Change) -> set[tuple[int, str]]:
-    """Every directory entry that an op adds or removes."""
+    """Return every directory entry that an op adds or removes."""
     return set() if isinstance(op, DataOp) else {(op.parent, op.name), entry_of(op)}
 
 
 def touched(op: MicroOp) -> set[int]:
-    """The inodes that an op changes (not the directories)."""
+    """Return the inodes that an op changes, without the directories that contain them."""
     if isinstance(op, Rename) and op.replaced is not None:
         return {op.inode, op.replaced}
     return {op.inode} if isinstance(op, Change) else set()
@@ -185,23 +186,23 @@ def touched(op: MicroOp) -> set[int]:
 
 @dataclass(slots=True)
 class WriteCall:
-    """What a write call was given; a torn write keeps a prefix of `data` over `old`."""
+    """Holds the arguments of a write. A torn write leaves a prefix of `data` over `old`."""
 
     call: int
     inode: int
     offset: int
     data: bytes
-    old: bytes  # what stood under `data`, up to the file's end
-    before: int  # the file's size
+    old: bytes  # These are the bytes that the write replaced.
+    before: int  # This is the size of the file before the write.
 
 
 @dataclass(slots=True, eq=False)
 class Node:
-    """An inode as every process sees it, and as it was when the disk was mounted (`base_*`)."""
+    """Holds an inode as every process sees it. `base_*` is its state when the disk was mounted."""
 
     number: int
     kind: OpKind
-    label: str  # the name it was born with: the same in every interleaving
+    label: str  # It comes from the inode's first name, so it is the same in every interleaving.
     data: bytearray = field(default_factory=bytearray)
     entries: dict[str, int] = field(default_factory=dict)
     target: str = ""
@@ -210,7 +211,7 @@ class Node:
     uid: int = 0
     gid: int = 0
     versions: dict[int, int] = field(default_factory=dict)
-    base_raw: bytes = b""  # durable bytes at mount; those beyond `base_size` are hidden
+    base_raw: bytes = b""  # The bytes beyond `base_size` are hidden.
     base_size: int = 0
     base_entries: dict[str, int] = field(default_factory=dict)
     recorded_modes: tuple[tuple[int, int], ...] = ()
@@ -229,7 +230,7 @@ NO_NAME = ""
 
 
 class Recorder:
-    """One disk: its volatile state and the log of what was done to it since it was mounted."""
+    """Holds the volatile state of one disk, and the log of all changes since it was mounted."""
 
     def __init__(self, unit: int = BLOCK_BYTES) -> None:
         assert unit > 0 and BLOCK_BYTES % unit == 0, "a torn unit divides a block"
@@ -244,14 +245,14 @@ class Recorder:
     # --- building (also used by mounting a crash state) ------------------------------------------
 
     def new_node(self, kind: OpKind, name: str) -> Node:
-        """An inode without a name."""
+        """Create an inode that has no name yet."""
         count = self._born[name] = self._born.get(name, 0) + 1
         node = Node(ROOT + len(self.nodes), kind, f"{name}#{count}")
         self.nodes[node.number] = node
         return node
 
     def place(self, parent: int, name: str, node: Node) -> None:
-        """Give a node a name that is durable already: only while a disk is being mounted."""
+        """Give a node a name that is already durable. Call this only while the log is empty."""
         assert not self.log, "a mounted disk changes by calls only"
         for entries in (self.nodes[parent].entries, self.nodes[parent].base_entries):
             assert name not in entries, "one name, one inode"
@@ -267,7 +268,7 @@ class Recorder:
     # --- names ----------------------------------------------------------------------------------
 
     def create(self, parent: int, name: str, kind: OpKind = OpKind.FILE, target: str = "") -> Node:
-        """A new inode and its name: open with O_CREAT, mkdir, symlink."""
+        """Create an inode with a name, as open with O_CREAT, mkdir and symlink do."""
         node = self.new_node(kind, name)
         node.target = target
         self.link(parent, name, node.number)
@@ -281,7 +282,7 @@ class Recorder:
         self.log.append(EntryAdd(len(self.log), self._call(), parent, name, inode))
 
     def unlink(self, parent: int, name: str) -> None:
-        """unlink or rmdir."""
+        """Remove a name, as unlink and rmdir do."""
         inode = self.nodes[parent].entries.pop(name)
         self.nodes[inode].links -= 1
         self.log.append(EntryDrop(len(self.log), self._call(), parent, name, inode))
@@ -291,7 +292,7 @@ class Recorder:
         inode, replaced = source[name], target.get(to_name)
         call = self._call()
         if inode == replaced:
-            return  # POSIX: two names of one file, nothing happens
+            return  # POSIX says that a rename between two names of one file does nothing.
         del source[name]
         target[to_name] = inode
         if replaced is not None:
@@ -325,7 +326,7 @@ class Recorder:
     # --- bytes ----------------------------------------------------------------------------------
 
     def write(self, inode: int, offset: int, data: bytes) -> None:
-        """The bytes that a write call has written; a short write gives only those."""
+        """Record the bytes that a call has written. For a short write, pass only that part."""
         call = self._call()
         if not data:
             return
@@ -384,7 +385,7 @@ class Recorder:
         span: range | None = None,
         began: int | None = None,
     ) -> None:
-        """A sync that returned success."""
+        """Record a sync that returned success."""
         self.log.append(Sync(len(self.log), self._call(), scope, inode, hollow, span, began))
 
     def sync_failed(
@@ -393,20 +394,20 @@ class Recorder:
         lost_units: frozenset[int] = frozenset(),
         lost_names: frozenset[str] = frozenset(),
     ) -> None:
-        """A failed sync after which the cache shows, as clean, what the disk does not have."""
+        """Record a failed sync, after which the cache counts unwritten data as clean."""
         self.log.append(
             SyncFailed(len(self.log), self._call(), inode, lost_units, lost_names, False)
         )
 
     def sync_reverted(self, inode: int, durable: bytes) -> None:
-        """A failed sync after which the cache shows the durable state again."""
+        """Record a failed sync, after which the cache shows the durable state again."""
         self.nodes[inode].data[:] = durable
         self.log.append(
             SyncFailed(len(self.log), self._call(), inode, frozenset(), frozenset(), True)
         )
 
     def ack(self, what: object) -> None:
-        """Something was told to somebody; it is no call and changes nothing."""
+        """Record an acknowledgement. It does not count as a call, and changes no file."""
         self.log.append(Ack(len(self.log), self.calls, what))
 
     def _call(self) -> int:
@@ -415,7 +416,7 @@ class Recorder:
 
 
 def history_of(op: MicroOp, disk: Recorder) -> list[tuple[str, object]]:
-    """What a micro-op adds to the history of the objects that it touches, by label."""
+    """Return what a micro-op adds to the history of each inode that it touches, by label."""
     nodes = disk.nodes
     if isinstance(op, Ack):
         return []

@@ -1,18 +1,22 @@
-"""Persistence models by name: what a crash may keep of the micro-ops, and what a sync forces.
+"""Defines the file-system models, which say what a crash may keep and what a sync makes durable.
 
-    free        no order at all: the POSIX minimum (`portable` adds torn prefixes and atomic rename)
-    journal     metadata is a prefix of one global sequence; sizes of new blocks float (ext4)
-    dependency  metadata ops that share a directory or an inode are ordered (xfs)
-    object      metadata ops that share a name or an inode are ordered (btrfs)
-    all         nothing is lost: the end of a process; the write in flight may be cut
-    prefix      strictly in issue order (a model to compare with; no file system promises it)
+Each model has one of these orders:
 
-The verdict is taken under `portable`; the named models say which deployments a failure hits.
-Knobs are put behind a model's name, one or several: `portable+512`, `xfs+garbage+lying`.
+    free        Nothing is ordered, which is all that POSIX promises. `portable` adds torn writes
+                and an atomic rename.
+    journal     A crash keeps a prefix of all metadata changes, except that a file's growth into
+                new blocks may come later (ext4).
+    dependency  Metadata changes that share a directory or an inode are ordered (xfs).
+    object      Metadata changes that share a name or an inode are ordered (btrfs).
+    all         Only the process dies, so nothing is lost, but its last write may be cut short.
+    prefix      Everything is ordered. No file system promises that, so it serves for comparison.
 
-    512, 1    the bytes that a device writes whole, in place of 4096
-    garbage   bytes that were never written read as NUL or as garbage with newlines in it
-    lying     a sync forces nothing: no promise can be kept; shows that the oracle is not blind
+A verdict uses `portable`. The models of real file systems say where a bug can happen. Options may
+follow the name of a model, as in `portable+512` or `xfs+garbage+lying`:
+
+    512, 1    The device writes this many bytes atomically, instead of 4096.
+    garbage   Bytes that were never written read as NUL, or as garbage that contains newlines.
+    lying     A sync makes nothing durable. Every store must then fail, which tests the oracle.
 """
 
 from __future__ import annotations
@@ -26,11 +30,11 @@ from lychgate_conformance.crash.micro_ops import BLOCK_BYTES, Ack, MicroOp, Sync
 
 NUL = b"\0"
 GARBAGE = b"\xa5\n\xa5\xff{}\n"
-"""A pattern for blocks of unknown content, with newlines in it: it makes lines of its own."""
+"""Blocks of unknown content get this pattern. Its newlines make it look like extra records."""
 
 
 class Order(enum.Enum):
-    """What orders metadata micro-ops."""
+    """Says how metadata micro-ops are ordered."""
 
     FREE = "free"
     JOURNAL = "journal"
@@ -42,29 +46,29 @@ class Order(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Model:
-    """One persistence model. `crash-semantics` §3 is the source of every field."""
+    """Describes one file-system model. `./dev litmus` compares it with the real file system."""
 
     name: str
     order: Order
     data_before_size: bool = False
     """Whether the bytes of a write are durable before its size."""
     torn_prefixes: bool = False
-    """Every byte prefix of each file's last unsynced write, and the same length unwritten."""
+    """Whether a file's last unsynced write may end at any byte, with its data or without."""
     growth_in_floats: bool = False
-    """Whether a size inside an allocated block, too, enters the log only after writeback."""
+    """Whether even growth inside an allocated block enters the journal only after writeback."""
     zero_before_cut: bool = True
     """Whether the tail of the last kept block is zeroed before the smaller size is durable."""
     cut_is_whole: bool = False
-    """Whether bytes of and after a truncation appear only together with it."""
+    """Whether the bytes that a truncation changes, and later ones, appear only together with it."""
     atomic_rename: bool = True
     split_cross_rename: bool = False
     """Whether a rename between directories is two independent steps."""
     frees_early: bool = False
-    """Whether others may write to a freed block before it is durable that it was freed."""
+    """Whether another file may reuse a freed block before the freeing is durable."""
     replace_flushes: bool = False
     """Whether a rename over an existing name waits for the bytes of what it moves."""
     replace_allocates: bool = False
-    """Whether it waits only for the size of that file, whose bytes may still be NULs."""
+    """Whether such a rename waits only for the size of the file, whose bytes may still be NULs."""
     fills: tuple[bytes, ...] = (NUL,)
     unit: int = BLOCK_BYTES
     lying_flush: bool = False
@@ -72,8 +76,11 @@ class Model:
     """Whether the sync of a directory may return 0 and do nothing, after one that failed."""
 
     def forces(self, sync: Sync, log: Sequence[MicroOp]) -> bool:
-        """Whether a sync that returned success makes anything durable, given all up to the crash.
-        A file system whose sync was hollow takes no further change: if there is one, it was not."""
+        """Return True if a successful sync makes anything durable. `log` ends at the crash.
+
+        A file system accepts no change after a hollow sync. So if a change follows in the log, the
+        sync cannot have been hollow.
+        """
         if self.lying_flush or not (sync.hollow and self.hollow_syncs):
             return not self.lying_flush
         return any(not isinstance(op, (Ack, Sync, SyncFailed)) for op in log[sync.index + 1 :])
@@ -113,7 +120,7 @@ MODELS: dict[str, Model] = {
             Order.OBJECT,
             data_before_size=True,
             growth_in_floats=True,
-            zero_before_cut=False,  # measured: a stretch after it shows the old tail again
+            zero_before_cut=False,  # We measured that growing the file again shows the old tail.
             cut_is_whole=True,
             split_cross_rename=True,
             replace_flushes=True,
@@ -123,11 +130,11 @@ MODELS: dict[str, Model] = {
         Model("prefix", Order.PREFIX),
     )
 }
-"""All models by name."""
+"""Maps each name to its file-system model."""
 
 FILE_SYSTEMS = {
-    # A rename over an existing file allocates its blocks first there (auto_da_alloc). It need not
-    # write them: NULs in the new file, measured as litmus program `replace-no-fsync`.
+    # Before a rename over an existing file, ext4 allocates the new file's blocks (auto_da_alloc).
+    # It need not write them, so the litmus program `replace-no-fsync` has left NULs in the file.
     "ext4": replace(MODELS["ext4-ordered"], name="ext4", replace_allocates=True),
     "xfs": MODELS["xfs"],
     "btrfs": MODELS["btrfs"],
@@ -144,18 +151,18 @@ KNOBS: dict[str, dict[str, Any]] = {
     "garbage": {"fills": (NUL, GARBAGE)},
     "lying": {"lying_flush": True},
 }
-"""What a knob changes of a model."""
+"""Says which fields of a file-system model each option changes."""
 
 
 def find_model(name: str) -> Model:
-    """The model of this name, knobs behind a `+` each; ValueError if one of them is unknown."""
+    """Return the file-system model for a name such as `xfs+512`. Raise ValueError if unknown."""
     plain, *knobs = name.split("+")
     known = MODELS | VERDICT_MODELS
     if plain not in known:
-        raise ValueError(f"unknown persistence model {plain!r}; known: {', '.join(known)}")
+        raise ValueError(f"unknown file-system model {plain!r}; choose from {', '.join(known)}")
     model = known[plain]
     for knob in knobs:
         if knob not in KNOBS:
-            raise ValueError(f"unknown knob {knob!r} of a model; known: {', '.join(KNOBS)}")
+            raise ValueError(f"unknown option {knob!r} of a model; choose from {', '.join(KNOBS)}")
         model = replace(model, **KNOBS[knob])
     return replace(model, name=name)

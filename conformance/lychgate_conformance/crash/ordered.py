@@ -1,14 +1,15 @@
-"""Models that order things (journal, dependency, object): what needs what, what a sync forces.
+"""Says which changes need which others, in the file-system models that order changes.
 
-A persisted set P of micro-ops is legal when it contains what completed syncs forced and, for every
-metadata op in it, the metadata ops that this one needs. Bytes are free, except that
+A crash may keep a set of micro-ops if it contains all that completed syncs have made durable, and
+with each metadata op also the metadata ops that this op needs. Bytes are unordered, with three
+exceptions:
 
-  * a growth needs the bytes of its own write (`data_before_size`), or none, so that a tail may read
-    as zeros;
-  * a cut needs the zeroed tail of the last kept unit (where the model says so), and units that it
-    freed come back only without it;
-  * sizes of growing files float: they enter the log at any time after their write, so later
-    metadata may be durable without them, but never they without earlier metadata.
+  * With `data_before_size`, a larger size needs the bytes of its write. Otherwise the new tail of a
+    file may read as zeros.
+  * Where the model says so, a truncation needs the zeroed tail of the last unit that stays. The
+    units that it frees come back only if the truncation is lost.
+  * The size of a growing file floats: it enters the journal at any time after its write. So later
+    metadata may be durable without that size, but the size never without earlier metadata.
 """
 
 from __future__ import annotations
@@ -38,15 +39,15 @@ from lychgate_conformance.crash.micro_ops import (
 from lychgate_conformance.crash.models import Model, Order
 
 UnitKey = tuple[int, int]
-"""Inode and unit."""
+"""Identifies a unit by its inode and its number."""
 
 Counts = dict[UnitKey, int]
-"""A number of versions for each unit."""
+"""Maps each unit to a number of versions."""
 
 
 @dataclass(slots=True)
 class OrderedState:
-    """A log up to some index, read under an ordered model."""
+    """Holds what is pending and what is durable after a prefix of the log."""
 
     meta: list[Meta] = field(default_factory=list)
     needs: list[frozenset[int]] = field(default_factory=list)  # positions in `meta`
@@ -54,12 +55,12 @@ class OrderedState:
     writes: dict[UnitKey, list[UnitWrite]] = field(default_factory=dict)
     floor: Counts = field(default_factory=dict)  # forced index in `writes[...]`, plus 1
     floating: set[int] = field(default_factory=set)  # positions in `meta`
-    lost: set[int] = field(default_factory=set)  # positions in `meta`: in no persisted set
+    lost: set[int] = field(default_factory=set)  # positions in `meta` that a failed sync lost
     durable_blocks: dict[int, int] = field(default_factory=dict)
 
 
 def split_renames(log: list[MicroOp], model: Model) -> Iterator[MicroOp]:
-    """The log with renames between directories as two steps, where the model takes them so."""
+    """Yield the log, with each rename between directories as two steps if the model says so."""
     for op in log:
         if isinstance(op, Rename) and op.parent != op.to_parent and model.split_cross_rename:
             yield EntryAdd(op.index, op.call, op.to_parent, op.to_name, op.inode)
@@ -69,7 +70,7 @@ def split_renames(log: list[MicroOp], model: Model) -> Iterator[MicroOp]:
 
 
 def read_log(disk: Recorder, upto: int, model: Model) -> OrderedState:
-    """What is pending and what is forced after the first `upto` micro-ops."""
+    """Return what is pending and what is durable after the first `upto` micro-ops."""
     state = OrderedState()
     for node in disk.nodes.values():
         state.durable_blocks[node.number] = -(-node.base_size // BLOCK_BYTES)
@@ -81,7 +82,7 @@ def read_log(disk: Recorder, upto: int, model: Model) -> OrderedState:
             if model.forces(op, log):
                 _force(state, op, model)
         elif isinstance(op, SyncFailed):
-            if op.reverted or model.order is not Order.ALL:  # else the cache still has it
+            if op.reverted or model.order is not Order.ALL:  # After a kill the cache still has it.
                 _lose(state, op)
         elif isinstance(op, Meta):
             state.needs.append(frozenset(_needs(state, op, model)))
@@ -95,7 +96,7 @@ def read_log(disk: Recorder, upto: int, model: Model) -> OrderedState:
 
 
 def _floats(state: OrderedState, op: Meta, model: Model) -> bool:
-    """Whether an op enters the log only after writeback."""
+    """Return True if an op enters the journal only after writeback."""
     if not isinstance(op, SizeSet) or op.growth in (Growth.CUT, Growth.STRETCH):
         return False
     if op.growth is Growth.IN and op.before <= state.durable_blocks.get(op.inode, 0) * BLOCK_BYTES:
@@ -122,8 +123,10 @@ def _needs(state: OrderedState, op: Meta, model: Model) -> Iterator[int]:
 
 
 def _related(earlier: Meta, op: Meta, model: Model) -> bool:
-    """Whether two metadata ops depend on each other: a dirent change depends on its inode, an inode
-    change does not pull in its parent."""
+    """Return True if a metadata op needs an earlier one.
+
+    A change to a directory entry needs the changes to its inode, but not the other way round.
+    """
     if isinstance(op, SizeSet):
         return isinstance(earlier, SizeSet) and earlier.inode == op.inode
     parents = {parent for parent, _ in entries_of(op)}
@@ -177,13 +180,13 @@ def _asks_for(state: OrderedState, sync: Sync, op: Meta, model: Model) -> bool:
 
 
 def _ancestors(state: OrderedState, inode: int) -> set[int]:
-    """An inode and the directories on the way to it, as far as the log has made them."""
+    """Return an inode and the directories above it, as far as the log has named them."""
     ops = [op for op in state.meta if isinstance(op, EntryOp)]
     return closure([inode], lambda child: (entry_of(op)[0] for op in ops if op.inode == child))
 
 
 def closure(roots: Iterable[int], following: Callable[[int], Iterable[int]]) -> set[int]:
-    """The roots and all that can be reached from them."""
+    """Return the roots and all that can be reached from them."""
     found: set[int] = set()
     todo = list(roots)
     while todo:
@@ -195,7 +198,7 @@ def closure(roots: Iterable[int], following: Callable[[int], Iterable[int]]) -> 
 
 
 def _lose(state: OrderedState, failed: SyncFailed) -> None:
-    """Forget what a failed sync lost: it is in no P. Lost directory ops stay out as well."""
+    """Discard the bytes, sizes and names that a failed sync has lost, so no crash keeps them."""
     for key in [key for key in state.writes if key[0] == failed.inode]:
         if failed.reverted or key[1] in failed.lost_units:
             kept = state.floor.get(key, 0)
@@ -210,11 +213,11 @@ def _lose(state: OrderedState, failed: SyncFailed) -> None:
     state.needs = [needs - state.lost for needs in state.needs]
 
 
-# --- what a persisted set asks of the bytes ----------------------------------------------------
+# --- which bytes the metadata needs -----------------------------------------------------------
 
 
 def version_bounds(state: OrderedState, chosen: set[int], model: Model) -> tuple[Counts, Counts]:
-    """Lowest and highest count of versions per unit that go with the chosen metadata ops."""
+    """Return the fewest and the most versions of each unit that fit the chosen metadata ops."""
     low = dict(state.floor)
     high = {key: len(versions) for key, versions in state.writes.items()}
     for position, op in enumerate(state.meta):

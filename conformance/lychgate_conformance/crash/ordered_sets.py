@@ -1,4 +1,4 @@
-"""Crash state sets of the ordered models: every legal set of metadata ops, and its bytes."""
+"""Lists the crash states of an ordered model: each legal set of metadata ops, with its bytes."""
 
 from __future__ import annotations
 
@@ -31,8 +31,7 @@ from lychgate_conformance.crash.state_sets import (
 def ordered_set(
     disk: Recorder, state: OrderedState, model: Model, limits: SetLimits
 ) -> CrashStates | None:
-    """All crash states of a crash under a model that orders things; None when there are too
-    many."""
+    """Return all crash states under an ordered model, or None if there are too many."""
     families: dict[object, Family] = {}
     choices = total = 0
     unnamed = _unnamed(disk, state) if model.frees_early else set()
@@ -67,7 +66,7 @@ def ordered_set(
 
 
 def legal_sets(state: OrderedState, model: Model) -> Iterator[set[int]]:
-    """Every set of metadata ops that holds the forced ones and all that its members need."""
+    """Yield every set of metadata ops that contains the durable ones, and all that it needs."""
     count = len(state.meta)
     if model.order is Order.PREFIX:
         for end in range(max(state.forced, default=-1) + 1, count + 1):
@@ -89,7 +88,7 @@ def legal_sets(state: OrderedState, model: Model) -> Iterator[set[int]]:
 def settle(
     disk: Recorder, state: OrderedState, chosen: set[int]
 ) -> tuple[dict[int, dict[str, int]], dict[int, int]]:
-    """The directories and sizes that a set of metadata ops leaves."""
+    """Return the directories and sizes that a set of metadata ops leaves."""
     entries = {
         number: dict(node.base_entries)
         for number, node in disk.nodes.items()
@@ -109,7 +108,7 @@ def settle(
 
 
 Bounds = dict[int, tuple[int, int]]
-"""Per unit of one file: the lowest and highest count of versions."""
+"""Maps each unit of one file to the fewest and the most versions that it may have."""
 
 
 def _variants(
@@ -124,19 +123,21 @@ def _variants(
     return found
 
 
-# --- blocks of others ---------------------------------------------------------------------------
+# --- blocks that other files reuse --------------------------------------------------------------
 
 
 def _unnamed(disk: Recorder, state: OrderedState) -> set[int]:
-    """Inodes that have lost their last name: their blocks are free."""
+    """Return the files that have lost their last name, so that their blocks are free."""
     entries, _ = settle(disk, state, set(range(len(state.meta))) - state.lost)
     named = {inode for names in entries.values() for inode in names.values()}
     return {number for number, node in disk.nodes.items() if node.kind is OpKind.FILE} - named
 
 
 def _reused(state: OrderedState, chosen: set[int], unnamed: set[int]) -> dict[int, int]:
-    """Files that come back after they were removed or cut, and from where on their blocks may have
-    been given to others meanwhile."""
+    """Find the files whose removal or truncation a crash may undo.
+
+    Map each to the offset from which other files may have reused its blocks meanwhile.
+    """
     found: dict[int, int] = dict.fromkeys(unnamed, 0)
     for position, op in enumerate(state.meta):
         if position not in chosen and isinstance(op, SizeSet) and op.growth is Growth.CUT:
@@ -146,7 +147,7 @@ def _reused(state: OrderedState, chosen: set[int], unnamed: set[int]) -> dict[in
 
 
 def _overwrite(variants: Variants, start: int) -> None:
-    """Add what the states are when others have written to the blocks from `start` on."""
+    """Add the states in which other files have overwritten the blocks from `start` on."""
     for content in list(variants.whole):
         if isinstance(content, bytes) and len(content) > start:
             variants.add(content[:start], (len(content),), GARBAGE, False)
@@ -155,8 +156,10 @@ def _overwrite(variants: Variants, start: int) -> None:
 def raws(
     disk: Recorder, state: OrderedState, inode: int, counts: dict[int, int], fill: bytes
 ) -> Iterator[bytes]:
-    """What stands in a file's blocks with so many versions of each unit written; twice where the
-    mounted file hid bytes beyond its end, with them and without."""
+    """Yield the content of a file's blocks, with `counts` versions of each unit written.
+
+    If the file hid bytes beyond its end when it was mounted, yield it with and without them.
+    """
     raw, size = disk.nodes[inode].base_raw, disk.nodes[inode].base_size
     units = {n: state.writes[inode, n][count - 1].data for n, count in counts.items() if count}
     for base in (raw, raw[:size]) if len(raw) > size else (raw,):

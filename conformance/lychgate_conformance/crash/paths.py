@@ -1,4 +1,4 @@
-"""Paths on a recorded disk: how Linux looks them up, and which changes of them it rejects."""
+"""Looks up paths on a recorded disk as Linux does, and rejects the changes that Linux rejects."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ _LINKS_MAX = 40
 
 
 def failure(code: int, path: str | None = None) -> OSError:
-    """The `OSError` of a failed call."""
+    """Return the `OSError` of a failed call."""
     return OSError(code, os.strerror(code), path)
 
 
 class MountedDisk:
-    """A disk whose inodes are reached by their paths."""
+    """Finds the inodes of a disk by their paths."""
 
     def __init__(self, disk: Recorder) -> None:
         self.disk = disk
@@ -39,7 +39,7 @@ class MountedDisk:
     # --- paths ----------------------------------------------------------------------------------
 
     def parent_of(self, path: str) -> tuple[int, str]:
-        """The directory that holds the last part of a path, and that part."""
+        """Return the directory that holds the last part of a path, and that part."""
         head, _, name = path.rpartition("/")
         parent = self._dirs.get(head)
         if parent is None:
@@ -52,7 +52,7 @@ class MountedDisk:
         return parent, name
 
     def look_up(self, path: str) -> Node | None:
-        """What a path names, its last part not followed; None when it names nothing."""
+        """Return what a path names, or None. A symbolic link at its end is not followed."""
         parent, name = self.parent_of(path)
         inode = self.disk.nodes[parent].entries.get(name)
         if inode is None:
@@ -60,7 +60,7 @@ class MountedDisk:
         return self.disk.nodes[inode]
 
     def _plain(self, path: str) -> str:
-        """The path with symlinks followed but for its last part."""
+        """Return the path with all symbolic links followed, except in its last part."""
         head, _, name = path.rpartition("/")
         return f"{self.resolve(head or '/').rstrip('/')}/{name}"
 
@@ -71,7 +71,7 @@ class MountedDisk:
         return self._links
 
     def forget_paths(self) -> None:
-        """Directories or symlinks have moved."""
+        """Clear the cache of paths. Call this when a directory or a symbolic link has moved."""
         self._dirs = {"": ROOT, "/": ROOT}
 
     def _walk(self, path: str) -> int:
@@ -88,7 +88,7 @@ class MountedDisk:
         return number
 
     def resolve(self, path: str) -> str:
-        """The path with every symlink followed; parts that do not exist stay as they are."""
+        """Return the path with all symbolic links followed. Missing parts stay as they are."""
         if not self._has_links() and "/." not in path and "//" not in path and path[:1] == "/":
             return path.rstrip("/") or "/"
         todo = [part for part in reversed(path.split("/")) if part and part != "."]
@@ -164,7 +164,7 @@ class MountedDisk:
 
 
 def dirty_units(disk: Recorder, inode: int) -> list[int]:
-    """The units of a file that were written since it was last synced or failed to be."""
+    """Return the units of a file that were written since its last sync, even a failed one."""
     ops = since_sync(disk, inode)
     return sorted({op.unit for op in ops if isinstance(op, UnitWrite) and op.inode == inode})
 

@@ -46,7 +46,7 @@ class Tear(NamedTuple):
 
 
 class Cut(NamedTuple):
-    """A crash after `at` micro-ops. `lost` holds positions in `Replayer.changes`."""
+    """Describes a crash after `at` micro-ops. `lost` holds positions in `Replayer.changes`."""
 
     at: int
     lost: frozenset[int] = frozenset()
@@ -54,7 +54,7 @@ class Cut(NamedTuple):
 
 
 class Image(NamedTuple):
-    """One inode after a crash: it has its first `length` changes, except for those in `lost`."""
+    """Describes an inode after a crash: it has its first `length` changes, except for `lost`."""
 
     inode: int
     length: int = 0
@@ -64,7 +64,7 @@ class Image(NamedTuple):
 
 
 class Replayer:
-    """The changes of a recording, indexed by the file or the directory entry that they change."""
+    """Indexes the changes of a recording by the file or the directory entry that they change."""
 
     def __init__(self, disk: Recorder) -> None:
         self.disk = disk
@@ -249,7 +249,7 @@ class Replayer:
 
 
 def calls(log: Sequence[MicroOp]) -> Iterator[tuple[int, int]]:
-    """Begin and end of the micro-ops of each call; an acknowledgement stands alone."""
+    """Yield the start and end of each call's micro-ops. An acknowledgement counts on its own."""
     begin = 0
     for end in range(1, len(log) + 1):
         last = end == len(log) or log[end].call != log[begin].call

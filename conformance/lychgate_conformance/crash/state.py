@@ -1,11 +1,12 @@
-"""Crash states: the files on a disk after a crash, in canonical form.
+"""Defines crash states, which are the files on a disk after a crash, in a canonical form.
 
-Rules of this file
-  * A crash state is names, types, bytes and which names share an inode. Two crash
-    states with the same content are equal and have the same digest, whatever history led to them.
-  * `hidden` is what a file may hold beyond its end: invisible, not part of the state's identity,
-    but a later append that a second crash tears may expose it (D29), so mounting keeps it.
-  * A crash state can be mounted as a new simulated disk and written to a real directory.
+A crash state consists of names, types, bytes, and the names that share an inode. States with the
+same content are equal and have the same digest, whatever history led to them. A state can be
+mounted as a new simulated disk, or written to a real directory.
+
+`hidden` holds the bytes beyond the end of a file. They are invisible, so they are not part of the
+state's identity. Mounting keeps them, because a later append may expose them if a second crash
+tears it (D29).
 """
 
 from __future__ import annotations
@@ -21,14 +22,14 @@ from lychgate_conformance.crash.micro_ops import BLOCK_BYTES, ROOT, Node, OpKind
 
 @dataclass(frozen=True, slots=True)
 class Symlink:
-    """The content of a name that is a symbolic link."""
+    """Stands for the content of a symbolic link."""
 
     target: str
 
 
 @dataclass(frozen=True, slots=True)
 class Directory:
-    """The content of a name that is a directory."""
+    """Stands for the content of a directory."""
 
 
 DIRECTORY = Directory()
@@ -38,12 +39,12 @@ Content = bytes | Symlink | Directory
 
 @dataclass(frozen=True, slots=True)
 class CrashState:
-    """Paths in sorted order (relative, `/` between parts) and what each of them names."""
+    """Holds sorted relative paths, with `/` between their parts, and the content of each."""
 
     paths: tuple[str, ...]
     contents: tuple[Content, ...]
     groups: tuple[tuple[int, ...], ...] = ()
-    """Positions of names that share one inode, where there are several."""
+    """Each group holds the positions of the paths that are hard links to one inode."""
     hidden: Mapping[str, bytes] = field(default_factory=dict, compare=False, hash=False)
     modes: Mapping[str, int] = field(default_factory=dict, compare=False, hash=False)
     """The permissions of paths, where they are known."""
@@ -55,18 +56,18 @@ class CrashState:
         assert list(self.paths) == sorted(self.paths), "canonical order"
 
     def get(self, path: str) -> Content | None:
-        """What a path names, None for nothing."""
+        """Return the content of a path, or None if it does not exist."""
         return self.contents[self.paths.index(path)] if path in self.paths else None
 
     def by_path(self) -> dict[str, Content]:
         return dict(zip(self.paths, self.contents, strict=True))
 
     def files(self) -> dict[str, bytes]:
-        """The regular files, by path."""
+        """Return the regular files by path."""
         return {p: c for p, c in zip(self.paths, self.contents, strict=True) if type(c) is bytes}
 
     def digest(self) -> str:
-        """SHA-256 over the canonical form."""
+        """Return the SHA-256 of the canonical form, in hexadecimal."""
         tree = hashlib.sha256()
         for path, content in zip(self.paths, self.contents, strict=True):
             if isinstance(content, bytes):
@@ -83,7 +84,7 @@ class CrashState:
         return tree.hexdigest()
 
     def mount(self, unit: int = BLOCK_BYTES) -> Recorder:
-        """A disk that has exactly this crash state, and nothing in its cache."""
+        """Return a simulated disk that has exactly this crash state, and nothing in its cache."""
         disk = Recorder(unit)
         inodes: dict[str, int] = {"": ROOT}
         links = self._links()
@@ -106,7 +107,7 @@ class CrashState:
         return disk
 
     def write_to(self, directory: Path) -> None:
-        """Puts the crash state into a new or empty directory, without what files hide."""
+        """Write the crash state into a new or empty directory, without the hidden bytes."""
         try:
             os.mkdir(directory, 0o700)
         except FileExistsError:
@@ -135,14 +136,14 @@ class CrashState:
                 os.chmod(target, self.modes[path] & 0o777 | ours)
 
     def _links(self) -> dict[str, str]:
-        """For each further name of a file, its first one."""
+        """Map each further name of a file to its first name."""
         return {self.paths[it]: self.paths[group[0]] for group in self.groups for it in group[1:]}
 
 
 def crash_state_of(
     files: Mapping[str, Content], hidden: Mapping[str, bytes] | None = None
 ) -> CrashState:
-    """A crash state from a mapping of paths; directories on the way are added."""
+    """Build a crash state from a mapping of paths, and add the directories above them."""
     full: dict[str, Content] = dict(files)
     for path in files:
         while path := path.rpartition("/")[0]:
@@ -152,7 +153,7 @@ def crash_state_of(
 
 
 def inodes_of(disk: Recorder) -> dict[str, int]:
-    """Every path that exists at this moment, and its inode."""
+    """Map every path that exists at this moment to its inode."""
     found: dict[str, int] = {}
     todo: list[tuple[str, int]] = [("", ROOT)]
     while todo:
@@ -165,7 +166,7 @@ def inodes_of(disk: Recorder) -> dict[str, int]:
 
 
 def cached_state(disk: Recorder) -> CrashState:
-    """What every process sees at this moment: the crash state of a disk that lost nothing."""
+    """Return what every process sees now, which is the state of a crash that loses nothing."""
     found = inodes_of(disk)
     paths = tuple(sorted(found))
     contents = tuple(content_of(disk.nodes[found[path]]) for path in paths)
@@ -173,7 +174,7 @@ def cached_state(disk: Recorder) -> CrashState:
 
 
 def groups_of(inodes: Iterable[object]) -> tuple[tuple[int, ...], ...]:
-    """Positions that name one inode several times."""
+    """Return the groups of positions that hold the same inode."""
     places: dict[object, list[int]] = {}
     for position, inode in enumerate(inodes):
         places.setdefault(inode, []).append(position)

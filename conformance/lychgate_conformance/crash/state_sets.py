@@ -1,11 +1,11 @@
-"""Sets of crash states as products, with their counts and what was left out of them.
+"""Represents a set of crash states as products, and says what was left out of it.
 
-    Slot      one inode: the contents it may have, and what each of them hides beyond its end
-    Family    paths, the slot behind each path, and the product of the slots
-    CrashStates  all families of one crash point
+    Slot         holds the contents that one inode may have, and what each hides beyond its end
+    Family       holds paths and the slot of each, and stands for the product of these slots
+    CrashStates  holds all families of one moment
 
-A product is kept as a product for as long as possible: a judge of crash states can remember the
-parts, and nothing is built before it is known to be new.
+A product is not multiplied out until that is necessary. A caller can then cache its verdicts on
+the parts, and need not build a state before it knows that the state is new.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from lychgate_conformance.crash.state import Content, CrashState, content_of, gr
 
 @dataclass(frozen=True, slots=True)
 class SetLimits:
-    """Where enumeration stops being complete, each with its place in `CrashStates.partial`."""
+    """Limits the enumeration. `CrashStates.partial` names each limit that was reached."""
 
     states_max: int = 50_000
     torn_max: int = 4096
@@ -32,15 +32,14 @@ class SetLimits:
 
 
 class Slot(NamedTuple):
-    """One inode of a family: the contents it may have, and what each of them hides."""
+    """Holds the contents that one inode may have, and what each of them hides."""
 
     contents: tuple[Content, ...]
     hidden: Mapping[Content, bytes]
 
 
 class Family(NamedTuple):
-    """A product of crash states: sorted paths, the slot of each path, the slots and their
-    inodes."""
+    """Stands for a product of crash states. `places` gives the slot of each sorted path."""
 
     paths: tuple[str, ...]
     places: tuple[int, ...]
@@ -53,12 +52,11 @@ class Family(NamedTuple):
 
     @property
     def key(self) -> tuple[object, ...]:
-        """Equal for families of the same crash states."""
+        """Return a key that is equal for families with the same crash states."""
         return self.paths, self.places, tuple(slot.contents for slot in self.slots)
 
     def work(self, part_of: Callable[[str], int]) -> int:
-        """How many contents there are to look at when each part of a crash state is looked at
-        alone."""
+        """Count the contents that a caller must judge if it judges each part of a state alone."""
         sizes: dict[int, int] = {}
         for path, place in zip(self.paths, self.places, strict=True):
             part = part_of(path)
@@ -66,16 +64,16 @@ class Family(NamedTuple):
         return sum(sizes.values())
 
     def combinations(self) -> Iterator[tuple[Content, ...]]:
-        """The contents of each crash state, one per slot."""
+        """Yield the contents of each crash state, with one content for each slot."""
         return product(*(slot.contents for slot in self.slots))
 
     @property
     def plain(self) -> bool:
-        """Whether every path has a slot of its own, in order: no hard links."""
+        """Return True if every path has a slot of its own, so that there are no hard links."""
         return len(self.places) == len(self.slots)
 
     def crash_state(self, contents: tuple[Content, ...]) -> CrashState:
-        """The crash state of one combination."""
+        """Return the crash state of one combination."""
         per_path = contents if self.plain else tuple(contents[place] for place in self.places)
         hidden = {
             path: tail
@@ -88,16 +86,16 @@ class Family(NamedTuple):
 
 @dataclass(slots=True)
 class CrashStates:
-    """All crash states of one crash point under one model."""
+    """Holds all crash states of one moment under one file-system model."""
 
     families: list[Family]
     choices: int
-    """Legal choices before deduplication."""
+    """The number of legal choices, before equal states are merged."""
     partial: str = ""
-    """Empty when complete; else what was left out."""
+    """What was left out, or "" if the set is complete."""
 
     def states(self) -> Iterator[CrashState]:
-        """The distinct crash states."""
+        """Yield the distinct crash states."""
         seen: set[CrashState] = set()
         for family in self.families:
             for contents in family.combinations():
@@ -108,11 +106,11 @@ class CrashStates:
 
 
 Tree = tuple[tuple[str, int], ...]
-"""Paths and the inodes behind them, sorted by path."""
+"""A tree holds paths and their inodes, sorted by path."""
 
 
 def trees(bindings: Mapping[int, list[dict[str, int]]], nodes: Mapping[int, Node]) -> list[Tree]:
-    """Every tree that the directories' possible bindings make together."""
+    """Return every tree that the possible entries of all directories give together."""
 
     def below(number: int, prefix: str, above: frozenset[int]) -> Iterator[Tree]:
         for entries in bindings[number]:
@@ -128,12 +126,12 @@ def trees(bindings: Mapping[int, list[dict[str, int]]], nodes: Mapping[int, Node
 
 
 def fixed_slot(node: Node) -> Slot | None:
-    """The slot of a directory or symlink, None for a file."""
+    """Return the slot of a directory or a symbolic link, or None for a file."""
     return None if node.kind is OpKind.FILE else Slot((content_of(node),), {})
 
 
 def family_of(tree: Tree, slots: Mapping[int, Slot]) -> Family:
-    """The family of one tree, given a slot for every inode in it."""
+    """Return the family of one tree, given a slot for every inode in it."""
     order = {inode: place for place, inode in enumerate(dict.fromkeys(i for _, i in tree))}
     return Family(
         tuple(path for path, _ in tree),

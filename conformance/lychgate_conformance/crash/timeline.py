@@ -1,9 +1,9 @@
 """Says for each change of a run when it is durable, and which other changes it needs.
 
 A crash may lose any change that is not durable yet, together with all changes that need it. These
-are the rules of docs/crash-handbook.md, and each is read from the log in one pass:
+are the rules of docs/crash-handbook.md, and each takes one pass through the log:
 
-  * Under every model, a version of a page needs the version before it.
+  * On every file system, a version of a page needs the version before it.
   * Under `portable` nothing else is ordered, and a sync forces only its own file or directory.
   * A journal (ext4) orders all names and sizes. XFS orders those that share a directory or an
     inode, and Btrfs those that share a name or an inode.
@@ -44,7 +44,7 @@ NEVER = sys.maxsize
 
 @dataclass(frozen=True, slots=True)
 class Missing:
-    """A sync that a run does not make. It belongs after the first `at` micro-ops of the log."""
+    """Describes a sync that a run lacks. It belongs after the first `at` micro-ops of the log."""
 
     at: int
     scope: Scope
@@ -59,7 +59,7 @@ def sync_for(op: Change, at: int) -> Missing:
 
 
 class Timeline:
-    """The changes of a run under one file-system model. Changes are positions in the replay."""
+    """Orders the changes of a run under one file-system model. A change is its replay position."""
 
     def __init__(self, replay: Replayer, model: Model) -> None:
         self.replay = replay
