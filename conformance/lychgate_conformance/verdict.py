@@ -67,12 +67,12 @@ HIT_UNDER = "hit under: "
 
 EFFECTS = {
     "hangs": r"waits? for ever|does not end|within its time",
-    "cannot be opened afterwards": r"open(ed)?( and read it)? raised|not be opened",
+    "cannot be opened afterwards": r"(open|opening and reading the store) raised|not be opened",
     "dies": r"(process|adapter) .*ended|died",
     "loses tasks": r"(?<!connection )\blost\b|(?<!:)\bmissing\b",
     "shows what is gone": r"came back|never added|too many|twice",
     "keeps a lock": r"lock was left",
-    "misreports errors": r"told as a fault|says that nothing happened",
+    "misreports errors": r"reported as an invalid task|says that nothing happened",
     "raises errors": r"\braised\b",
     "wrong results": r"",
 }

@@ -201,7 +201,7 @@ def test_kills_happen_and_are_counted(explorers: Explorers) -> None:
             script = Script.of("open dead:a drop:a")
             calls = killer.points(script)
             names = {it.partition("(")[0] for it in calls}
-            assert {"openat", "write", "fsync", "rename", "the answer"} <= names
+            assert {"openat", "write", "fsync", "rename", "the reply"} <= names
             checker = explorers(target).checker(Script(()), 0)
             for number in range(1, len(calls) + 1, max(1, len(calls) // 6)):
                 killed = killer.kill(script, number, checker)

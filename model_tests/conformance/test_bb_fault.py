@@ -259,7 +259,7 @@ def test_a_short_write_whose_rest_is_written(faulters: Faulters) -> None:
     found, recording = faulter.study(script)
     plan = short_writes(found, recording, resumes=True)
     problem = broken(faulter, script, next(it for it in plan if "-dead" in it.kind[2]))
-    assert problem is not None and "dead:a   ok   <- the fault" in str(problem)
+    assert problem is not None and "dead:a   ok   <- the injected error" in str(problem)
 
 
 @needs_strace
@@ -291,7 +291,7 @@ def test_an_adapter_that_dies_has_failed(faulters: Faulters) -> None:
     limit = Limit(resource.RLIMIT_FSIZE, 0)
     fault = Fault("full", ("full",), 1, limit=limit, stays=True, error="EFBIG")
     problem = broken(faulter, script, fault)
-    assert problem is not None and "ended with it" in str(problem)
+    assert problem is not None and "the adapter ended after the error" in str(problem)
     assert "dead:c   died" in str(problem)
 
 

@@ -69,10 +69,10 @@ def test_an_invalid_schedule_is_refused(text: str) -> None:
 def test_a_worker_is_paused_before_the_requested_call(runners: Runners) -> None:
     """The other worker waits for the lock, and finishes after the paused one (D13)."""
     runner = runners(load_target(DURABLE))
-    whole = runner.play(Schedule.of("open | dead:a @answer | "))
+    whole = runner.play(Schedule.of("open | dead:a @reply | "))
     assert whole.happened and not whole.problem
     (last,) = whole.stops
-    assert last.calls[-1] == "the answer" and last.number == len(last.calls)
+    assert last.calls[-1] == "the reply" and last.number == len(last.calls)
     locked = next(n for n, it in enumerate(last.calls, 1) if it.startswith("flock("))
     for place, waited in ((locked, 0), (locked + 1, 1)):
         played = runner.play(Schedule.of(f"open 2/open | dead:a @{place} | 2/dead:b"))
@@ -149,7 +149,7 @@ def test_a_correct_store_in_c_is_not_blamed(tmp_path: Path) -> None:
 def test_two_workers_create_the_tables_of_sqlite_at_once(runners: Runners) -> None:
     """Both workers switch to WAL mode, and the one that SQLite refuses tries again (Q3, Q10)."""
     runner = runners(load_target("sqlite"))
-    whole = runner.play(Schedule.of(" | open @answer | "))
+    whole = runner.play(Schedule.of(" | open @reply | "))
     calls = whole.stops[0].calls
     first = next(n for n, it in enumerate(calls, 1) if "-wal" in it)
     for place in range(max(1, first - 12), first):
@@ -161,7 +161,7 @@ def test_a_machine_whose_calls_are_not_known_measures_nothing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(syscalls, "numbers", dict)
-    with pytest.raises(NotMeasured, match="have no numbers"):
+    with pytest.raises(NotMeasured, match="does not know the numbers of system calls"):
         Tracer()
 
 

@@ -228,7 +228,7 @@ def test_syncfs_of_a_parent_directory_is_a_sync(tmp_path: Path) -> None:
 def test_a_file_whose_past_is_unknown_is_not_guessed(tmp_path: Path) -> None:
     (tmp_path / "template").write_text("template")
     program = "os.rename('../template', 'a'); os.write(os.open('a', os.O_WRONLY), b'T')"
-    with pytest.raises(RecordingError, match="its past is unknown"):
+    with pytest.raises(RecordingError, match="its earlier content is unknown"):
         recorded(tmp_path, program)
 
 
@@ -252,7 +252,7 @@ def test_files_that_change_without_a_call_make_a_recording_worthless(tmp_path: P
     words = strace.options(output, RECORDED, raw=RAW)
     subprocess.run([*words, "--", "true"], cwd=world, check=True, timeout=60)
     (world / "a").write_text("not seen")
-    with pytest.raises(Unexplained, match="a: 8 bytes, and by its calls nothing"):
+    with pytest.raises(Unexplained, match="a holds 8 bytes, but the recorded calls leave nothing"):
         record(read_trace(output), world, crash_state_of({}), [], str(world))
 
 

@@ -145,9 +145,9 @@ def test_options_follow_the_name_of_a_model() -> None:
     model = find_model("xfs+512+garbage+lying")
     assert (model.name, model.unit, len(model.fills)) == ("xfs+512+garbage+lying", 512, 2)
     assert model.lying_flush
-    with pytest.raises(ValueError, match="unknown knob 'x'"):
+    with pytest.raises(ValueError, match="unknown option 'x'"):
         find_model("xfs+x")
-    with pytest.raises(ValueError, match="unknown persistence model 'zfs'"):
+    with pytest.raises(ValueError, match="unknown file-system model 'zfs'"):
         find_model("zfs+1")
 
 
@@ -354,7 +354,7 @@ def test_torn_writes_in_two_files_are_taken_one_at_a_time_unless_asked() -> None
         disk.write(disk.nodes[ROOT].entries[name], 0, b"xyz")
     one = crash_states_after(disk, PORTABLE)
     both = crash_states_after(disk, PORTABLE, limits=SetLimits(torn_files_max=2))
-    assert "1 file(s) at a time" in one.partial and not both.partial
+    assert "1 file at a time" in one.partial and not both.partial
     assert len(list(both.states())) == 7 * 7 and len(list(one.states())) == 9 + 2 * 3 * 4
 
 

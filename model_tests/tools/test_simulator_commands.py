@@ -85,8 +85,8 @@ def test_an_interrupt_leaves_a_whole_summary(
     "arguments, text",
     [
         (["explore", "--part", "kils"], "unknown part 'kils'"),
-        (["explore", "--custom-model", "ext5"], "unknown persistence model 'ext5'"),
-        (["explore", "--custom-model", "xfs+7"], "unknown knob '7'"),
+        (["explore", "--custom-model", "ext5"], "unknown file-system model 'ext5'"),
+        (["explore", "--custom-model", "xfs+7"], "unknown option '7'"),
         (["explore", "--workload", "new"], "a workload is"),
         (["explore", "--workload", "nowhere;0;list"], "unknown start 'nowhere'"),
         (["explore", "--workload", "new;0;fly"], "unknown step 'fly'"),

@@ -43,7 +43,7 @@ from lychgate_conformance.protocol.session import Command
 
 SCRIPT = Script.of("open dead:a dead:b drop:a dead:c")
 _STOPPED = Schedule.of("open 2/open dead:a | dead:b @3 | 2/dead:c")
-_UNSTOPPED = Schedule.of("open 2/open dead:a dead:b 2/dead:c | list @answer | ")
+_UNSTOPPED = Schedule.of("open 2/open dead:a dead:b 2/dead:c | list @reply | ")
 _ROUNDS = 15
 _IMAGES = 200
 _LIMIT_S = 60.0

@@ -257,7 +257,7 @@ def _findings(held: ListedStore) -> Iterator[str]:
     for question in QUESTIONS:
         if worst := _worst(held, question):
             it, _ = worst
-            after = _escaped(it.after.partition("<- the fault")[0].strip())
+            after = _escaped(it.after.partition("<- the injected error")[0].strip())
             models = it.where.partition(";")[0]
             yield (
                 f"- **{question.capitalize()}**, {_setting(held)}: after `{after}`, "
