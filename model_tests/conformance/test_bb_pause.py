@@ -51,7 +51,7 @@ def runners() -> Iterator[Runners]:
         "open 2/open dead:a | dead:b @7 | 2/drop:a",
         "open 2/open 3/open | dead:a @2,9 | 2/dead:b | 3/dead:c 3/list",
         "open task:a | close @3 | 2/open | kill",
-        " | open @1,answer | 2/open | ",
+        " | open @1,reply | 2/open | ",
     ],
 )
 def test_a_schedule_survives_a_round_trip_through_text(text: str) -> None:
@@ -91,11 +91,11 @@ def test_a_worker_killed_in_a_pause_may_have_done_its_operation(runners: Runners
     """The record exists after the worker's last system call, and not before its first (D17)."""
     runner = runners(load_target(DURABLE))
     seen = {}
-    for place in ("1", "answer"):
+    for place in ("1", "reply"):
         played = runner.play(Schedule.of(f"open 2/open | dead:a @{place} | 2/list | kill"))
         assert played.happened and not played.problem
         seen[place] = next(it for it in played.lines if it.startswith("9/list"))
-    assert seen == {"1": "9/list = []", "answer": "9/list = ['a']"}
+    assert seen == {"1": "9/list = []", "reply": "9/list = ['a']"}
 
 
 def test_two_pauses_show_two_holders_of_one_lock(runners: Runners) -> None:
