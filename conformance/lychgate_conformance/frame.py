@@ -1,6 +1,6 @@
-"""The frame and the style sheet (`frame.css`) of every HTML page of this project.
+"""Every HTML page of this project has this frame, and the style sheet `frame.css`.
 
-A page is one file that opens from disk: no network, readable without scripts and in print.
+A page is one file that needs no network. It is readable without scripts, and in print.
 """
 
 from __future__ import annotations
@@ -12,18 +12,20 @@ from pathlib import Path
 
 @cache
 def style() -> str:
-    """What all pages share: colours, text, tables, print, small screens."""
+    """Return the style sheet that all pages share."""
     return Path(__file__).with_name("frame.css").read_text(encoding="utf-8")
 
 
 def text(value: object) -> str:
-    """Text for a page; what no encoding can hold as an escape."""
+    """Escape a value for HTML, including the lone surrogates that UTF-8 cannot encode."""
     return escape(str(value).encode("utf-8", "backslashreplace").decode("utf-8"))
 
 
 def page(title: str, body: str, own_style: str = "", about: str = "") -> str:
-    """A page with its style in it; `own_style` comes behind what all pages share. `about` is what
-    search engines show."""
+    """Return a page that contains its style. `own_style` follows the style that all pages share.
+
+    `about` is the description that search engines show.
+    """
     said = f'<meta name="description" content="{text(about)}">\n' if about else ""
     return document(title, f"{said}<style>\n{style()}{own_style.strip()}\n</style>", body)
 

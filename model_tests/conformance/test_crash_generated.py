@@ -248,4 +248,4 @@ def test_any_program_gets_a_verdict_whose_examples_are_bad(calls: list[str]) -> 
         assert finding.problem_of(finding.cut)
         assert finding.as_json()["suggested_fix"]
     if verdict.findings:
-        assert from_program.document(verdict.findings[0], ["program"])
+        assert from_program.trace_of(verdict.findings[0], ["program"])

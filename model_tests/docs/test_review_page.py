@@ -7,7 +7,7 @@ from pathlib import Path
 
 from lychgate_conformance.harness.case import all_cases
 from lychgate_conformance.mutants import all_mutants
-from lychgate_tools.page.lessons import BY_NAME
+from lychgate_tools.page.lessons.lesson import LESSONS
 from lychgate_tools.simulator.mutant import MUTANTS
 
 PAGE = (Path(__file__).parents[2] / "docs" / "review.md").read_text(encoding="utf-8")
@@ -27,10 +27,11 @@ def test_cases_and_mutants_exist() -> None:
     used = set()
     for question, scenarios, cited, planted in rows():
         lessons = set(re.findall(r"`([^`]+)`", scenarios))
-        assert lessons and lessons <= set(BY_NAME), (question, lessons - set(BY_NAME))
+        assert lessons or "chapter" in scenarios, question
+        assert lessons <= set(LESSONS), (question, lessons - set(LESSONS))
         used |= lessons
         named = set(re.findall(r"`([^`]+)`", cited))
         assert named and named <= cases, (question, named - cases)
         names = set(re.findall(r"`([^`]+)`", planted))
         assert names and names <= faults, (question, names - faults)
-    assert used == set(BY_NAME), "every lesson guards a question"
+    assert used == set(LESSONS), "every lesson guards a question"

@@ -156,7 +156,7 @@ def test_it_fits_every_screen(width: int, scheme: str, site: Path, browser: Brow
     browser.resize(width, 800)
     features = [{"name": "prefers-color-scheme", "value": scheme}]
     browser.call("Emulation.setEmulatedMedia", features=features)
-    for page in ("index", "guide", "guarantees", "lesson-torn-append"):
+    for page in ("index", "guide", "guarantees", "lesson-in-place-rewrite"):
         browser.open(site / f"{page}.html", f"?{width}{scheme}")
         html = "document.documentElement"
         assert browser.js(f"{html}.scrollWidth - {html}.clientWidth") <= 0, page

@@ -1,156 +1,117 @@
-"""Every lesson: made now, shows what it is about, judged as it says, done on real files."""
+"""Each lesson has computed answers, hides them at first, and holds on real files."""
 
 from __future__ import annotations
 
+import io
 import json
+import sys
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from lychgate_conformance.harness.case import all_cases
-from lychgate_tools.check import manifest as manifests
+from dev.site.learn import said
+from lychgate_conformance.crash.state import crash_state_of
+from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import locate
-from lychgate_tools.litmus.programs import LITMUS
-from lychgate_tools.page.document import BROKEN, checked
-from lychgate_tools.page.lessons import LESSONS
-from lychgate_tools.page.text import lines, plain
+from lychgate_tools.page.lessons import real_files, render
+from lychgate_tools.page.lessons.lesson import LESSONS, Lesson
+from lychgate_tools.page.lessons.simulate import endings, possible, trace_of
+from lychgate_tools.page.trace import Difference
 from lychgate_tools.simulator.mutant import MUTANTS
-from tools.lesson_traces import NAMES, first_broken, made
+from tools.programs import main
 
-ROOT = Path(__file__).parents[2]
-HOLDS = [it.name for it in LESSONS if it.holds]
-"""Lessons about what goes well."""
+EVERY_LESSON = pytest.mark.parametrize("lesson", LESSONS.values(), ids=list(LESSONS))
 
 
-def said(name: str) -> str:
-    return "\n".join(lines(made(name).document, 100))
+@EVERY_LESSON
+def test_a_mistake_can_end_badly_and_its_correction_cannot(lesson: Lesson) -> None:
+    broken, corrected = (
+        {answer.is_good for answers in possible(lesson, it).values() for answer in answers}
+        for it in (False, True)
+    )
+    has_mistake = lesson.name != "journal-with-recovery"
+    assert corrected == {True}
+    assert (False in broken) is has_mistake
+    trace = trace_of(lesson)
+    assert bool(trace.broken) is has_mistake
+    assert any(step.violation for step in trace.steps) is has_mistake
+    assert any(step.difference is not Difference.SAME for step in trace.steps) is has_mistake
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("name", NAMES)
-def test_a_lesson_and_its_run_on_real_files(name: str, tmp_path: Path) -> None:
-    """D20, D21, U3, F1: a broken design is seen to break, every verdict follows from what stands
-    beside it, and real calls end in the files that were foretold. One test for each lesson, since
-    making one is what takes the time."""
-    shows_what_it_is_about(name)
-    links_lead_to_what_they_name(name)
-    verdicts_follow_from_outcomes(name)
-    runs_on_real_files(name, tmp_path)
+@EVERY_LESSON
+def test_the_question_is_the_same_whatever_the_correction_is(lesson: Lesson) -> None:
+    """What comes before the guess does not depend on the missing calls, or on what is wrong."""
+    calls = tuple(call._replace(difference=Difference.SAME, why="") for call in lesson.program())
+    innocent = Lesson(**{**vars(lesson), "calls": calls, "rule": ""})
+    assert render.question(innocent, 80) == render.question(lesson, 80)
+    before, _, _ = render.as_html(lesson).partition("<details")
+    assert before == render.as_html(innocent).partition("<details")[0]
 
 
-def shows_what_it_is_about(name: str) -> None:
-    """Question, then trace, then rule, then guards; it breaks at its end and not before."""
-    document = made(name).document
-    assert checked(json.loads(json.dumps(document)), name) == document
-    text = said(name)
-    places = [text.index(it) for it in ("Question: ", "  0 Begin", "Rule: ", "Guards:")]
+@EVERY_LESSON
+def test_real_files_end_as_the_simulator_says(lesson: Lesson, tmp_path: Path) -> None:
+    calls = list(real_files.run(lesson, tmp_path))
+    assert len(calls) == len(lesson.program())
+    files = {it.name: it.read_bytes() for it in tmp_path.iterdir()}
+    if lesson.name != "fsync-failure":  # No power cut leaves what its page cache shows.
+        assert crash_state_of(files) in [state for state, _ in endings(lesson)]
+    if "lock" in files:
+        assert [it.endswith("(granted)") for it in calls if ": lock" in it][-2:] == [True, True]
+
+
+def test_a_real_lock_is_refused_to_the_corrected_program(tmp_path: Path) -> None:
+    lesson = LESSONS["fork-with-a-lock"]
+    calls = tuple(it._replace(difference=Difference.SAME) for it in lesson.program(True))
+    corrected = Lesson(**{**vars(lesson), "calls": calls})
+    assert list(real_files.run(corrected, tmp_path))[-1] == "B: lock (refused)"
+
+
+def test_the_commands_name_models_and_mutants_that_exist() -> None:
+    known = {f"lychgate check --trace {it.name}" for it in manifest.load(locate()).models}
+    known |= {f"lychgate replay --mutant {it.name}" for it in MUTANTS}
+    assert {it for lesson in LESSONS.values() for it in lesson.commands} - known == set()
+
+
+def test_the_missing_call_appears_in_its_place_after_the_question(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert main(["explain", "rename-without-directory-fsync"]) == 0
+    question, _, answer = capsys.readouterr().out.partition("Answer:")
+    assert "directory" not in question and "✗" not in question
+    assert "✗ the old version (any POSIX, ext4, XFS, Btrfs)" in answer
+    marks = ("Broken on purpose", "5  rename", "MISSING: fsync the directory", "6  power cut")
+    places = [answer.index(it) for it in marks]
     assert places == sorted(places)
-    assert document["meta"]["holds"] is (name in HOLDS)
-    broken = first_broken(document)
-    assert (broken is None) is (name in HOLDS)
-    assert broken is None or broken >= len(document["steps"]) - 3
 
 
-def links_lead_to_what_they_name(name: str) -> None:
-    """A step of the spec is linked to a definition, a step of the engine to a line of its code."""
-    document = made(name).document
-    sources = {it["id"]: it for it in document["sources"]}
-    linked = 0
-    for step in document["steps"]:
-        for kind, place in step.get("links", {}).items():
-            found = sources[place]
-            line = found["text"].splitlines()[found["line"] - found["first"]]
-            assert found["kind"] == kind and (ROOT / found["path"]).is_file()
-            if kind == "spec":
-                names = (step["action"], step.get("variant", ""), f"Fs{step['action']}")
-                stem = line.partition("(")[0].partition(" ")[0]
-                assert stem in names or stem.lower().startswith("fs"), (stem, names)
-            linked += 1
-    assert linked >= len(document["steps"]) // 2
+@pytest.mark.parametrize(
+    ("guess", "judgement"),
+    [("2\n", "You are right."), ("1 3\n", "You missed: both. This cannot happen: one of them;")],
+)
+def test_a_terminal_waits_for_the_guess(
+    guess: str, judgement: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Terminal(io.StringIO):
+        def isatty(self) -> bool:
+            return True
+
+        def readline(self, size: int = -1, /) -> str:  # type: ignore[override]
+            assert "Question:" in screen.getvalue() and "Answer:" not in screen.getvalue()
+            return guess
+
+    screen = Terminal()
+    monkeypatch.setattr(sys, "stdin", Terminal())
+    monkeypatch.setattr(sys, "stdout", screen)
+    assert main(["explain", "fork-with-a-lock"]) == 0
+    assert 0 < screen.getvalue().index(judgement) < screen.getvalue().index("Answer:")
 
 
-def verdicts_follow_from_outcomes(name: str) -> None:
-    """Where a crash point is judged, the strip says "broken" exactly if an outcome is; the one that
-    was taken is among them, and the numbers of images add up."""
-    document = made(name).document
-    names = [it["name"] for it in document["invariants"]]
-    both = {"AcknowledgedSurvives", "AbsentStaysAbsent"} <= set(names)
-    judged = next((n for n, it in enumerate(names) if it in ("host crash", "guarantee")), None)
-    for step in document["steps"]:
-        crash = step.get("crash")
-        if crash is None:
-            continue
-        outcomes = crash["outcomes"]
-        if both and BROKEN not in step["verdicts"]:  # TLC's word and ours, of the same states
-            assert all(it["holds"] for it in outcomes)
-        assert crash["happens"] == any(it["taken"] for it in outcomes)
-        if not crash["partial"]:
-            assert sum(it["images"] for it in outcomes) == crash["images"]
-        if judged is not None and step["kind"] != "kill":
-            fails = any(it["holds"] is False for it in outcomes)
-            assert fails == (step["verdicts"][judged] == BROKEN)
+def test_file_systems_differ(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["explain", "fdatasync-after-rename", "--json"]) == 0
+    found = json.loads(capsys.readouterr().out)["possible"]
+    assert "the old version" in found["ext4"] and "the old version" not in found["XFS"]
 
 
-def runs_on_real_files(name: str, tmp_path: Path) -> None:
-    (tmp_path / "live").mkdir()
-    steps: list[str] = []
-    image = made(name).on_real_files(tmp_path, steps.append)
-    assert steps
-    kept = tmp_path / ("live" if image is None else "after-crash")
-    files = {it.name: it.read_bytes() for it in kept.rglob("*") if it.is_file()}
-    last = made(name).document["steps"][-1]
-    if last.get("crash", {}).get("happens"):
-        taken = next(it for it in last["crash"]["outcomes"] if it["taken"])
-        assert {it["name"] for it in taken["files"] if it["pieces"] is not None} <= set(files)
-    if name == "fibers-sharing-a-lock":
-        assert [it for it in steps if it.startswith("Lock")] == ["Lock: flock: True"] * 2
-
-
-def test_a_rename_without_fsync_can_leave_an_empty_file() -> None:
-    """D12: the outcomes under `portable` are the old file, the new one, whole or in part."""
-    last = made("rename-without-fsync").document["steps"][-1]
-    contents = {
-        tuple(it["text"] for file in one["files"] if file["name"] == "f" for it in file["pieces"])
-        for one in last["crash"]["outcomes"]
-    }
-    assert {("10a",), ("100b",), ()} <= contents
-
-
-def test_the_text_fits_a_narrow_terminal_and_an_old_one() -> None:
-    """40 columns, and ASCII."""
-    document = made("in-place-rewrite").document
-    narrow = list(lines(document, 40))
-    long = [it for it in narrow if len(it) > 40 and len(max(it.split(), key=len)) < 26]
-    assert not long, long[:3]
-    assert plain("\n".join(narrow)).isascii()
-    wide = "".join("".join(lines(document, 200)).split())
-    assert "".join("".join(narrow).split()) == wide, "the same content at every width"
-
-
-def test_guards_exist() -> None:
-    """Every model, case, mutant, litmus program, invariant and requirement that a lesson names."""
-    spec = locate()
-    defined = "\n".join(spec.modules().values())
-    known: dict[str, Any] = {
-        "model": {it.name for it in manifests.load(spec).models},
-        "mutant": {it.name for it in MUTANTS},
-        "case": {it.id for it in all_cases()},
-        "litmus": {it.name for it in LITMUS},
-    }
-    requirements = (ROOT / "docs" / "requirements.md").read_text(encoding="utf-8")
-    for lesson in LESSONS:
-        kinds = {kind for kind, _ in lesson.guards}
-        assert "requirement" in kinds and kinds & {"invariant", "litmus"}, lesson.name
-        for kind, name in lesson.guards:
-            if kind == "requirement":
-                assert f"| {name} |" in requirements, name
-            elif kind == "invariant":
-                assert f"\n{name} ==" in defined, name
-            else:
-                assert name in known[kind], name
-
-
-def test_there_are_lessons_enough() -> None:
-    assert len({it.name for it in LESSONS}) == len(LESSONS) >= 14
-    assert HOLDS == ["handoff-crash", "journal-with-recovery"]
+def test_a_state_is_put_into_words() -> None:
+    assert said("f=10a+1. g=f") == "f: 10 old bytes, 1 NUL byte; g: another name of f"
+    assert said("") == "no file" and said("f=") == "f: empty"

@@ -1,23 +1,42 @@
-"""The trace page in a real browser: steps, links, outcomes, violations, keys, print, size."""
+"""A trace becomes a picture, a page and text. The pages are tried in a real browser."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from xml.etree import ElementTree
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from conformance.browser import Browser
-from lychgate_tools.page.document import Builder, Document, Lanes, PageStep, piece
-from lychgate_tools.page.file_contents import names_of
-from lychgate_tools.page.html import as_html
-from tools.lesson_traces import first_broken, made
+from lychgate_conformance import frame
+from lychgate_tools.page import draw, sources
+from lychgate_tools.page.disk import files_of
+from lychgate_tools.page.file_contents import NULS, of_cells, of_file
+from lychgate_tools.page.lessons import render
+from lychgate_tools.page.lessons.lesson import LESSONS
+from lychgate_tools.page.trace import Difference, Excerpt, File, Piece, Step, Survivor, Trace
 
-STEP = "document.querySelector('.row[aria-current]').querySelector('.n').textContent"
-WIDE = "document.documentElement.scrollWidth - document.documentElement.clientWidth"
-LONG = 10_000
+A, TORN = Piece("record", "a"), Piece("torn", "b")
+LOG = File("log", (A,), (Survivor((A,)), Survivor((TORN,), is_bad=True)), "locked by A")
+FILES = (LOG, File("bystander", (), (), matters=False))
+CODE = Excerpt("add.py", 7, ("write()", "fsync(" + "long, " * 30 + ")"), removed=frozenset({8}))
+TRACE = Trace(
+    "No fsync",
+    (
+        Step("", "Init", "", FILES),
+        Step("A", "Lock", "", FILES, matters=False),
+        Step("A", "Write", "A appends `a`.", FILES),
+        Step("A", "Fsync", "", FILES, (CODE,), Difference.MISSING),
+        Step("", "PowerCut", "", FILES, violation="The record is lost."),
+    ),
+    broken="The fsync is left out.",
+    changes=(CODE,),
+)
 
 
 @pytest.fixture(scope="module")
@@ -27,168 +46,154 @@ def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
     browser.end()
 
 
-def page(document: Document, tmp_path_factory: pytest.TempPathFactory, name: str) -> Path:
-    path = tmp_path_factory.mktemp("page") / f"{name}.html"
-    path.write_text(as_html(document), encoding="utf-8")
-    return path
+def show(browser: Browser, html: str, place: Path, width: int = 1280) -> None:
+    (place / "page.html").write_text(html, encoding="utf-8")
+    browser.resize(width, 800)
+    browser.open(place / "page.html")
 
 
-@pytest.fixture(scope="module")
-def lesson(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    name = "rename-without-directory-fsync"
-    return page(made(name).document, tmp_path_factory, name)
+def visible(browser: Browser, selector: str) -> list[str]:
+    """Return the text of each element with this selector that the reader can see."""
+    found = f"[...document.querySelectorAll({json.dumps(selector)})]"
+    texts = browser.js(f"{found}.filter((it) => it.checkVisibility()).map((it) => it.textContent)")
+    return [" ".join(text.split()) for text in texts]
 
 
-@pytest.fixture(scope="module")
-def long(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Three workers and 10,000 steps, one of which is broken."""
-    made = Builder(title="long", verdict="It is long.", holds=False, source="engine")
-    made.invariant("promise", "what was said", "")
-    made.object("i1", "file", "inode 1")
-    for number in range(3):
-        made.worker(f"w{number}", f"worker {number}")
-    for n in range(LONG):
-        record = [piece("record", f"r{n}")]
-        verdict = "broken" if n == 7_777 else "holds"
-        step = PageStep(
-            "AppendRecord", "write", f"w{n % 3}", "write(2)", f"record {n}", verdicts=[verdict]
-        )
-        made.add(step, {"i1": Lanes((), record, (record, None))})
-    return page(made.document(), tmp_path_factory, "long")
+def click(browser: Browser, selector: str) -> None:
+    element = f"document.querySelector({json.dumps(selector)})"
+    browser.js(f"{element}.focus(); {element}.click()")
 
 
-def key(browser: Browser, name: str) -> None:
-    text = {"text": name} if len(name) == 1 else {}
-    browser.call("Input.dispatchKeyEvent", type="keyDown", key=name, **text)
-    browser.call("Input.dispatchKeyEvent", type="keyUp", key=name)
+def press(browser: Browser, key: str) -> None:
+    for kind in ("keyDown", "keyUp"):
+        browser.call("Input.dispatchKeyEvent", type=kind, key=key)
 
 
-def text(browser: Browser, selector: str) -> Any:
-    return browser.js(f"document.querySelector({json.dumps(selector)}).innerText")
-
-
-def test_keys_step_through_a_trace(lesson: Path, browser: Browser) -> None:
-    document = made("rename-without-directory-fsync").document
-    browser.open(lesson)
-    first = first_broken(document)
-    assert first is not None and browser.js(STEP) == str(first), "it opens at the failure"
-    key(browser, "ArrowRight")
-    assert browser.js(STEP) == str(first + 1)
-    assert document["steps"][first + 1]["action"] in text(browser, "#now")
-    assert browser.js("location.hash") == f"#step={first + 1}"
-    key(browser, "Home")
-    assert browser.js(STEP) == "0"
-    key(browser, "End")
-    assert browser.js(STEP) == str(len(document["steps"]) - 1)
-    assert "What the crash may leave" in text(browser, "#crash")
-    assert "step" in text(browser, "#live") or browser.js("live.textContent").startswith("step")
+def test_a_page_opens_at_the_gap_and_hides_what_does_not_matter(
+    browser: Browser, tmp_path: Path
+) -> None:
+    show(browser, draw.page(TRACE), tmp_path)
+    assert visible(browser, ".broken") == ["Broken on purpose. The fsync is left out."]
+    assert visible(browser, ".steps li") == [
+        "1 Init",
+        "3 A Write",
+        "missing A Fsync",
+        "4 PowerCut ✗",
+    ]
+    assert visible(browser, ".place") == ["Missing step A Fsync"]
+    assert [text[:6] for text in visible(browser, "del")] == ["fsync("]
+    assert visible(browser, "svg .name") == ["log"]
+    click(browser, ".current summary")
+    assert visible(browser, "svg .name") == ["log", "bystander"]
     assert browser.errors == []
 
 
-def test_a_link_leads_to_a_step_both_ways(lesson: Path, browser: Browser) -> None:
-    browser.open(lesson, "?again#step=17")
-    assert browser.js(STEP) == "17"
-    browser.js("location.hash = '#step=3'")
-    browser.wait_for(f"{STEP} === '3'")
-    browser.js("document.querySelector('[data-go=on]').click()")
-    assert browser.js("location.hash") == "#step=4"
+def test_keys_and_buttons_skip_hidden_steps_until_all_are_shown(
+    browser: Browser, tmp_path: Path
+) -> None:
+    show(browser, draw.page(TRACE), tmp_path)
+    for expected in ("Step 3 of 4 A Write", "Step 1 of 4 Init", "Step 1 of 4 Init"):
+        press(browser, "ArrowLeft")
+        assert visible(browser, ".place") == [expected]
+    click(browser, ".controls input")
+    click(browser, "[data-move='1']")
+    assert visible(browser, ".place") == ["Step 2 of 4 A Lock"]
+    click(browser, ".controls input")
+    assert visible(browser, ".place") == ["Step 3 of 4 A Write"]
+    click(browser, ".steps .violation button")
+    assert visible(browser, ".violated") == ["✗ The record is lost."]
     assert browser.errors == []
 
 
-def test_it_finds_the_violation_and_switches_outcomes(lesson: Path, browser: Browser) -> None:
-    """D12: the removed record is back in the outcome that the page shows first, not in all."""
-    browser.open(lesson, "?violation")
-    key(browser, "n")
-    assert "broken" in text(browser, "#now")
-    assert "a removed record came back: p" in text(browser, "#outcome")
-    seen = {text(browser, "#outcome strong")}
-    for _ in range(browser.js("document.querySelectorAll('#crash button').length") - 1):
-        key(browser, "o")
-        seen.add(text(browser, "#outcome strong"))
-        pressed = "document.querySelectorAll('#crash [aria-pressed=true]').length"
-        assert browser.js(pressed) == 1
-    assert len(seen) == 2 and any(it.startswith("✓") for it in seen)
-    key(browser, "n")
-    assert "broken" in text(browser, "#now"), "the only one is the next one as well"
+def test_a_nested_stepper_moves_on_its_own(browser: Browser, tmp_path: Path) -> None:
+    body = f"{draw.stepper(TRACE, {3: draw.stepper(TRACE)})}<script>{draw.SCRIPT}</script>"
+    show(browser, frame.page("Nested", body, draw.STYLE), tmp_path)
+    click(browser, ".panel .steps button")
+    press(browser, "ArrowRight")
+    assert visible(browser, ".place") == ["Missing step A Fsync", "Step 3 of 4 A Write"]
     assert browser.errors == []
 
 
-def test_three_lanes_moves_and_sources(lesson: Path, browser: Browser) -> None:
-    document = made("rename-without-directory-fsync").document
-    steps = [it["action"] for it in document["steps"]]
-    browser.open(lesson, f"?lanes#step={steps.index('Rename')}")
-    lanes = browser.js("[...document.querySelectorAll('.file:first-child h4')].length")
-    assert lanes == 3
-    assert "process memory → OS cache" in text(browser, ".file .moved")
-    shown = browser.js("document.querySelectorAll('.file').length")
-    key(browser, "f")
-    assert browser.js("document.querySelectorAll('.file').length") > shown
-    browser.js("document.querySelector('#source button').click()")
-    assert "Rename(w, f) ==" in text(browser, "#excerpt mark")
-    assert browser.errors == []
-
-
-def test_names_without_an_inode(browser: Browser, tmp_path_factory: pytest.TempPathFactory) -> None:
-    """Traces of the engine know names and no inodes: nothing on their pages is `undefined`."""
-    made = Builder(title="names", verdict="There is a file.", holds=None, source="engine")
-    made.object("directory", "directory", "directory")
-    made.object("f", "file", "f")
-    names = Lanes((), names_of([("f", "f")]), ())
-    shown = {"directory": names, "f": Lanes((), [piece("record", "a")])}
-    made.add(PageStep("Begin", "begin"), shown)
-    browser.open(page(made.document(), tmp_path_factory, "names"))
-    assert "f → f" in text(browser, "#files") and "undefined" not in text(browser, "body")
-    assert browser.errors == []
+def test_without_the_script_every_step_is_there(browser: Browser, tmp_path: Path) -> None:
+    show(browser, frame.page("No script", draw.stepper(TRACE), draw.STYLE), tmp_path)
+    assert len(visible(browser, ".place")) == 5 and visible(browser, "button") == []
 
 
 @pytest.mark.parametrize("width", [320, 390, 1280])
-def test_nothing_is_wider_than_the_screen(width: int, lesson: Path, browser: Browser) -> None:
-    browser.resize(width, 800)
-    browser.open(lesson, f"?width={width}#step=33")
-    assert browser.js(WIDE) <= 0
-    browser.resize(1280, 800)
+def test_files_and_code_are_side_by_side_only_where_they_fit(
+    width: int, browser: Browser, tmp_path: Path
+) -> None:
+    show(browser, draw.page(TRACE), tmp_path, width)
+    assert browser.js("document.documentElement.scrollWidth") <= width
+    tops = "[...document.querySelectorAll('.current .sides > *')].map((it) => it.offsetTop)"
+    assert (len(set(browser.js(tops))) == 1) is (width == 1280)
+
+
+def test_a_lesson_shows_its_answer_only_after_the_guess(browser: Browser, tmp_path: Path) -> None:
+    show(browser, render.page(LESSONS["rename-without-directory-fsync"]), tmp_path, 390)
+    assert "directory" not in browser.js("document.body.innerText")
+    browser.js("[0, 4].forEach((n) => document.querySelectorAll('fieldset input')[n].click())")
+    click(browser, ".answer > summary")
+    browser.wait_for("document.querySelector('.told').textContent")
+    told = "You missed: the old version. This cannot happen: nothing, because it is gone."
+    assert visible(browser, ".told") == [told]
+    assert visible(browser, ".place") == ["Missing step fsync the directory"]
+    assert browser.js("document.documentElement.scrollWidth") <= 390
     assert browser.errors == []
 
 
-def test_a_table_for_print_and_screen_readers(lesson: Path, browser: Browser) -> None:
-    document = made("rename-without-directory-fsync").document
-    browser.open(lesson, "?table")
-    assert browser.js("document.getElementById('rows').ariaRowCount") == str(len(document["steps"]))
-    browser.js("dispatchEvent(new Event('beforeprint'))")
-    assert browser.js("document.querySelectorAll('#table tbody tr').length") == len(
-        document["steps"]
+def test_the_changed_code_comes_first_if_no_step_differs() -> None:
+    same = replace(TRACE, steps=TRACE.steps[:3])
+    assert "<del" in draw.stepper(same).partition('<ol class="steps">')[0]
+    assert "<del" not in draw.stepper(TRACE).partition('<ol class="steps">')[0]
+
+
+def test_no_text_of_a_trace_becomes_markup() -> None:
+    evil = '"></script><script>alert(1)</script>\ud800'
+    file = File(evil, (Piece("data", "<script>"),), (), evil)
+    step = Step(evil, evil, evil, (file,), (Excerpt(evil, 1, (evil,)),), violation=evil)
+    page = draw.page(Trace(evil, (step,), evil, evil, evil))
+    assert page.encode().count(b"<script>") == 1
+    assert "http:" not in page and "https:" not in page and "src=" not in page
+
+
+def test_a_standalone_picture_is_xml_with_its_own_colours_and_a_description() -> None:
+    picture = ElementTree.fromstring(draw.figure(FILES, standalone=True))
+    assert picture.get("aria-label") == (
+        "log (locked by A) in the cache: a. "
+        "A power cut may leave: a; or torn b (breaks a guarantee)."
     )
-    assert text(browser, "#table").count("BROKEN") >= 1
-    assert browser.errors == []
+    assert len(picture.findall(".//*[@class='cross']")) == 1
+    assert (picture[0].text or "").count("--bad:") == 2  # One is for light, and one for dark.
 
 
-def test_the_data_can_be_taken_away(lesson: Path, browser: Browser) -> None:
-    browser.open(lesson, "?data")
-    data = browser.js("document.getElementById('trace').textContent")
-    assert json.loads(data) == made("rename-without-directory-fsync").document
-    browser.js(
-        "addEventListener('click', (it) => it.preventDefault(), true); download_.click()".replace(
-            "download_", "document.getElementById('download')"
-        )
-    )
-    assert browser.js("document.getElementById('download').href").startswith("blob:")
-    assert browser.errors == []
+LINES = st.lists(st.sampled_from("abcd"), max_size=8)
 
 
-@pytest.mark.slow
-def test_ten_thousand_steps_show_a_few_rows(long: Path, browser: Browser) -> None:
-    """Only rows in sight exist, wherever the page is, and stepping far costs one state."""
-    browser.open(long)
-    count = "document.querySelectorAll('.row').length"
-    for place, number in (("Home", 0), ("End", LONG - 1), ("n", 7_777)):
-        key(browser, place)
-        assert browser.js(STEP) == str(number)
-        assert 10 < browser.js(count) < 100
-        assert f"r{number}" in text(browser, ".file")
-    order = "[...document.querySelectorAll('.row .n')].map((it) => Number(it.textContent))"
-    for place in ("PageUp", "ArrowDown", "PageUp"):
-        key(browser, place)
-        numbers = browser.js(order)
-        assert numbers == sorted(numbers) and len(numbers) < 100
-    assert browser.js("document.querySelectorAll('.track i').length") == 3
-    assert browser.errors == []
+@given(LINES, LINES)
+def test_a_difference_leads_from_the_correct_lines_to_the_broken_ones(
+    correct: list[str], broken: list[str]
+) -> None:
+    code = sources.changed(Excerpt("f", 10, tuple(correct)), broken)
+    rows = [line.split() for line in draw.text(Trace("", (), changes=(code,))).splitlines()[2:]]
+    assert [row[-1] for row in rows if row[0] != "-"] == broken
+    assert [row[-1] for row in rows if row[0] != "+"] == correct
+
+
+def test_a_content_is_bad_only_if_every_crash_state_with_it_is_bad() -> None:
+    states = [({"f": b"new", "g": b"x"}, False), ({"f": b"old", "g": b"x"}, True)]
+    f, g = files_of(states[0][0], states, of_file)
+    assert [survivor.is_bad for survivor in (*f.disk, *g.disk)] == [False, True, False]
+
+
+def test_a_long_list_of_contents_keeps_the_bad_one_and_says_that_it_is_short() -> None:
+    states = [({"f": b"%02d" % number}, number == 19) for number in range(20)]
+    (file,) = files_of({"f": b"00"}, states, of_file)
+    assert len(file.disk) < 20 and file.disk[-1].is_bad
+    assert draw.describe([file]).endswith("or others.")
+
+
+def test_a_line_after_a_fragment_is_no_record() -> None:
+    assert of_cells(["a<", "a>", "b<"]) == (A, TORN)
+    assert of_cells(["b<", "a<", "a>"]) == (TORN, Piece("damaged", "a"))
+    assert of_cells(["0", "0", "a>"]) == (NULS, Piece("damaged", "a"))

@@ -43,7 +43,6 @@ DEV = Program(
         "generate pages": {
             "site": Subcommand("site.command", "build a searchable web site from the pages"),
             "diagram": Subcommand("diagram", "draw the state diagrams of the protocols"),
-            "page": Subcommand("page", "turn a trace file into one HTML page, or into text"),
         },
     },
 )

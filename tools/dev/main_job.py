@@ -211,10 +211,8 @@ def show_crash(reports: Path) -> None:
     found = led(mutant)
     if found.finding is None or control(mutant):
         raise UserError("the simulator no longer tells a missing fsync from a sound store")
-    made = from_simulator.RunPage(found.finding.plan, found.finding.plan.engine()).made
-    made.meta["title"] = "An acknowledged record is lost"
     page = reports / "crash.html"
-    output.write(made.document(), page)
+    output.write(from_simulator.trace_of(found.finding.plan), page)
     for text in (
         "As an example, we broke the engine on purpose: it now acknowledges a record without an "
         f"fsync. The simulator tried {found.images:,} crash states, and the last one lacks the "

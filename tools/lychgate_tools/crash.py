@@ -215,7 +215,7 @@ def _write_page(args: argparse.Namespace, verdict: CrashVerdict) -> None:
     from lychgate_tools.page import from_program, output  # Most runs need none of these modules.
 
     if verdict.findings:
-        output.write(from_program.document(verdict.findings[0], args.adapter), Path(args.page))
+        output.write(from_program.trace_of(verdict.findings[0], args.adapter), Path(args.page))
         print(f"The first finding was written to {args.page}.", file=sys.stderr)
     else:
         print("No damage was found, so no page was written.", file=sys.stderr)

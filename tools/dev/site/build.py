@@ -29,7 +29,7 @@ from markdown_it.token import Token
 from dev.site import learn, save_file
 from dev.site.learn import FRONT_DOOR, Page, Section
 from lychgate_conformance import frame
-from lychgate_tools.page.small.programs import SMALL
+from lychgate_tools.page.lessons.lesson import LESSONS
 
 _ORDER = (
     (
@@ -206,7 +206,7 @@ def _framed(body: str) -> str:
 
     The command of a lesson leads to its page.
     """
-    for name in SMALL:
+    for name in LESSONS:
         command = f"<code>lychgate explain {name}</code>"
         body = body.replace(command, f'<a href="{learn.address(name)}">{command}</a>')
     body = body.replace("<table>", '<div class="wide" tabindex="0"><table>')

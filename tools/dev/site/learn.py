@@ -1,8 +1,7 @@
-"""Pages of the site that are made from data: the lessons, and what each file system guarantees.
+"""Builds the pages of the site that come from data, and not from Markdown.
 
-lessons.html            a list of questions
-lesson-NAME.html        one lesson, with the smallest program that shows its rule
-guarantees.html         a table; each cell opens a small program and the states that were seen
+These are the list of lessons, a page for each lesson, and the table of what each file system
+guarantees. Each cell of that table opens a small program and the states that it has left.
 """
 
 from __future__ import annotations
@@ -16,21 +15,21 @@ from pathlib import Path
 from dev.litmus.handbook import GROUPS, Expectation, portable
 from dev.litmus.page import read, seen
 from lychgate_tools.litmus.programs import LITMUS
-from lychgate_tools.page.lessons import BY_NAME, Lesson
-from lychgate_tools.page.small import render
-from lychgate_tools.page.small.programs import SMALL
-from lychgate_tools.page.small.run import words
+from lychgate_tools.page.lessons import render
+from lychgate_tools.page.lessons.lesson import LESSONS as _LESSONS_BY_NAME
+from lychgate_tools.page.lessons.lesson import Lesson, in_words
 
 FRONT_DOOR = "save-a-file.html"
-"""The page that explains both fsyncs without a word of theory: the first one to learn from."""
+"""A learner begins with this page, because it explains both fsyncs without any theory."""
 LESSONS = "lessons.html"
+_COURSE = list(_LESSONS_BY_NAME.values())
 _SYSTEMS = {"ext4": "ext4", "xfs": "XFS", "btrfs": "Btrfs"}
 _EVERYWHERE = "any POSIX file system"
 
 
 @dataclass
 class Section:
-    """A heading and what stands under it, for the index."""
+    """A heading and the text below it, as the search index needs them."""
 
     anchor: str
     title: str
@@ -48,7 +47,7 @@ class Page:
     body: str
     sections: Sequence[Section]
     group: str = ""
-    """What the search writes next to a hit, where that is not the title."""
+    """The search shows this next to a hit. If it is empty, the search shows the title."""
 
 
 # --- lessons ----------------------------------------------------------------------------------
@@ -59,51 +58,36 @@ def address(name: str) -> str:
 
 
 def lessons() -> Page:
-    """The list of all lessons, in the order of a course."""
-    items = "\n".join(
-        f'<li><a href="{address(name)}">{escape(BY_NAME[name].title)}</a></li>' for name in SMALL
-    )
+    """Return the page that lists all lessons, in the order of a course."""
+    items = "\n".join(f"<li>{_link(lesson)}</li>" for lesson in _COURSE)
     body = f"""<h1>Lessons</h1>
-<p>Each lesson is a program of a few calls with one mistake. Guess what a crash leaves, cut the
-power, and see why. Begin with <a href="{FRONT_DOOR}">Can you save a file?</a></p>
+<p>Each lesson is a program of a few calls. Guess how it can end, and then step through it to see
+why. Begin with <a href="{FRONT_DOOR}">Can you save a file?</a></p>
 <ol class="lessons">
 {items}
 </ol>
-<p>In the game <code>lychgate play</code>, you have one power cut: lose a record.</p>"""
+<p>In the game <code>lychgate play</code>, you have one power cut, and you win if it loses a
+record.</p>"""
     text = "questions about crashes, power cuts, file locks and lost data, with programs to try"
     return Page("", LESSONS, "Lessons", body, [Section("", "Lessons", 1, [text])], "Learn")
 
 
 def lesson_pages() -> list[Page]:
-    """A page for each lesson."""
-    names = list(SMALL)
-    return [
-        _lesson(BY_NAME[name], names[number + 1] if number + 1 < len(names) else "")
-        for number, name in enumerate(names)
-    ]
+    """Return a page for each lesson."""
+    return [_lesson(*pair) for pair in zip(_COURSE, [*_COURSE[1:], None], strict=True)]
 
 
-def _lesson(lesson: Lesson, after: str) -> Page:
-    small = SMALL[lesson.name]
-    data = {
-        "rule": lesson.rule,
-        "program": small.as_json(),
-        "run": f"lychgate explain {lesson.name} --run DIR",
-    }
-    following = (
-        f'<a rel="next" href="{address(after)}">{escape(BY_NAME[after].title)} →</a>'
-        if after
-        else f'<a rel="next" href="{LESSONS}">All lessons →</a>'
-    )
-    body = f"""<style>{render.style()}</style>
-<h1>{escape(lesson.title)}</h1>
-<p>{escape(lesson.question)}</p>
-{render.as_html(data)}
-<p>Step by step, with everything that is in memory and on the disk:
-<code>lychgate explain {lesson.name} --page lesson.html</code></p>
-<nav class="around"><a href="{LESSONS}">← All lessons</a>{following}</nav>
-<script>{render.script()}</script>"""
-    text = [lesson.question, lesson.rule, *(it.why for it in small.lines())]
+def _link(lesson: Lesson, arrow: str = "") -> str:
+    return f'<a href="{address(lesson.name)}">{escape(lesson.title)}{arrow}</a>'
+
+
+def _lesson(lesson: Lesson, following: Lesson | None) -> Page:
+    forward = _link(following, " →") if following else ""
+    body = f"""<style>{render.STYLE}</style>
+{render.as_html(lesson)}
+<nav class="around"><a href="{LESSONS}">← All lessons</a>{forward}</nav>
+<script>{render.SCRIPT}</script>"""
+    text = [lesson.story, lesson.question, lesson.rule, *(call.why for call in lesson.calls)]
     sections = [Section("", lesson.title, 1, text)]
     return Page("", address(lesson.name), lesson.title, body, sections, "Lesson")
 
@@ -112,7 +96,7 @@ def _lesson(lesson: Lesson, after: str) -> Page:
 
 
 def guarantees(measured: Path) -> Page:
-    """The table of the crash handbook, to be searched and looked into."""
+    """Return the table of the crash handbook as a page that the reader can filter."""
     left = seen(read(measured))
     heads = "".join(f'<th scope="col">{it}</th>' for it in (*_SYSTEMS.values(), _EVERYWHERE))
     rows = []
@@ -124,16 +108,16 @@ def guarantees(measured: Path) -> Page:
         rows.append("</tbody>")
     title = "What your file system guarantees"
     body = f"""<h1>{title}</h1>
-<p>Each row is something that programs rely on after a power cut. Click a cell: it shows the
-smallest program, and what was left of its files on a real kernel. "Holds" in the first three
-columns means that no test broke it. Build on the last column.</p>
+<p>Each row is something that programs rely on after a power cut. Click a cell to see the
+smallest program, and what was left of its files on a real kernel. In the first three columns,
+"holds" means only that no test has broken it. Rely on the last column.</p>
 <p><input type="search" id="narrow" placeholder="rename, fsync, append …"
 aria-label="Narrow the table down"></p>
 <div class="wide" tabindex="0"><table class="guarantees">
 <thead><tr><th scope="col">after a power cut</th>{heads}</tr></thead>
 {"".join(rows)}</table></div>
-<p>Measured by <code>./dev litmus</code>, which also measures the file system that you use:
-<a href="litmus.html">all programs and states</a>. The rules that follow are in the
+<p><code>./dev litmus</code> has measured this, and another page lists
+<a href="litmus.html">all its programs and states</a>. The rules that follow from them are in the
 <a href="crash-handbook.html#the-rules">crash handbook</a>.</p>
 <script>
 document.getElementById("narrow").addEventListener("input", (event) => {{
@@ -155,19 +139,19 @@ def _cells(it: Expectation, left: dict[tuple[str, str], list[str]]) -> Iterator[
         place = f"{it.program}-{re.sub('[^a-z0-9]', '', system.lower())}"
         tone, verdict = ("bad", "✗ may break") if bad else ("good", "✓ holds")
         calls = "".join(
-            f"<li><code>{escape(words(one))}</code></li>" for one in program.steps.split(";")
+            f"<li><code>{escape(in_words(one))}</code></li>" for one in program.steps.split(";")
         )
         states_left = "".join(
             f'<li class="{"bad" if state in bad else "good"}">{"✗" if state in bad else "✓"} '
             f"{escape(said(state))}</li>"
             for state in sorted(states, key=lambda one: one not in bad)
         )
-        source = "allowed by the model" if system == _EVERYWHERE else "seen on a real kernel"
+        source = "the model allows" if system == _EVERYWHERE else "a real kernel has left"
         yield f"""<td data-label="{escape(system)}">
 <button type="button" class="{tone}" popovertarget="{place}">{verdict}</button>
 <div popover id="{place}"><h2>{escape(it.text)}</h2>
 <p>Before: {escape(said(program.files))}</p><ol>{calls}</ol>
-<p><strong class="bad">⚡ power cut</strong> – {source} afterwards, {escape(system)}:</p>
+<p><strong class="bad">⚡ The power fails.</strong> On {escape(system)}, {source} these states:</p>
 <ul>{states_left}</ul><p>Try it: <code>./dev litmus {it.program}</code> ·
 <a href="litmus.html#{it.program}">evidence</a></p></div></td>"""
 
@@ -176,7 +160,7 @@ _BYTES = {"a": "old", "b": "new", "c": "newer", ".": "NUL", "w": "old", "z": "fo
 
 
 def said(state: str) -> str:
-    """A state of litmus programs in words: `f=10a+5.` is "f: 10 old bytes, 5 NUL bytes"."""
+    """Put a litmus state into words: `f=10a+5.` becomes "f: 10 old bytes, 5 NUL bytes"."""
     files = []
     for part in state.split():
         name, equals, content = part.partition("=")

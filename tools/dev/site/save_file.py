@@ -1,7 +1,7 @@
-"""The page "Can you save a file?": what a power cut leaves of a file, for every order of the calls.
+"""Builds the page "Can you save a file?", which shows what a power cut leaves of a file.
 
-`save_file.html` is the page. Its data is computed here: for each order of the calls that were made
-before the power cut, one hexadecimal digit for each file system says what the file may be.
+`save_file.html` is the page, and this module computes its data. For each order of the calls before
+the power cut, and for each file system, one hexadecimal digit says what the file may be.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from lychgate_conformance.crash.state_sets import SetLimits
 
 OLD, NEW = b"o" * 40, b"n" * 100
 CALLS = "wfrd"
-"""Write, fsync of the file, rename, fsync of the directory: after the new file was created."""
+"""The letters stand for write, fsync of the file, rename, and fsync of the directory."""
 
 _ABOUT = (
     "Why a rename needs an fsync before it and one after it: cut the power at any call, and see "
@@ -32,7 +32,7 @@ NEW_BIT, OLD_BIT, EMPTY_BIT, DAMAGED_BIT = 1, 2, 4, 8
 
 
 def page() -> str:
-    """The whole page."""
+    """Return the whole page."""
     data = json.dumps(outcomes(), separators=(",", ":"))
     style, _, body = Path(__file__).with_suffix(".html").read_text("utf-8").partition("</style>")
     style = style.removeprefix("<style>")
@@ -41,7 +41,7 @@ def page() -> str:
 
 @cache
 def outcomes() -> dict[str, str]:
-    """Calls in their order: a digit each for any POSIX file system, ext4, xfs and btrfs."""
+    """Map each order of calls to four digits: for any POSIX file system, ext4, XFS and Btrfs."""
     models = [PORTABLE, *FILE_SYSTEMS.values()]
     enumerators = [Enumerator(model, SetLimits(torn_max=8)) for model in models]
     found = {}

@@ -329,7 +329,7 @@ def _print_trace(scope: _Scope, result: ModelResult, as_json: bool) -> int:
 def _write_page(spec: Spec, result: ModelResult, path: str) -> None:
     from lychgate_tools.page import from_tlc, output  # nobody else needs the simulator
 
-    output.write(from_tlc.document(spec, result.model, result.verdict), Path(path))
+    output.write(from_tlc.trace_of(spec, result.model, result.verdict), Path(path))
 
 
 def _record(scope: _Scope, results: list[ModelResult]) -> int:

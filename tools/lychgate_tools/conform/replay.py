@@ -63,7 +63,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--page",
         metavar="FILE",
-        help="write a plan's run, or the crash that fails a case, as one HTML file (or as *.json)",
+        help="write a plan's run, or the crash that fails a case, as one HTML file",
+    )
+    parser.add_argument(
+        "--full", action="store_true", help="print every step and every file of a plan's run"
     )
     parser.add_argument(
         "--image",
@@ -81,7 +84,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     if args.report is None or args.mutant is not None or replay_command.is_plan(args.report):
-        return replay_command.run(args.report, args.mutant, args.json, args.page)
+        return replay_command.run(args.report, args.mutant, args.json, args.page, args.full)
     with errors_in_words(args.debug):
         said = read_report(Path(args.report))
         if args.image is not None:
@@ -162,7 +165,7 @@ def _shown(said: Any, ids: tuple[str, ...], whole: bool, path: Path) -> Report:
         raise UserError(f"no case failed by a crash; {path} was not written", ExitCode.SHORT)
     failed = [it.case.id for it in again.results if it.verdict.value == "fail"]
     name = failed[-1] if failed else ids[-1]
-    output.write(from_failure.document(found[-1], _words(said), name), path)
+    output.write(from_failure.trace_of(found[-1], _words(said), name), path)
     return again
 
 

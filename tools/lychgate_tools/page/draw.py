@@ -47,6 +47,7 @@ def stepper(trace: Trace, extra: Mapping[int, str] = {}) -> str:
     if not all(step.is_shown for step in trace.steps):
         show_all = f'<label><input type="checkbox"> Show all {total} steps</label>'
     broken = _paragraph("broken", trace.broken, "Broken on purpose.")
+    broken += "".join(excerpt(code) for code in _changes_without_a_step(trace))
     again = ""
     if trace.command:
         command = f"<code>{frame.text(trace.command)}</code>"
@@ -86,10 +87,18 @@ def _rows(code: Excerpt) -> Iterator[tuple[str, str, str]]:
         yield kind, label, line[min(indents, default=0) :]
 
 
+def _differences(trace: Trace) -> list[int]:
+    steps = enumerate(trace.steps)
+    return [n for n, step in steps if step.is_shown and step.difference is not Difference.SAME]
+
+
+def _changes_without_a_step(trace: Trace) -> tuple[Excerpt, ...]:
+    return () if _differences(trace) else trace.changes
+
+
 def _first_to_show(trace: Trace) -> int:
-    different = [n for n, step in enumerate(trace.steps) if step.difference is not Difference.SAME]
     shown = [n for n, step in enumerate(trace.steps) if step.is_shown]
-    return (different or shown or [0])[0]
+    return (_differences(trace) or shown or [0])[0]
 
 
 def _classes(step: Step) -> str:
@@ -139,62 +148,60 @@ def _paragraph(kind: str, sentence: str, lead: str = "") -> str:
 # --- text -------------------------------------------------------------------------------------
 
 
-def text(trace: Trace, width: int = 80, full: bool = False) -> str:
+def text(trace: Trace, width: int = 80, full: bool = False, has_title: bool = True) -> str:
     """Return the trace for a terminal. Below each step are the files that the step has changed.
 
-    `full` adds the steps and files that do not matter, and the code of every step.
+    `full` adds the steps and the files that do not matter.
     """
-    lines = _wrapped(trace.title, width)
+    lines = wrapped(trace.title, width) if has_title else []
     if trace.broken:
-        lines += ["", *_wrapped(f"Broken on purpose. {trace.broken}", width)]
+        lines += ["", *wrapped(f"Broken on purpose. {trace.broken}", width)]
+    for code in trace.changes:
+        lines += ["", f"  {code.path}"]
+        lines += [f"  {_SIGNS[kind]} {n:>4} {line}".rstrip() for kind, n, line in _rows(code)]
     if trace.verdict:
-        lines += ["", *_wrapped(trace.verdict, width)]
+        lines += ["", *wrapped(trace.verdict, width)]
     lines.append("")
-    known: dict[str, File] = {}
+    known: set[File] = set()
     for number, step in zip(trace.numbers(), trace.steps, strict=True):
         if full or step.is_shown:
-            files = {file.name: file for file in step.files if full or file.matters}
-            changed = [file for name, file in files.items() if known.get(name) != file]
-            lines += _step_as_text(step, number, changed, width, full)
-            known = files
-    hidden = 0 if full else sum(not step.is_shown for step in trace.steps)
+            files = [file for file in step.files if full or file.matters]
+            gone = sorted({file.name for file in known} - {file.name for file in files})
+            changed = [file for file in files if file not in known]
+            lines += _step_as_text(
+                step, number, changed + [File(it, None, ()) for it in gone], width
+            )
+            known = set(files)
+    hidden = 0 if full else sum(not (step.is_shown or step.is_missing) for step in trace.steps)
     if hidden:
         steps = "1 step that does" if hidden == 1 else f"{hidden} steps that do"
-        lines += ["", *_wrapped(f"Add --full to see {steps} not matter here.", width)]
+        lines += ["", *wrapped(f"Add --full to see {steps} not matter here.", width)]
     if trace.command:
-        lines += ["", f"Again: {trace.command}"]
+        lines += ["", f"This command shows the trace again: {trace.command}"]
     return "\n".join(lines)
 
 
-def _step_as_text(
-    step: Step, number: int | None, changed: list[File], width: int, full: bool
-) -> list[str]:
+def _step_as_text(step: Step, number: int | None, changed: list[File], width: int) -> list[str]:
     mark = "" if step.difference is Difference.SAME else f"{step.difference.name}: "
     name = f"{step.actor} {step.action}".strip()
-    lines = _wrapped(f"{mark}{name}. {step.sentence}", width, f"{number or '-':>3}  ", 5)
-    if full or step.difference is not Difference.SAME:
-        for code in step.excerpts:
-            lines.append(f"       {code.path}")
-            lines += [
-                f"     {_SIGNS[kind]} {n:>4} {line}".rstrip() for kind, n, line in _rows(code)
-            ]
+    lines = wrapped(f"{mark}{name}. {step.sentence}", width, f"{number or '-':>3}  ", 5)
     for file in changed:
-        note = f" ({file.note})" if file.note else ""
-        parts = [f"in the cache [{in_words(file.cache)}]"]
+        lines += wrapped(
+            f"{file.name} ({file.note})" if file.note else file.name, width, " " * 7, 7
+        )
+        lines += wrapped(f"in the cache: [{in_words(file.cache)}]", width, " " * 9, 11)
         if file.disk:
-            left = (f"[{in_words(it.content)}]{' ✗' * it.is_bad}" for it in file.disk)
-            parts.append(f"{disk_label(file)} {' or '.join(left)}")
-        lines += _wrapped(f"{file.name}{note}: {'; '.join(parts)}", width, " " * 7, 9)
+            left = " or ".join(f"[{in_words(it.content)}]{' ✗' * it.is_bad}" for it in file.disk)
+            left += " or others" * file.is_sample
+            lines += wrapped(f"{disk_label(file)}: {left}", width, " " * 9, 11)
     if step.violation:
-        lines += _wrapped(f"✗ {step.violation}", width, " " * 5, 7)
+        lines += wrapped(f"✗ {step.violation}", width, " " * 5, 7)
     return lines
 
 
-def _wrapped(sentence: str, width: int, first: str = "", indent: int = 0) -> list[str]:
+def wrapped(sentence: str, width: int, first: str = "", indent: int = 0) -> list[str]:
+    """Break a sentence into lines. `first` begins the first line, and the others are indented."""
+    rest = " " * indent
     return textwrap.wrap(
-        sentence,
-        width,
-        initial_indent=first,
-        subsequent_indent=" " * indent,
-        break_on_hyphens=False,
+        sentence, width, initial_indent=first, subsequent_indent=rest, break_on_hyphens=False
     )

@@ -63,6 +63,7 @@ def describe(files: Iterable[File]) -> str:
         sentences.append(f"{name} in the cache: {in_words(file.cache)}.")
         if file.disk:
             left = "; or ".join(survivor_in_words(survivor) for survivor in file.disk)
+            left += "; or others" * file.is_sample
             sentences.append(f"{disk_label(file).capitalize()}: {left}.")
     return " ".join(sentences)
 
@@ -93,7 +94,7 @@ def _card(file: File) -> _Shape:
     height = heading.height + cache.height
     parts = [heading.svg, _moved(cache, 0, heading.height)]
     if file.disk:
-        disk = _row(disk_label(file), file.disk)
+        disk = _row(disk_label(file), file.disk, file.is_sample)
         tone = "durable" if len(file.disk) == 1 else "unsure"
         tone = "unsafe" if any(survivor.is_bad for survivor in file.disk) else tone
         outline = f"M0 {height}h{_WIDTH}v{disk.height - 6}q0 6-6 6H6q-6 0-6-6z"
@@ -118,11 +119,12 @@ def _heading(file: File) -> _Shape:
     return _Shape(_WIDTH, 5 + 16 * len(lines), svg)
 
 
-def _row(label: str, survivors: Sequence[Survivor]) -> _Shape:
+def _row(label: str, survivors: Sequence[Survivor], has_more: bool = False) -> _Shape:
     """Draw a label on the left, and the contents that it stands for on the right."""
     room = _WIDTH - 2 * _MARGIN - _LABEL_WIDTH
     word = _Shape(14, _BOX_HEIGHT, _text("label", 0, 17, "or"))
     shapes = [shape for survivor in survivors for shape in (word, _tray(survivor, room))]
+    shapes += [_Shape(56, 26, _text("label", 0, 17, "or others"))] * has_more
     trays = _flow(shapes[1:], room, gap=5)
     lines = textwrap.wrap(label, 12)
     top = 23 if len(lines) == 1 else 17

@@ -1,108 +1,83 @@
-"""A failure of the conformance suite as a document: the recorded calls of a foreign backend.
+"""Turns a failure of the conformance suite into a trace of the backend's recorded system calls.
 
-What strace has recorded is replayed micro-op by micro-op, so that every call shows what it moved
-between the cache and what a crash may leave. Only the state that failed was judged when the suite
-stopped at it; the other legal crash states of the same moment are shown without a verdict.
+The suite has judged only the crash state that failed. So the steps show what a power cut may leave
+without a verdict, and the last step shows that one state.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from lychgate_conformance.blackbox.examination import CrashFailure
 from lychgate_conformance.blackbox.explain import problem
-from lychgate_conformance.blackbox.recording import Step as Recorded
 from lychgate_conformance.crash.enumerate import Enumerator
-from lychgate_conformance.crash.micro_ops import Recorder
 from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.crash.replay import Replayer
-from lychgate_conformance.crash.state import CrashState
+from lychgate_conformance.crash.state import cached_state
 from lychgate_conformance.crash.state_sets import SetLimits
-from lychgate_tools.page.disk import DiskObserver
-from lychgate_tools.page.document import (
-    BROKEN,
-    HOLDS,
-    UNKNOWN,
-    Builder,
-    Crash,
-    CrashOutcome,
-    Document,
-    PageStep,
-)
+from lychgate_conformance.mutants import all_mutants
+from lychgate_tools.page.disk import changed_names, files_of, focused
 from lychgate_tools.page.file_contents import of_file
+from lychgate_tools.page.trace import File, Step, Trace, as_sentence
 
 _LIMITS = SetLimits(states_max=2_000, sample=200)
-_KINDS = {
-    "write": ("write", "pwrite", "truncate", "fallocate", "sendfile", "copy_file"),
-    "sync": ("sync",),
-    "name": ("rename", "unlink", "link", "mkdir", "rmdir", "symlink"),
-    "open": ("open", "creat", "close"),
-}
+_MUTANTS = "lychgate_conformance.mutants:"
 
 
-def document(failure: CrashFailure, backend: str, case_id: str) -> Document:
-    """The whole document of one failure; `backend` and `case_id` say where it was found."""
-    what = "host crash" if failure.host_crash else "process kill"
-    made = Builder(
-        title=f"{case_id} fails",
-        verdict=f"{backend}: after a {what}, {problem(failure)}.",
-        holds=False,
-        source="conformance",
-        name=case_id,
-        model="portable" if failure.host_crash else "",
-        command=f"lychgate conform {backend} --case {case_id}",
-    )
-    made.invariant(what, f"what a new process finds after a {what}", "FsHostCrashes")
-    worker = made.worker("b", "the backend")
-    observer = DiskObserver(made, Enumerator(PORTABLE, _LIMITS), of_file)
-    replay = Replayer(failure.recording.disk)
-    disk = replay.disk_at(0)
-    lanes, _ = observer.lanes(disk)
-    made.add(PageStep("Begin", "begin", says="what stood there at first", verdicts=[HOLDS]), lanes)
-    for step in _told(failure):
-        if isinstance(step, Recorded):
-            disk = replay.disk_at(min(step.end, failure.cut.at))
-            name = step.call.name
-            shown = PageStep(name, kind_of(name), worker, f"{name}(2)", step.text)
-        else:
-            shown = PageStep("Return", "return", worker, says=f"{step} is acknowledged")
-        shown.verdicts = [UNKNOWN]
-        lanes, _ = observer.lanes(disk)
-        made.add(shown, lanes)
-    _end(failure, made, observer, disk)
-    return made.document()
-
-
-def _told(failure: CrashFailure) -> Iterator[Recorded | str]:
-    """Calls up to the crash, and the words that were acknowledged between them, in order."""
-    words = [(it.at, str(it.word)) for it in failure.history.answered[: failure.acked]]
-    steps = [it for it in failure.recording.steps if it.begin < failure.cut.at]
-    for step in steps:
-        while words and words[0][0] < step.begin:
-            yield words.pop(0)[1]
-        yield step
-    yield from (word for _, word in words)
-
-
-def kind_of(name: str) -> str:
-    return next(
-        (kind for kind, parts in _KINDS.items() if any(part in name for part in parts)), "other"
-    )
-
-
-def _end(failure: CrashFailure, made: Builder, observer: DiskObserver, disk: Recorder) -> None:
-    lanes, states = observer.lanes(disk)
-    state, text = failure.state, problem(failure)
+def trace_of(failure: CrashFailure, backend: str, case_id: str) -> Trace:
+    """Return the trace of one failure. `backend` and `case_id` say where the suite found it."""
+    steps = list(_steps(failure))
+    left = failure.state.files()
+    files = files_of(left, [(left, False)] if failure.host_crash else [], of_file)
+    action, event = ("PowerCut", "The power fails.")
     if not failure.host_crash:
-        outcome = CrashOutcome("what the kernel has", observer.files(state), False, text, 1, True)
-        step = PageStep("Kill", "kill", "", "SIGKILL", text, crash=Crash((outcome,), 1, True))
-        step.verdicts = [BROKEN]
-        made.add(step, lanes)
-        return
+        action, event = "Kill", "The backend is killed."
+    verdict = as_sentence(problem(failure))
+    steps.append(Step("", action, event, files, violation=verdict))
+    bugs = [it.bug for it in all_mutants() if _MUTANTS + it.name == backend]
+    return Trace(
+        f"The case {case_id} fails",
+        _only_what_matters(steps),
+        f"This backend is a mutant with this bug: {bugs[0]}." if bugs else "",
+        verdict,
+        f"lychgate conform {backend} --case {case_id}",
+    )
 
-    def judged(other: CrashState) -> tuple[bool | None, str]:
-        return (False, text) if other == state else (None, "not judged: the suite stopped before")
 
-    step = PageStep("HostCrash", "crash", says=text, verdicts=[BROKEN])
-    step.crash, _ = observer.crash(disk, states, judged, state)
-    made.add(step, observer.after(states, state) or lanes)
+def _steps(failure: CrashFailure) -> Iterator[Step]:
+    """Yield the calls before the crash, and the acknowledgements between them."""
+    replay, enumerator = Replayer(failure.recording.disk), Enumerator(PORTABLE, _LIMITS)
+
+    def files_at(moment: int) -> tuple[File, ...]:
+        disk = replay.disk_at(moment)
+        if not failure.host_crash:
+            return files_of(cached_state(disk).files(), (), of_file)
+        states = enumerator.at(disk)
+        left = ((state.files(), False) for state in states.states())
+        return files_of(cached_state(disk).files(), left, of_file, is_sample=bool(states.partial))
+
+    files = files_at(0)
+    yield Step("", "Start", "The backend starts with these files.", files)
+    calls = [it for it in failure.recording.steps if it.begin < failure.cut.at]
+    acknowledged = list(failure.history.answered[: failure.acked])
+    for call in [*calls, None]:
+        while acknowledged and (call is None or acknowledged[0].at < call.begin):
+            sentence = f"The backend acknowledges `{acknowledged.pop(0).word}`."
+            yield Step("", "Return", sentence, files)
+        if call is not None:
+            files = files_at(min(call.end, failure.cut.at))
+            yield Step("", call.call.name, f"The backend calls `{call.text}`.", files)
+
+
+def _only_what_matters(steps: list[Step]) -> tuple[Step, ...]:
+    """Hide the files that the crash leaves as they were, and the calls that change no other."""
+    cache = {file.name: file.cache for file in steps[-2].files}
+    left = {file.name: file.cache for file in steps[-1].files}
+    names = {name for name in {*cache, *left} if cache.get(name) != left.get(name)}
+    names = names or {file.name for step in steps for file in step.files}
+    shown = [steps[0]]
+    for before, step in zip(steps, steps[1:], strict=False):
+        matters = step.action == "Return" or bool(changed_names(before, step) & names)
+        shown.append(replace(step, matters=matters))
+    return focused(shown, names)

@@ -1,236 +1,354 @@
-"""A run of the simulator as a document: a plan, replayed and looked at after every step.
+"""Turns a run of the simulator into a trace. The simulator's oracle judges every crash state.
 
-The strip has what the simulator judges: the answers of calls, the state after the end of all
-processes, and every crash state of a host crash at this moment, each by the simulator's oracle.
+To find the steps that a mutant lacks or adds, each call of the run is made twice more from the
+state in which it began: once by the mutant, and once by the correct engine. Nothing disturbs these
+two calls, so they differ only by the bug, and not by a race or by an injected error.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing
-from functools import partial
+from dataclasses import dataclass, field, replace
+from difflib import SequenceMatcher
+from itertools import islice, pairwise
+from posixpath import basename
 
 from lychgate_conformance.crash.state import CrashState, cached_state
-from lychgate_tools.page.calls import described
-from lychgate_tools.page.disk import DiskObserver
-from lychgate_tools.page.document import (
-    BROKEN,
-    HOLDS,
-    UNKNOWN,
-    Builder,
-    Crash,
-    CrashOutcome,
-    PageStep,
-    Piece,
-    piece,
-)
-from lychgate_tools.page.file_contents import bytes_said, of_file
+from lychgate_tools.page.disk import STATES_MAX, changed_names, files_of, focused
+from lychgate_tools.page.file_contents import bytes_in_words, of_file
+from lychgate_tools.page.sources import EngineCode
+from lychgate_tools.page.trace import Difference, File, Step, Trace, as_sentence
 from lychgate_tools.simulator.oracle import StoreOracle
-from lychgate_tools.simulator.plan import RunPlan
-from lychgate_tools.simulator.recovery import RecoveryOutcome
+from lychgate_tools.simulator.plan import RunPhase, RunPlan
+from lychgate_tools.simulator.process import SimulatedThread
 from lychgate_tools.simulator.replay import Playback, command
-from lychgate_tools.simulator.run import SimulatedRun
-from lychgate_tools.simulator.steps import Step, module_of
-from lychgate_tools.simulator.target import SimulatedEngine
+from lychgate_tools.simulator.starts import LOCK
+from lychgate_tools.simulator.steps import Step as SystemStep
+from lychgate_tools.simulator.steps import module_of
+from lychgate_tools.simulator.target import ENGINE
 
-STRIP = (
-    ("answers", "what calls return, and what they leave locked", "MutualExclusion"),
-    ("process kill", "what a new process finds if all end here", "AcknowledgedSurvives"),
-    ("host crash", "what every state of a host crash here shows", "AcknowledgedSurvives"),
-)
-
-_WELL = "every guarantee holds"
-_WORDS = {
+_RETURN = "Return"
+_LOOKS = ("open", "close", "read", "status", "set_owner", "is_named", "list_dir")
+_CALLS = {
+    "open": "opens {file}",
+    "close": "closes {file}",
+    "read": "reads {file}",
+    "append": "appends {size} to {file}",
+    "overwrite": "writes {size} to {file}",
+    "truncate": "truncates {file}",
+    "fsync": "calls fsync on {file}",
+    "fsync_dir": "calls fsync on the directory",
+    "status": "gets the size of {file}",
+    "set_owner": "sets the mode and the owner of {file}",
+    "is_named": "checks that the name {file} still leads to the file that it has open",
+    "try_lock": "tries to lock {file}",
+    "unlock": "unlocks {file}",
+    "rename": "renames {file} to {target}",
+    "unlink": "deletes {file}",
+    "make_dir": "creates the directory",
+    "list_dir": "lists the directory",
+    "sleep": "waits",
+}
+_ACTIONS = {
+    "CreateCopy": "creates {file}",
+    "Create": "creates {file}",
+    "ReadFlag": "reads the dirty flag",
+    "SetFlag": "sets the dirty flag",
+    "ClearFlag": "clears the dirty flag",
+    "ReadTail": "looks for the last newline of {file}",
+    "Repair": "cuts off the tail of {file}",
+}
+"""These steps say more than their system call does."""
+_INJECTED = "The simulator injects an error into this call."
+_FINDINGS = {
     "acknowledged-add-lost": "an acknowledged record is lost",
+    "acknowledged-task-lost": "an acknowledged task is lost",
     "removed-came-back": "a removed record came back",
     "custody-lost": "a task is in neither store",
+    "alien-record": "a record appears that nobody has stored",
+    "error-without-cause": "a call fails although no error was injected",
 }
 
 
-class RunPage(Playback):
-    """Replays a plan into the builder `made`. Raises LookupError if the run goes another way."""
+def trace_of(plan: RunPlan) -> Trace:
+    """Replay a plan and return its trace. Raise `LookupError` if the run takes other steps."""
+    target = plan.engine()
+    code = EngineCode(target.mutant)
+    with target.constants(), closing(_Recording(plan, code)) as recording:
+        finding = recording.follow(plan.phases)
+    steps = recording.steps
+    verdict = as_sentence(finding_in_words(finding)) or "Every guarantee holds in this run."
+    if finding:
+        steps[-1] = replace(steps[-1], violation=verdict)
+    if target.mutant is None:
+        shown = _only_what_matters(steps, recording.is_about_locks)
+        return Trace("A run of the engine", shown, verdict=verdict, command=command(plan))
+    is_about_locks = recording.is_about_locks or ".lock:" in target.mutant.edits[0].function
+    return Trace(
+        f"The engine with the bug {plan.target}",
+        _only_what_matters(_with_differences(steps, recording.calls, code), is_about_locks),
+        f"We changed the engine so that it has this bug: {target.mutant.about}.",
+        verdict,
+        command(plan),
+        code.changes(),
+    )
 
-    def __init__(self, plan: RunPlan, target: SimulatedEngine) -> None:
-        self.made = made = Builder(
-            title=plan.target,
-            source="lab",
-            name=plan.target,
-            model=plan.model,
-            command=command(plan),
-        )
-        for name, about, invariant in STRIP:
-            made.invariant(name, about, invariant)
-        self.left: CrashState | None = None
-        """What the last host crash left."""
-        self._moment: tuple[object, str, Crash, bool | None] = (None, "", Crash((), 0), None)
-        with target.constants():
-            super().__init__(plan, target)
-            self.first_run = self.run
-            self._observer = DiskObserver(made, self.enumerator, of_file)
-            for worker in self.run.workers:
-                self._worker(worker.number)
-            begin = PageStep("Begin", "begin", says="what stands on the disk at first")
-            self._show(begin, self.run.oracle)
-            with closing(self):
-                broken = self.follow(plan.phases)
-        said = finding_in_words(broken).capitalize() or "Nothing is broken"
-        made.meta |= {"holds": not self.broken, "verdict": f"{said}.", "begin": opening_ends(made)}
 
-    def reboot(self, state: CrashState) -> None:
-        super().reboot(state)
-        boot = f"boot {self.run.depth}, "
-        self._observer = DiskObserver(self.made, self.enumerator, of_file, boot)
+def finding_in_words(text: str) -> str:
+    """Return a finding of the oracle as a phrase that says what is wrong, and with which record."""
+    kind, _, rest = text.partition(": ")
+    named = rest.split("'")[1] if rest.count("'") >= 2 else rest
+    said = _FINDINGS.get(kind, kind.replace("-", " "))
+    return f"{said}: {named}" if named else said
+
+
+# --- the steps of the run ---------------------------------------------------------------------
+
+
+@dataclass
+class _Call:
+    """One call of the backend, such as an add."""
+
+    before: RunPlan
+    """This plan ends where the call begins."""
+    thread: int
+    steps: dict[int, str] = field(default_factory=dict)
+    """Maps the index of each of its steps in the trace to the key of that step."""
+
+
+class _Recording(Playback):
+    """Replays a plan, and notes each step with its files. Steps that open the store are hidden."""
+
+    def __init__(self, plan: RunPlan, code: EngineCode) -> None:
+        super().__init__(plan, plan.engine())
+        self.steps: list[Step] = []
+        self.calls: list[_Call] = []
+        self.is_about_locks = len(self.run.workers) > 1
+        self._code = code
+        self._warned = False
+        self._judged: tuple[object, list[tuple[CrashState, str]], bool] = None, [], False
 
     def take(self, choice: int) -> None:
-        run = self.run
-        before, told = run.oracle.clone(), len(run.trace)
+        run, able = self.run, self.run.enabled()
+        thread = able[choice] if choice < len(able) else able[0]
+        is_new_call = thread.stepped is None
+        if is_new_call:
+            self.calls.append(_Call(self.plan.then(RunPhase(tuple(self.taken))), thread.number))
+        call = next(it for it in reversed(self.calls) if it.thread == thread.number)
+        is_opening, had_error = not thread.worker.is_open, thread.worker.fs.struck
+        # A call is acknowledged after its last step, so the old oracle judges the steps before.
+        before, told = None if is_new_call else run.oracle.clone(), len(run.trace)
         super().take(choice)
-        for number, entry in enumerate(run.trace[told:], told + 1):
-            step, is_last = self._step(*entry), number == len(run.trace)
-            if self.broken and is_last:
-                step.says = finding_in_words(self.broken)
-            self._show(step, run.oracle if is_last else before)
+        entries = [(action, what) for _, action, what in run.trace[told:]]
+        if self.broken and thread.call is not None:
+            entries.append((f"{thread.call.kind}:{thread.call.key} ends", None))
+        error = "" if had_error else thread.worker.fs.struck
+        for number, (action, what) in enumerate(entries, 1):
+            step = self._step(self._actor(thread), action, what)
+            if isinstance(what, SystemStep) and what.call.name == error:
+                step, error = replace(step, sentence=f"{step.sentence} {_INJECTED}"), ""
+            step = replace(step, matters=not is_opening or not isinstance(what, SystemStep))
+            call.steps[len(self.steps)] = (
+                _key(what) if isinstance(what, SystemStep) else step.action
+            )
+            self._add(step, run.oracle if number == len(entries) else before)
 
     def end(self, state: CrashState | None) -> None:
         super().end(state)
         assert self.seen is not None
-        disk, text = self.run.machine.disk, finding_in_words(self.broken)
-        lanes, states = self._observer.lanes(disk)
-        self.left, shown = state, _found(self.seen) + (f"; {text}" if text else "")
+        dead, tasks = (", ".join(key for key, _ in it) for it in (self.seen.dead, self.seen.tasks))
+        found = f"the dead tasks {dead}" if dead else "no dead task"
+        found += f", and the waiting tasks {tasks}" if tasks else ""
+        then = f"cannot open the store: {self.seen.error}" if self.seen.error else f"finds {found}"
         if state is None:
-            files = self._observer.files(cached_state(disk))
-            outcome = CrashOutcome("what the kernel has", files, not text, text or _WELL, 1, True)
-            says = f"all processes end; {shown}"
-            step = PageStep("Kill", "kill", "", "SIGKILL to every process", says)
-            step.crash = Crash((outcome,), 1, True)
-            step.verdicts = [HOLDS, BROKEN if text else HOLDS, UNKNOWN]
+            files = files_of(_by_name(cached_state(self.run.machine.disk)), (), of_file)
+            action, event = "KillAll", "All processes end, and the machine keeps running."
         else:
-            step = PageStep("HostCrash", "crash", "", "", f"the power fails; {shown}")
-            judge = partial(self._judge, self.run.oracle)
-            step.crash, holds = self._observer.crash(disk, states, judge, state)
-            step.verdicts = [HOLDS, HOLDS, HOLDS if holds else BROKEN]
-            lanes = self._observer.after(states, state)
-        step.links = self.made.sources.links(step.action)
-        self.made.add(step, lanes)
+            files = files_of(_by_name(state), [(_by_name(state), False)], of_file)
+            action, event = "PowerCut", "The power fails."
+        if not self.steps:
+            event = "These files exist at first."
+            action = "Start"
+        self.steps.append(Step("", action, f"{event} The next process {then}.", files))
 
-    # --- steps --------------------------------------------------------------------------------
+    def _actor(self, thread: SimulatedThread) -> str:
+        """Name a worker by a letter, and add a number if it has several threads."""
+        siblings = [it for it in self.run.threads if it.worker is thread.worker]
+        number = str(siblings.index(thread) + 1) if len(siblings) > 1 else ""
+        return _letter(thread.worker.number) + number
 
-    def _worker(self, number: int) -> str:
-        return self.made.worker(f"w{number + 1}", f"worker {number + 1}")
-
-    def _step(self, worker: int, action: str, what: object) -> PageStep:
-        who = self._worker(worker)
-        if isinstance(what, Step):
-            kind, call = described(what.call.name, action)
-            links = self.made.sources.links(action, module_of(what), what.place)
-            return PageStep(action, kind, who, call, _arguments(what), links=links)
-        if action.endswith((" returns", " fails")):
-            call = action.rpartition(" ")[0].rstrip(":")
-            shown = f"{call.replace(':', '(', 1)})" if ":" in call else call
-            ending = action.rpartition(" ")[2]
-            says = f"{shown} {ending}" + ("" if what is None else f": {_short(what)}")
-            return PageStep("Return", "return", who, says=says)
+    def _step(self, actor: str, action: str, what: object) -> Step:
+        if isinstance(what, SystemStep):
+            code = (self._code.at(*what.place),) if what.place else ()
+            return Step(actor, action, f"{actor} {_does(what)}.", (), code)
+        call, _, ending = action.rpartition(" ")
+        if ending in ("returns", "fails", "ends"):
+            kind, _, key = call.partition(":")
+            error = f": {what}" if ending == "fails" else ""
+            return Step(actor, _RETURN, f"The call `{kind}({key})` {ending}{error}.", ())
         if action.startswith("SIGKILL"):
-            return PageStep("Kill", "kill", who, "SIGKILL", action)
+            torn = " in the middle of a write" if action != "SIGKILL" else ""
+            return Step(actor, "Kill", f"The process of {actor} is killed{torn}.", ())
         if action.startswith("fork"):
-            return PageStep("Fork", "start", who, "fork(2)", action)
-        return PageStep("World", "other", "", says=action)
+            return Step(actor, "Fork", f"{actor} forks {_letter(int(ending))}.", ())
+        return Step("", "Event", as_sentence(action), ())
 
-    def _show(self, step: PageStep, oracle: StoreOracle) -> None:
-        """Add a step. `oracle` is what was known then: a call returns after its last step."""
+    def _add(self, step: Step, oracle: StoreOracle | None) -> None:
+        """Add a step with its files. The first step that allows a bad crash state says so."""
+        states, is_sample = self._crash_states(oracle)
+        left = ((_by_name(state), bool(finding)) for state, finding in states)
+        cache = _by_name(cached_state(self.run.machine.disk))
+        step = replace(step, files=files_of(cache, left, of_file, self._locks(), is_sample))
+        finding = next((finding for _, finding in states if finding), "")
+        if finding and not self._warned:
+            self._warned = True
+            warning = f"A power cut after this step can break a guarantee ({finding})."
+            step = replace(step, violation=warning)
+        self.steps.append(step)
+
+    def _crash_states(
+        self, oracle: StoreOracle | None
+    ) -> tuple[list[tuple[CrashState, str]], bool]:
+        """Return each crash state with what is wrong in it, and whether they are only a sample."""
         disk = self.run.machine.disk
-        lanes, states = self._observer.lanes(disk, *self._held(self.run))
-        step.next = list(self._enabled(self.run))
-        moment = (self.run, len(disk.log), oracle.signature())
-        if self._moment[0] != moment:  # else it has only looked, and is judged like the one before
-            oracle = oracle.clone()
-            oracle.crash()
-            crash, holds = self._observer.crash(disk, states, partial(self._judge, oracle))
-            self._moment = moment, self.recover(None, oracle)[1], crash, holds
-        _, kill, crash, holds = self._moment
-        if len(crash.outcomes) > 1 or holds is False:
-            step.crash = crash
-        step.verdicts = [BROKEN if wrong else HOLDS for wrong in (self.broken, kill, not holds)]
-        self.made.add(step, lanes)
+        moment = self.run, len(disk.log), oracle and oracle.signature()
+        if self._judged[0] != moment:  # Most steps only read, and judging takes the time.
+            found = self.enumerator.at(disk)
+            states = [(state, "") for state in islice(found.states(), STATES_MAX)]
+            if oracle is not None:
+                oracle = oracle.clone()
+                oracle.crash()
+                states = [(it, finding_in_words(self.recover(it, oracle)[1])) for it, _ in states]
+            # The limit on files that tear at the same time hides no content of any one file.
+            limits = [it for it in found.partial.split("; ") if it and "at a time" not in it]
+            self._judged = moment, states, bool(limits)
+        return self._judged[1:]
 
-    def _judge(self, oracle: StoreOracle, state: CrashState) -> tuple[bool, str]:
-        _, text = self.recover(state, oracle)
-        return not text, finding_in_words(text) or _WELL
+    def _locks(self) -> dict[str, str]:
+        """Say who has locked the lock file of the dead-letter store."""
+        holders = [it for it in self.run.workers if it.alive and self.run.holds_store_lock(it)]
+        names = " and ".join(_letter(worker.number) for worker in holders)
+        return {basename(LOCK): f"locked by {names}"} if holders else {}
 
-    def _enabled(self, run: SimulatedRun) -> Iterator[tuple[str, str]]:
-        for thread in run.enabled():
-            ahead = "a call" if thread.step is None else thread.step.action
-            yield f"w{thread.worker.number + 1}", ahead
-        if run.kills_left:
-            yield "", "a kill"
 
-    # --- lanes --------------------------------------------------------------------------------
+def _letter(worker: int) -> str:
+    return chr(ord("A") + worker)
 
-    def _held(self, run: SimulatedRun) -> tuple[dict[int, list[Piece]], dict[int, str]]:
-        memory: dict[int, list[Piece]] = {}
-        owners: dict[int, str] = {}
-        for worker in run.workers:
-            if not worker.alive:
-                continue
-            for fd, description in worker.fs.descriptors().items():
-                number = description.node.number
-                who = f"w{worker.number + 1}"
-                memory.setdefault(number, []).append(piece("handle", who, f"descriptor {fd}"))
-                if run.machine.locks.get(number) is description:
-                    owners[number] = f"{owners[number]} and {who}" if number in owners else who
-        for thread in run.threads:
-            if thread.step is None or (data := thread.step.data) is None:
-                continue
-            if found := thread.worker.fs.descriptors().get(thread.step.call.arguments[0]):
-                number = found.node.number
-                name = found.node.label.rpartition("#")[0]
-                memory.setdefault(number, []).extend(
-                    piece("buffer", it["text"], it.get("raw", "")) for it in of_file(name, data)
+
+def _by_name(state: CrashState) -> dict[str, bytes]:
+    return {basename(path): content for path, content in state.files().items()}
+
+
+def _does(step: SystemStep) -> str:
+    call = step.call
+    text = _ACTIONS.get(step.action) or _CALLS[call.name]
+    size, target = bytes_in_words(len(step.data or b"")), basename(str(call.arguments[-1]))
+    return text.format(file=f"`{basename(call.path)}`", size=size, target=f"`{target}`")
+
+
+# --- the difference from the correct run ------------------------------------------------------
+
+
+def _with_differences(steps: list[Step], calls: list[_Call], code: EngineCode) -> list[Step]:
+    """Mark the steps that only the mutant takes, and insert those that only the engine takes."""
+    gaps: dict[int, list[SystemStep]] = {}
+    marked = list(steps)
+    for call in calls:
+        for index, missing in _differences(call):
+            if missing is None:
+                marked[index] = replace(
+                    steps[index], difference=Difference.EXTRA, excerpts=code.changes()
                 )
-        return memory, owners
+            else:
+                gaps.setdefault(index, []).append(missing)
+    found: list[Step] = []
+    for index, step in enumerate(marked):
+        files: tuple[File, ...] = found[-1].files if found else step.files
+        lacking = gaps.get(index, [])
+        # A gap may have a dozen steps. The reader first sees those that would change something.
+        important = [it for it in lacking if it.call.name not in _LOOKS] or lacking
+        for missing in lacking:
+            sentence = f"In the correct run, {step.actor} {_does(missing)} here."
+            gap = Step(step.actor, missing.action, sentence, files, code.changes())
+            is_opening = not step.matters or (index and not steps[index - 1].matters)
+            is_shown = missing in important and not is_opening
+            found.append(replace(gap, difference=Difference.MISSING, matters=is_shown))
+        found.append(step)
+    return found
 
 
-def _found(outcome: RecoveryOutcome) -> str:
-    """What recovery showed, in words."""
-    if outcome.error:
-        return f"a new process cannot open the store ({outcome.error})"
-    dead, tasks = ([key for key, _ in it] for it in (outcome.dead, outcome.tasks))
-    listed = f"dead tasks {', '.join(dead) or 'none'}; tasks {', '.join(tasks) or 'none'}"
-    return f"a new process finds {listed}"
+def _differences(call: _Call) -> Iterator[tuple[int, SystemStep | None]]:
+    """Yield the index of an extra step with None, or a missing step with the index it precedes."""
+    correct, broken = _undisturbed(call, ENGINE), _undisturbed(call, call.before.target)
+    if correct is None or broken is None:
+        return
+    expected, actual = ([*map(_key, it), _RETURN] for it in (correct, broken))
+    indexes, taken = list(call.steps), list(call.steps.values())
+    blocks = SequenceMatcher(None, actual, taken, autojunk=False).get_matching_blocks()
+    in_trace = {a + n: indexes[b + n] for a, b, size in blocks for n in range(size)}
+    matcher = SequenceMatcher(None, expected, actual, autojunk=False)
+    for tag, old, old_end, new, new_end in matcher.get_opcodes():
+        if tag != "equal" and new in in_trace:
+            yield from ((in_trace[new], step) for step in correct[old:old_end])
+            yield from ((in_trace[n], None) for n in range(new, new_end) if n in in_trace)
 
 
-def _arguments(step: Step) -> str:
-    """The arguments of a step that a person wants to see."""
-    arguments = step.call.arguments
-    if step.data is not None:
-        return bytes_said(len(step.data))
-    if step.call.name == "truncate":
-        return f"to {bytes_said(arguments[1])}"
-    return " -> ".join(it.rpartition("/")[2] or it for it in arguments if isinstance(it, str))
+def _key(step: SystemStep) -> str:
+    """Tell a Write to the log from a Write to the dead letters, which has the same name."""
+    return module_of(step) + step.action
 
 
-def _short(value: object) -> str:
-    if isinstance(value, list):
-        names = [getattr(it, "task_id", None) or str(it[0]) for it in value]
-        return ", ".join(names) or "nothing"
-    text = str(getattr(value, "task_id", value))
-    return text if len(text) < 60 else f"{text[:60]}…"
+def _undisturbed(call: _Call, target: str) -> list[SystemStep] | None:
+    """Return the system calls of a call as `target` makes it, or None if it does not end.
+
+    Other threads run only while this one has to wait, and no error is injected.
+    """
+    plan = call.before
+    with plan.engine().constants():
+        playback = Playback(plan, plan.engine())
+        playback.follow(plan.phases)
+    with replace(plan, target=target).engine().constants(), closing(playback):
+        run, steps = playback.run, []
+        thread = run.threads[call.thread]
+        run.workers[0].fs.inject(None)
+        while (able := run.enabled()) and not playback.broken:
+            told = len(run.trace)
+            playback.take(able.index(thread) if thread in able else 0)
+            if run.current is thread:
+                steps += [what for _, _, what in run.trace[told:] if isinstance(what, SystemStep)]
+                if thread.stepped is None or thread.stepped.next_call is None:
+                    return steps
+    return None
 
 
-def finding_in_words(text: str) -> str:
-    """A finding in words: what is wrong, and with which record."""
-    kind, _, rest = text.partition(": ")
-    named = rest.split("'")[1] if rest.count("'") >= 2 else rest
-    said = _WORDS.get(kind, kind.replace("-", " "))
-    return f"{said}: {named}" if named else said
+# --- what the reader sees first ---------------------------------------------------------------
 
 
-def opening_ends(made: Builder) -> int:
-    """The step with which the last of the workers that open a store first has opened it."""
-    opened = [
-        number
-        for number, step in enumerate(made.steps)
-        if step["action"] == "Return" and step.get("says", "").startswith("open")
-    ]
-    firsts = {made.steps[number].get("worker"): number for number in reversed(opened)}
-    return min(firsts.values(), default=0)
+def _only_what_matters(steps: list[Step], is_about_locks: bool) -> tuple[Step, ...]:
+    """Hide the files that no call changes, and the system calls that change no visible file.
+
+    The steps that open the store stay hidden, unless the bug or its damage appears only there.
+    """
+    different = [it for it in steps if it.difference is not Difference.SAME]
+    is_in_opening = bool(different) and not any(it.matters for it in different)
+    if is_in_opening or any(it.violation and not it.matters for it in steps):
+        steps = [replace(step, matters=True) for step in steps]
+    changes = [set[str](), *(changed_names(*pair) for pair in pairwise(steps))]
+    names = {
+        it
+        for step, new in zip(steps, changes, strict=True)
+        if step.actor and step.matters
+        for it in new
+    }
+    if not is_about_locks and not any(it.action.endswith(("Flag", "Lock")) for it in different):
+        names.discard(basename(LOCK))
+    names = names or {file.name for step in steps for file in step.files}
+    shown = []
+    for step, new in zip(steps, changes, strict=True):
+        is_event = not step.actor or step.action in (_RETURN, "Kill", "Fork")
+        is_news = step.difference is not Difference.SAME or step.sentence.endswith(_INJECTED)
+        shown.append(
+            replace(step, matters=step.matters and (is_event or is_news or bool(new & names)))
+        )
+    return focused(shown, names)

@@ -1,293 +1,271 @@
-"""A counterexample of TLC as a document.
+"""Turns a counterexample of TLC into a trace.
 
-Modules over `FileSystem.tla` have files: their variable `fs` says what the cache shows and what a
-crash may leave, so that lanes are read off it, and outcomes (`tlc_crashes`). Modules without files
-(Queue, Sql) are shown by what changes in their variables.
+A rejected design is a configuration that replaces some definitions by those of a module whose name
+ends in "Broken". Each replacement is shown as a difference. Where both definitions list the steps
+of a program, that difference also tells where the trace lacks a step, or has one too many.
+
+A module with the variable `fs` of `FileSystem.tla` has files. For any other module, the sentence of
+a step says which variables change. `from_dead_letter.py` reads DeadLetter.tla.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from difflib import SequenceMatcher
+from itertools import pairwise, product
+from typing import Any, NamedTuple
 
 from lychgate_tools.check.manifest import TlcModel
 from lychgate_tools.check.spec_dir import Spec
+from lychgate_tools.check.spec_text import Source
 from lychgate_tools.check.trace_text import differences
-from lychgate_tools.page import file_contents as shown
-from lychgate_tools.page import tlc_crashes
-from lychgate_tools.page.calls import call_of, is_step, kind_of
-from lychgate_tools.page.document import (
-    BROKEN,
-    HOLDS,
-    SHOWN_MAX,
-    UNKNOWN,
-    Builder,
-    Document,
-    Lanes,
-    PageStep,
-    Piece,
-    piece,
-)
-from lychgate_tools.page.tlc_crashes import entries, ordered
+from lychgate_tools.page import sources
+from lychgate_tools.page.disk import changed_names, files_of, focused
+from lychgate_tools.page.file_contents import of_cells
+from lychgate_tools.page.trace import Difference, Excerpt, File, Piece, Step, Trace, as_sentence
 from lychgate_tools.tlc import cfg
-from lychgate_tools.tlc.output import TlcVerdict, TraceState
+from lychgate_tools.tlc.output import TlcVerdict
 from lychgate_tools.tlc.values import Fn, mapping, render
 
+State = Mapping[str, Any]
+_Cells = tuple[str, ...]
+
 _CHANGES_MAX = 8
-_DIRECTORY = "dir"
+_KNOWN = {
+    "present": "is acknowledged",
+    "absent": "must be absent from now on",
+    "adding": "may be there from now on",
+    "removing": "may be gone from now on",
+}
 
 
-def document(spec: Spec, model: TlcModel, verdict: TlcVerdict) -> Document:
-    """The document of a model's counterexample."""
-    return builder(spec, model, verdict).document()
+class _Replacement(NamedTuple):
+    """A correct definition, the broken one that takes its place, and their difference."""
+
+    correct: str
+    broken: str
+    code: Excerpt
+    programs: tuple[list[str], list[str]]
+    """The steps that each of the two lists. Both lists are empty if they are no programs."""
 
 
-def builder(spec: Spec, model: TlcModel, verdict: TlcVerdict, config: str = "") -> Builder:
-    """The builder with all steps in it, for callers that add a lesson. `config` is the model file
-    where it is not the model's own."""
-    config = config or spec.config(model.config)
-    assert verdict.trace, "a counterexample has states"
-    words = f"{verdict.violated} is broken after {len(verdict.trace) - 1} steps."
+def trace_of(spec: Spec, model: TlcModel, verdict: TlcVerdict) -> Trace:
+    """Return the trace of a verdict that has a counterexample."""
+    source = Source(spec.modules())
+    replacements = list(_replacements(spec, source, model))
+    steps = _steps(spec, source, model, verdict, replacements)
+    for replacement in replacements:
+        steps = _with_differences(steps, replacement)
+    violation = f"{verdict.violated} is violated."
     if verdict.loop_to is not None:
-        rest = f"goes on from step {verdict.loop_to - 1} again" if verdict.loop_to else "stays so"
-        words = f"{verdict.violated} is broken: the trace {rest} for ever."
-    made = Builder(
-        spec,
-        title=model.name,
-        verdict=words,
-        holds=False,
-        source="tlc",
-        name=model.name,
-        about=model.about,
-        command=f"lychgate check --trace {model.name}",
+        rest = f"repeats from step {verdict.loop_to}" if verdict.loop_to else "stays in this state"
+        violation = f"{verdict.violated} is violated, because the behaviour {rest} for ever."
+    steps[-1] = replace(steps[-1], violation=violation)
+    if home := source.defining(model.module, verdict.violated):
+        code = sources.definition(spec, home, verdict.violated)
+        steps[-1] = replace(steps[-1], excerpts=(*steps[-1].excerpts, code))
+    about, is_broken = as_sentence(model.about), bool(replacements)
+    found = f"TLC finds that {verdict.violated} is violated in {len(verdict.trace)} steps."
+    return Trace(
+        f"The counterexample of {model.name}",
+        _only_what_matters(steps),
+        f"This model checks a rejected design. {about}" if is_broken else "",
+        found if is_broken else f"{about} {found}".strip(),
+        f"lychgate check --trace {model.name}",
+        tuple(it.code for it in replacements),
     )
-    modules = made.sources.modules
-    for name in cfg.parse(config).checked:
-        if made.sources.definition(name, modules):
-            made.invariant(name, name, name, *modules)
-    recovers = model.module in ("Journal", "JournalBroken") and "Seen <- LiveSeen" not in config
-    before: Mapping[str, Any] = {}
-    for state in verdict.trace:
-        _add(made, before, state, verdict.violated if state is verdict.trace[-1] else "", recovers)
-        before = state.values
-    outcomes = made.steps[-1].get("crash", {}).get("outcomes", [])
-    lost = next((it["verdict"] for it in outcomes if it["holds"] is False), "")
-    if lost:
-        made.meta["verdict"] = f"{words.rstrip('.')}: {lost}."
-    return made
 
 
-def _add(
-    made: Builder, before: Mapping[str, Any], state: TraceState, broken: str, recovers: bool
-) -> None:
-    worker = _worker(made, before, state.values)
-    planned = _pc_at(before, worker)
-    action, variant = state.action, ""
-    if state.action == "Initial predicate":
-        action = "Begin"
-    elif planned and planned != state.action and is_step(planned) and not is_step(state.action):
-        if kind_of(state.action) == "other":
-            action, variant = planned, state.action
-    kind = "begin" if action == "Begin" else kind_of(action)
-    if action == "Finished":
-        kind = "other"
-    checked = [it["name"] for it in made.invariants]
-    others = UNKNOWN if broken in checked else HOLDS
-    verdicts = [BROKEN if it == broken else others for it in checked]
-    fs = state.values.get("fs")
-    lanes = _lanes(made, state.values) if isinstance(fs, Fn) else {}
-    says = _says(before, state.values, worker, kind, bool(lanes))
-    step = PageStep(action, kind, worker, call_of(action), says, variant, verdicts=verdicts)
-    step.next = _next(state.values)
-    if isinstance(fs, Fn):
-        happened = before.get("fs") if kind == "crash" and before else None
-        taken = fs if happened else None
-        step.crash = tlc_crashes.crash(happened or fs, state.values, taken, recovers)
-    links = made.sources.links(variant or action, state.module) if kind != "begin" else {}
-    step.links = made.sources.links(action) | links if variant else links
-    made.add(step, lanes)
+def _only_what_matters(steps: list[Step]) -> tuple[Step, ...]:
+    """Hide the files that never change, and the steps with neither a change nor a sentence."""
+    changes = [changed_names(*pair) for pair in pairwise(steps)]
+    shown = [steps[0]]
+    for step, names in zip(steps[1:], changes, strict=True):
+        is_different = step.difference is not Difference.SAME
+        shown.append(replace(step, matters=bool(names or step.sentence or is_different)))
+    return focused(shown, set().union(*changes) or {file.name for file in steps[0].files})
 
 
-# --- who, and what is said --------------------------------------------------------------------
+# --- what was broken on purpose ---------------------------------------------------------------
 
 
-def _positions(values: Mapping[str, Any]) -> dict[str, tuple[Any, Any, str]]:
-    """Everybody with a program counter: worker, fiber, next step; by `w1`, or `w1.f2` where
-    workers have several fibers."""
-    pc = values.get("pc")
-    if isinstance(pc, str):
-        return {"w": ("", "", pc)}
-    found: dict[str, tuple[Any, Any, str]] = {}
-    if not isinstance(pc, Fn):
-        return found
-    for who in ordered(pc):
-        fibers = pc[who] if isinstance(pc[who], Fn) else Fn([("", pc[who])])
-        for fiber in ordered(fibers):
-            label = _word(who) if len(fibers) < 2 else f"{_word(who)}.{_word(fiber)}"
-            found[label] = who, fiber, _word(fibers[fiber])
-    return found
-
-
-def _word(value: Any) -> str:
-    if isinstance(value, tuple):
-        return ".".join(_word(it) for it in value)
-    return value if isinstance(value, str) else render(value)
-
-
-def _worker(made: Builder, before: Mapping[str, Any], after: Mapping[str, Any]) -> str:
-    """Whose program counter has moved; the first of those that moved together."""
-    now, then = _positions(after), _positions(before)
-    for label in now:
-        made.worker(label, "the worker" if label == "w" else label)
-    if list(now) == ["w"]:
-        return "w" if before else ""
-    moved = [it for it, (_, _, at) in now.items() if it in then and then[it][2] != at]
-    owners = {_word(now[it][0]) for it in moved}
-    return moved[0] if len(owners) == 1 else ""
-
-
-def _pc_at(values: Mapping[str, Any], worker: str) -> str:
-    return _positions(values).get(worker, ("", "", ""))[2]
-
-
-def _next(values: Mapping[str, Any]) -> list[tuple[str, str]]:
-    """The steps that the program counters are at, and the faults that are left."""
-    words = {"idle": "a call", "down": "Restart"}
-    found = [(it, words.get(at, at)) for it, (_, _, at) in _positions(values).items()]
-    left = values.get("left")
-    if isinstance(left, Fn):
-        faults = (("kills", "a kill"), ("crashes", "a host crash"), ("fails", "a fault"))
-        for name, action in faults:
-            if left.get(name, 0) and left.get("faults", 1):
-                found.append(("", action))
-    return found
-
-
-def _says(
-    before: Mapping[str, Any], after: Mapping[str, Any], worker: str, kind: str, has_files: bool
-) -> str:
-    """In words: calls, returns, what a caller knows now; without files, whatever changes."""
-    if not before:
-        return ""
-    found = []
-    old, new = _job(before, worker), _job(after, worker)
-    if new.get("op") and not old.get("op"):
-        found.append(f"calls {new['op']}({new.get('rec', '')})".replace("()", ""))
-    known, was = after.get("known"), before.get("known")
-    if isinstance(known, Fn) and isinstance(was, Fn):
-        words = {
-            "present": "is acknowledged",
-            "absent": "is promised to be absent",
-            "adding": "may be there",
-            "removing": "may be gone",
-        }
-        for record in sorted(known):
-            if known[record] != was[record]:
-                found.append(f"{record} {words.get(known[record], known[record])}")
-    if old.get("op") and not new.get("op") and kind not in ("kill", "crash"):
-        found.insert(0, f"{old['op']} returns")
-    if not has_files:
-        parts = [
-            f"{name}{path}: {render(left)} -> {render(right)}"
-            for name in sorted(after)
-            for path, left, right in differences(before.get(name), after[name])
-            if name != "pc"
-        ]
-        found += parts[:_CHANGES_MAX]
-    return "; ".join(found)
-
-
-def _job(values: Mapping[str, Any], worker: str) -> Mapping[str, Any]:
-    """The locals of `worker`."""
-    job: Any = values.get("job")
-    who, fiber, _ = _positions(values).get(worker, ("", "", ""))
-    for key in (who, fiber):
-        job = job[key] if isinstance(job, Fn) and key in job else job
-    return job if isinstance(job, Fn) and "op" in job else {}
-
-
-# --- lanes ------------------------------------------------------------------------------------
-
-
-def _lanes(made: Builder, values: Mapping[str, Any]) -> dict[str, Lanes]:
-    fs = values["fs"]
-    made.object(_DIRECTORY, "directory", "directory")
-    names = [_entries(fs["dir"]), *(_entries(it) for it in ordered(fs["dirs"]))]
-    found = {_DIRECTORY: Lanes((), names[0], tuple(names[1:]))}
-    named = {number for it in (fs["dir"], *fs["dirs"]) for _, number in entries(it)}
-    inodes = fs["ino"]
-    handles = _handles(values)
-    for number, inode in mapping(inodes).items():
-        held = handles.get(number, [])
-        if number not in named and not held:
+def _replacements(spec: Spec, source: Source, model: TlcModel) -> Iterator[_Replacement]:
+    constants = " ".join(cfg.parse(spec.config(model.config)).names("CONSTANTS"))
+    for correct, broken in re.findall(r"(\w+) <- (\w+)", constants):
+        old_home, new_home = (source.defining(model.module, it) for it in (correct, broken))
+        if new_home is None or not new_home.endswith("Broken"):
             continue
-        name = made.object(f"i{number}", "file", f"inode {number}")
-        cache = shown.of_cells(inode["mem"])
-        locks = [it for it in held if it["kind"] == "lock"]
-        disk = [shown.of_cells(state[0]) for state in ordered(inode["disk"])]
-        distinct = [it for n, it in enumerate(disk) if it not in disk[:n]]
-        memory = [it for it in held if it["kind"] != "lock"]
-        memory += _buffered(values, number)
-        found[name] = Lanes(
-            tuple(memory),
-            cache + locks,
-            tuple(distinct[:SHOWN_MAX]),
-            max(0, len(distinct) - SHOWN_MAX),
+        new = sources.definition(spec, new_home, broken)
+        if old_home is None:  # It is a constant, which has no definition to compare with.
+            yield _Replacement(correct, broken, new, ([], []))
+            continue
+        old = sources.definition(spec, old_home, correct)
+        code = sources.changed(old, [re.sub(rf"^{broken}\b", correct, it) for it in new.lines])
+        before, after = (list(_program(source, model.module, it)) for it in (correct, broken))
+        yield _Replacement(correct, broken, code, (before, after) if before else ([], []))
+
+
+def _program(source: Source, module: str, name: str) -> Iterator[str]:
+    """Yield the steps of a definition that concatenates sequences of the names of actions."""
+    body = source.modules[source.defining(module, name) or module].definitions[name][1]
+    for part in body.split("\\o"):
+        part = part.strip()
+        if re.fullmatch(r'<<("\w+",?\s*)*>>', part):
+            yield from (it for it in re.findall(r"\w+", part) if source.defining(module, it))
+        elif part.isidentifier() and source.defining(module, part):
+            yield from _program(source, module, part)
+
+
+def _with_differences(steps: list[Step], replacement: _Replacement) -> list[Step]:
+    """Mark each place at which a caller runs through the changed part of a program."""
+    correct, broken = replacement.programs
+    gaps: dict[int, Sequence[str]] = {}
+    extra: set[int] = set()
+    opcodes = SequenceMatcher(None, correct, broken, autojunk=False).get_opcodes()
+    for tag, old, old_end, new, new_end in opcodes:
+        if tag == "equal":
+            continue
+        before, inserted = broken[:new][-1:], broken[new:new_end]
+        for actor in {step.actor for step in steps}:
+            own = [n for n, step in enumerate(steps) if step.actor == actor and not step.is_missing]
+            for at in _places([steps[n].action for n in own], before, inserted, broken[new_end:]):
+                gaps[own[at]] = correct[old:old_end]
+                extra.update(own[at : at + len(inserted)])
+    found: list[Step] = []
+    code = (replacement.code,)
+    for index, step in enumerate(steps):
+        for action in gaps.get(index, ()):
+            sentence = f"In the correct design, the step {action} comes here."
+            gap = Step(step.actor, action, sentence, steps[index - 1].files, code)
+            found.append(replace(gap, difference=Difference.MISSING))
+        is_extra = index in extra
+        found.append(
+            replace(step, difference=Difference.EXTRA, excerpts=code) if is_extra else step
         )
     return found
 
 
-def _entries(directory: Any) -> list[Piece]:
-    return shown.names_of([(name, f"i{number}") for name, number in entries(directory)])
+def _places(
+    taken: list[str], before: list[str], inserted: list[str], rest: list[str]
+) -> Iterator[int]:
+    """Yield each index of `taken` at which `inserted` follows `before` and precedes `rest`."""
+    if not (before or inserted or rest):
+        return
+    wanted = before + inserted + rest[:1]
+    for start in range(len(taken) - len(before)):
+        found = taken[start : start + len(wanted)]
+        if found == wanted[: len(found)]:  # The trace may end in the middle.
+            yield start + len(before)
 
 
-def _handles(values: Mapping[str, Any]) -> dict[int, list[Piece]]:
-    """Per inode, who has it open, and who holds its lock."""
-    fs, found = values["fs"], dict[int, list[Piece]]()
-    if "fd" not in fs:
-        return found
-    for fd in sorted(fs["fd"]):
-        number = fs["fd"][fd]
-        if number:
-            owners = _owners(values, fd)
-            found.setdefault(number, []).append(piece("handle", owners, f"description {fd}"))
-            if fd in fs["lk"]:
-                found[number].append(piece("lock", owners))
-    return found
+# --- the steps --------------------------------------------------------------------------------
 
 
-def _owners(values: Mapping[str, Any], fd: str) -> str:
-    lock, owners = values.get("lock"), []
-    if isinstance(lock, Fn):  # A worker has one descriptor of the lock file, or one for each fiber.
-        for who in sorted(lock):
-            held = lock[who].values() if isinstance(lock[who], Fn) else [lock[who]]
-            if fd in held or fd.startswith(who):
-                owners.append(who)
-    owner, dot, _ = fd.partition(".")
-    return " and ".join(owners) or (owner if dot else "w")
+def _steps(
+    spec: Spec,
+    source: Source,
+    model: TlcModel,
+    verdict: TlcVerdict,
+    replacements: Sequence[_Replacement],
+) -> list[Step]:
+    # A reader of a journal recovers first, so the live file alone does not tell what is lost.
+    is_judged = not model.module.startswith("Journal")
+    first = verdict.trace[0].values
+    steps = [Step("", "Init", "This is the initial state.", _files(first, is_judged))]
+    for before, after in pairwise(verdict.trace):
+        actor, sentence = (
+            _actor(before.values, after.values),
+            _sentence(before.values, after.values),
+        )
+        step = Step(actor, after.action, sentence, _files(after.values, is_judged))
+        replaced = [it for it in replacements if after.action in (it.correct, it.broken)]
+        if replaced:
+            step = replace(step, excerpts=(replaced[0].code,), difference=Difference.EXTRA)
+        elif home := source.defining(model.module, after.action):
+            code = sources.definition(spec, home, after.action)
+            words = re.findall(r"\w+", " ".join(code.lines))
+            used = (it.code for it in replacements if it.correct in words)
+            difference = Difference.EXTRA if home.endswith("Broken") else Difference.SAME
+            step = replace(step, excerpts=(code, *used), difference=difference)
+        steps.append(step)
+    return steps
 
 
-def _buffered(values: Mapping[str, Any], number: int) -> list[Piece]:
-    """What a worker is about to write to an inode."""
-    fs, job, pc = values["fs"], values.get("job"), values.get("pc")
-    found: list[Piece] = []
-    if isinstance(pc, str) and isinstance(job, Fn):
-        if fs["fd"].get("s" if pc == "JWrite" else "d") == number and pc in (
-            "JWrite",
-            "JCut",
-            "JFill",
-        ):
-            found += _as_buffer(job["fill"])
-    elif isinstance(pc, Fn) and isinstance(job, Fn):
-        for who in sorted(pc):
-            for fiber in sorted(pc[who]) if isinstance(pc[who], Fn) else []:
-                at, call = pc[who][fiber], job[who][fiber]
-                if at == "Copy" and fs["fd"].get(f"{who}{fiber}s") == number:
-                    found += _as_buffer(call["buf"][call["sent"] :])
-                elif at == "Write" and fs["fd"].get(f"{who}{fiber}d") == number:
-                    found += _as_buffer((f"{call['rec']}<", f"{call['rec']}>")[call["sent"] :])
-    return found
+def _actor(before: State, after: State) -> str:
+    """Return the worker or the thread whose program counter has moved, if there is only one."""
+    moved = [path for path, _, _ in differences(before.get("pc"), after.get("pc"))]
+    if len(moved) != 1:
+        return ""
+    names = re.findall(r"\w+", moved[0])
+    threads = after["pc"].get(names[0]) if names and isinstance(after["pc"], Fn) else None
+    return names[0] if isinstance(threads, Fn) and len(threads) == 1 else ".".join(names)
 
 
-def _as_buffer(cells: Any) -> list[Piece]:
-    return [piece("buffer", it["text"]) for it in shown.of_cells(cells)]
+def _sentence(before: State, after: State) -> str:
+    if "fs" not in after:
+        changes = [
+            f"`{name}{path}` becomes `{render(new)}`"
+            for name in sorted(after)
+            for path, _, new in differences(before[name], after[name])
+        ]
+        more = ["others change as well"] * (len(changes) > _CHANGES_MAX)
+        return as_sentence(", and ".join(changes[:_CHANGES_MAX] + more))
+    sentences = [
+        f"The call `{new}` begins." if new else f"The call `{old}` ends."
+        for path, old, new in differences(before.get("job"), after.get("job"))
+        if path.endswith(".op")
+    ]
+    known = differences(before.get("known"), after.get("known"))
+    sentences += [f"The record {path[1:]} {_KNOWN.get(new, new)}." for path, _, new in known]
+    return " ".join(sentences)
+
+
+# --- the files --------------------------------------------------------------------------------
+
+
+def _files(state: State, is_judged: bool) -> tuple[File, ...]:
+    """Return the files that have a name, and those that are open although they have none."""
+    fs = state.get("fs")
+    if not isinstance(fs, Fn):
+        return ()
+    inodes, names = mapping(state["fs"]["ino"]), _entries(fs["dir"])
+    descriptors = {fd: inode for fd, inode in mapping(state["fs"].get("fd", ())).items() if inode}
+    for inode in sorted(set(descriptors.values()) - set(names.values())):
+        names[f"inode {inode}, which has no name"] = inode
+    notes = {}
+    for name, inode in names.items():
+        holders = [fd for fd in sorted(state["fs"].get("lk", ())) if descriptors.get(fd) == inode]
+        if holders:
+            notes[name] = f"locked through {' and '.join(holders)}"
+    cache = {name: inodes[inode]["mem"] for name, inode in names.items()}
+    left = ((files, is_judged and _is_bad(files, state)) for files in _crash_states(fs))
+    return files_of(cache, left, lambda _, cells: of_cells(cells), notes)
+
+
+def _entries(directory: Any) -> dict[str, int]:
+    """Return the inode of each name. Some modules number their files."""
+    entries = mapping(directory).items()
+    return {name if isinstance(name, str) else f"file {name}": it for name, it in entries if it}
+
+
+def _crash_states(fs: Any) -> Iterator[dict[str, _Cells]]:
+    """Yield what `FsHostCrashes` allows: any directory, with any content for each of its files."""
+    inodes = mapping(fs["ino"])
+    for directory in sorted(fs["dirs"], key=render):
+        names = _entries(directory)
+        contents = [sorted({it[0] for it in inodes[inode]["disk"]}) for inode in names.values()]
+        for chosen in product(*contents):
+            yield dict(zip(names, chosen, strict=True))
+
+
+def _is_bad(files: Mapping[str, _Cells], state: State) -> bool:
+    """Return True if AcknowledgedSurvives or AbsentStaysAbsent forbids this crash state."""
+    if "known" not in state or "live" not in state["fs"]["dir"]:
+        return False
+    pieces = of_cells(files.get("live", ()))
+    return any(
+        known == ("absent" if Piece("record", record) in pieces else "present")
+        for record, known in mapping(state["known"]).items()
+    )

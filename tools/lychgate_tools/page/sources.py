@@ -1,94 +1,95 @@
-"""Excerpts of spec and engine that a step links to, so that a page needs nothing but itself.
+"""Cuts excerpts out of the engine and the specification, so that a page needs no other file.
 
-A step of the engine is linked to the line that takes it. A run of the simulator knows that line.
-Elsewhere it is the first line whose comment names the step, or that awaits it. A step of the spec
-is linked to its definition, with the comment above it.
+Code that was changed on purpose is always shown as its difference from the correct code.
 """
 
 from __future__ import annotations
 
-import functools
-import re
-from collections.abc import Iterable, Sequence
+import ast
+import inspect
+from collections.abc import Sequence
+from dataclasses import replace
+from difflib import SequenceMatcher
+from functools import cache
 from pathlib import Path
-from typing import Any
 
 import lychgate
+from lychgate_conformance.mutants.patch import patched
 from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.check.spec_text import read_module
+from lychgate_tools.page.trace import Excerpt
+from lychgate_tools.simulator.mutant import EngineMutant, codes_of
 
-_AROUND = 7
-_LINES_MAX = 40
-_HOMES = ("Lock", "DeadTasks", "Wal", "Journal", "Queue", "Delivery", "FileSystem")
 _ENGINE = Path(lychgate.__file__).parent
+_LINES_AROUND = 7
+_LINES_MAX = 40
 
 
-class Sources:
-    """Collects the excerpts of one document."""
-
-    def __init__(self, spec: Spec) -> None:
-        self.modules = spec.modules()
-        self._paths = {name: path.relative_to(spec.root) for name, path in spec.paths().items()}
-        self.excerpts: dict[str, dict[str, Any]] = {}
-
-    def links(
-        self, action: str, module: str = "", place: tuple[str, int] | None = None
-    ) -> dict[str, str]:
-        """The links of a step. `module` has its definition; `place` is a file of the engine."""
-        found = {}
-        if spec := self.definition(action, [module] if module else _HOMES):
-            found["spec"] = spec
-        if place := place or _first_use(action):
-            name, line = place
-            line = min(line, len(_engine_lines(name)))  # A mutant may have made its file longer.
-            first = max(1, line - _AROUND)
-            shown = _engine_lines(name)[first - 1 : line + _AROUND]
-            found["engine"] = self._keep("engine", f"reference/lychgate/{name}", line, first, shown)
-        return found
-
-    def definition(self, name: str, homes: Iterable[str] = ()) -> str:
-        """The id of a definition's excerpt, empty when the spec has none. It begins with the
-        comment above the definition, and ends at the next empty line."""
-        for module in homes or _HOMES:
-            source = self.modules.get(module)
-            if source is None or name not in _definitions(source):
-                continue
-            lines = source.splitlines()
-            first = last = line = _definitions(source)[name]
-            while first > 1 and re.match(r"\s*(\\\*|\(\*)", lines[first - 2]) and line - first < 14:
-                first -= 1
-            while last < len(lines) and lines[last].strip() and last - first < _LINES_MAX:
-                last += 1
-            path = f"spec/{self._paths[module]}"
-            return self._keep("spec", path, line, first, lines[first - 1 : last])
-        return ""
-
-    def _keep(self, kind: str, path: str, line: int, first: int, shown: Sequence[str]) -> str:
-        """`line` is the one that is meant, `first` the first that is shown."""
-        key, text = f"{kind}:{path}:{line}", "\n".join(shown)
-        self.excerpts[key] = dict(id=key, kind=kind, path=path, line=line, first=first, text=text)
-        return key
+def changed(correct: Excerpt, lines: Sequence[str], marked: int | None = None) -> Excerpt:
+    """Show `lines` as their difference from the correct ones. `marked` is an index of `lines`."""
+    removed: set[int] = set()
+    added: list[tuple[int, str]] = []
+    marks: set[int] = set()
+    matcher = SequenceMatcher(None, correct.lines, lines, autojunk=False)
+    for tag, old, old_end, new, new_end in matcher.get_opcodes():
+        if tag != "equal":
+            removed.update(range(correct.first + old, correct.first + old_end))
+            after = correct.first + old_end - 1
+            # A mutant writes `pass` where it only deletes a line.
+            added += [(after, it) for it in lines[new:new_end] if it.split()[:1] != ["pass"]]
+        elif marked is not None and new <= marked < new_end:
+            marks.add(correct.first + old + marked - new)
+    return replace(correct, marked=frozenset(marks), removed=frozenset(removed), added=tuple(added))
 
 
-@functools.lru_cache(64)
-def _definitions(source: str) -> dict[str, int]:
-    return {name: line for name, (line, _) in read_module(source).definitions.items()}
+class EngineCode:
+    """The code of the engine, with the changes of a mutant if there is one."""
+
+    def __init__(self, mutant: EngineMutant | None) -> None:
+        self._changes: list[tuple[Excerpt, list[str]]] = []
+        if mutant is None:
+            return
+        places = dict.fromkeys(edit.function for edit in mutant.edits)
+        for place, (function, _) in zip(places, codes_of(mutant), strict=True):
+            lines, first = inspect.getsourcelines(function)
+            source = "".join(lines)
+            name = Path(function.__code__.co_filename).relative_to(_ENGINE).as_posix()
+            broken = patched(source, (edit for edit in mutant.edits if edit.function == place))
+            correct = Excerpt(_path(name), first, tuple(source.splitlines()))
+            self._changes.append((correct, broken.splitlines()))
+
+    def changes(self) -> tuple[Excerpt, ...]:
+        """Return each function that the mutant changes."""
+        return tuple(changed(correct, broken) for correct, broken in self._changes)
+
+    def at(self, name: str, line: int) -> Excerpt:
+        """Return the function that makes a call, given the file and line as the run saw them."""
+        for correct, broken in self._changes:
+            if correct.path == _path(name) and 0 <= line - correct.first < len(broken):
+                return changed(correct, broken, line - correct.first)
+        lines, functions = _engine_file(name)
+        begin, end = max(it for it in functions if it[0] <= line <= it[1])
+        first, last = max(begin, line - _LINES_AROUND), min(end, line + _LINES_AROUND)
+        return Excerpt(_path(name), first, lines[first - 1 : last], frozenset({line}))
 
 
-@functools.lru_cache(64)
-def _engine_lines(name: str) -> tuple[str, ...]:
-    return tuple((_ENGINE / name).read_text(encoding="utf-8").splitlines())
+def _path(name: str) -> str:
+    return f"reference/lychgate/{name}"
 
 
-@functools.lru_cache(512)
-def _first_use(action: str) -> tuple[str, int] | None:
-    """Where the core names a step in a comment, or else where the delivery queue awaits it."""
-    used = re.compile(rf"  # (?:\w+, )*{action}(?:, \w+)*$|await {action}\(|\({action},")
-    for path in sorted(_ENGINE.rglob("*.py"), key=lambda it: ("delivery" in it.parts, it)):
-        if path.name == "steps.py":
-            continue
-        name = path.relative_to(_ENGINE).as_posix()
-        for number, line in enumerate(_engine_lines(name), start=1):
-            if used.search(line):
-                return name, number
-    return None
+@cache
+def _engine_file(name: str) -> tuple[tuple[str, ...], list[tuple[int, int]]]:
+    """Return the lines of a file, and the first and the last line of each function in it."""
+    source = (_ENGINE / name).read_text(encoding="utf-8")
+    functions = [it for it in ast.walk(ast.parse(source)) if isinstance(it, ast.FunctionDef)]
+    return tuple(source.splitlines()), [(it.lineno, it.end_lineno or 0) for it in functions]
+
+
+def definition(spec: Spec, module: str, name: str) -> Excerpt:
+    """Return a definition of the specification, without the comments around it."""
+    path = spec.paths()[module]
+    source = path.read_text(encoding="utf-8")
+    first, body = read_module(source).definitions[name]
+    length = min(body.rstrip().count("\n") + 1, _LINES_MAX)
+    lines = source.splitlines()[first - 1 : first - 1 + length]
+    return Excerpt(f"spec/{path.relative_to(spec.root).as_posix()}", first, tuple(lines))

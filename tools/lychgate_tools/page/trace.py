@@ -6,7 +6,7 @@ only code that turns them into pictures, pages and text.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from itertools import count
 from typing import Literal, NamedTuple
@@ -42,6 +42,8 @@ class File:
     """What else a reader must know about the file, such as "locked by A"."""
     matters: bool = True
     """A file that does not matter is hidden until the reader asks for it."""
+    is_sample: bool = field(default=False, compare=False)
+    """A power cut may leave further contents, which `disk` does not list."""
 
 
 @dataclass(frozen=True)
@@ -89,8 +91,8 @@ class Step:
 
     @property
     def is_shown(self) -> bool:
-        """A difference and a violation are always shown, because they are what the trace is for."""
-        return self.matters or bool(self.violation) or self.difference is not Difference.SAME
+        """A step with a violation is always shown, because the trace exists for its sake."""
+        return self.matters or bool(self.violation)
 
 
 @dataclass(frozen=True)
@@ -102,8 +104,15 @@ class Trace:
     verdict: str = ""
     command: str = ""
     """The command line that produces this trace again."""
+    changes: tuple[Excerpt, ...] = ()
+    """The code that was broken on purpose. It is shown first if no step differs."""
 
     def numbers(self) -> list[int | None]:
         """Number the steps from 1. A missing step has no number, because nobody takes it."""
         counter = count(1)
         return [None if step.is_missing else next(counter) for step in self.steps]
+
+
+def as_sentence(phrase: str) -> str:
+    """Give a phrase a capital letter and a full stop. An empty phrase stays empty."""
+    return phrase and f"{phrase[0].upper()}{phrase[1:].removesuffix('.')}."

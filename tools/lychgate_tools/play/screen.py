@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from lychgate_conformance.crash.state import Content, CrashState
-from lychgate_tools.page.file_contents import of_file, shape
-from lychgate_tools.page.text import pieces_text
+from lychgate_tools.page.figure import in_words
+from lychgate_tools.page.file_contents import of_file
 from lychgate_tools.play.game import Choice, Game, Left
 from lychgate_tools.simulator.recovery import RecoveryOutcome
 from lychgate_tools.ui import colour, table, wrapped
@@ -103,7 +103,7 @@ def text_of(path: str, content: Content | None) -> str:
         return "no such name"
     if not isinstance(content, bytes):
         return "not a file"
-    return pieces_text(of_file(path, content), {})
+    return in_words(of_file(path, content))
 
 
 def _ways(path: str, cached: Content | None, states: Sequence[CrashState]) -> str:
@@ -114,7 +114,7 @@ def _ways(path: str, cached: Content | None, states: Sequence[CrashState]) -> st
     alike: dict[object, Content | None] = {}
     for content in found:
         pieces = of_file(path, content) if isinstance(content, bytes) else None
-        alike.setdefault(shape(pieces), content)
+        alike.setdefault(pieces, content)
     texts = [text_of(path, content) for content in alike.values()]
     shown = " | ".join(texts[:_WAYS_MAX])
     return shown if len(texts) <= _WAYS_MAX else f"{shown} | {len(texts) - _WAYS_MAX} more"

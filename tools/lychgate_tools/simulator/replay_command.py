@@ -1,8 +1,8 @@
-"""`lychgate replay` for plans of the simulator: one run again, step by step.
+"""`lychgate replay` repeats one run of the simulator, and shows it step by step.
 
-A plan is the JSON text that `./dev explore` and `./dev mutants engine --json` print. With
-`--mutant NAME` and no plan, the run that is known to show that mutant is found, shrunk and shown;
-with both, the plan is run on that mutant (`engine` is the engine as it is).
+A plan is the JSON text that `./dev explore` and `./dev mutants engine --json` print. Given only
+`--mutant NAME`, the command finds the run that shows this mutant, and shrinks it. Given both, it
+runs the plan on that mutant. The name `engine` stands for the correct engine.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from lychgate_tools.page import from_simulator, output
+from lychgate_tools.page import draw, from_simulator, output
 from lychgate_tools.simulator.mutant import find_mutant
 from lychgate_tools.simulator.mutant_search import led, shrunk
 from lychgate_tools.simulator.plan import RunPlan, parse_plan
@@ -20,30 +20,33 @@ from lychgate_tools.ui import ExitCode, UserError, print_json
 
 
 def is_plan(text: str | None) -> bool:
-    """Whether an argument of `lychgate replay` is a plan, and not the path of a report."""
+    """Return True if an argument of `lychgate replay` is a plan, and not the path of a report."""
     return text is not None and text.lstrip().startswith("{")
 
 
-def run(plan_text: str | None, mutant: str | None, as_json: bool, page: str | None = None) -> int:
-    """Replay a plan, a mutant's own run, or a plan on a mutant; `page` is where to show it."""
+def run(
+    plan_text: str | None, mutant: str | None, as_json: bool, page: str | None, full: bool
+) -> int:
+    """Replay a plan and print its trace. Write the trace to the file `page`, if there is one."""
     try:
         plan = _plan(plan_text, mutant)
-        target = replace(plan, target=mutant or plan.target).engine()
+        plan = replace(plan, target=mutant or plan.target)
     except ValueError as error:
         raise UserError(str(error), ExitCode.USAGE) from error
     said: list[str] = []
     try:
-        if page is not None:
-            output.write(from_simulator.RunPage(plan, target).made.document(), Path(page))
-        text = replay(plan, target, said.append if as_json else print)
+        text = replay(plan, plan.engine(), said.append)
     except LookupError as error:
         what = error.args[0] if error.args else "other steps"
-        raise UserError(
-            f"this run goes another way than its plan says: {what}", ExitCode.SHORT
-        ) from error
+        raise UserError(f"this run does not follow its plan: {what}", ExitCode.SHORT) from error
+    if page is not None or not as_json:
+        trace = from_simulator.trace_of(plan)
+        if page is not None:
+            output.write(trace, Path(page))
     if as_json:
-        print_json({"plan": str(plan), "target": target.name, "broken": text or None, "run": said})
+        print_json({"plan": str(plan), "target": plan.target, "broken": text or None, "run": said})
     else:
+        output.say(draw.text(trace, output.columns(), full))
         print(f"VIOLATED {text}" if text else "every guarantee holds")
     return ExitCode.SHORT if text else ExitCode.OK
 

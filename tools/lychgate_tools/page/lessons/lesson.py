@@ -1,0 +1,116 @@
+"""Reads the lessons from `lessons.txt`, whose first lines explain how they are written."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+from lychgate_tools.page.trace import Difference
+
+NEXT_PROGRAM = "next program"
+"""This actor makes its call after the power cut."""
+
+_FIELD = re.compile(r"(?m)^(\w+):(.*(?:\n  .*)*)")
+_DIFFERENCES = {" ": Difference.SAME, "+": Difference.MISSING, "-": Difference.EXTRA}
+
+
+class Call(NamedTuple):
+    """One line of a program. `difference` compares the program with the corrected one."""
+
+    actor: str
+    text: str
+    why: str
+    difference: Difference
+
+
+class Answer(NamedTuple):
+    """One way in which a program may end. The first answer whose pattern fits a state applies."""
+
+    label: str
+    pattern: str
+    is_good: bool
+
+
+@dataclass(frozen=True)
+class Lesson:
+    name: str
+    title: str
+    story: str
+    question: str
+    rule: str
+    files: str
+    calls: tuple[Call, ...]
+    answers: tuple[Answer, ...]
+    cut: str
+    """The power fails at the "end", after "any" call, or "never"."""
+    commands: tuple[str, ...]
+    """These commands show the same subject in the engine or in its specification."""
+
+    def program(self, is_corrected: bool = False) -> list[Call]:
+        """Return the calls that the program makes, before or after its correction."""
+        left_out = Difference.EXTRA if is_corrected else Difference.MISSING
+        return [call for call in self.calls if call.difference is not left_out]
+
+
+def in_words(call: str) -> str:
+    """Return a call as people write it, without its bytes."""
+    verb, *rest = call.split()
+    forms = {
+        "fsyncdir": "fsync the directory",
+        "rename": "rename {0} → {1}",
+        "truncate": "empty {0}" if rest[-1:] == ["0"] else "cut {0} to {1} bytes",
+        "failed-fsync": "fsync {0}, which fails",
+        "append": "append to {0}" if len(rest) > 1 else "append a record",
+        "write": "write to {0}",
+        "recover": "copy {1} to {0}, if it is complete",
+        "unlink": "delete {0}",
+        "copy": "copy the open file to {0}",
+        "thread": "start the thread {0}",
+    }
+    return forms[verb].format(*rest) if verb in forms else " ".join([verb, *rest[:1]])
+
+
+def _lesson(name: str, text: str) -> Lesson:
+    fields = dict(_FIELD.findall(text))
+    title, story, question, rule, files, cut = (
+        " ".join(fields[it].split())
+        for it in ("title", "story", "question", "rule", "files", "cut")
+    )
+    program, answers, commands = (
+        fields[it].strip("\n").splitlines() for it in ("program", "answers", "commands")
+    )
+    return Lesson(
+        name,
+        title,
+        story,
+        question,
+        rule,
+        files,
+        tuple(map(_call, program)),
+        tuple(map(_answer, answers)),
+        cut,
+        tuple(line.strip() for line in commands),
+    )
+
+
+def _call(line: str) -> Call:
+    call, _, why = line[4:].partition(" | ")
+    actor, _, text = call.rpartition(": ")
+    return Call(actor, text, why, _DIFFERENCES[line[2]])
+
+
+def _answer(line: str) -> Answer:
+    label, _, pattern = line[4:].partition(" |")
+    return Answer(label, pattern.strip(), is_good=line[2] == "+")
+
+
+def _read() -> dict[str, Lesson]:
+    text = Path(__file__).with_name("lessons.txt").read_text(encoding="utf-8")
+    parts = (part.partition("\n") for part in re.split(r"(?m)^# ", text)[1:])
+    return {name: _lesson(name, rest) for name, _, rest in parts}
+
+
+LESSONS = _read()
+"""Every lesson by its name, in the order of a course."""

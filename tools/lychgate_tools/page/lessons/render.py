@@ -1,0 +1,129 @@
+"""Makes HTML and text of a lesson. Each has a part before the guess, and a part after it.
+
+The first part shows only the calls that the program makes, so it gives nothing away. In HTML the
+second part is a closed `details` element, which works without scripts as well.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from html import escape
+from pathlib import Path
+
+from lychgate_conformance import frame
+from lychgate_tools.page import draw
+from lychgate_tools.page.lessons.lesson import Answer, Call, Lesson, in_words
+from lychgate_tools.page.lessons.simulate import possible, trace_of
+
+STYLE = draw.STYLE + Path(__file__).with_name("lesson.css").read_text(encoding="utf-8")
+SCRIPT = draw.SCRIPT + Path(__file__).with_name("lesson.js").read_text(encoding="utf-8")
+
+_CUTS = {"end": "⚡ The power fails here.", "any": "⚡ The power may fail after any call."}
+
+
+def page(lesson: Lesson) -> str:
+    """Return a lesson as one HTML file."""
+    body = f"<main>{as_html(lesson)}</main>\n<script>{SCRIPT}</script>"
+    return frame.page(lesson.title, body, STYLE)
+
+
+def as_html(lesson: Lesson) -> str:
+    """Return the content of a page that also includes `STYLE`, and `SCRIPT` at its end."""
+    calls = "".join(f"<li><code>{escape(_call(it))}</code></li>" for it in lesson.program())
+    cut = f'<p class="cut">{_CUTS[lesson.cut]}</p>' if lesson.cut in _CUTS else ""
+    guesses = "\n".join(
+        f'<label><input type="checkbox" data-possible="{int(it in _anywhere(lesson))}"> '
+        f"{escape(it.label)}</label>"
+        for it in lesson.answers
+    )
+    commands = "".join(f"<li><code>{escape(it)}</code></li>" for it in lesson.commands)
+    return f"""<h1>{escape(lesson.title)}</h1>
+<section class="lesson">
+<p>{escape(lesson.story)}</p>
+<ol class="calls" aria-label="The program">{calls}</ol>{cut}
+<fieldset><legend>{escape(lesson.question)} Tick all that can happen.</legend>
+{guesses}</fieldset>
+<details class="answer"><summary>Show the answer</summary>
+<p class="told" role="status"></p>
+{_table(lesson)}
+<h2>Step by step</h2>
+{draw.stepper(trace_of(lesson))}
+<h2>The rule</h2>
+<p class="rule">{escape(lesson.rule)}</p>
+<p>{escape(_after_correction(lesson))}</p>
+<h2>Try it</h2>
+<p><code>lychgate explain {lesson.name} --run DIR</code> makes these calls on real files. The same
+subject comes up in lychgate itself:</p>
+<ul>{commands}</ul>
+</details>
+</section>"""
+
+
+def _table(lesson: Lesson) -> str:
+    """Return a table that says on which file systems each answer is possible."""
+    found = possible(lesson)
+    head = "".join(f'<th scope="col">{name}</th>' for name in found)
+    head = f"<thead><tr><td></td>{head}</tr></thead>" if lesson.cut in _CUTS else ""
+    rows = ""
+    for answer in lesson.answers:
+        word = f"{_sign(answer)}<span> possible</span>"
+        yes = f'<td class="{"good" if answer.is_good else "bad"}">{word}</td>'
+        cells = (yes if answer in it else '<td class="quiet">no</td>' for it in found.values())
+        rows += f'<tr><th scope="row">{escape(answer.label)}</th>{"".join(cells)}</tr>'
+    return f'<div class="wide" tabindex="0"><table>{head}<tbody>{rows}</tbody></table></div>'
+
+
+def question(lesson: Lesson, width: int) -> str:
+    """Return the text that comes before the guess. It numbers the answers from 1."""
+    lines = [*draw.wrapped(lesson.title, width), "", *draw.wrapped(lesson.story, width), ""]
+    for call in lesson.program():
+        lines += draw.wrapped(_call(call), width, "    ", 6)
+    if lesson.cut in _CUTS:
+        lines += draw.wrapped(_CUTS[lesson.cut], width, "    ", 6)
+    lines += ["", *draw.wrapped(f"Question: {lesson.question}", width)]
+    for number, answer in enumerate(lesson.answers, start=1):
+        lines += draw.wrapped(answer.label, width, f"{number:3}  ", 5)
+    return "\n".join(lines)
+
+
+def judgement(lesson: Lesson, guess: Collection[Answer]) -> str:
+    """Compare a guess with what is possible, in the words that `lesson.js` uses as well."""
+    missed = [it.label for it in _anywhere(lesson) if it not in guess]
+    wrong = [it.label for it in guess if it not in _anywhere(lesson)]
+    sentences = [f"You missed: {'; '.join(missed)}."] * bool(missed)
+    sentences += [f"This cannot happen: {'; '.join(wrong)}."] * bool(wrong)
+    return " ".join(sentences) or "You are right."
+
+
+def solution(lesson: Lesson, width: int) -> str:
+    """Return the text that comes after the guess."""
+    lines = ["Answer:"]
+    for answer in _anywhere(lesson):
+        systems = ", ".join(name for name, it in possible(lesson).items() if answer in it)
+        where = f" ({systems})" if systems else ""
+        lines += draw.wrapped(f"{_sign(answer)} {answer.label}{where}", width, "  ", 4)
+    lines += [draw.text(trace_of(lesson), width, has_title=False), ""]
+    lines += draw.wrapped(f"Rule: {lesson.rule} {_after_correction(lesson)}", width)
+    lines += ["", *draw.wrapped("The same subject comes up in lychgate itself:", width)]
+    return "\n".join(lines + [f"  {command}" for command in lesson.commands])
+
+
+def _call(call: Call) -> str:
+    return f"{call.actor}: {in_words(call.text)}" if call.actor else in_words(call.text)
+
+
+def _sign(answer: Answer) -> str:
+    return "✓" if answer.is_good else "✗"
+
+
+def _anywhere(lesson: Lesson, is_corrected: bool = False) -> list[Answer]:
+    """Return the answers that are possible on at least one file system."""
+    found = possible(lesson, is_corrected).values()
+    return [answer for answer in lesson.answers if any(answer in it for it in found)]
+
+
+def _after_correction(lesson: Lesson) -> str:
+    if lesson.program() == lesson.program(is_corrected=True):
+        return "This program does all that, so it needs no correction."
+    labels = " or ".join(f'"{it.label}"' for it in _anywhere(lesson, is_corrected=True))
+    return f"For the corrected program, the answer is always {labels}."

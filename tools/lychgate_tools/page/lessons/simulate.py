@@ -1,0 +1,184 @@
+"""Runs the program of a lesson on a simulated machine, to find its answers and its trace.
+
+The crash states come from the same file-system models that test the engine.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import cache, partial
+from itertools import groupby
+
+from lychgate.core.fs import OpenMode
+from lychgate_conformance.crash.enumerate import Enumerator
+from lychgate_conformance.crash.micro_ops import ROOT
+from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE, Model
+from lychgate_conformance.crash.paths import dirty_units
+from lychgate_conformance.crash.state import CrashState, cached_state, crash_state_of
+from lychgate_conformance.crash.state_sets import SetLimits
+from lychgate_tools.litmus.program import apply, bytes_of, shown, start_of, step_of
+from lychgate_tools.page.disk import files_of
+from lychgate_tools.page.file_contents import NULS
+from lychgate_tools.page.lessons.lesson import NEXT_PROGRAM, Answer, Call, Lesson, in_words
+from lychgate_tools.page.trace import Difference, File, Piece, Step, Trace
+from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
+
+_MODELS = {
+    "any POSIX": PORTABLE,
+    "ext4": FILE_SYSTEMS["ext4"],
+    "XFS": FILE_SYSTEMS["xfs"],
+    "Btrfs": FILE_SYSTEMS["btrfs"],
+}
+_LETTERS = {"o": "old", "n": "new", "r": "record"}
+
+
+@cache
+def possible(lesson: Lesson, is_corrected: bool = False) -> dict[str, list[Answer]]:
+    """Return the answers that are possible on each file system.
+
+    Without a power cut the file system makes no difference, so the only key is empty then.
+    """
+    found = {}
+    for name, model in ({"": PORTABLE} if lesson.cut == "never" else _MODELS).items():
+        answers = {answer for _, answer in endings(lesson, is_corrected, model)}
+        found[name] = [answer for answer in lesson.answers if answer in answers]
+    return found
+
+
+def endings(
+    lesson: Lesson, is_corrected: bool = False, model: Model = PORTABLE
+) -> Iterator[tuple[CrashState, Answer]]:
+    """Yield each state in which the program may end, with the answer that describes it."""
+    machine = _LessonMachine(lesson)
+    recovery = [call for call in lesson.program(is_corrected) if call.actor == NEXT_PROGRAM]
+    calls = [call for call in lesson.program(is_corrected) if call not in recovery]
+    for number, call in enumerate(calls, start=1):
+        machine.take(call)
+        if lesson.cut == "any" or number == len(calls):
+            is_cut = lesson.cut != "never"
+            for state in machine.crash_states(model) if is_cut else [cached_state(machine.disk)]:
+                yield state, machine.answer(_recovered(state, recovery))
+
+
+def trace_of(lesson: Lesson) -> Trace:
+    """Return the steps of the program under the portable model, with the calls that it lacks."""
+    machine, last = _LessonMachine(lesson), lesson.program()[-1]
+    steps = [Step("", "start", "These files exist at first.", machine.files(is_judged=False))]
+    for call in lesson.calls:
+        files = steps[-1].files
+        if call.difference is not Difference.MISSING:
+            machine.take(call)
+            files = machine.files(is_judged=lesson.cut == "any" or call is last)
+        steps.append(Step(call.actor, in_words(call.text), call.why, files, (), call.difference))
+    bad = [(state, answer) for state, answer in endings(lesson) if not answer.is_good]
+    if not bad:
+        return Trace(lesson.title, tuple(steps))
+    state, answer = bad[0]
+    violation = f"{lesson.question} {answer.label.capitalize()}."
+    if lesson.cut == "end":
+        files = files_of(state.files(), [(state.files(), False)], partial(_pieces, lesson))
+        steps.append(Step("", "power cut", "The power fails.", files))
+    at = len(steps) - 1
+    if lesson.cut == "any":
+        at = next(n for n, it in enumerate(steps) if any(_has_bad(file) for file in it.files))
+        violation = "A power cut after this call may leave a content that is marked with a cross."
+    steps[at] = replace(steps[at], violation=violation)
+    return Trace(lesson.title, tuple(steps), _mistake(lesson))
+
+
+def _has_bad(file: File) -> bool:
+    return any(survivor.is_bad for survivor in file.disk)
+
+
+def _mistake(lesson: Lesson) -> str:
+    """Say how the program differs from the corrected one."""
+    parts = []
+    for verb, difference in (("makes", Difference.EXTRA), ("lacks", Difference.MISSING)):
+        calls = [f"`{in_words(it.text)}`" for it in lesson.calls if it.difference is difference]
+        if calls:
+            parts.append(f"{verb} the call{'s' * (len(calls) > 1)} {', '.join(calls)}")
+    return f"The program {', and '.join(parts)}."
+
+
+def _recovered(state: CrashState, recovery: list[Call]) -> CrashState:
+    """Return what the next program makes of a crash state. It can tell a complete journal."""
+    for call in recovery:
+        _, target, journal, content = call.text.split()
+        if state.get(journal) == bytes_of(content):
+            state = crash_state_of({**state.files(), target: bytes_of(content)})
+    return state
+
+
+def _pieces(lesson: Lesson, name: str, content: bytes) -> tuple[Piece, ...]:
+    """Return a piece for each run of one letter. It is torn if the lesson writes no such run."""
+    whole = re.findall(r"\d+[a-z]", " ".join([lesson.files, *(it.text for it in lesson.calls)]))
+    pieces = []
+    for letter, run in groupby(content.decode("latin-1")):
+        kind = "record" if f"{len(list(run))}{letter}" in whole else "torn"
+        pieces.append(NULS if letter == "\0" else Piece(kind, _LETTERS[letter]))
+    return tuple(pieces)
+
+
+class _LessonMachine:
+    """A simulated machine on which each actor has the descriptor that it has opened last."""
+
+    def __init__(self, lesson: Lesson) -> None:
+        self._lesson = lesson
+        self._machine = Machine(start_of(lesson.files))
+        self.disk = self._machine.disk
+        self._processes: dict[str, SimFs] = {}
+        self._fds: dict[str, int] = {}
+        self._holders: set[str] = set()
+
+    def take(self, call: Call) -> None:
+        actor, words = call.actor, call.text.split()
+        process = self._processes.setdefault(actor, SimFs(self._machine))
+        match words:
+            case ["failed-fsync", name]:
+                inode = self.disk.nodes[ROOT].entries[name]
+                self.disk.sync_failed(inode, frozenset(dirty_units(self.disk, inode)))
+            case ["open", name]:
+                self._fds[actor] = process.open(name, OpenMode.LOCK)
+            case ["lock"]:
+                if process.try_lock(self._fds[actor]):
+                    self._holders.add(actor)
+            case ["unlock"]:
+                process.unlock(self._fds[actor])
+                self._holders.discard(actor)
+            case ["append", content]:
+                size = process.status(self._fds[actor]).size
+                process.overwrite(self._fds[actor], size, bytes_of(content))
+            case ["copy", name]:
+                data = process.read(self._fds[actor], 0, process.status(self._fds[actor]).size)
+                self.disk.write(self.disk.create(ROOT, name).number, 0, data)
+            case ["fork" | "thread", child]:
+                self._processes[child] = process.fork(closes=False)
+                self._fds[child] = self._fds[actor]
+            case _:
+                apply(step_of(call.text), self.disk)
+
+    def crash_states(self, model: Model) -> Iterator[CrashState]:
+        return Enumerator(model, SetLimits(torn_max=8)).at(self.disk).states()
+
+    def answer(self, state: CrashState) -> Answer:
+        holders = f" locked by {' '.join(sorted(self._holders))}" if self._holders else ""
+        text = shown(state) + holders
+        return next(it for it in self._lesson.answers if re.search(it.pattern, text))
+
+    def files(self, is_judged: bool) -> tuple[File, ...]:
+        """Return the files and their users. Only a lesson with a power cut shows the disk."""
+        names = {inode: name for name, inode in self.disk.nodes[ROOT].entries.items()}
+        cached, users = cached_state(self.disk).files(), dict[str, list[str]]()
+        for actor, fd in sorted(self._fds.items()):
+            node = self._processes[actor].descriptors()[fd].node
+            name = names.get(node.number, "a file without a name")
+            cached[name] = bytes(node.data)
+            use = f"locked by {actor}" if actor in self._holders else f"open in {actor}"
+            users.setdefault(name, []).append(use)
+        states = () if self._lesson.cut == "never" else self.crash_states(PORTABLE)
+        left = [(it.files(), is_judged and not self.answer(it).is_good) for it in states]
+        notes = {name: ", ".join(uses) for name, uses in users.items()}
+        return files_of(cached, left, partial(_pieces, self._lesson), notes)
