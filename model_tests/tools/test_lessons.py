@@ -107,9 +107,9 @@ def test_a_terminal_waits_for_the_guess(
 
 
 def test_file_systems_differ(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["explain", "fdatasync-after-rename", "--json"]) == 0
+    assert main(["explain", "in-place-rewrite", "--json"]) == 0
     found = json.loads(capsys.readouterr().out)["possible"]
-    assert "the old version" in found["ext4"] and "the old version" not in found["XFS"]
+    assert "a damaged version" in found["ext4"] and "a damaged version" not in found["XFS"]
 
 
 def test_a_state_is_put_into_words() -> None:

@@ -7,6 +7,7 @@ runs the plan on that mutant. The name `engine` stands for the correct engine.
 
 from __future__ import annotations
 
+import logging
 from dataclasses import replace
 from pathlib import Path
 
@@ -28,6 +29,17 @@ def run(
     plan_text: str | None, mutant: str | None, as_json: bool, page: str | None, full: bool
 ) -> int:
     """Replay a plan and print its trace. Write the trace to the file `page`, if there is one."""
+    # The engine would warn about the simulated files once for each crash state.
+    logging.disable(logging.WARNING)
+    try:
+        return _run(plan_text, mutant, as_json, page, full)
+    finally:
+        logging.disable(logging.NOTSET)
+
+
+def _run(
+    plan_text: str | None, mutant: str | None, as_json: bool, page: str | None, full: bool
+) -> int:
     try:
         plan = _plan(plan_text, mutant)
         plan = replace(plan, target=mutant or plan.target)

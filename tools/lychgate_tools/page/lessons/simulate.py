@@ -117,8 +117,11 @@ def _pieces(lesson: Lesson, name: str, content: bytes) -> tuple[Piece, ...]:
     whole = re.findall(r"\d+[a-z]", " ".join([lesson.files, *(it.text for it in lesson.calls)]))
     pieces = []
     for letter, run in groupby(content.decode("latin-1")):
-        kind = "record" if f"{len(list(run))}{letter}" in whole else "torn"
-        pieces.append(NULS if letter == "\0" else Piece(kind, _LETTERS[letter]))
+        if letter == "\0":
+            pieces.append(NULS)
+        else:
+            is_whole = f"{len(list(run))}{letter}" in whole
+            pieces.append(Piece("record" if is_whole else "torn", _LETTERS[letter]))
     return tuple(pieces)
 
 
