@@ -16,7 +16,18 @@ from lychgate_tools.page.figure import STYLE as FIGURE_STYLE
 from lychgate_tools.page.figure import describe, disk_label, figure, in_words
 from lychgate_tools.page.trace import Difference, Excerpt, File, Step, Trace
 
-__all__ = ["SCRIPT", "STYLE", "describe", "excerpt", "figure", "page", "stepper", "text"]
+__all__ = [
+    "SCRIPT",
+    "STYLE",
+    "describe",
+    "excerpt",
+    "figure",
+    "lines_of",
+    "page",
+    "paragraph",
+    "stepper",
+    "text",
+]
 
 STYLE = FIGURE_STYLE + Path(__file__).with_name("stepper.css").read_text(encoding="utf-8")
 SCRIPT = Path(__file__).with_name("stepper.js").read_text(encoding="utf-8")
@@ -46,14 +57,14 @@ def stepper(trace: Trace, extra: Mapping[int, str] = {}) -> str:
     show_all = ""
     if not all(step.is_shown for step in trace.steps):
         show_all = f'<label><input type="checkbox"> Show all {total} steps</label>'
-    broken = _paragraph("broken", trace.broken, "Broken on purpose.")
+    broken = paragraph("broken", trace.broken, "Broken on purpose.")
     broken += "".join(excerpt(code) for code in _changes_without_a_step(trace))
     again = ""
     if trace.command:
         command = f"<code>{frame.text(trace.command)}</code>"
         again = f'<p class="command">This command shows the trace again: {command}</p>'
     return f"""<section class="stepper" aria-label="{frame.text(trace.title)}">
-{broken}{_paragraph("verdict", trace.verdict)}
+{broken}{paragraph("verdict", trace.verdict)}
 <ol class="steps">{"".join(buttons)}</ol>
 <div class="controls"><button type="button" data-move="-1">← Previous</button>
 <button type="button" data-move="1">Next →</button>{show_all}</div>
@@ -64,7 +75,7 @@ def stepper(trace: Trace, extra: Mapping[int, str] = {}) -> str:
 def excerpt(code: Excerpt) -> str:
     """Return HTML that shows lines of a file. What was broken on purpose appears as a diff."""
     rows = []
-    for kind, number, line in _rows(code):
+    for kind, number, line in lines_of(code):
         indent = len(line) - len(line.lstrip())
         style = f' style="--indent:{indent}ch"' if indent else ""
         tag, sign = _TAGS[kind], {"removed": "−", "added": "+"}.get(kind, "")
@@ -75,7 +86,7 @@ def excerpt(code: Excerpt) -> str:
     return f'<figure class="excerpt">{caption}<div class="lines">{lines}</div></figure>'
 
 
-def _rows(code: Excerpt) -> Iterator[tuple[str, str, str]]:
+def lines_of(code: Excerpt) -> Iterator[tuple[str, str, str]]:
     """Yield the kind, the number and the text of each line, without their common indentation."""
     rows = [("added", "", line) for after, line in code.added if after < code.first]
     for number, line in enumerate(code.lines, code.first):
@@ -131,12 +142,12 @@ def _panel(step: Step, number: int | None, total: int, extra: str) -> str:
     code = "".join(excerpt(one) for one in step.excerpts)
     return f"""<div class="panel {_classes(step)}">
 <p class="place"><small>{place}</small> {_name(step)}</p>
-{_paragraph("sentence", step.sentence)}{_paragraph("violated", step.violation, "✗")}
+{paragraph("sentence", step.sentence)}{paragraph("violated", step.violation, "✗")}
 <div class="sides"><div class="pictures">{pictures}</div><div class="code">{code}</div></div>
 {extra}</div>"""
 
 
-def _paragraph(kind: str, sentence: str, lead: str = "") -> str:
+def paragraph(kind: str, sentence: str, lead: str = "") -> str:
     """Return a paragraph, or nothing if there is no sentence. Backticks mark code."""
     if not sentence:
         return ""
@@ -158,7 +169,7 @@ def text(trace: Trace, width: int = 80, full: bool = False, has_title: bool = Tr
         lines += ["", *wrapped(f"Broken on purpose. {trace.broken}", width)]
     for code in trace.changes:
         lines += ["", f"  {code.path}"]
-        lines += [f"  {_SIGNS[kind]} {n:>4} {line}".rstrip() for kind, n, line in _rows(code)]
+        lines += [f"  {_SIGNS[kind]} {n:>4} {line}".rstrip() for kind, n, line in lines_of(code)]
     if trace.verdict:
         lines += ["", *wrapped(trace.verdict, width)]
     lines.append("")
