@@ -27,7 +27,8 @@ def trace_of(finding: Finding, words: Sequence[str]) -> Trace:
     steps = [_step(finding, moment, inodes) for moment in _moments(finding, inodes)]
     left = _contents(finding, finding.cut, inodes)
     files = files_of(left, [(left, False)], of_file)
-    steps.append(Step("", "PowerCut", "The power fails.", files, violation=finding.problem))
+    damage = finding.problem_of(finding.cut)
+    steps.append(Step("", "PowerCut", "The power fails.", files, violation=damage))
     return Trace(
         f"A power cut while {words[0]} writes",
         tuple(steps),
