@@ -1,8 +1,8 @@
 """Example adapters and stores, to read and to copy. They are not installed.
 
     node_adapter.mjs    a task store on one append-only log, with its adapter, in Node.js
-    ruby_adapter.rb     the same in Ruby
-    c_adapter.c         the same in C: cc -O2 -o c_adapter c_adapter.c
+    ruby_adapter.rb     such a store and adapter in Ruby
+    c_adapter.c         such a store and adapter in C: cc -O2 -o c_adapter c_adapter.c
     node_queue.mjs      a delivery queue on a log, with its adapter, in Node.js
     sqlite_queue.py     a delivery queue on SQLite
     plain_sqlite.py     a key-value store and a plain queue on SQLite

@@ -1,12 +1,12 @@
-/* An adapter and a store in one: cc -O2 -o c_adapter c_adapter.c
+/* This is a store with its adapter. Compile it with: cc -O2 -o c_adapter c_adapter.c
  *
- * The store is one append-only log, `{prefix}log`, locked with flock by every call and fsynced
- * before the answer. What a crash left of a line is cut off by the next call, or skipped for its
- * CRC. It never shrinks.
+ * The store is one append-only log, `{prefix}log`, which never shrinks. Every call locks it with
+ * flock, and fsyncs it before the reply. A torn line is cut off by the next call, or skipped
+ * because of its CRC.
  *
- * Values are kept as the text that came in: the suite writes the same value in the same way every
- * time, in ASCII without raw control characters, so texts are compared as bytes and a log line is
- * JSON texts with tabs between them, after their CRC:
+ * Values are kept as the text that came in. The suite always writes a value in the same way, in
+ * ASCII without raw control characters, so texts can be compared as bytes. A line of the log has
+ * a CRC, and then JSON texts with tabs between them:
  *     CRC A id task publish_at     CRC R id     CRC D id record     CRC X id id ...
  */
 
@@ -69,7 +69,7 @@ static const char *end_of(const char *at) {
     return at;
 }
 
-/* The next item after `*at`, which stands behind the bracket or the last item; none: size 0. */
+/* Return the item after `*at`, which points past the bracket or an item. Size 0 means none. */
 static Text item(const char **at) {
     *at += strspn(*at, ",: ");
     if (strchr("]}\n", **at)) return (Text){"", 0};
@@ -91,7 +91,7 @@ static Text member(Text object, const char *name) {
 
 static long number(Text t) { return strtol(t.at, NULL, 10); }
 
-/* A JSON string as UTF-8; NULL when it holds a NUL, which no file name may. */
+/* Return a JSON string as UTF-8, or NULL if it holds a NUL, which a file name must not. */
 static char *plain(Text t) {
     char *out = grow(NULL, 2 * t.size), *to = out;
     for (const char *at = t.at + 1; at < t.at + t.size - 1; at++) {
@@ -121,7 +121,7 @@ static char *plain(Text t) {
 
 /* --- the store ------------------------------------------------------------------------------- */
 
-enum { SUM = 9 }; /* eight digits and a blank before every line */
+enum { SUM = 9 }; /* Every line begins with eight digits and a blank. */
 
 typedef struct { Text id, body, publish_at; } Record;
 typedef struct { Record *at; size_t size; } List;
@@ -132,7 +132,7 @@ static void add(List *list, Record r) {
     list->at[list->size++] = (Record){copy(r.id), copy(r.body), copy(r.publish_at)};
 }
 
-/* How many distinct ids that was is the caller's to count: 1 when any record went. */
+/* Remove every record with this id. Return 1 if there was any. */
 static int drop(List *list, Text id) {
     size_t kept = 0;
     for (size_t n = 0; n < list->size; n++) {
@@ -176,7 +176,7 @@ static unsigned crc32(const char *at, size_t size) {
     return ~crc;
 }
 
-/* Whether a line is whole: a crash of the host may leave any part of it as zeros or old bytes. */
+/* Tell whether a line is whole. A power cut may leave zeros or old bytes in any part of it. */
 static int sound(const char *line, size_t size) {
     char wanted[10];
     if (size < SUM) return 0;
@@ -184,7 +184,7 @@ static int sound(const char *line, size_t size) {
     return !memcmp(line, wanted, SUM);
 }
 
-/* Reads what was written since; 0 when a system call failed. */
+/* Read what was written since the last call. Return 0 if a system call failed. */
 static int catch_up(Store *s) {
     struct stat status;
     if (fstat(s->fd, &status)) return 0;
@@ -197,7 +197,7 @@ static int catch_up(Store *s) {
         have += got;
     }
     char *last = memrchr(bytes, '\n', size);
-    size_t whole = last ? last + 1 - bytes : 0; /* somebody was killed in the middle of the rest */
+    size_t whole = last ? last + 1 - bytes : 0; /* The rest is a torn line. */
     int well = whole == size || !ftruncate(s->fd, s->seen + whole);
     for (char *line = bytes, *end; line < bytes + whole; line = end + 1) {
         end = memchr(line, '\n', bytes + whole - line);
@@ -232,8 +232,8 @@ static int sync_directory(const char *path) {
     return well;
 }
 
-/* Every directory that is made, and durable in the one around it; the last one also where it was
- * there: who made it may have died, or failed, before that. */
+/* Create the missing directories, and fsync each into its parent. The last one is fsynced even if
+ * it exists, because its creator may have died before its own fsync. */
 static int make_directories(char *path) {
     for (char *at = path + 1, *above = path;; at++) {
         char was = *at;
@@ -252,9 +252,9 @@ static int make_directories(char *path) {
     }
 }
 
-/* --- the verbs: each writes its `ok` and gives 1, or sets errno or `refusal` and gives 0 ------ */
+/* --- the verbs: each writes its `ok` and returns 1, or sets errno or `refusal` and returns 0 -- */
 
-static Store stores[64]; /* number 0: free */
+static Store stores[64]; /* A slot with the number 0 is free. */
 static const char *refusal, *refusal_code;
 
 static int refuse(const char *code, const char *why) {
@@ -372,7 +372,7 @@ static int remove_dead_tasks(Store *s, Text request, Buffer *line, Buffer *out) 
     return !found || append(s, line);
 }
 
-/* A call on a store that is locked and up to date. */
+/* Execute a call on a store that is locked and up to date. */
 static int call(Store *s, Text verb, Text request, Buffer *out) {
     Buffer line = {0};
     Text id = member(request, "task_id");
@@ -393,7 +393,7 @@ static int call(Store *s, Text verb, Text request, Buffer *out) {
             if (same(s->dead.at[n].id, id)) found = s->dead.at[n].body;
         put_text(out, found);
     } else if (is(verb, "\"remove_dead_tasks\"")) well = remove_dead_tasks(s, request, &line, out);
-    else if (is(verb, "\"sync\"")) put_word(out, "null"); /* every change is durable by now */
+    else if (is(verb, "\"sync\"")) put_word(out, "null"); /* Every change is durable already. */
     else well = refuse("unsupported", "there is no such verb");
     free(line.at);
     return well;

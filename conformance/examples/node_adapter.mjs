@@ -1,9 +1,9 @@
-// `node node_adapter.mjs`: an adapter and a store in one, without any package.
+// `node node_adapter.mjs` is a store with its adapter, and needs no package.
 //
-// The store is one append-only log, `{prefix}log`: a line per change, its CRC and then JSON,
-// fsynced before the answer. What a crash left of a line is cut off when the log is opened, or
-// skipped for its CRC. Node has no flock, so several processes on one store are not claimed. It
-// never shrinks its log.
+// The store is one append-only log, `{prefix}log`, which never shrinks. Each change is one line
+// with a CRC and JSON, and is fsynced before the reply. A torn line is cut off when the log is
+// opened, or skipped because of its CRC. Node has no flock, so the store does not declare
+// `multi_process`.
 
 import crypto from "node:crypto";
 import fs from "node:fs";
@@ -17,7 +17,7 @@ const capabilities = {
   multi_process: false,
   uses_path: true,
   reclaims_space: false,
-  exact_numbers: false, // a number is a double here
+  exact_numbers: false, // JavaScript keeps every number as a double.
 };
 const features = ["sync", "chdir", "times", "crash_check"];
 
@@ -28,17 +28,17 @@ const table = Array.from({ length: 256 }, (_, byte) => {
   return byte >>> 0;
 });
 
-function crc32(bytes) { // zlib has it only since Node 20.15
+function crc32(bytes) { // zlib has this only since Node 20.15.
   let crc = 0xffffffff;
   for (const byte of bytes) crc = table[(crc ^ byte) & 255] ^ (crc >>> 8);
   return ((crc ^ 0xffffffff) >>> 0).toString(16).padStart(8, "0");
 }
 
-function makeDirectory(directory) { // durable in the one around it, as is the log's name in it
+function makeDirectory(directory) { // Each new directory is fsynced into its parent.
   const above = path.dirname(directory);
   if (!fs.existsSync(above)) makeDirectory(above);
   fs.mkdirSync(directory, { recursive: true });
-  syncDirectory(above); // where it was there, too: who made it may have died before this
+  syncDirectory(above); // Even if it existed, its creator may have died before this fsync.
 }
 
 function syncDirectory(directory) {
@@ -58,7 +58,7 @@ class Store {
     this.dead = [];
   }
 
-  catchUp() { // another store of this process may have written to the same log
+  catchUp() { // Another store of this process may have written to the same log.
     const size = fs.fstatSync(this.fd).size;
     if (size === this.seen) return;
     const bytes = Buffer.alloc(size - this.seen);
@@ -132,7 +132,7 @@ class Store {
   }
 
   sync() {
-    return null; // every change is durable when it is answered
+    return null; // Every change was durable before its reply.
   }
 }
 

@@ -1,10 +1,12 @@
-// `node node_queue.mjs`: a delivery queue and its adapter in one, without any package.
+// `node node_queue.mjs` is a delivery queue with its adapter, and needs no package.
 //
-// The queue is one append-only log: a line per event, its CRC and then JSON, fsynced before the
-// answer. What a crash left of the last line is cut off when the log is opened. A log that has
-// grown is written anew beside the old one and renamed; its first line keeps the highest number.
-// Node has no flock: what keeps a second instance out is an abstract socket named after the
-// directory's inode (Linux), which goes with its process.
+// The queue is one append-only log. Each event is one line with a CRC and JSON, and is fsynced
+// before the reply. A torn last line is cut off when the log is opened. A log that has grown is
+// rewritten through a temporary file and a rename, and its first line keeps the highest item
+// number.
+//
+// Node has no flock. So the lock is an abstract socket of Linux that is named after the inode of
+// the directory, and that disappears with its process.
 
 import fs from "node:fs";
 import net from "node:net";
@@ -13,7 +15,7 @@ import readline from "node:readline";
 
 const capabilities = { profile: "delivery", survives_host_crash: true, uses_path: true };
 const features = ["clock", "times", "crash_check"];
-const LOG_BYTES_MAX = 1_000; // or twice its size when it was written anew
+const LOG_BYTES_MAX = 1_000; // After a rewrite, the limit is at least twice the new size.
 
 class Refusal extends Error {
   constructor(code, message) {
@@ -27,13 +29,13 @@ const table = Array.from({ length: 256 }, (_, byte) => {
   return byte >>> 0;
 });
 
-function crc32(bytes) { // zlib has it only since Node 20.15
+function crc32(bytes) { // zlib has this only since Node 20.15.
   let crc = 0xffffffff;
   for (const byte of bytes) crc = table[(crc ^ byte) & 255] ^ (crc >>> 8);
   return ((crc ^ 0xffffffff) >>> 0).toString(16).padStart(8, "0");
 }
 
-function makeDirectory(directory) { // durable in the one around it, as is the log's name in it
+function makeDirectory(directory) { // Each new directory is fsynced into its parent.
   const above = path.dirname(directory);
   if (!fs.existsSync(above)) makeDirectory(above);
   if (fs.existsSync(directory)) return;
@@ -63,7 +65,7 @@ async function lock(directory) {
     const locked = () => reject(new Refusal("locked", "another instance has the directory"));
     server.once("error", locked).listen({ path: `\0queue-${dev}-${ino}` }, resolve);
   });
-  server.unref(); // it does not keep the process alive
+  server.unref(); // The lock must not keep the process alive.
   return server;
 }
 
@@ -76,7 +78,7 @@ class Queue {
     queue.log = path.join(directory, "log");
     try {
       queue.recover();
-    } catch (error) { // who has not got in keeps nobody out
+    } catch (error) { // An opening that fails must release the lock.
       if (queue.fd !== undefined) fs.closeSync(queue.fd);
       await new Promise((resolve) => queue.lock.close(resolve));
       throw error;
@@ -94,14 +96,14 @@ class Queue {
       this.apply(JSON.parse(event.toString()));
     }
     if (size < bytes.length) fs.ftruncateSync(this.fd, size);
-    fs.fsyncSync(this.fd); // what is shown is durable
+    fs.fsyncSync(this.fd); // The queue must show only what is durable.
     sync(this.directory);
     this.size = size;
   }
 
   append(event) {
     const line = lineOf(event);
-    this.poisoned = true; // until it is written: what ends this early leaves it so
+    this.poisoned = true; // This stays set if the write fails.
     writeAll(this.fd, line);
     fs.fsyncSync(this.fd);
     this.apply(event);

@@ -1,4 +1,4 @@
-"""Examples of plain stores, on SQLite: `KeyValue` and `Fifo` (see `plain_store`)."""
+"""`KeyValue` and `Fifo` are examples of plain stores on SQLite (see `plain_store`)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import ClassVar
 
 
 class _Table:
-    """One table, one statement a call. `EXTRA`: see `sqlite_store`."""
+    """Opens a database with one table. `sqlite_store` explains why it needs `EXTRA`."""
 
     table: ClassVar[str]
     pragmas: ClassVar[tuple[str, ...]] = ("journal_mode = DELETE", "synchronous = EXTRA")
@@ -25,7 +25,7 @@ class _Table:
 
 
 class KeyValue(_Table):
-    """`put`, `get`, `delete` and `list`."""
+    """This is a key-value store with `put`, `get`, `delete` and `list`."""
 
     table = "items (key TEXT PRIMARY KEY, value TEXT NOT NULL)"
 
@@ -44,7 +44,7 @@ class KeyValue(_Table):
 
 
 class Fifo(_Table):
-    """`push` and `pop`."""
+    """This is a plain queue with `push` and `pop`."""
 
     table = "items (place INTEGER PRIMARY KEY AUTOINCREMENT, value TEXT NOT NULL)"
 

@@ -1,17 +1,16 @@
-# `ruby ruby_adapter.rb`: an adapter and a store in one, with the standard library only.
+# `ruby ruby_adapter.rb` is a store with its adapter, and needs only the standard library.
 #
-# The store is one append-only log, `{prefix}log`, locked with flock by every call: a line per
-# change, its CRC and then JSON, fsynced before the answer. What a crash left of a line is cut off
-# by the next call, or skipped for its CRC. Any number of processes may use one log. It never
-# shrinks.
+# The store is one append-only log, `{prefix}log`, which never shrinks. Every call locks it with
+# flock, so any number of processes may use it. Each change is one line with a CRC and JSON, and is
+# fsynced before the reply. A torn line is cut off by the next call, or skipped because of its CRC.
 
 require "fileutils"
 require "json"
 require "securerandom"
 require "zlib"
 
-# A lone surrogate is text to the suite and no text to Ruby's JSON. All of them, in pairs or alone,
-# become private characters on the way in and surrogates again on the way out.
+# The suite sends lone surrogates, which Ruby's JSON rejects. So we turn all surrogates into private
+# characters on the way in, and back on the way out.
 def parse(line)
   private_use = line.gsub(/\\\\|\\u(d[89a-f]..)/i) do
     $1 ? [0x10F800 + $1.hex - 0xD800].pack("U") : $&
@@ -49,7 +48,7 @@ class Store
     @dead = []
   end
 
-  # One call, alone with the log and up to date with it.
+  # Lock the log, read what others have added, and run the block.
   def call(verb, message)
     @file.flock(File::LOCK_EX)
     catch_up
@@ -64,7 +63,7 @@ class Store
 
   private
 
-  # Durable in the one around it, as is the log's name in it.
+  # Create the directory, and fsync each new directory into its parent.
   def make_directory(directory)
     above = File.dirname(directory)
     make_directory(above) unless File.exist?(above)

@@ -1,10 +1,11 @@
-"""A delivery queue in a hundred lines on SQLite: one table, one transaction a call.
+"""This small delivery queue on SQLite has one table, and one transaction for each call.
 
-`python_adapter.py examples.sqlite_queue:SqliteQueue` makes an adapter of it.
-It shares nothing with the engine's queue, so that what the suite finds in one and not in the other
-is that one's. Numbers come from AUTOINCREMENT, which keeps the highest that was ever given;
-`synchronous = EXTRA` makes a commit durable (see sqlite_store.py); the lock is a flock, for
-SQLite's own would let a second instance in between two calls.
+`python_adapter.py examples.sqlite_queue:SqliteQueue` serves it as an adapter. It shares no code
+with the engine's queue, so that the two cannot share a bug.
+
+Item numbers come from AUTOINCREMENT, which never reuses one. `synchronous = EXTRA` makes a commit
+durable (see sqlite_store.py). The directory is locked with flock, because SQLite's own lock would
+let a second instance in between two calls.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, ClassVar
 
-Answer = dict[str, Any]
+Fields = dict[str, Any]
 
 _TABLE = """CREATE TABLE IF NOT EXISTS items (
     seq INTEGER PRIMARY KEY AUTOINCREMENT, payload BLOB NOT NULL, state TEXT NOT NULL,
@@ -27,7 +28,7 @@ REASON_BYTES_MAX = 4096
 
 
 class QueueError(Exception):
-    """What keeps a queue from being used; `code` is one of docs/protocol.md."""
+    """The queue cannot be used. `code` is an error code of docs/protocol.md."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(message)
@@ -36,7 +37,7 @@ class QueueError(Exception):
 
 
 class SqliteQueue:
-    """The queue. `state` is waiting, claimed or quarantined."""
+    """In this queue, the `state` of an item is waiting, claimed or quarantined."""
 
     claims: ClassVar[Mapping[str, object]] = {
         "profile": "delivery",
@@ -55,11 +56,11 @@ class SqliteQueue:
         segments_max: int = 16,
     ) -> None:
         directory = Path(path).absolute()
-        # Also if it exists: its creator may have died or failed before the fsync.
+        # We fsync even if it exists, because its creator may have died before its own fsync.
         for parent in reversed([directory, *(it for it in directory.parents if not it.exists())]):
             parent.mkdir(exist_ok=True)
             fd = os.open(parent.parent, os.O_RDONLY)
-            os.fsync(fd)  # SQLite makes the directory entries of its own files durable, no others
+            os.fsync(fd)  # SQLite makes only the names of its own files durable.
             os.close(fd)
         self.now_ms = now_ms
         self.items_max, self.payload_bytes_max = items_max, payload_bytes_max
@@ -69,7 +70,7 @@ class SqliteQueue:
         try:
             self.open_database(directory)
             if self.bytes_taken() > self.bytes_max:
-                raise QueueError("bad_option", "what is there does not fit these limits")
+                raise QueueError("bad_option", "the stored items do not fit these limits")
         except BaseException:
             self.close()
             raise
@@ -90,21 +91,21 @@ class SqliteQueue:
         self.db.execute(_TABLE)
 
     def clock(self, now_ms: int) -> None:
-        """From now on the time is this."""
+        """Set the time, which then stands still until the next call."""
         self.now_ms = now_ms
 
     def now(self) -> int:
         return time.time_ns() // 1_000_000 if self.now_ms is None else self.now_ms
 
     def bytes_taken(self) -> int:
-        """Bytes of all items, each with the longest reason that it may yet get."""
+        """Return the size of all items, each with the longest reason that it may still get."""
         query = "SELECT count(*), total(length(payload)) FROM items"
         count, size = self.db.execute(query).fetchone()
         return int(size) + int(count) * self.reason_bytes_max
 
     # --- the calls ----------------------------------------------------------------------------
 
-    def enqueue(self, payload: bytes) -> Answer:
+    def enqueue(self, payload: bytes) -> Fields:
         if len(payload) > self.payload_bytes_max:
             return {"result": "TOO_LARGE"}
         (count,) = self.db.execute("SELECT count(*) FROM items").fetchone()
@@ -115,13 +116,13 @@ class SqliteQueue:
         return {"result": "OK", "seq": self.db.execute(row, (payload,)).lastrowid}
 
     def choose(self) -> tuple[int, bytes, int] | None:
-        """The item that is to be claimed: number, payload, claims so far."""
+        """Return the number, the payload and the attempts of the next item to claim."""
         query = """SELECT seq, payload, attempts FROM items
             WHERE state != 'quarantined' AND until_ms <= ? ORDER BY seq LIMIT 1"""
         found: tuple[int, bytes, int] | None = self.db.execute(query, (self.now(),)).fetchone()
         return found
 
-    def claim(self, lease_ms: int) -> Answer:
+    def claim(self, lease_ms: int) -> Fields:
         chosen = self.choose()
         if chosen is None:
             return {"result": "EMPTY"}
@@ -134,7 +135,7 @@ class SqliteQueue:
         return {"result": "OK", **found}
 
     def verdict(self, seq: int, receipt: int | None) -> str:
-        """Whether a consumer may say something of an item."""
+        """Return OK if the consumer may ack, retry or quarantine the item, or else why not."""
         row = self.db.execute("SELECT state, attempts FROM items WHERE seq = ?", (seq,)).fetchone()
         if row is None:
             query = "SELECT seq FROM sqlite_sequence WHERE name = 'items'"
@@ -146,32 +147,32 @@ class SqliteQueue:
             return "CLAIM_LOST"
         return "OK" if row[0] == "claimed" else "NOT_CLAIMED"
 
-    def end(self, seq: int, receipt: int | None, change: str, *values: object) -> Answer:
-        """One statement on an item that the consumer has claimed."""
+    def end(self, seq: int, receipt: int | None, change: str, *values: object) -> Fields:
+        """Execute one statement on an item, if the consumer has claimed it."""
         result = self.verdict(seq, receipt)
         if result == "OK":
             self.db.execute(change, (*values, seq))
         return {"result": result}
 
-    def ack(self, seq: int, receipt: int | None) -> Answer:
+    def ack(self, seq: int, receipt: int | None) -> Fields:
         return self.end(seq, receipt, "DELETE FROM items WHERE seq = ?")
 
-    def retry(self, seq: int, receipt: int | None, delay_ms: int) -> Answer:
+    def retry(self, seq: int, receipt: int | None, delay_ms: int) -> Fields:
         change = "UPDATE items SET state = 'waiting', until_ms = ? WHERE seq = ?"
         return self.end(seq, receipt, change, self.now() + delay_ms)
 
-    def quarantine(self, seq: int, receipt: int | None, reason: str) -> Answer:
+    def quarantine(self, seq: int, receipt: int | None, reason: str) -> Fields:
         cut = reason.encode()[: self.reason_bytes_max].decode(errors="ignore")
         change = "UPDATE items SET state = 'quarantined', reason = ? WHERE seq = ?"
         return self.end(seq, receipt, change, cut)
 
-    def items(self) -> list[Answer]:
+    def items(self) -> list[Fields]:
         rows = self.db.execute("SELECT * FROM items ORDER BY seq").fetchall()
         names = ("seq", "payload", "state", "attempts", "until_ms", "reason")
         return [self.shown(dict(zip(names, row, strict=True))) for row in rows]
 
-    def shown(self, item: Answer) -> Answer:
-        """An item in the words of the protocol."""
+    def shown(self, item: Fields) -> Fields:
+        """Return an item as the protocol describes it."""
         if item["state"] != "quarantined":
             held = {"claimed": "leased", "waiting": "delayed"}[item["state"]]
             item["state"] = held if item["until_ms"] > self.now() else "available"

@@ -1,23 +1,24 @@
 """The conformance suite finds out which guarantees of a backend hold.
 
-It judges a backend by its calls, and by the `Capabilities` that it declares.
-Each case tries one promise. It has an id that never changes, a level, the requirements that it
-cites, and a mutant: a backend with one fault, on which the case is shown to fail.
+It judges a backend by the results of its calls, and by the `Capabilities` that it declares. Each
+case tests one guarantee. A case has an id that never changes, a level, and the requirements that it
+cites. A mutant is a backend with one deliberate bug, which shows that a case can fail.
 
-    cases/      try one promise each; begin here
+    cases/      test one guarantee each; begin here
     harness/    gives a case its backend, its directory, its processes and its clock
     runner/     runs the cases and writes the report
     oracle/     knows what a backend may show after the calls that it acknowledged
     protocol/   talks to a backend in this process, in another one, or behind an adapter
     crash/      computes every state in which a crash may leave the files
     blackbox/   runs any adapter under strace, and kills, crashes, pauses or fails it at each call
-    mutants/    have one fault each, and prove that the cases find it
+    mutants/    have one bug each, and prove that the cases find it
     adapters/   connect Python objects and the built-in backends
 
-`claims` and `verdict` are the words that all of them use; `plugin` runs the suite under pytest.
+`capabilities` and `verdict` define the terms that all of these use. `plugin` runs the suite under
+pytest.
 
-Imports are lazy, because the pytest plugin lives here: importing this package must not import
-anybody's backend before coverage has started.
+Imports are lazy, because pytest loads the plugin from this package, and no backend may be imported
+before coverage has started.
 """
 
 from __future__ import annotations
@@ -52,11 +53,11 @@ __all__ = [
 _MODULES = (
     "verdict capabilities harness.case harness.target runner.result runner.options runner.run"
 )
-"""Where the public names are, the quickest to import first."""
+"""These modules hold the public names. The quickest to import comes first."""
 
 
 def __getattr__(name: str) -> object:
-    """The public name, from its module, on first use."""
+    """Import a public name from its module when it is first used."""
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     modules = (import_module(f"{__name__}.{it}") for it in _MODULES.split())

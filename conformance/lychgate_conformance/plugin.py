@@ -1,14 +1,15 @@
-"""The pytest plugin: `pytest --lychgate-backend=disk` runs the suite as tests of that run.
+"""With this plugin, `pytest --lychgate-backend=disk` runs the conformance cases as tests.
 
-Rules
-  * Loading it imports the standard library and pytest only, and without its option it does nothing
-    but offer a fixture: no backend is imported before coverage has started.
-  * Every case is a test `lychgate::L0-ADD-001`, whatever files there are; choose with `-k`.
-  * Level 0 runs in the test process, so that coverage and debuggers see the backend; level 1 runs
-    processes, for which the backend must be importable.
-  * The fixture `lychgate_backend` gives the backend: the option's value, or, overridden in the
-    conftest.py of the root directory, a name or a factory.
-  * The fixture `crash_states` is for tests of any program that writes files.
+Each case becomes a test such as `lychgate::L0-ADD-001`, which `-k` can select. Level 0 runs in the
+test process, so that coverage and debuggers see the backend. The other levels start processes,
+which must be able to import the backend.
+
+The fixture `lychgate_backend` returns the value of the option. The conftest.py of the root
+directory may override it with a name or a factory. The fixture `crash_states` is for tests of any
+program that writes files.
+
+This module imports only the standard library and pytest, because no backend may be imported before
+coverage has started.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ def pytest_addoption(parser: Any) -> None:
         OPTION,
         metavar="BACKEND",
         default=None,
-        help="run the lychgate conformance cases on disk, nil, package.module:factory, or"
+        help="run the lychgate conformance cases on a built-in backend, package.module:factory, or"
         " '-- COMMAND' of an adapter in any language",
     )
     group.addoption(
@@ -37,14 +38,14 @@ def pytest_addoption(parser: Any) -> None:
         type=int,
         action="append",
         default=[],
-        help="only cases of this level",
+        help="run only this level",
     )
     group.addoption(
         "--lychgate-capability",
         metavar="NAME=VALUE",
         action="append",
         default=[],
-        help="set a claim of the backend",
+        help="override a capability that the backend declares",
     )
     group.addoption(
         "--lychgate-profile",
@@ -64,15 +65,17 @@ def pytest_addoption(parser: Any) -> None:
         help="start the store's server, and crash it too, as --server of `lychgate conform` does",
     )
     group.addoption(
-        "--lychgate-server-setup", metavar="COMMAND", help="prepare an empty {dir} with this first"
+        "--lychgate-server-setup", metavar="COMMAND", help="run this once to prepare an empty {dir}"
     )
     group.addoption(
-        "--lychgate-server-user", metavar="NAME", help="as root: run the server as this user"
+        "--lychgate-server-user",
+        metavar="NAME",
+        help="if you are root, run the server as this user",
     )
     group.addoption(
         "--lychgate-allow-unmeasured",
         action="store_true",
-        help="do not fail for what the backend claims and cannot be measured here",
+        help="do not fail if a capability cannot be measured on this machine",
     )
     group.addoption(
         "--lychgate-expect", metavar="FILE", help="known failures, as `lychgate expect` writes them"
@@ -82,12 +85,12 @@ def pytest_addoption(parser: Any) -> None:
         metavar="N",
         type=int,
         default=0,
-        help="for everything random in the cases",
+        help="seed of all random choices (default: 0)",
     )
 
 
 def pytest_configure(config: Any) -> None:
-    """With the option, the rest of the plugin comes in."""
+    """Load the rest of the plugin if a backend is named."""
     if config.getoption(OPTION) is not None:
         from lychgate_conformance.runner import pytest_items
 
@@ -102,8 +105,11 @@ _CRASH_STATES = pytest.StashKey[list[Any]]()
 def crash_states(
     request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Callable[..., Iterator[Path]]]:
-    """`crash_states(action)` calls `action` in an empty current directory, and iterates over the
-    states in which a power cut may leave it. See `lychgate_conformance.program.states`."""
+    """Give a test the function `crash_states(action)`.
+
+    It calls `action` in an empty current directory, and iterates over the states in which a power
+    cut may leave that directory. See `lychgate_conformance.program.states`.
+    """
     from lychgate_conformance.program import states
 
     monkeypatch.chdir(tmp_path)

@@ -1,9 +1,11 @@
-"""Verdicts, and the exceptions by which a case gives one.
+"""A case ends with a verdict, which it gives by returning or by raising a `CaseEnd`.
 
-Rules
-  * A pass is only ever the absence of everything else: what was not tried is never a pass.
-  * A time-out is inconclusive, not a failure, unless ending in time is what the case is about.
-  * A backend that dies is a failure of the backend, never an expected rejection.
+A case that was not tried never passes. A timeout is inconclusive, because the machine may be slow,
+unless the case tests that a call ends in time. A backend that dies has failed, even where the case
+would have accepted an error.
+
+This module also derives a *signature* from the message of a failure. The signature is the same in
+each run, so that reports can group failures and recognise known ones.
 """
 
 from __future__ import annotations
@@ -15,19 +17,19 @@ from typing import NamedTuple
 
 
 class Verdict(enum.Enum):
-    """How one case ended. The value is the word in every report."""
+    """A verdict says how one case ended. Every report prints its value."""
 
     PASS = "pass"
     FAIL = "fail"
-    NOT_SUPPORTED = "not supported"  # the backend does not promise this: not tried, listed
-    NOT_MEASURED = "NOT MEASURED"  # promised, but it cannot be tried here
-    SKIPPED = "skipped by user"  # with the user's reason
-    INCONCLUSIVE = "inconclusive"  # tried, and no answer within the time
-    HARNESS_ERROR = "harness error"  # the suite itself failed
+    NOT_SUPPORTED = "not supported"  # The backend lacks a capability that the case needs.
+    NOT_MEASURED = "NOT MEASURED"  # The backend has it, but this machine cannot test it.
+    SKIPPED = "skipped by user"  # The user has given a reason.
+    INCONCLUSIVE = "inconclusive"  # The case gave no result in time.
+    HARNESS_ERROR = "harness error"  # The suite or the adapter has failed.
 
 
 class ExitCode(enum.IntEnum):
-    """What a whole run amounts to."""
+    """The exit code sums up a whole run."""
 
     CONFORMANT = 0
     NOT_CONFORMANT = 1
@@ -39,10 +41,10 @@ class ExitCode(enum.IntEnum):
 def counts_as(
     verdict: Verdict, *, known: bool = False, must: bool = True, unmeasured_ok: bool = False
 ) -> Verdict:
-    """What a result means for the run; the exit code and every form of the report go by it.
+    """Return the verdict that counts for the exit code and for every form of the report.
 
-    A known failure and a recommendation that is not followed do not fail the run. What is claimed
-    and was not measured does, unless the user allows it.
+    A known failure does not fail the run, and neither does an ignored recommendation. A capability
+    that could not be measured fails it, unless the user allows that.
     """
     if verdict is Verdict.FAIL and (known or not must):
         return Verdict.SKIPPED
@@ -57,13 +59,13 @@ _UNEXPLAINED = re.compile(r"worker \d+: (\w+)\(.* cannot follow from .*?(: a tas
 
 
 ANOTHER_BUG = "\nanother bug: "
-"""Stands between the faults of one message. Its signature has one line for each of them."""
-THROUGH = "; through "
-"""Stands between the effect and the cause in a signature, if the cause is known."""
+"""This separates the bugs of one message. The signature has one line for each of them."""
+THROUGH = "; caused by "
+"""This separates the effect from the cause in a signature, if the cause is known."""
 CHARGED = "; without the interruption, under "
-"""Stands between the effect and another guarantee than that of the case (`charged_to`)."""
+"""This separates the effect from the guarantee that is really broken (see `charged_to`)."""
 HIT_UNDER = "hit under: "
-"""Begins the line of a message that names the file systems of a fault."""
+"""This begins the line of a message that names the file systems on which a bug can happen."""
 
 EFFECTS = {
     "hangs": r"waits? for ever|does not end|within its time",
@@ -76,11 +78,11 @@ EFFECTS = {
     "raises errors": r"\braised\b",
     "wrong results": r"",
 }
-"""What a failure means to a user, the worst first: words of its first line."""
+"""Each effect has a pattern for the first line of a message. The worst effect comes first."""
 
 
 def effect_of(message: str) -> str:
-    """What a failure with this message or signature means, in two or three words."""
+    """Return the effect of a failure with this message or signature, in a few words."""
     first = message.partition("\n")[0]
     named = [it for it in EFFECTS if first.startswith(it)]
     return (named or [it for it, words in EFFECTS.items() if re.search(words, first)])[0]
@@ -89,7 +91,7 @@ def effect_of(message: str) -> str:
 UNREPAIRED = "an unfinished write that it does not repair"
 SHORT_WRITE = "a short write"
 FAILED = "a failed "
-"""Begins the cause that names the system call of an injected error."""
+"""This begins a cause that names the system call of an injected error."""
 
 
 def cause_at(what: str, method: str, file: str) -> str:
@@ -98,7 +100,7 @@ def cause_at(what: str, method: str, file: str) -> str:
 
 
 class _Cause(NamedTuple):
-    """The parts of a text that `cause_at` has made. Any other text is all `what`."""
+    """These are the parts of a text from `cause_at`. Any other text is held whole in `what`."""
 
     what: str
     method: str = ""
@@ -154,9 +156,9 @@ def charged_to(guarantee: str, message: str) -> str:
 
 
 def signature_of(message: str, exact: bool) -> str:
-    """The fault behind a message: its first line, without what differs from run to run.
+    """Return the first line of a message, without the parts that differ from run to run.
 
-    `exact`: nothing is left to chance in the case, so that short numbers tell faults apart.
+    If `exact` is true, the case is deterministic, so short numbers are kept to tell bugs apart.
     """
     first = re.sub(r"/[^\s'\"]*/", "…/", message.partition("\n")[0])
     first = _UNEXPLAINED.sub(r"the result of \1 fits no order of the calls\2", first)
@@ -164,7 +166,7 @@ def signature_of(message: str, exact: bool) -> str:
 
 
 def exit_code(verdicts: Iterable[Verdict]) -> ExitCode:
-    """The worst thing that was seen; a failure weighs more than not knowing."""
+    """Return the exit code for the worst verdict. A failure is worse than a missing result."""
     seen = set(verdicts)
     if Verdict.FAIL in seen:
         return ExitCode.NOT_CONFORMANT
@@ -172,17 +174,18 @@ def exit_code(verdicts: Iterable[Verdict]) -> ExitCode:
         return ExitCode.TOOL_ERROR
     if Verdict.INCONCLUSIVE in seen or Verdict.NOT_MEASURED in seen:
         return ExitCode.INCONCLUSIVE
-    if Verdict.PASS not in seen:  # nothing was tried at all: no promise was seen to hold
+    if Verdict.PASS not in seen:  # A run in which nothing passed has shown no guarantee.
         return ExitCode.INCONCLUSIVE
     return ExitCode.CONFORMANT
 
 
 class CaseEnd(Exception):
-    """The root of what ends a case early; `verdict` is how it ended."""
+    """A case raises a subclass of this to end early, with the verdict `verdict`."""
 
     verdict: Verdict
     signature = ""
-    """The fault in words that are the same in each run; empty: those of the message."""
+    """This names the bug in the same words in each run. If empty, it is derived from the message.
+    """
 
 
 class Failed(CaseEnd):
@@ -196,11 +199,11 @@ class Failed(CaseEnd):
 
 
 class BackendDied(Failed):
-    """The process that held the backend ended inside a call that nobody told it to end in."""
+    """The process of the backend ended during a call, although the case did not kill it."""
 
 
 class NotSupported(CaseEnd):
-    """The backend turned out not to offer what the case is about."""
+    """The backend turned out to lack something that the case needs."""
 
     verdict = Verdict.NOT_SUPPORTED
 
@@ -210,21 +213,21 @@ class NoConnection(NotSupported):
 
 
 class NotMeasured(CaseEnd):
-    """Promised, but this machine or this kind of backend does not allow to try it."""
+    """The backend declares the capability, but the suite cannot test it here."""
 
     verdict = Verdict.NOT_MEASURED
 
 
 class Inconclusive(CaseEnd):
-    """No answer within the time."""
+    """The case gave no result in time."""
 
     verdict = Verdict.INCONCLUSIVE
 
 
 class AdapterError(Exception):
-    """The backend cannot be tried at all: it does not load, or does not have the contract's shape.
+    """The backend cannot be tested at all, because it does not load or lacks required methods.
 
-    `trace` is the traceback of the cause, shown on request only.
+    `trace` is the traceback of the cause, which `--debug` shows.
     """
 
     def __init__(self, message: str, trace: str = "") -> None:
@@ -233,4 +236,4 @@ class AdapterError(Exception):
 
 
 class UsageError(Exception):
-    """Somebody asked for a case, level, claim or option that does not exist."""
+    """The user asked for a case, level, capability or option that does not exist."""

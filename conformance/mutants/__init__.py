@@ -10,14 +10,14 @@ from __future__ import annotations
 from lychgate_conformance.mutants import Mutant
 
 CONTROL = "lychgate_conformance.mutants.stores.control:Control"
-"""A correct task store that is not the engine."""
+"""This is a correct task store that shares no code with the engine."""
 
 QUEUES = ("examples.sqlite_queue:SqliteQueue", "mutants.stores.log_queue:LogQueue")
-"""Correct delivery queues that are not the engine's."""
+"""These are correct delivery queues that share no code with the engine."""
 
 LANGUAGES = {
     "c": Mutant("c", "", (), "examples/c_adapter.c"),
     "node": Mutant("node", "", (), "examples/node_adapter.mjs"),
     "ruby": Mutant("ruby", "", (), "examples/ruby_adapter.rb"),
 }
-"""The adapters in other languages, without a patch."""
+"""These are the adapters in other languages, without a patch."""

@@ -1,8 +1,9 @@
-"""`python -m mutants.foreign NAME`: become a mutant in another language.
+"""`python -m mutants.foreign NAME` executes a mutant that is written in another language.
 
     lychgate conform -- python -m mutants.foreign c-no-fsync
 
-Nothing is left behind: scripts are given on the command line, the program in C by descriptor.
+It leaves no file behind. A script is passed on the command line, and a compiled program is executed
+through a descriptor.
 """
 
 from __future__ import annotations

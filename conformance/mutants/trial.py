@@ -1,7 +1,7 @@
-"""Trying mutants: each must fail the cases that it names, and a control none.
+"""Check that each mutant fails the cases that it names, and that a control fails none.
 
-A race is lost by chance, so a case that a mutant passes is run again with other seeds. What does
-not end, an error of the suite and a broken patch kill nothing.
+A race shows only by chance, so a case that a mutant passes is run again with other seeds. A
+timeout, an error of the suite and a broken patch do not count as finding the bug.
 """
 
 from __future__ import annotations
@@ -32,39 +32,39 @@ _BROKEN_PATCH = (
     r"\b(Name|UnboundLocal|Attribute|Import|ModuleNotFound|Reference|NoMethod)Error\b"
     r"|\bTypeError\b.*(argument|not callable|not a function)"
 )
-"""The errors of a patch that no longer fits its store. They are not the bug that it stands for."""
+"""These errors come from a patch that no longer fits its store, and not from its bug."""
 
 _TRACED = "2345"
-"""Levels that need strace."""
+"""These levels need strace."""
 
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """What became of one mutant, or of one control."""
+    """A trial holds the results of one mutant, or of one control."""
 
     name: str
     killed: Mapping[str, int]
-    """Case: the seed with which it failed."""
+    """This maps each case that failed to its seed."""
     survived: tuple[str, ...]
-    """Cases that passed with every seed."""
+    """These cases passed with every seed."""
     odd: tuple[str, ...]
-    """Cases without a verdict on the backend, and why."""
+    """These cases gave no verdict on the backend. Each entry has the reason."""
     untried: str
-    """Why none of it could be tried here; empty when it was."""
+    """If the trial could not be run on this machine, this is the reason."""
     seconds: float
 
     @property
     def dead(self) -> bool:
-        """Every case that it names has failed on it."""
+        """Tell whether every case that the mutant names has failed on it."""
         return not (self.survived or self.odd or self.untried)
 
 
 def unmeasurable(mutant: Mutant) -> str:
-    """What is missing to try it here; empty when nothing is."""
+    """Return what this machine lacks to try a mutant, or an empty string."""
     if mutant.program and shutil.which(mutant.program) is None:
         return f"needs {mutant.program}, which is not installed"
     if any(case_id[1] in _TRACED for case_id in mutant.kills) and strace_path() is None:
-        return "needs strace: install the package of that name"
+        return "needs strace; install it, for example with `apt install strace`"
     return ""
 
 
@@ -106,9 +106,9 @@ def _odd(results: Iterable[Result]) -> tuple[str, ...]:
 
 
 def try_control(name: str, case_ids: tuple[str, ...]) -> Trial:
-    """A backend in which nothing is injected: a case that fails on it is a false alarm.
+    """Run cases on a backend without a bug, so that each failure is a false alarm.
 
-    `name`: of a backend in Python, or of the language of an example adapter.
+    `name` is that of a backend in Python, or the language of an example adapter.
     """
     begun = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="lychgate-control-") as place:
@@ -130,9 +130,9 @@ def try_control(name: str, case_ids: tuple[str, ...]) -> Trial:
 
 
 def controls(levels: Collection[int]) -> dict[str, tuple[str, ...]]:
-    """Backends in which nothing is injected, and the cases of these levels that they are held to.
+    """Return the backends without a bug, each with the cases of these levels that it must pass.
 
-    The engine is held to levels 0 and 1 here, and to all of them by `lychgate conform disk`.
+    The engine gets only levels 0 and 1 here, because `lychgate conform disk` runs all of them.
     """
     every = tuple(it.id for it in all_cases() if it.level in levels)
     found = {

@@ -164,7 +164,7 @@ def test_a_broken_adapter_ends_a_run_before_it_begins(
     assert main(["conform", "--path", str(tmp_path), "--", *command("noise")]) == 3
     captured = capsys.readouterr()
     assert captured.out == "" and captured.err.count("\n") == 1
-    assert "the adapter is at fault: [noise-on-stdout]" in captured.err
+    assert "the adapter breaks the protocol: [noise-on-stdout]" in captured.err
 
 
 def cases(fault: str, tmp_path: Path, *ids: str, call_limit_s: float = 30.0) -> list[Verdict]:

@@ -171,7 +171,7 @@ def test_a_pause_that_cannot_happen_is_not_measured() -> None:
         load_target("lychgate_conformance.mutants.stores.durable:Durable", {"uses_path": True}),
         Options(case_ids=("L5-ADD-001",), schedule="open 2/open | dead:a @99 | 2/list"),
     ).results
-    assert found.verdict is Verdict.NOT_MEASURED and "before the stop" in found.message
+    assert found.verdict is Verdict.NOT_MEASURED and "before the pause" in found.message
 
 
 def test_the_two_tables_of_numbers_agree_on_names() -> None:

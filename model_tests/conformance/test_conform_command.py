@@ -215,13 +215,13 @@ def test_smoke_leaves_out_a_method_that_is_lacking(
 
 FAULTS = {
     "raises": "cannot be opened: ValueError: no such database",
-    "gives_nothing": "returned a NoneType that is no backend: it has no method add_task",
+    "gives_nothing": "returned a NoneType that is not a backend: it has no method add_task",
     "takes_nothing": "cannot be opened: TypeError",
     "ends": "cannot be opened: the process that held the backend ended: exit code 7",
     "leaves": "cannot be opened: the process that held the backend ended",
     "OtherNames": "add_task cannot be called as add_task(task, publish_at=None, task_id=None)",
-    "StrangeClaims": "declares claims that are no mapping",
-    "UnknownClaim": "no claim named 'survives_meteorites'",
+    "StrangeClaims": "must be a mapping, not ['everything']",
+    "UnknownClaim": "no capability named 'survives_meteorites'",
     "Absent": "has no attribute 'Absent'",
 }
 
@@ -245,13 +245,13 @@ USAGE = {
     (): "name a backend",
     ("dsik",): "no backend named 'dsik'",
     ("disk", "--case", "L0-ADD-999"): "did you mean L0-ADD-00",
-    ("disk", "--level", "9"): "no level 9; there are: 0, 1",
+    ("disk", "--level", "9"): "no level 9; choose from: 0, 1",
     ("disk", "--mutant", "first-wins"): "a backend or a mutant, not both",
     ("--mutant", "fist-wins"): "did you mean first-wins?",
     ("disk", "--skip", "L0-ADD-001"): "--skip L0-ADD-001=REASON",
-    ("disk", "--capability", "durable"): "no claim named 'durable'",
+    ("disk", "--capability", "durable"): "no capability named 'durable'",
     ("disk", "--capability", "list_order=none"): "one of file, any",
-    ("disk", "--capability", "stores=perhaps"): "is yes or no",
+    ("disk", "--capability", "stores=perhaps"): "must be yes or no",
     ("disk", "--seed", "x"): "invalid int value",
 }
 

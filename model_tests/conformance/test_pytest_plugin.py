@@ -94,7 +94,7 @@ def test_a_failure_shows_the_case_and_its_replay(project: Path) -> None:
         project, f"--lychgate-backend={backend}", "--lychgate-level=0", "-k", "ADD-005"
     )
     assert done.returncode == 1
-    assert "the same id again replaces payload and time" in done.stdout
+    assert "adding an id again replaces its payload and time" in done.stdout
     assert f"replay: lychgate conform {backend} --case L0-ADD-005 --seed 0" in done.stdout
 
 
@@ -108,7 +108,7 @@ def test_all_forms_of_the_report_say_the_same(project: Path) -> None:
     done = run_pytest(project, f"--lychgate-backend={backend}", "-k", " or ".join(ids))
     lines = forms[".txt"].splitlines()[:3]
     assert lines[1].startswith("bug 1, calls: the retried task") and len(said["bugs"]) == 1
-    assert lines[2] == "offered and not exercised: stats, sync"
+    assert lines[2] == "optional methods that this run did not call: stats, sync"
     assert said["unexercised"] == ["stats", "sync"]
     for text in (forms[".html"], forms[".xml"], done.stdout):
         assert [it for it in lines if it not in text] == []

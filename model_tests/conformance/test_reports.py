@@ -190,7 +190,7 @@ def test_expected_failures(saved: Path, tmp_path: Path, capsys: pytest.CaptureFi
     known = tmp_path / "known.json"
     assert main(["expect", str(saved)]) == 1
     assert main(["expect", str(saved), "--write", str(known)]) == 4
-    assert "give --reason" in capsys.readouterr().err
+    assert "explain them with --reason" in capsys.readouterr().err
     assert main(["expect", str(saved), "--write", str(known), "--reason", "issue 12"]) == 0
     assert main(["expect", str(saved), "--old", str(known)]) == 0
     cases = ["--case", "L0-ADD-001", "--case", "L0-DEAD-005", "--expect", str(known)]
@@ -270,7 +270,7 @@ def test_quick_covers_each_guarantee() -> None:
 
 
 BROKEN_LISTS = {
-    "stands twice": [{"id": "L0-ADD-001", "reason": "a"}, {"id": "L0-ADD-001", "reason": "b"}],
+    "is listed twice": [{"id": "L0-ADD-001", "reason": "a"}, {"id": "L0-ADD-001", "reason": "b"}],
     "no case named": [{"id": "L0-ADD-999", "reason": "a"}],
     "reason: the length is 0": [{"id": "L0-ADD-001", "reason": ""}],
 }
@@ -298,7 +298,7 @@ def test_an_understated_capability_is_reported() -> None:
     assert {"caller_ids", "list_order"} <= {it.capability for it in report.understated}
     # SQLite rejects lone surrogates.
     assert "any_text" not in {it.capability for it in report.understated}
-    assert "It claims less than it does: caller_ids=yes" in as_text(report)
+    assert "The backend could declare caller_ids=yes" in as_text(report)
     assert report.exit_code == 0
 
 

@@ -43,7 +43,7 @@ def test_what_is_missing_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[
     results_page.write(page, data)
     assert results_page.problems(page) == []
     page.write_text("edited by hand", encoding="utf-8")
-    assert results_page.problems(page) == ["page.md is not the page of page.json"]
+    assert results_page.problems(page) == ["page.md was not generated from page.json"]
     gone, shorter, *_ = data["stores"]["held"]
     data["stores"]["held"].remove(gone)
     del shorter["counts"]["3"], data["mutants"]["levels"][3]

@@ -36,7 +36,10 @@ def listening(then: str) -> str:
     ("command", "said"),
     [
         ("no-such-server {dir} {port}", "no-such-server cannot be started"),
-        ("sh -c 'echo bad option; exit 3' {dir} {port}", "code 3; its last words: 'bad option'"),
+        (
+            "sh -c 'echo bad option; exit 3' {dir} {port}",
+            "code 3; its last line of output: 'bad option'",
+        ),
         ("sh -c 'exec sleep 600' {dir} {socket}", "not ready within 2 s (it does not listen)"),
         ("sh -c 'setsid sleep 600 &' {dir} {port}", "run it in the foreground"),
         (listening("signal.signal(signal.SIGTERM, signal.SIG_IGN)"), "did not end within 2 s"),

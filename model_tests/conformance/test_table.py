@@ -111,5 +111,5 @@ def test_a_budget_buys_a_larger_sample() -> None:
         run(target, Options(case_ids=("L4-DEAD-002",), budget_s=it)).results[0]
         for it in (None, 600.0)
     )
-    assert plain.partial.startswith("32 of ") and plain.partial.endswith("faults were tried")
+    assert plain.partial.startswith("32 of ") and plain.partial.endswith("errors were tried")
     assert whole.verdict.value == "pass" and not whole.partial

@@ -141,7 +141,7 @@ def test_a_mutant_is_put_in_and_taken_out() -> None:
 @pytest.mark.parametrize(
     "edit, text",
     [
-        (Edit("core.dead_letters:DeadLetters.add", "no such text", ""), "stands 0 times"),
+        (Edit("core.dead_letters:DeadLetters.add", "no such text", ""), "occurs 0 times"),
         (
             Edit("core.dead_letters:DeadLetters.add", "self", ""),
             "times in core.dead_letters:DeadLetters.add, not once",

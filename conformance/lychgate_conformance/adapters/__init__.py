@@ -1,4 +1,4 @@
-"""The adapters that the installed commands need.
+"""The installed commands need these adapters.
 
 python_adapter.py   speaks the adapter protocol for any Python object with the seven methods
 sqlite_store.py     an example of such an object, on SQLite

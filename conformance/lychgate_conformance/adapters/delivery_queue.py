@@ -1,8 +1,8 @@
-"""`delivery`: the engine's `DeliveryQueue` with the calls of the profile `delivery`.
+"""The backend `delivery` gives the engine's `DeliveryQueue` the methods that the suite calls.
 
-An example of the facade for a queue in Python: mappings as docs/protocol.md has them, errors with a
-`code` of its table. `lychgate conform delivery` runs it in a process of the suite's;
-`python_adapter.py lychgate_conformance.adapters.delivery_queue:Engine` speaks the protocol.
+It is also an example for your own queue in Python. The methods return the mappings of
+docs/protocol.md, and errors have a `code` from that page. `lychgate conform delivery` tests it, and
+`python_adapter.py lychgate_conformance.adapters.delivery_queue:Engine` serves it as an adapter.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from lychgate import (
     StorageError,
 )
 
-Answer = dict[str, Any]
+Fields = dict[str, Any]
 
 _CODES: tuple[tuple[type[LychgateError], str], ...] = (
     (DeliveryLocked, "locked"),
@@ -38,7 +38,7 @@ _CODES: tuple[tuple[type[LychgateError], str], ...] = (
 
 
 class CodedError(Exception):
-    """An error with its code; the cause is the engine's own."""
+    """This wraps an error of the engine, and adds its code in the protocol."""
 
     def __init__(self, cause: LychgateError) -> None:
         super().__init__(f"{type(cause).__name__}: {cause}")
@@ -48,7 +48,7 @@ class CodedError(Exception):
 
 
 class Engine:
-    """A queue whose clock stands where it is set, or is the system's."""
+    """This queue uses the time that the suite sets, or else the system's clock."""
 
     claims: ClassVar[Mapping[str, object]] = {
         "profile": "delivery",
@@ -68,10 +68,10 @@ class Engine:
     def _now(self) -> float:
         if self._now_ms is None:
             return time.time()
-        return (self._now_ms + 0.5) / 1000  # rounded down to the millisecond that was meant
+        return (self._now_ms + 0.5) / 1000  # The queue rounds this down to `_now_ms`.
 
     def clock(self, now_ms: int) -> None:
-        """From now on the time is this."""
+        """Set the time, which then stands still until the next call."""
         self._now_ms = now_ms
 
     def _do(self, method: str, *args: Any, **kwargs: Any) -> Any:
@@ -80,23 +80,23 @@ class Engine:
         except LychgateError as error:
             raise CodedError(error) from error
 
-    def enqueue(self, payload: bytes) -> Answer:
-        answer = self._do("enqueue", payload)
-        if answer.result is Result.QUARANTINE_FULL:  # The protocol has one word for both.
+    def enqueue(self, payload: bytes) -> Fields:
+        outcome = self._do("enqueue", payload)
+        if outcome.result is Result.QUARANTINE_FULL:  # The protocol has one word for both.
             return {"result": "FULL"}
-        if answer.sequence is None:
-            return {"result": answer.result.value}
-        return {"result": "OK", "seq": answer.sequence}
+        if outcome.sequence is None:
+            return {"result": outcome.result.value}
+        return {"result": "OK", "seq": outcome.sequence}
 
-    def claim(self, lease_ms: int) -> Answer:
-        answer = self._do("claim", lease_ms)
-        if answer.claim is None:
-            return {"result": answer.result.value}
-        claim = answer.claim
+    def claim(self, lease_ms: int) -> Fields:
+        outcome = self._do("claim", lease_ms)
+        if outcome.claim is None:
+            return {"result": outcome.result.value}
+        claim = outcome.claim
         try:
             payload = self._do("read", claim.sequence).payload
         except CodedError as error:
-            error.definite = False  # nothing was read, but the item is claimed
+            error.definite = False  # The read has failed, but the item is claimed.
             raise
         return {
             "result": "OK",
@@ -106,16 +106,16 @@ class Engine:
             "lease_until_ms": claim.until_ms,
         }
 
-    def ack(self, seq: int, receipt: int | None) -> Answer:
+    def ack(self, seq: int, receipt: int | None) -> Fields:
         return {"result": self._do("ack", seq, receipt).value}
 
-    def retry(self, seq: int, receipt: int | None, delay_ms: int) -> Answer:
+    def retry(self, seq: int, receipt: int | None, delay_ms: int) -> Fields:
         return {"result": self._do("retry", seq, delay_ms, receipt).value}
 
-    def quarantine(self, seq: int, receipt: int | None, reason: str) -> Answer:
+    def quarantine(self, seq: int, receipt: int | None, reason: str) -> Fields:
         return {"result": self._do("quarantine", seq, reason, receipt).value}
 
-    def items(self) -> list[Answer]:
+    def items(self) -> list[Fields]:
         return [
             {
                 "seq": it.sequence,

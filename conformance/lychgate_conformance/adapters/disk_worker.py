@@ -1,7 +1,7 @@
-"""The engine's disk backend as a process sees it that runs tasks.
+"""The backend `disk` is the engine's disk backend in a process that runs tasks.
 
-The suite asks every process for its tasks, as a worker does, and expects that opening takes over
-what has no owner. `lychgate.Disk` does that only at the first call about tasks, so we make one.
+The suite expects that a process adopts the tasks of dead processes when it opens the store.
+`lychgate.Disk` does that only at its first call about tasks, so this class makes such a call.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import lychgate
 
 
 class Disk(lychgate.Disk):
-    """A worker from the start."""
+    """This backend becomes a worker as soon as it is opened."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)

@@ -1,20 +1,20 @@
-"""Key-value stores and plain queues as backends: their few methods under the cases for task stores.
+"""Turn a key-value store or a plain queue into a backend, so that the cases can test it.
 
     backend          key-value store                 plain queue
     add_task         put(key, text)                  push(text)
     remove_task      delete(key)                     pop() -> text; None or LookupError when empty
     pending_tasks    list() -> keys, get(key)        pop() until a copy of the files is empty
 
-`lychgate conform shop.cache:Cache` does this by itself where a class has these methods and no
-`add_task`. The factory is called with one argument: a path that belongs to the store, for a file or
-a directory. What a function opens is wrapped by hand: `checked = partial(KeyValue, open_cache)`.
+`lychgate conform shop.cache:Cache` does this by itself if the class has these methods and no
+`add_task`. The class is called with one argument, a path at which it may create a file or a
+directory. If a function opens your store, wrap it by hand: `partial(KeyValue, open_cache)`.
 
-Rules
-  * A call of a backend is one call of the store. So a crash between two calls of the mapping cannot
-    look like a fault of the store.
-  * A queue cannot say what it holds, so a copy of its files is emptied instead, unless it
-    says `uses_path: False`. Only the oldest item can be removed. Cases that remove another one, or
-    add one again, are not claimed.
+Each change of the backend is one call of the store, so that a crash between two calls of this
+module cannot look like a bug of the store.
+
+A plain queue cannot list its items. So we pop them from a copy of its files, unless it declares
+`uses_path: False`. Only the oldest item can be removed. Cases that remove another one, or that add
+an id again, are not supported.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from lychgate_conformance.adapters.sqlite_store import file_prefix
 
 Task = tuple[str, Any, float | None]
 
-CLAIMS = {
+CAPABILITIES = {
     "pending_scope": "all",
     "uses_path": True,
     "reclaims_space": False,
@@ -44,25 +44,25 @@ CLAIMS = {
     "fsync_policy": "always",
     "any_text": False,
 }
-"""What is not claimed by the store's own attribute `claims`."""
+"""These capabilities apply unless the store's own attribute `claims` overrides them."""
 
 
 class Unsupported(Exception):
-    """The store has no way to do this: the case is not claimed."""
+    """The store has no way to do this, so the case is not supported."""
 
     code = "unsupported"
     definite = True
 
 
 class KeyValue:
-    """A store with `put`, `get`, `delete` and `list`."""
+    """Wraps a store that has `put`, `get`, `delete` and `list`."""
 
     def __init__(
         self, factory: Callable[[str], Any], path: str, prefix: str, fsync_frequency: float = 0.0
     ) -> None:
         self.factory = factory
         self.path = f"{file_prefix(path, prefix)}store"
-        self.claims = {**CLAIMS, **getattr(factory, "claims", {})}
+        self.claims = {**CAPABILITIES, **getattr(factory, "claims", {})}
         self.start()
 
     def start(self) -> None:
@@ -87,12 +87,12 @@ class KeyValue:
 
 
 class Queue(KeyValue):
-    """A store with `push` and `pop`, first in, first out. It is opened when it is first used."""
+    """Wraps a FIFO queue that has `push` and `pop`, and opens it when it is first used."""
 
     def start(self) -> None:
         self.store = None
         self.held = self.read()
-        """What it holds, in its order, as far as the calls tell."""
+        """The queue should hold these items in this order, according to the calls so far."""
 
     def used(self) -> Any:
         if self.store is None:
@@ -100,9 +100,9 @@ class Queue(KeyValue):
         return self.store
 
     def read(self) -> list[str]:
-        """Every item, oldest first, from a copy of the files."""
+        """Return every item, oldest first, from a copy of the files."""
         with _scratch() as directory:
-            for file in Path(self.path).parent.iterdir():  # `glob` would hide an error
+            for file in Path(self.path).parent.iterdir():  # `glob` would hide an error.
                 if str(file).startswith(self.path):
                     copy = shutil.copytree if file.is_dir() else shutil.copyfile
                     copy(file, Path(directory, file.name))
@@ -140,25 +140,28 @@ class Queue(KeyValue):
         if task_id != self.ids()[0]:
             raise Unsupported("a plain queue removes its oldest item only")
         if (text := self.pop(self.used())) != self.held[0]:
-            raise RuntimeError(f"pop() returned {text!r}, and the oldest item is {self.held[0]!r}")
+            raise RuntimeError(f"pop() returned {text!r}, but the oldest item is {self.held[0]!r}")
         self.held.pop(0)
 
     def pending_tasks(self) -> list[Task]:
         if self.store is not None:
-            self.close()  # what it keeps in memory is in its files then
+            self.close()  # This makes the queue write what it keeps in memory.
             self.start()
         return [tuple(json.loads(text)) for text in self.held]
 
 
 class ServedQueue(KeyValue):
-    """A plain queue on a server, which has no files to copy. A look pops every item and pushes it
-    again, so the suite must not interrupt one: the claim `passive_reads` says that."""
+    """Wraps a plain queue on a server, which has no files to copy.
+
+    `pending_tasks` pops every item and pushes it again, so the suite must not interrupt it. That is
+    why `passive_reads` is false.
+    """
 
     def start(self) -> None:
         super().start()
         self.claims["passive_reads"] = False
         self.known: set[str] = set()
-        """The ids that this object has added or seen."""
+        """This object has added or seen these ids."""
 
     def add_task(
         self, task: Any, publish_at: float | None = None, task_id: str | None = None
@@ -197,24 +200,24 @@ def _emptied(store: Any) -> list[str]:
 
 
 def _scratch() -> tempfile.TemporaryDirectory[str]:
-    """A directory, in memory where that is possible. What killed processes have left goes."""
+    """Create a directory, in memory if possible, and remove those of killed processes."""
     base = Path("/dev/shm" if os.access("/dev/shm", os.W_OK) else tempfile.gettempdir())
     for left in base.glob("lychgate-queue-*"):
         try:
             os.kill(int(left.name.split("-")[2]), 0)
         except ProcessLookupError:
             shutil.rmtree(left, ignore_errors=True)
-        except PermissionError:  # it lives, and is somebody else's
+        except PermissionError:  # The process is alive, and belongs to another user.
             continue
     return tempfile.TemporaryDirectory(prefix=f"lychgate-queue-{os.getpid()}-", dir=base)
 
 
 KINDS = {("put", "get", "delete", "list"): KeyValue, ("push", "pop"): Queue}
-"""The methods by which a store is recognised."""
+"""A store is recognised by these methods."""
 
 
 def mapped(factory: Any) -> Callable[..., object] | None:
-    """The backend for a class of plain stores; None for any other factory."""
+    """Return a backend factory for a class of plain stores, or None for any other class."""
     for methods, kind in KINDS.items():
         if all(callable(getattr(factory, name, None)) for name in methods):
             has_files = getattr(factory, "claims", {}).get("uses_path", True)

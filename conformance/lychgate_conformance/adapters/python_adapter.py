@@ -1,11 +1,12 @@
-"""`python python_adapter.py module:factory [claim=value …]`: an adapter for any Python backend.
+"""`python python_adapter.py module:factory [capability=value …]` serves any Python backend.
 
-The factory is called with `path`, `prefix` and `fsync_frequency` and returns an object with seven
-methods; or, where its claims have `"profile": "delivery"`, with `path` and options of its own, and
-gives one with the calls of a delivery queue, which answers as docs/protocol.md says. Its attribute
-`claims`, where it has one, is a mapping; words of the command line come on top. Factory and methods
-may be coroutines. Nothing but the standard library is used: copy this file, or read it and write
-your own.
+The factory of a task store is called with `path`, `prefix` and `fsync_frequency`, and returns an
+object with the seven methods. The factory of a delivery queue declares `"profile": "delivery"`, and
+is called with `path` and its own options. Its methods return the mappings of docs/protocol.md.
+
+The attribute `claims` of the factory is a mapping of capabilities, which the command line can
+override. The factory and the methods may be coroutines. This file uses only the standard library,
+so you can copy it, or read it and write your own.
 """
 
 from __future__ import annotations
@@ -55,18 +56,18 @@ METHODS = {
     "recover": (),
     "close": (),
 }
-"""Method: its arguments, which are the fields of the request."""
+"""Each method has these arguments, which are also the fields of its request."""
 
 OPTIONAL = ("tick", "sync", "stats", "clock", "recover")
 
 
 class Adapter:
-    """The verbs of the protocol on objects of one factory."""
+    """Executes the requests of the protocol on the objects of one factory."""
 
-    def __init__(self, factory: Callable[..., Any], claims: Mapping[str, Json]) -> None:
+    def __init__(self, factory: Callable[..., Any], overrides: Mapping[str, Json]) -> None:
         self.factory = factory
         declared = getattr(factory, "claims", None)
-        self.claims = {**(declared if isinstance(declared, Mapping) else {}), **claims}
+        self.claims = {**(declared if isinstance(declared, Mapping) else {}), **overrides}
         self.queue = self.claims.get("profile") == "delivery"
         self.stores: dict[int, Any] = {}
         self.output = -1
@@ -74,7 +75,7 @@ class Adapter:
         self.runner: asyncio.Runner | None = None
 
     def answer(self, message: Json) -> Json:
-        """The reply to one request."""
+        """Execute one request and return its reply."""
         begun = time.monotonic_ns()
         reply: dict[str, Json] = {"id": message.get("id")}
         try:
@@ -85,13 +86,13 @@ class Adapter:
                 reply["ok"] = self.call(message)
             else:
                 reply["error"] = error("unsupported", f"no verb {message['do']}", True)
-        except Exception as problem:  # whatever the backend raises
+        except Exception as problem:  # The backend may raise anything.
             reply["error"] = self.describe(problem, message["do"])
         reply["t"] = [begun, time.monotonic_ns()]
         return reply
 
     def offers(self, message: Json) -> bool:
-        """Whether the store has the method; what it lacks is unsupported."""
+        """Tell whether the store has the method. A missing method is reported as unsupported."""
         store = self.stores.get(message["store"])
         return store is None or callable(getattr(store, message["do"], None))
 
@@ -116,64 +117,64 @@ class Adapter:
         os.chdir(message["path"])
 
     def do_parallel(self, message: Json) -> Json:
-        """Each plan on a thread, or in an asyncio task, all at once."""
+        """Run all plans at once, each in a thread or in an asyncio task."""
         plans = message["plans"]
         stores = [self.stores[call["store"]] for plan in plans for call in plan]
         if any(inspect.iscoroutinefunction(getattr(it, "add_task", None)) for it in stores):
             return self.settle(self.gather(plans))
-        answers: list[list[Json]] = [[] for _ in plans]
+        replies: list[list[Json]] = [[] for _ in plans]
         barrier = threading.Barrier(len(plans))
 
         def work(n: int) -> None:
             barrier.wait()
-            answers[n] = [self.answer(call) for call in plans[n]]
+            replies[n] = [self.answer(call) for call in plans[n]]
 
         threads = [threading.Thread(target=work, args=(n,)) for n in range(len(plans))]
         for thread in threads:
             thread.start()
         for thread in threads:
             thread.join()
-        return answers
+        return replies
 
     async def gather(self, plans: list[list[Json]]) -> list[list[Json]]:
-        """The plans as tasks of one event loop."""
+        """Run the plans as tasks of one event loop."""
         import asyncio
 
         async def work(plan: list[Json]) -> list[Json]:
-            answers: list[Json] = []
+            replies: list[Json] = []
             for call in plan:
                 begun = time.monotonic_ns()
                 reply = {"id": call.get("id")}
                 try:
                     reply["ok"] = self.shown(call, await self.begin(call))
-                except Exception as problem:  # whatever the backend raises
+                except Exception as problem:  # The backend may raise anything.
                     reply["error"] = self.describe(problem, call["do"])
-                answers.append({**reply, "t": [begun, time.monotonic_ns()]})
-            return answers
+                replies.append({**reply, "t": [begun, time.monotonic_ns()]})
+            return replies
 
         return await asyncio.gather(*map(work, plans))
 
     def do_fork(self, message: Json) -> Json:
-        """The first plan here, the second in a child."""
+        """Run the first plan in this process, and the second in a forked child."""
         mine, theirs = message["plans"]
-        answers, told = os.pipe()
+        heard, told = os.pipe()
         pid = os.fork()
         if pid == 0:
             self.child(theirs, told, message["linger"])
         os.close(told)
-        os.read(answers, 1)  # it has come up: both begin now
+        os.read(heard, 1)  # Wait for the child, so that both begin at the same time.
         replies = [self.answer(call) for call in mine]
-        with os.fdopen(answers) as lines:
+        with os.fdopen(heard) as lines:
             said = json.loads(lines.readline())
         if not message["linger"]:
             os.waitpid(pid, 0)
         return [replies, said]
 
     def child(self, calls: list[Json], told: int, linger: bool) -> NoReturn:
-        """The forked child: its calls and its end. It never writes to the adapter's output.
+        """Make the calls of the forked child, and exit. Never write to the adapter's output.
 
-        It ends when the suite closes its input, whatever else it is doing. An event loop does not
-        live through a fork, and closing it would reach the parent's.
+        The child also ends as soon as the suite closes its input. It must neither use nor close the
+        event loop of its parent, because the two share its descriptors.
         """
         watch = threading.Thread(target=end_with_input, daemon=True)
         watch.start()
@@ -189,7 +190,7 @@ class Adapter:
             os._exit(0)
 
     def do_spawn(self, message: Json) -> None:
-        """An unrelated program, with whatever is inheritable."""
+        """Start an unrelated program, which gets every inheritable descriptor."""
         quiet = subprocess.DEVNULL
         self.started.append(subprocess.Popen(message["words"], close_fds=False, stdout=quiet))
 
@@ -206,21 +207,21 @@ class Adapter:
             self.close(store)
 
     def call(self, message: Json) -> Json:
-        """One method of one store."""
+        """Call one method of one store, and return its result for the reply."""
         return self.shown(message, self.settle(self.begin(message)))
 
     def begin(self, message: Json) -> Any:
-        """What the method returns: a result, or something to wait for."""
+        """Call the method, and return its result or its awaitable."""
         name = message["do"]
         method = getattr(self.stores[message["store"]], name)
         return method(*(argument(field, message[field]) for field in METHODS[name]))
 
     def shown(self, message: Json, result: Any) -> Json:
-        """A result as the protocol writes it."""
+        """Convert a result to its form in the protocol."""
         return shape(message["do"], result, self.encode)
 
     def settle(self, value: Any) -> Any:
-        """The value; awaited, where it has to be."""
+        """Return the value, after awaiting it if necessary."""
         if not inspect.isawaitable(value):
             return value
 
@@ -241,11 +242,11 @@ class Adapter:
         return encode(value)
 
     def describe(self, problem: Exception, verb: str) -> dict[str, Json]:
-        """An exception in the protocol's words. What is not known to be definite is not."""
+        """Convert an exception to an error of the protocol. In doubt, it is not definite."""
         said = getattr(problem, "definite", None)
         text = f"{type(problem).__name__}: {problem}"
         code = getattr(problem, "code", None)
-        if isinstance(code, str):  # it says so itself
+        if isinstance(code, str):  # The exception names its own code.
             found = {**error(code, text, said is True), "errno": getattr(problem, "errno", None)}
         elif isinstance(problem, KeyError) and verb != "open":
             found = error("closed", f"no such store or record: {text}", True)
@@ -278,7 +279,7 @@ def argument(field: str, value: Json) -> Any:
 
 
 def exception(value: Json) -> BaseException:
-    """An exception of that class name; one whose text cannot be made where there is no message."""
+    """Build an exception with this class name. Without a message, its `__str__` raises."""
     known = getattr(builtins, value["class"], None)
     if isinstance(known, type) and issubclass(known, Exception) and value["message"] is not None:
         return known(value["message"])
@@ -305,11 +306,11 @@ def decode(value: Json) -> Any:
         return base64.b64decode(value["data"])
     if value["$"] == "pairs":
         return {decode(key): decode(item) for key, item in value["pairs"]}
-    return object()  # "opaque": what no codec can store
+    return object()  # The tag is "opaque", so no codec may be able to store this.
 
 
 def encode(value: Any, other: Callable[[Any], Json] = lambda it: it) -> Json:
-    """`other` gets each value that is no container and needs no tag."""
+    """Convert a value for JSON. `other` converts each plain value that needs no tag."""
     if isinstance(value, (list, tuple)):
         return [encode(item, other) for item in value]
     if isinstance(value, (bytes, bytearray)):
@@ -325,10 +326,10 @@ def encode(value: Any, other: Callable[[Any], Json] = lambda it: it) -> Json:
 
 
 def shape(name: str, result: Any, encode: Callable[[Any], Json]) -> Json:
-    """A result as the protocol writes it."""
+    """Convert the result of the method `name` to its form in the protocol."""
 
     def dead(record: Any) -> Json:
-        """A dead task, whether it is a mapping or an object with attributes."""
+        """Convert a dead task, which may be a mapping or an object with attributes."""
         if isinstance(record, Mapping):
             return {name: encode(record.get(name)) for name in FIELDS}
         return {name: encode(getattr(record, name, None)) for name in FIELDS}
@@ -353,7 +354,7 @@ def error(code: str, message: str, definite: bool) -> dict[str, Json]:
 
 
 def serve(adapter: Adapter) -> None:
-    """Answer until the input ends. Whatever the backend prints goes to standard error."""
+    """Reply until the input ends. Whatever the backend prints goes to standard error."""
     replies = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)
     adapter.output = replies.fileno()
@@ -365,7 +366,7 @@ def serve(adapter: Adapter) -> None:
 
 def main(words: list[str]) -> int:
     if not words:
-        print(f"usage: {sys.argv[0]} module:factory [claim=value …]", file=sys.stderr)
+        print(f"usage: {sys.argv[0]} module:factory [capability=value …]", file=sys.stderr)
         return 4
     sys.path.insert(0, os.getcwd())
     module, _, names = words[0].partition(":")
@@ -373,8 +374,8 @@ def main(words: list[str]) -> int:
     for name in names.split("."):
         factory = getattr(factory, name)
     yes_no: dict[str, Json] = {"yes": True, "no": False}
-    claims = dict(word.split("=", 1) for word in words[1:])
-    serve(Adapter(factory, {name: yes_no.get(value, value) for name, value in claims.items()}))
+    given = dict(word.split("=", 1) for word in words[1:])
+    serve(Adapter(factory, {name: yes_no.get(value, value) for name, value in given.items()}))
     return 0
 
 

@@ -1,11 +1,10 @@
-"""`sqlite`, `postgres`, `mariadb`: the SQL backend as a store that the suite can look into.
+"""The backends `sqlite`, `postgres` and `mariadb` let the suite test the SQL backend.
 
-A worker's own view of an SQL store is its claims, which the suite's cases do not have (they expect
-to see what waits, from any process). So here tasks are added without an owner, and `pending_tasks`
-lists them all and claims none; and a dead task is a record of its own, which takes no waiting task
-out. Everything else is the backend as it is: its statements, its pool, its errors. Claims, fences
-and sweeps have tests of their own (`model_tests/sql`). Ids are limited to 255 bytes (Q2), so that
-not any text is claimed.
+A real worker sees only the tasks that it has claimed, whereas the cases expect that any process
+sees every pending task. So here tasks have no owner, `pending_tasks` lists them all without
+claiming any, and `add_dead_task` does not remove the pending task. The statements, the pool and the
+errors are those of the real backend. Claims and leases have their own tests in `model_tests/sql`.
+`any_text` is false, because ids are limited to 255 bytes (Q2).
 
     sqlite      one database file in the case's directory
     postgres    LYCHGATE_SQL_URL names the server; each directory and prefix is a schema there
@@ -34,11 +33,11 @@ from lychgate_conformance.verdict import UsageError
 
 SERVER = "LYCHGATE_SQL_URL"
 RUN = "LYCHGATE_SQL_RUN"
-"""A word in the names of all schemas of one run, so that they can be dropped when it has ended."""
+"""This word is part of the name of each schema of a run, so that the run can drop them all."""
 
 
 class SqlStore(Sql):
-    """Every process sees every task, and none owns any."""
+    """Every process sees every task, and no process owns any."""
 
     claims: ClassVar[Mapping[str, object]] = {
         "fsync_policy": "always",
@@ -76,22 +75,22 @@ class SqlStore(Sql):
 
 
 class SqliteStore(SqlStore):
-    """The store is a file below its path, and the two that SQLite keeps beside it."""
+    """The store is a file below its path, with the two files that SQLite keeps beside it."""
 
     claims: ClassVar[Mapping[str, object]] = {**SqlStore.claims, "uses_path": True}
 
 
 def sqlite(path: str, prefix: str = "", fsync_frequency: float = 0.0) -> SqlStore:
-    """A store in a file of this directory, with its tables."""
+    """Open a store in a file of this directory, and create its tables."""
     directory = os.path.abspath(path)
-    make_directory(OsFs(), directory)  # SQLite does not fsync this directory's entry
+    make_directory(OsFs(), directory)  # SQLite does not fsync the entry of this directory.
     url = f"sqlite:///{directory}/{check_prefix(prefix)}tasks.db"
     apply(driver_of(url, os.path.abspath))
     return SqliteStore(url)
 
 
 def postgres(path: str, prefix: str = "", fsync_frequency: float = 0.0) -> SqlStore:
-    """A store in a schema of the server, named after directory and prefix."""
+    """Open a store in a PostgreSQL schema that is named after the directory and the prefix."""
     return SqlStore(postgres_url(_server("postgresql"), path, prefix))
 
 
@@ -101,7 +100,7 @@ def postgres_url(server: str, path: str, prefix: str) -> str:
     connection = driver_of(server, str).connect()
     try:
         connection.change(f"CREATE SCHEMA IF NOT EXISTS {schema}")
-    except Exception:  # another process made it at this very moment
+    except Exception:  # Another process may have created it at the same moment.
         connection.rows(f"SELECT CAST('{schema}' AS regnamespace)")
     finally:
         connection.close()
@@ -112,7 +111,7 @@ def postgres_url(server: str, path: str, prefix: str) -> str:
 
 
 def mariadb(path: str, prefix: str = "", fsync_frequency: float = 0.0) -> SqlStore:
-    """A store in a database of the server, named after directory and prefix."""
+    """Open a store in a MariaDB database that is named after the directory and the prefix."""
     server, schema = _server("mariadb"), _schema(path, prefix)
     connection = driver_of(server, str).connect()
     try:
@@ -127,12 +126,12 @@ def mariadb(path: str, prefix: str = "", fsync_frequency: float = 0.0) -> SqlSto
 def _server(scheme: str) -> str:
     server = os.environ.get(SERVER)
     if server is None:
-        raise UsageError(f"name the server: {SERVER}={scheme}://…")
+        raise UsageError(f"this backend needs a server; set {SERVER}={scheme}://…")
     return server
 
 
 def _schema(path: str, prefix: str) -> str:
     """Return the name that a directory and a prefix have on the server."""
-    os.makedirs(path, exist_ok=True)  # empty: the suite looks for files there
+    os.makedirs(path, exist_ok=True)  # It stays empty, but the suite looks for files there.
     place = f"{os.path.abspath(path)}\0{prefix}".encode(errors="surrogatepass")
     return f"suite_{os.environ.get(RUN, '')}_{hashlib.sha256(place).hexdigest()[:20]}"

@@ -1,8 +1,10 @@
-"""A small store on SQLite: one connection, one statement a call, durable by its settings.
+"""This small backend on SQLite is an example to copy. Its pragmas make each call durable.
 
-`python_adapter.py lychgate_conformance.adapters.sqlite_store:Wal` makes an adapter of it. With a
-rollback journal, `synchronous = FULL` is not enough: the deletion of the journal, which is the
-commit, is not made durable, and a power failure may roll an answered call back. `EXTRA` is.
+`python_adapter.py lychgate_conformance.adapters.sqlite_store:Wal` serves it as an adapter.
+
+With a rollback journal, `synchronous = FULL` is not enough. SQLite commits by deleting the journal,
+and with FULL it does not make that deletion durable, so a power cut may roll back an acknowledged
+call. `synchronous = EXTRA` prevents that.
 """
 
 from __future__ import annotations
@@ -31,26 +33,29 @@ def _fsync(directory: Path) -> None:
 
 
 def _set(db: sqlite3.Connection, pragma: str) -> object:
-    """SQLite does not wait for a writer when it changes the journal mode, so this does."""
+    """Set a pragma. SQLite does not wait for a writer to change the journal mode, so we do."""
     while True:
         try:
-            return db.execute(f"PRAGMA {pragma}").fetchall()  # its error comes after its row
+            # An error may come after the first row.
+            return db.execute(f"PRAGMA {pragma}").fetchall()
         except sqlite3.OperationalError as error:
             if error.sqlite_errorname != "SQLITE_BUSY":
                 raise
-        db.executescript("BEGIN EXCLUSIVE; ROLLBACK")  # waits, or raises after the time-out
+        db.executescript("BEGIN EXCLUSIVE; ROLLBACK")  # This waits for the writer, or times out.
 
 
 def make_directory(directory: Path) -> None:
-    """Creates it with its parents, and makes each new directory entry durable. If it exists,
-    its creator may have died or failed before the fsync."""
+    """Create a directory with its parents, and make each new directory entry durable.
+
+    We fsync even if the directory exists, because its creator may have died before its own fsync.
+    """
     for parent in reversed([directory, *(it for it in directory.parents if not it.exists())]):
         parent.mkdir(exist_ok=True)
         _fsync(parent.parent)
 
 
 def file_prefix(path: str, prefix: str) -> str:
-    """Creates the directory of a store. The paths of all its files begin with the result."""
+    """Create the directory of a store, and return the start of the paths of all its files."""
     if "/" in prefix or "\0" in prefix:
         raise ValueError("a prefix is the start of a file name")
     make_directory(Path(path).absolute())
@@ -60,10 +65,10 @@ def file_prefix(path: str, prefix: str) -> str:
 def dead_record(
     task_id: str, context: object, exception: object, task_class: str, attempts: int
 ) -> dict[str, Any]:
-    """The fields of a dead task."""
+    """Return the fields of a dead task."""
     try:
         message = str(exception)
-    except Exception:  # its text cannot be made, and the task must not be lost for that
+    except Exception:  # `__str__` has raised, and the task must not be lost for that.
         message = ""
     names = ("task_id", "task_class", "attempts", "context", "error_class", "error_message")
     values = (task_id, task_class, attempts, context, type(exception).__qualname__, message)
@@ -71,7 +76,7 @@ def dead_record(
 
 
 class Rollback:
-    """A rollback journal."""
+    """This store uses a rollback journal."""
 
     pragmas: ClassVar[tuple[str, ...]] = ("journal_mode = DELETE", "synchronous = EXTRA")
     claims: ClassVar[Mapping[str, object]] = {
@@ -86,13 +91,14 @@ class Rollback:
 
     def __init__(self, path: str, prefix: str, fsync_frequency: float = 0.0) -> None:
         file = Path(f"{file_prefix(path, prefix)}db")
-        os.close(os.open(file, os.O_RDWR | os.O_CREAT, 0o600))  # SQLite lets the umask decide
+        # We create the file first, because SQLite would let the umask decide its mode.
+        os.close(os.open(file, os.O_RDWR | os.O_CREAT, 0o600))
         self.db = sqlite3.connect(file, timeout=30.0, isolation_level=None)
         for pragma in self.pragmas:
             _set(self.db, pragma)
         for statement in _TABLES.strip().split("\n"):
             self.db.execute(statement)
-        _fsync(file.parent)  # SQLite ignores it if its own fsync of the directory fails
+        _fsync(file.parent)  # SQLite ignores it if its own fsync of the directory fails.
 
     def add_task(
         self, task: Any, publish_at: float | None = None, task_id: str | None = None
@@ -125,7 +131,7 @@ class Rollback:
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
         ids = [(task_id,) for task_id in set(task_ids)]
-        self.db.execute("BEGIN IMMEDIATE")  # nobody removes what was counted
+        self.db.execute("BEGIN IMMEDIATE")  # No other process may remove what we count.
         with self.db:
             search = "SELECT 1 FROM dead WHERE id = ?"
             found = [it for it in ids if self.db.execute(search, it).fetchone()]
@@ -133,19 +139,19 @@ class Rollback:
         return len(found)
 
     def sync(self) -> None:
-        """Every statement is durable when it is done."""
+        """Do nothing, because every statement is durable when it returns."""
 
     def close(self) -> None:
         self.db.close()
 
 
 class Wal(Rollback):
-    """A write-ahead log."""
+    """This store uses a write-ahead log."""
 
     pragmas: ClassVar[tuple[str, ...]] = ("journal_mode = WAL", "synchronous = FULL")
 
 
 class RollbackFull(Rollback):
-    """A rollback journal with the default setting. Do not copy it: it fails level 3."""
+    """This store has SQLite's default setting. Do not copy it, because it fails level 3."""
 
     pragmas: ClassVar[tuple[str, ...]] = ("journal_mode = DELETE", "synchronous = FULL")

@@ -1,7 +1,8 @@
-"""Level 0: damaged, torn and hostile files. For backends with the disk backend's layout.
+"""These cases of level 0 damage the files of a backend that has the layout of the disk backend.
 
-Every damage here is one that a crash, a full disk or a foreign program leaves; what is asserted is
-that no valid neighbour is harmed, that nothing damaged is taken for valid, and that it is counted.
+A crash, a full disk or another program can leave each kind of damage. The cases check that valid
+records next to it are unharmed, that no damaged record is taken for valid, and that `stats` counts
+the damage.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from lychgate_conformance.cases.support.disk_files import (
     flip,
     lines,
     seal,
-    staging_file,
+    temporary_file,
     the_wal_file,
 )
 from lychgate_conformance.cases.tasks import YEAR_9999
@@ -44,7 +45,7 @@ JUNK = (
 
 
 def three(context: Context, store: Store) -> list[bytes]:
-    """Adds the dead tasks a, b and c; their lines."""
+    """Add the dead tasks a, b and c, and return their lines."""
     for task_id in "abc":
         store.add_dead_task(task_id, {"id": task_id})
     return lines(data_file(context))
@@ -55,7 +56,7 @@ def rewrite(context: Context, content: bytes) -> None:
 
 
 def expect_dead(store: Store, ids: str) -> None:
-    """These dead tasks, whole and in this order."""
+    """Check that exactly these dead tasks are listed, whole and in this order."""
     listed = store.list_dead_tasks()
     expect_order("dead tasks", [it.task_id for it in listed], list(ids))
     for it in listed:
@@ -63,7 +64,7 @@ def expect_dead(store: Store, ids: str) -> None:
 
 
 def repaired(context: Context, store: Store, before: str) -> None:
-    """Reads show `before`; an add repairs the tail and adds one; so does it for a new object."""
+    """Check that the store lists `before`, and that adding, reopening and removing still work."""
     expect_dead(store, before)
     store.add_dead_task("n", {"id": "n"})
     expect_dead(store, before + "n")
@@ -74,13 +75,13 @@ def repaired(context: Context, store: Store, before: str) -> None:
 
 
 def tail_case(context: Context, damage: Callable[[bytes, bytes, bytes], bytes], left: str) -> None:
-    """The lines of three dead tasks are damaged. Those of `left` stay, and an add repairs it."""
+    """Damage the lines of three dead tasks, and check that those of `left` survive the repair."""
     store = context.open()
     rewrite(context, damage(*three(context, store)))
     repaired(context, store, left)
 
 
-@case("L0-DMG-001", "junk lines are skipped, the dead tasks around them are not", "D16, F3")
+@case("L0-DMG-001", "junk lines are skipped, and the dead tasks around them stay", "D16, F3")
 def junk_is_skipped(context: Context, store: Store) -> None:
     a, b, c = three(context, store)
     rewrite(context, JUNK[0] + a + b"".join(JUNK) + b + JUNK[2] + c + JUNK[1])
@@ -97,7 +98,7 @@ def bad_crc_is_skipped(context: Context, store: Store) -> None:
         expect(store.find_dead_task("b") is None, f"b is found with byte {at} changed")
 
 
-@case("L0-DMG-003", "a last line without its newline is torn, whatever its CRC", "D16")
+@case("L0-DMG-003", "a last line without a newline counts as torn, whatever its CRC", "D16")
 def torn_line_is_skipped(context: Context, store: Store) -> None:
     a, b, c = three(context, store)
     for torn in (c[:-1], c[:-2], c[:9], c[:1]):
@@ -115,12 +116,12 @@ case.add("L0-DMG-007", "a tail of NULs is repaired", "D28", tail_case,
          lambda a, b, c: a + b + b"\0" * len(c), "ab")
 case.add("L0-DMG-008", "NULs after part of a line, and NULs longer than a block, are repaired",
          "D28", tail_case, lambda a, b, c: a + b + c[:20] + b"\0" * 10_000, "ab")
-case.add("L0-DMG-010", "NULs and then whole lines: the lines after them count", "D28, D16",
+case.add("L0-DMG-010", "whole lines that follow a line of NULs are still read", "D28, D16",
          tail_case, lambda a, b, c: a + b"\0" * 300 + b"\n" + b + c, "abc")
 # fmt: on
 
 
-@case("L0-DMG-005", "a torn line in a file of nothing else is repaired", "D11")
+@case("L0-DMG-005", "a file that holds only a torn line is repaired", "D11")
 def only_a_torn_line(context: Context, store: Store) -> None:
     a, _, _ = three(context, store)
     rewrite(context, a[:-1])
@@ -129,7 +130,7 @@ def only_a_torn_line(context: Context, store: Store) -> None:
     expect_dead(store, "n")
 
 
-@case("L0-DMG-009", "a NUL tail of 32 MB is no more than a torn line", "D28, F3")
+@case("L0-DMG-009", "a NUL tail of 32 MB is repaired like any torn line", "D28, F3")
 def huge_nul_tail(context: Context, store: Store) -> None:
     three(context, store)
     with data_file(context).open("ab") as file:
@@ -176,7 +177,7 @@ def damaged_is_not_found(context: Context, store: Store) -> None:
     expect_dead(store, "a")
 
 
-@case("L0-DMG-015", "what was skipped and repaired is counted in stats", "D33")
+@case("L0-DMG-015", "stats counts the lines that were skipped or repaired", "D33")
 def damage_is_counted(context: Context, store: Store) -> None:
     a, b, c = three(context, store)
     before = store.optional("stats")
@@ -186,15 +187,15 @@ def damage_is_counted(context: Context, store: Store) -> None:
     after = store.optional("stats")
     assert isinstance(before, Mapping) and isinstance(after, Mapping)
     grown = sorted(name for name, count in after.items() if count > before.get(name, 0))
-    expect(bool(grown), "a skipped line and a repaired tail show nowhere in stats")
+    expect(bool(grown), "stats counts neither the skipped line nor the repaired tail")
 
 
-@case("L0-DMG-016", "an orphan staging file is not read and not in the way", "D18")
-def orphan_staging(context: Context, store: Store) -> None:
+@case("L0-DMG-016", "a leftover temporary file is not read, and does no harm", "D18")
+def leftover_temporary_file(context: Context, store: Store) -> None:
     three(context, store)
     whole = data_file(context).read_bytes()
     store.close()
-    staging_file(context).write_bytes(whole + whole.replace(b'"a"', b'"z"') + b"torn")
+    temporary_file(context).write_bytes(whole + whole.replace(b'"a"', b'"z"') + b"torn")
     store = context.open()
     expect_dead(store, "abc")
     expect_equal("the count", store.remove_dead_tasks(["a"]), 1)
@@ -202,7 +203,7 @@ def orphan_staging(context: Context, store: Store) -> None:
     expect_dead(context.reopen(store), "bc")
 
 
-@case("L0-DMG-017", "an empty data file is a store without dead tasks", "D9")
+@case("L0-DMG-017", "an empty dead-letter file means that there are no dead tasks", "D9")
 def empty_data_file(context: Context, store: Store) -> None:
     three(context, store)
     store.close()
@@ -215,20 +216,20 @@ def empty_data_file(context: Context, store: Store) -> None:
 
 @case(
     "L0-DMG-018",
-    "a directory in place of the data file is a clear error, and stays where it is",
+    "a directory in place of the dead-letter file gives a clear error, and is not deleted",
     "F3",
 )
 def directory_for_data(context: Context) -> None:
     data_file(context).mkdir(parents=True)
     error = rejected(lambda: context.open().add_dead_task("job"))
-    expect(error is not None, "a dead task is acknowledged where no file can be")
+    expect(error is not None, "a dead task was acknowledged, although no file can hold it")
     assert error is not None
     typed = "OSError" in error.bases or error.definite is not None
     expect(typed, f"the error is a bare {error.type_name}: {error.text}")
     expect(data_file(context).is_dir(), "the directory is gone")
 
 
-@case("L0-DMG-019", "a directory in place of a tasks file stops nobody", "W14, F3")
+@case("L0-DMG-019", "a directory with the name of a WAL file is ignored", "W14, F3")
 def directory_for_wal(context: Context, store: Store) -> None:
     kept = store.add_task("kept", publish_at=YEAR_9999)
     store.close()
@@ -238,7 +239,7 @@ def directory_for_wal(context: Context, store: Store) -> None:
     expect_ids("pending tasks", store.pending_ids(), [kept, new])
 
 
-@case("L0-DMG-020", "a foreign tasks file of junk stops nobody", "W14, F3")
+@case("L0-DMG-020", "a WAL file that is full of junk is ignored", "W14, F3")
 def junk_wal(context: Context, store: Store) -> None:
     kept = store.add_task("kept", publish_at=YEAR_9999)
     store.close()
@@ -249,7 +250,7 @@ def junk_wal(context: Context, store: Store) -> None:
 
 
 def waiting_file(context: Context, count: int = 4) -> list[str]:
-    """A closed store whose tasks file has `count` tasks; their ids."""
+    """Leave a closed store with `count` tasks in its WAL file, and return their ids."""
     store = context.open()
     ids = [f"t{n}" for n in range(count)]
     for task_id in ids:
@@ -259,14 +260,14 @@ def waiting_file(context: Context, count: int = 4) -> list[str]:
 
 
 def expect_waiting(context: Context, store: Store, ids: list[str]) -> Store:
-    """These tasks wait, also after the store is opened again; the new store."""
+    """Check that these tasks are pending, also after reopening. Return the reopened store."""
     expect_ids("pending tasks", store.pending_ids(), ids)
     store = context.reopen(store)
     expect_ids("pending tasks after reopening", store.pending_ids(), ids)
     return store
 
 
-@case("L0-DMG-021", "damaged lines of a tasks file are skipped, the others replayed", "W7")
+@case("L0-DMG-021", "damaged lines of a WAL file are skipped, and the others are read", "W7")
 def damaged_wal(context: Context) -> None:
     ids = waiting_file(context)
     file = the_wal_file(context)
@@ -276,7 +277,7 @@ def damaged_wal(context: Context) -> None:
     expect_waiting(context, store, [ids[0], ids[2], ids[3]])
 
 
-@case("L0-DMG-022", "a torn tasks file takes new tasks without harm to either", "W6")
+@case("L0-DMG-022", "adding a task after a torn WAL line harms no other task", "W6")
 def torn_wal(context: Context) -> None:
     for keep in (1, -1):
         ids = waiting_file(context)
@@ -291,7 +292,7 @@ def torn_wal(context: Context) -> None:
         store.close()
 
 
-@case("L0-DMG-023", "a tasks file with a tail of NULs is replayed up to it", "W6, D28")
+@case("L0-DMG-023", "a WAL file with a tail of NULs is read up to that tail", "W6, D28")
 def nul_wal(context: Context) -> None:
     ids = waiting_file(context)
     with the_wal_file(context).open("ab") as file:
@@ -325,7 +326,9 @@ def undecodable_context(context: Context, store: Store) -> None:
     expect_order("dead tasks", store.dead_ids(), ["b", "c"])
 
 
-@case("L0-DMG-026", "a tasks file that is a dangling symlink or a pipe stops nobody", "F3, W14")
+@case(
+    "L0-DMG-026", "a dangling symlink or a pipe with the name of a WAL file is ignored", "F3, W14"
+)
 def strange_wals(context: Context) -> None:
     waiting_file(context, 1)
     (context.path / f"{PREFIX}0-20200101-77-00112233445566aa").symlink_to(context.root / "nowhere")

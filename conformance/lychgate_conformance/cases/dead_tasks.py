@@ -1,4 +1,4 @@
-"""Level 0: dead tasks, added, listed, found and removed."""
+"""These cases of level 0 add, list, find and remove dead tasks."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ case = CaseGroup("stores")
 
 
 def fill(store: Store, count: int) -> list[str]:
-    """`count` dead tasks in order; their ids."""
+    """Add `count` dead tasks, and return their ids in order."""
     ids = [f"task-{n:04d}" for n in range(count)]
     for n, task_id in enumerate(ids):
         store.add_dead_task(task_id, {"n": n}, attempts=n)
     return ids
 
 
-@case("L0-DEAD-001", "a dead task is listed with everything that was said of it", "D2, D30")
+@case("L0-DEAD-001", "a dead task is listed with all its fields", "D2, D30")
 def record_is_whole(store: Store) -> None:
     before = time.time()
     store.add_dead_task("job", {"order": 7}, ErrorText("no stock"), "shop.Ship", 21)
@@ -46,11 +46,13 @@ def record_is_whole(store: Store) -> None:
     expect(before - 1 <= dead.failed_at <= after + 1, f"failed_at is {dead.failed_at!r}, not now")
 
 
-@case("L0-DEAD-002", "a dead task is found by its id, the same as it is listed", "D2, D16")
+@case("L0-DEAD-002", "find_dead_task returns the same record as the list", "D2, D16")
 def found_is_listed(store: Store) -> None:
     fill(store, 5)
     for dead in store.list_dead_tasks():
-        expect(store.find_dead_task(dead.task_id) == dead, f"find returns another {dead.task_id}")
+        expect(
+            store.find_dead_task(dead.task_id) == dead, f"find and list differ on {dead.task_id}"
+        )
 
 
 @case("L0-DEAD-003", "an unknown id is not found, nor is one that only looks alike", "D2, D16")
@@ -58,16 +60,21 @@ def unknown_is_not_found(store: Store) -> None:
     expect(store.find_dead_task("job") is None, "something is found in an empty store")
     store.add_dead_task("job-1")
     for other in ("job", "job-", "job-11", "JOB-1", "ob-1"):
-        expect(store.find_dead_task(other) is None, f"{other} is found where job-1 is")
+        expect(store.find_dead_task(other) is None, f"{other} is found, but only job-1 was added")
 
 
-@case("L0-DEAD-004", "nothing is dead in a new store", "D2")
+@case("L0-DEAD-004", "a new store has no dead tasks", "D2")
 def nothing_is_dead(store: Store) -> None:
     expect_equal("dead tasks", store.dead_ids(), [])
     expect_equal("a page of dead tasks", store.list_dead_tasks(10, 5), [])
 
 
-@case("L0-DEAD-005", "dead tasks are listed in the order of their adding", "D16", "list_order=file")
+@case(
+    "L0-DEAD-005",
+    "dead tasks are listed in the order in which they were added",
+    "D16",
+    "list_order=file",
+)
 def listed_in_order(context: Context, store: Store) -> None:
     ids = [f"task-{n}" for n in range(30)]
     context.rng.shuffle(ids)
@@ -76,7 +83,7 @@ def listed_in_order(context: Context, store: Store) -> None:
     expect_order("dead tasks", store.dead_ids(), ids)
 
 
-@case("L0-DEAD-006", "pages of any size put together are the whole list", "D16")
+@case("L0-DEAD-006", "pages of any size add up to the whole list", "D16")
 def pages_are_the_whole(store: Store) -> None:
     fill(store, 23)
     whole = store.dead_ids()
@@ -89,7 +96,7 @@ def pages_are_the_whole(store: Store) -> None:
         expect_order(f"pages of {size}", paged, whole)
 
 
-@case("L0-DEAD-007", "limit and offset at their ends: none, beyond, from the middle on", "D16")
+@case("L0-DEAD-007", "limit and offset work at zero, at the end and beyond the end", "D16")
 def paging_at_the_ends(store: Store) -> None:
     fill(store, 6)
     whole = store.dead_ids()
@@ -102,7 +109,7 @@ def paging_at_the_ends(store: Store) -> None:
     expect_order("limit 100, offset 5", last, whole[5:])
 
 
-@case("L0-DEAD-008", "remove counts the distinct ids that it found", "D12")
+@case("L0-DEAD-008", "remove_dead_tasks counts the distinct ids that it found", "D12")
 def remove_counts(store: Store) -> None:
     ids = fill(store, 6)
     count = store.remove_dead_tasks([ids[0], "unknown", ids[3], ids[0]])
@@ -127,7 +134,7 @@ def remove_unknown(store: Store) -> None:
     expect_ids("dead tasks", store.dead_ids(), ids)
 
 
-@case("L0-DEAD-011", "what is not removed stays whole and in order", "D12, D17")
+@case("L0-DEAD-011", "dead tasks that are not removed stay whole and in order", "D12, D17")
 def survivors_are_untouched(context: Context, store: Store) -> None:
     ids = fill(store, 40)
     before = {it.task_id: it for it in store.list_dead_tasks()}
@@ -138,10 +145,10 @@ def survivors_are_untouched(context: Context, store: Store) -> None:
     left = [it for it in order if it not in gone]
     expect_order("dead tasks", [it.task_id for it in after], left)
     for dead in after:
-        expect(dead == before[dead.task_id], f"{dead.task_id} was changed by another's removal")
+        expect(dead == before[dead.task_id], f"{dead.task_id} changed when others were removed")
 
 
-@case("L0-DEAD-012", "remove takes every record of an id and counts it once", "D26, D12")
+@case("L0-DEAD-012", "removing an id removes all its records, and counts it once", "D26, D12")
 def remove_takes_all_records(store: Store) -> None:
     for n in range(3):
         store.add_dead_task("twice", {"n": n})
@@ -151,7 +158,7 @@ def remove_takes_all_records(store: Store) -> None:
     expect(store.find_dead_task("twice") is None, "a removed id is found")
 
 
-@case("L0-DEAD-013", "find returns the newest of several records of an id", "D26")
+@case("L0-DEAD-013", "find_dead_task returns the newest record of an id", "D26")
 def find_gives_the_newest(store: Store) -> None:
     for n in range(3):
         store.add_dead_task("twice", {"n": n}, attempts=n)
@@ -160,7 +167,7 @@ def find_gives_the_newest(store: Store) -> None:
     expect(found is not None and found.context == {"n": 2}, f"find returned {found!r}")
 
 
-@case("L0-DEAD-014", "list shows every record of an id, in order", "D26, D16", "duplicates=kept")
+@case("L0-DEAD-014", "every record of an id is listed, in order", "D26, D16", "duplicates=kept")
 def list_shows_duplicates(store: Store) -> None:
     for n in range(3):
         store.add_dead_task("twice", {"n": n})
@@ -169,7 +176,7 @@ def list_shows_duplicates(store: Store) -> None:
     )
 
 
-@case("L0-DEAD-015", "a dead task that was removed can die again", "U8, D12")
+@case("L0-DEAD-015", "a dead task that was removed can be added again", "U8, D12")
 def add_after_remove(store: Store) -> None:
     for n in range(3):
         store.add_dead_task("job", {"n": n})
@@ -181,7 +188,7 @@ def add_after_remove(store: Store) -> None:
 
 @case(
     "L0-DEAD-016",
-    "an exception of a class that nobody can import is kept by name and text",
+    "an exception whose class cannot be imported is kept by name and text",
     "D25, D30",
 )
 def foreign_exception(store: Store) -> None:
@@ -192,13 +199,13 @@ def foreign_exception(store: Store) -> None:
     expect_equal("error_message", dead.error_message, "card declined")
 
 
-@case("L0-DEAD-017", "an exception whose text cannot be made does not lose the task", "D25")
+@case("L0-DEAD-017", "an exception whose __str__ raises does not lose the task", "D25")
 def mute_exception(store: Store) -> None:
     store.add_dead_task("job", {"n": 1}, ErrorText("", "mute"))
     expect_equal("dead tasks", store.dead_ids(), ["job"])
 
 
-@case("L0-DEAD-018", "a huge error text is kept or cut, never the reason to fail", "D25")
+@case("L0-DEAD-018", "a huge error text is kept or cut, but never makes the call fail", "D25")
 def huge_error_text(store: Store) -> None:
     store.add_dead_task("before")
     store.add_dead_task("job", exception=ErrorText("disk on fire " * 1_000_000))
@@ -239,7 +246,9 @@ def any_context(context: Context, store: Store) -> None:
 
 
 @case(
-    "L0-DEAD-021", "a context that cannot be stored is rejected; the store stays usable", "D25, D10"
+    "L0-DEAD-021",
+    "a context that cannot be stored is rejected without harm to the store",
+    "D25, D10",
 )
 def unstorable_context(store: Store) -> None:
     store.add_dead_task("before")
@@ -252,7 +261,12 @@ def unstorable_context(store: Store) -> None:
     expect("before" in ids and "after" in ids, f"a neighbour of the rejected record is lost: {ids}")
 
 
-@case("L0-DEAD-022", "removing from one list touches nothing in the other", "D2, U3", "caller_ids")
+@case(
+    "L0-DEAD-022",
+    "removing a pending task keeps the dead task with its id, and vice versa",
+    "D2, U3",
+    "caller_ids",
+)
 def removals_are_apart(store: Store) -> None:
     store.add_task("w", task_id="both")
     store.add_dead_task("both")
@@ -273,18 +287,18 @@ def attempts_are_kept(store: Store) -> None:
         expect_equal("attempts", None if found is None else found.attempts, n)
 
 
-@case("L0-DEAD-024", "looking changes nothing", "D16")
+@case("L0-DEAD-024", "listing and finding dead tasks changes nothing", "D16")
 def looking_changes_nothing(store: Store) -> None:
     fill(store, 5)
     first = store.list_dead_tasks()
     store.find_dead_task("task-0002")
     store.list_dead_tasks(1, 1)
-    expect(store.list_dead_tasks() == first, "the list is another after looking at it")
+    expect(store.list_dead_tasks() == first, "reading the list has changed it")
 
 
 @case(
     "L0-DEAD-025",
-    "hundreds of dead tasks are listed, paged and removed alike",
+    "hundreds of dead tasks can be listed, paged and removed",
     "D8, D12",
     limit_s=120.0,
 )
@@ -298,7 +312,7 @@ def hundreds(store: Store) -> None:
     expect_ids("dead tasks", store.dead_ids(), ids[:50] + ids[350:])
 
 
-@case("L0-DEAD-026", "every record can go and the store goes on", "D12")
+@case("L0-DEAD-026", "the store still works after all dead tasks were removed", "D12")
 def remove_everything(store: Store) -> None:
     ids = fill(store, 7)
     expect_equal("the count", store.remove_dead_tasks(ids), 7)

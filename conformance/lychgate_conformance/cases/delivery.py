@@ -1,4 +1,4 @@
-"""Level 0 of the delivery profile: enqueue, claim and the three ends of a claim, in one process."""
+"""These cases of level 0 enqueue, claim, ack, retry and quarantine items of a delivery queue."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def empty(queue: OpenQueue) -> None:
     expect_equal("claim", queue.claim(), None)
 
 
-@case("L0-QPUT-003", "numbers rise and are not given again when items are done", "L7")
+@case("L0-QPUT-003", "item numbers rise, and are not reused after an ack", "L7")
 def numbers_rise(queue: OpenQueue) -> None:
     given: list[int] = []
     for n in range(12):
@@ -46,7 +46,7 @@ def numbers_rise(queue: OpenQueue) -> None:
     expect(given == sorted(set(given)) and given[0] > 0, f"the numbers given are {given}")
 
 
-@case("L0-QPUT-004", "items are numbered one by one", "L6", "dense_numbers")
+@case("L0-QPUT-004", "item numbers have no gaps", "L6", "dense_numbers")
 def numbers_are_dense(queue: OpenQueue) -> None:
     first = queue.put(b"first")
     claimed = queue.take()
@@ -54,15 +54,15 @@ def numbers_are_dense(queue: OpenQueue) -> None:
     expect_equal("the numbers", [queue.put(b"x") for _ in range(3)], [first + n for n in (1, 2, 3)])
 
 
-@case("L0-QPUT-005", "its files are in its directory and nowhere else", "L10", "uses_path")
+@case("L0-QPUT-005", "the queue keeps all its files in its directory", "L10", "uses_path")
 def files(context: Context, queue: OpenQueue) -> None:
     queue.put(b"x")
     there = sorted(it.name for it in context.root.iterdir())
-    expect_equal("what is next to it", there, [context.path.name])
-    expect(any(context.path.iterdir()), "its directory is empty, and it holds an item")
+    expect_equal("the entries next to its directory", there, [context.path.name])
+    expect(any(context.path.iterdir()), "its directory is empty, although it holds an item")
 
 
-@case("L0-QPUT-006", "the same payload twice is two items", "L1")
+@case("L0-QPUT-006", "enqueuing the same payload twice makes two items", "L1")
 def twice(queue: OpenQueue) -> None:
     first, second = queue.put(b"same"), queue.put(b"same")
     expect(first != second, f"both have the number {first}")
@@ -71,20 +71,20 @@ def twice(queue: OpenQueue) -> None:
     expect_equal("the item that is left", only(queue).payload, b"same")
 
 
-@case("L0-QPUT-007", "two queues in two directories know nothing of each other", "L1, L3")
+@case("L0-QPUT-007", "queues in two directories are independent", "L1, L3")
 def two_queues(context: Context) -> None:
     one, other = (context.open_queue(context.root / name) for name in ("one", "other"))
     one.put(b"one")
-    expect_equal("the other's items", other.items(), [])
+    expect_equal("the items of the second queue", other.items(), [])
     other.put(b"other")
-    expect_equal("the one's claim", one.take().payload, b"one")
-    expect_equal("the other's claim", other.take().payload, b"other")
+    expect_equal("the claim from the first queue", one.take().payload, b"one")
+    expect_equal("the claim from the second queue", other.take().payload, b"other")
 
 
 # --- claiming ---------------------------------------------------------------------------------
 
 
-@case("L0-QCLAIM-001", "an item is claimed once while its lease lasts", "L1, L5")
+@case("L0-QCLAIM-001", "an item cannot be claimed again while its lease lasts", "L1, L5")
 def leased(queue: OpenQueue) -> None:
     queue.put(b"x")
     queue.take(queue.short_ms)
@@ -100,7 +100,7 @@ def in_order(queue: OpenQueue) -> None:
     expect_equal("the order", [queue.take().seq for _ in seqs], seqs)
 
 
-@case("L0-QCLAIM-003", "an item whose lease has run out is claimed again", "L5")
+@case("L0-QCLAIM-003", "an item whose lease has expired can be claimed again", "L5")
 def runs_out(queue: OpenQueue) -> None:
     seq = queue.put(b"x")
     queue.take(queue.short_ms)
@@ -122,7 +122,7 @@ def receipts_differ(queue: OpenQueue) -> None:
 
 @case(
     "L0-QCLAIM-005",
-    "an item that was given back comes before later ones",
+    "a retried item is claimed before later items",
     "L1",
     "claim_order=number",
 )
@@ -155,7 +155,7 @@ def delayed(queue: OpenQueue) -> None:
     expect_equal("the item claimed", queue.take().seq, seq)
 
 
-@case("L0-QCLAIM-008", "claims are counted, item by item", "L5, L7", "attempts=claims")
+@case("L0-QCLAIM-008", "attempts counts the claims of an item", "L5, L7", "attempts=claims")
 def counted(queue: OpenQueue) -> None:
     queue.put(b"x")
     expect_equal("attempts before", only(queue).attempts, 0)
@@ -165,7 +165,7 @@ def counted(queue: OpenQueue) -> None:
         claimed = again(queue, claimed)
 
 
-@case("L0-QCLAIM-011", "retries are counted, item by item", "L5, L7", "attempts=retries")
+@case("L0-QCLAIM-011", "attempts counts the retries of an item", "L5, L7", "attempts=retries")
 def retries_counted(queue: OpenQueue) -> None:
     claimed = put_and_take(queue)
     for count in (0, 1, 2):
@@ -173,7 +173,7 @@ def retries_counted(queue: OpenQueue) -> None:
         claimed = again(queue, claimed)
 
 
-@case("L0-QCLAIM-009", "looking at the items changes nothing", "L1")
+@case("L0-QCLAIM-009", "listing the items changes nothing", "L1")
 def looking(queue: OpenQueue) -> None:
     put_some(queue, 3)
     queue.take()
@@ -186,7 +186,7 @@ def looking(queue: OpenQueue) -> None:
     )
 
 
-@case("L0-QCLAIM-010", "nothing is claimed of what is leased, delayed or set aside", "L1, L8")
+@case("L0-QCLAIM-010", "a leased, delayed or quarantined item cannot be claimed", "L1, L8")
 def nothing_left(queue: OpenQueue) -> None:
     put_some(queue, 3)
     queue.take()
@@ -213,7 +213,7 @@ def acked(queue: OpenQueue) -> None:
     expect_equal("what is claimed after it", queue.claim(), None)
 
 
-@case("L0-QEND-002", "acking twice is answered with ALREADY_DONE", "L1, L15")
+@case("L0-QEND-002", "a second ack returns ALREADY_DONE", "L1, L15")
 def acked_twice(queue: OpenQueue) -> None:
     claimed = put_and_take(queue)
     expect_equal("ack", queue.ack(claimed.seq, claimed.receipt), "OK")
@@ -223,7 +223,7 @@ def acked_twice(queue: OpenQueue) -> None:
     expect_equal("items", queue.items(), [])
 
 
-@case("L0-QEND-003", "an item that is given back keeps its payload", "L1, L7")
+@case("L0-QEND-003", "a retried item keeps its payload", "L1, L7")
 def given_back(queue: OpenQueue) -> None:
     claimed = put_and_take(queue, ANY_BYTES)
     expect_equal("retry", queue.retry(claimed.seq, claimed.receipt), "OK")
@@ -231,7 +231,7 @@ def given_back(queue: OpenQueue) -> None:
     expect_equal("the payload", queue.take().payload, ANY_BYTES)
 
 
-@case("L0-QEND-004", "an item set aside keeps its payload and the reason", "L1, L8")
+@case("L0-QEND-004", "a quarantined item keeps its payload and the reason", "L1, L8")
 def set_aside(context: Context, queue: OpenQueue) -> None:
     seq = queue.put(ANY_BYTES)
     claimed = queue.take(queue.short_ms)
@@ -244,7 +244,7 @@ def set_aside(context: Context, queue: OpenQueue) -> None:
     expect_equal("claim", queue.claim(), None)
 
 
-@case("L0-QEND-005", "a second quarantine is answered so, and the first reason stays", "L8")
+@case("L0-QEND-005", "a second quarantine returns ALREADY_DONE, and keeps the first reason", "L8")
 def first_reason(queue: OpenQueue) -> None:
     claimed = put_and_take(queue)
     queue.quarantine(claimed.seq, "first", claimed.receipt)
@@ -253,7 +253,7 @@ def first_reason(queue: OpenQueue) -> None:
     expect_equal("the reason", only(queue).reason, "first")
 
 
-@case("L0-QEND-006", "what is set aside cannot be acked or given back", "L8")
+@case("L0-QEND-006", "a quarantined item cannot be acked or retried", "L8")
 def quarantine_is_no_ack(queue: OpenQueue) -> None:
     claimed = put_and_take(queue)
     queue.quarantine(claimed.seq, "no", claimed.receipt)
@@ -264,7 +264,7 @@ def quarantine_is_no_ack(queue: OpenQueue) -> None:
 
 @case(
     "L0-QEND-007",
-    "a late consumer with an old receipt changes nothing and is told",
+    "a call with an old receipt returns CLAIM_LOST, and changes nothing",
     "L5",
     "receipts",
 )
@@ -280,7 +280,9 @@ def late_consumer(queue: OpenQueue) -> None:
     expect_equal("the ack of the new claim", queue.ack(new.seq, new.receipt), "OK")
 
 
-@case("L0-QEND-008", "the first consumer may finish after its lease has run out", "L5")
+@case(
+    "L0-QEND-008", "a consumer may finish after its lease, if no other has claimed the item", "L5"
+)
 def late_and_alone(queue: OpenQueue) -> None:
     for n, end in enumerate(("ack", "retry", "quarantine")):
         claimed = put_and_take(queue, b"%d" % n, lease_ms=queue.short_ms)
@@ -293,7 +295,7 @@ def late_and_alone(queue: OpenQueue) -> None:
         expect_equal(end, said, "OK")
 
 
-@case("L0-QEND-009", "what nobody has claimed cannot be ended", "L1, L15")
+@case("L0-QEND-009", "an unclaimed item cannot be acked, retried or quarantined", "L1, L15")
 def not_claimed(queue: OpenQueue) -> None:
     seq = queue.put(b"x")
     said = {queue.ack(seq), queue.retry(seq), queue.quarantine(seq, "no")}
@@ -301,7 +303,7 @@ def not_claimed(queue: OpenQueue) -> None:
     expect_equal("its state", only(queue).state, "available")
 
 
-@case("L0-QEND-010", "a number that was never given is not found", "L15")
+@case("L0-QEND-010", "an unknown item number returns NOT_FOUND", "L15")
 def not_found(queue: OpenQueue) -> None:
     seq = queue.put(b"x")
     said = {queue.ack(seq + 7), queue.retry(seq + 7), queue.quarantine(seq + 7, "no")}
@@ -317,7 +319,7 @@ def any_reason(queue: OpenQueue) -> None:
     expect_equal("the reasons", [it.reason for it in queue.items()], reasons)
 
 
-@case("L0-QEND-012", "an end without a receipt ends what is claimed", "L5")
+@case("L0-QEND-012", "ack, retry and quarantine also work without a receipt", "L5")
 def no_receipt(queue: OpenQueue) -> None:
     seqs = put_some(queue, 3)
     for _ in seqs:
@@ -331,7 +333,7 @@ def no_receipt(queue: OpenQueue) -> None:
 # --- many calls -------------------------------------------------------------------------------
 
 
-@case("L0-QSEQ-001", "random calls on a queue give what the contract says", "L1, L5, L7, L8")
+@case("L0-QSEQ-001", "random calls on a queue return the specified results", "L1, L5, L7, L8")
 def random_calls(context: Context, queue: OpenQueue) -> None:
     consumer = Consumer(context)
     for _ in range(250):
@@ -342,7 +344,11 @@ def random_calls(context: Context, queue: OpenQueue) -> None:
     consumer.judge()
 
 
-@case("L0-QSEQ-002", "random calls on a queue that is closed and opened", "L4, L5, L7, L8")
+@case(
+    "L0-QSEQ-002",
+    "random calls on a queue return the specified results across reopenings",
+    "L4, L5, L7, L8",
+)
 def random_reopenings(context: Context, queue: OpenQueue) -> None:
     consumer = Consumer(context)
     for _ in range(10):

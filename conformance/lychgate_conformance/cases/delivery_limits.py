@@ -1,4 +1,4 @@
-"""Level 0 of the delivery profile: limits, room that is reserved, room that comes back."""
+"""These cases of level 0 test the limits of a delivery queue, and how it reclaims space."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ SMALL: dict[str, Any] = {
     "segment_bytes": 1_500,
     "segments_max": 3,
 }
-"""Limits under which a few dozen calls are a lot."""
+"""With these limits, a few dozen calls fill the queue."""
 REASON_BYTES_MAX = 4096
 
 
-@case("L0-QROOM-001", "over the limit of items an enqueue is rejected", "L6", "limits")
+@case("L0-QROOM-001", "enqueue returns FULL at the limit of items", "L6", "limits")
 def too_many(context: Context) -> None:
     queue = context.open_queue(items_max=3)
     seqs = put_some(queue, 3)
@@ -55,7 +55,7 @@ def too_large(context: Context) -> None:
         expect_equal("the next number: a rejection uses none", second, first + 1)
 
 
-@case("L0-QROOM-003", "a reason over its budget is cut, not rejected", "L8", "limits")
+@case("L0-QROOM-003", "a reason that is too long is cut, and not rejected", "L8", "limits")
 def long_reason(context: Context) -> None:
     queue = context.open_queue(payload_bytes_max=100)
     for text in ("r" * 500, "é" * 99):
@@ -73,7 +73,7 @@ def long_reason(context: Context) -> None:
 
 @case(
     "L0-QROOM-004",
-    "what is acked does not stay in its files for ever",
+    "acked items do not stay in the files for ever",
     "L7",
     "reclaims_space, uses_path",
 )
@@ -88,12 +88,12 @@ def acked_is_reclaimed(context: Context) -> None:
         expect_equal("ack", queue.ack(claimed.seq, claimed.receipt), "OK")
     expect_equal("what is left", only(queue).seq, kept)
     size = bytes_below(context.path)
-    expect(size < 40_000, f"one item is left, and {size} bytes of its files")
+    expect(size < 40_000, f"one item is left, but the files have {size} bytes")
 
 
 @case(
     "L0-QROOM-005",
-    "the history of retries does not stay in its files for ever",
+    "the history of retries does not stay in the files for ever",
     "L7",
     "reclaims_space, uses_path",
 )
@@ -108,21 +108,21 @@ def retries_are_reclaimed(context: Context) -> None:
         "attempts", queue.items()[0].attempts, 250 + (context.capabilities.attempts == "claims")
     )
     size = bytes_below(context.path)
-    expect(size < 40_000, f"two items are there, and {size} bytes of its files")
+    expect(size < 40_000, f"two items are left, but the files have {size} bytes")
 
 
 def fill(queue: OpenQueue, size: int) -> list[int]:
-    """Enqueue until it is full."""
+    """Enqueue items until the queue is full, and return their numbers."""
     seqs: list[int] = []
     while isinstance(seq := queue.enqueue(bytes(size)), int) and len(seqs) < 1000:
         seqs.append(seq)
-    expect_equal("what ended the filling", seq, "FULL")
+    expect_equal("the result of the last enqueue", seq, "FULL")
     return seqs
 
 
 @case(
     "L0-QROOM-006",
-    "every item that was accepted can reach its end, in a full queue too",
+    "even a full queue can claim, retry and quarantine every item",
     "L9",
     "limits",
 )
@@ -141,7 +141,7 @@ def ends_have_room(context: Context) -> None:
         queue.close()
 
 
-@case("L0-QROOM-007", "its log files keep within their bound", "L12", "disk_bound, uses_path")
+@case("L0-QROOM-007", "the log files stay within their size limit", "L12", "disk_bound, uses_path")
 def disk_bound(context: Context) -> None:
     queue = context.open_queue(**SMALL)
     bound = bytes_max(SMALL)
@@ -160,7 +160,9 @@ def disk_bound(context: Context) -> None:
         expect(size <= bound, f"{size} bytes of log and manifests; the bound is {bound}")
 
 
-@case("L0-QROOM-008", "a full queue keeps what it holds, and goes on", "L6, L9", "limits")
+@case(
+    "L0-QROOM-008", "a full queue keeps its items, and works again after acks", "L6, L9", "limits"
+)
 def goes_on(context: Context) -> None:
     queue = context.open_queue(**SMALL)
     seqs = fill(queue, 100)
@@ -174,7 +176,9 @@ def goes_on(context: Context) -> None:
     expect(queue.put(bytes(100)) > max(seqs), "a number is given a second time")
 
 
-@case("L0-QROOM-009", "limits that are too small for what is there are rejected", "L12", "limits")
+@case(
+    "L0-QROOM-009", "limits that are too small for the stored items are rejected", "L12", "limits"
+)
 def smaller_limits(context: Context) -> None:
     queue = context.open_queue(**SMALL)
     seqs = fill(queue, 100)

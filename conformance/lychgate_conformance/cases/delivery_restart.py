@@ -1,4 +1,4 @@
-"""Level 1 of the delivery profile: restarts, kills, and the lock on the directory."""
+"""These cases of level 1 restart and kill a delivery queue, and test the lock on its directory."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ kill_case = CaseGroup("survives_process_kill", profile="delivery")
 
 
 def of_every_kind(queue: OpenQueue) -> None:
-    """Items that wait, are leased, delayed, set aside and acked."""
+    """Leave items that are available, leased, delayed, quarantined and acked."""
     for n in range(6):
         queue.put(b"%d" % n * (n + 1))
     claims = [queue.take() for _ in range(5)]
@@ -35,9 +35,7 @@ def of_every_kind(queue: OpenQueue) -> None:
     queue.retry(claims[3].seq, claims[3].receipt)
 
 
-@restart_case(
-    "L1-QOPEN-001", "items of every kind outlive closing and another process", "L4, L5, L7"
-)
+@restart_case("L1-QOPEN-001", "items in every state survive closing and a restart", "L4, L5, L7")
 def outlives_closing(context: Context) -> None:
     first = context.worker()
     queue = first.open_queue()
@@ -52,13 +50,13 @@ def outlives_closing(context: Context) -> None:
     expect_equal("items after a second restart are the same", third.items() == before, True)
 
 
-@restart_case("L1-QOPEN-002", "items of every kind outlive an exit without closing", "L4, L5, L7")
+@restart_case("L1-QOPEN-002", "items in every state survive an exit without closing", "L4, L5, L7")
 def outlives_an_exit(context: Context) -> None:
     outlive(context, ProcessWorker.exit, "an exit")
 
 
 def outlive(context: Context, ends: Callable[[ProcessWorker], object], how: str) -> None:
-    """Whichever way a worker ends, the next one finds its items as they were."""
+    """End a worker with `ends`, and check that the next worker finds the items unchanged."""
     worker = context.worker()
     queue = worker.open_queue()
     of_every_kind(queue)
@@ -68,7 +66,7 @@ def outlive(context: Context, ends: Callable[[ProcessWorker], object], how: str)
     expect_equal(f"items after {how} are those before", again.items() == before, True)
 
 
-@restart_case("L1-QOPEN-003", "numbers are not given again after a restart of an empty queue", "L7")
+@restart_case("L1-QOPEN-003", "item numbers are not reused after an empty queue restarts", "L7")
 def numbers_after_a_restart(context: Context) -> None:
     given: list[int] = []
     for _ in range(4):
@@ -100,7 +98,7 @@ def finished_later(context: Context, worker: ProcessWorker) -> None:
 
 
 @restart_case(
-    "L1-QOPEN-005", "a lease that ran out meanwhile leaves the first consumer its claim", "L5, L11"
+    "L1-QOPEN-005", "a consumer can still ack if its lease expired during a restart", "L5, L11"
 )
 def ran_out_meanwhile(context: Context, worker: ProcessWorker) -> None:
     queue = worker.open_queue()
@@ -112,7 +110,7 @@ def ran_out_meanwhile(context: Context, worker: ProcessWorker) -> None:
     expect_equal("ack", again.ack(claimed.seq, claimed.receipt), "OK")
 
 
-@restart_case("L1-QOPEN-006", "a lease lasts through a restart, and ends when it was to", "L5, L7")
+@restart_case("L1-QOPEN-006", "a lease survives a restart, and expires on time", "L5, L7")
 def lease_lasts(context: Context, worker: ProcessWorker) -> None:
     queue = worker.open_queue()
     seq = queue.put(b"x")
@@ -127,7 +125,7 @@ def lease_lasts(context: Context, worker: ProcessWorker) -> None:
     expect_equal("attempts", only(again).attempts, 2 * (context.capabilities.attempts == "claims"))
 
 
-@restart_case("L1-QOPEN-007", "an old receipt stays old through a restart", "L5", "receipts")
+@restart_case("L1-QOPEN-007", "an old receipt is still rejected after a restart", "L5", "receipts")
 def old_receipt(context: Context, worker: ProcessWorker) -> None:
     queue = worker.open_queue()
     late = put_and_take(queue)
@@ -135,12 +133,14 @@ def old_receipt(context: Context, worker: ProcessWorker) -> None:
     new = queue.take()
     worker.exit()
     again = context.worker().open_queue()
-    expect_equal("an ack by the late one", again.ack(late.seq, late.receipt), "CLAIM_LOST")
-    expect_equal("an ack by the new one", again.ack(new.seq, new.receipt), "OK")
+    expect_equal("an ack with the old receipt", again.ack(late.seq, late.receipt), "CLAIM_LOST")
+    expect_equal("an ack with the new receipt", again.ack(new.seq, new.receipt), "OK")
 
 
 @restart_case(
-    "L1-QOPEN-008", "random calls on a queue in one process after the other", "L4, L5, L7, L8"
+    "L1-QOPEN-008",
+    "random calls on a queue return the specified results across restarts",
+    "L4, L5, L7, L8",
 )
 def many_processes(context: Context) -> None:
     consumer = Consumer(context)
@@ -153,7 +153,7 @@ def many_processes(context: Context) -> None:
     consumer.judge()
 
 
-@case("L1-QOPEN-009", "recovery in place changes nothing and expires no claim", "L11")
+@case("L1-QOPEN-009", "recover changes no item, and keeps every claim", "L11")
 def recover_in_place(queue: OpenQueue) -> None:
     if not queue.offers("recover"):
         raise NotSupported("the queue has no recover()")
@@ -169,7 +169,7 @@ def recover_in_place(queue: OpenQueue) -> None:
 
 
 def locked_out(worker: ProcessWorker | Context) -> None:
-    """An opening that has to be rejected, and in the right words."""
+    """Check that opening the queue fails with the definite error `locked`."""
     if (error := rejected(worker.open_queue)) is None:
         raise Failed("a second instance was let into the directory")
     expect_equal("the error of a second opening", error.code, "locked")
@@ -194,7 +194,7 @@ def second_opening(context: Context, queue: OpenQueue) -> None:
 
 @restart_case(
     "L1-QLOCK-003",
-    "the lock goes with a close, an exit and a kill",
+    "a close, an exit and a kill each release the lock",
     "L3",
     "exclusive, survives_process_kill",
 )
@@ -208,7 +208,9 @@ def lock_goes(context: Context) -> None:
     expect_equal("the items", [it.payload for it in last.items()], [b"0", b"1", b"2"])
 
 
-@case("L1-QLOCK-004", "of several that open at once one gets in", "L3", "exclusive")
+@case(
+    "L1-QLOCK-004", "if several processes open the queue at once, one succeeds", "L3", "exclusive"
+)
 def at_once(context: Context) -> None:
     for attempt in range(3):
         workers = context.workers(3)
@@ -219,8 +221,8 @@ def at_once(context: Context) -> None:
             worker.begin_queue(path)
         errors = [rejected(worker.end_open) for worker in workers]
         for error in filter(None, errors):
-            expect_equal("the error of those that did not", error.code, "locked")
-        expect_equal("how many got in", errors.count(None), 1)
+            expect_equal("the error of a process that was locked out", error.code, "locked")
+        expect_equal("processes that opened the queue", errors.count(None), 1)
 
 
 @case("L1-QLOCK-005", "a locked-out process changes nothing", "L3", "exclusive, uses_path")
@@ -229,8 +231,8 @@ def locked_out_changes_nothing(context: Context) -> None:
     of_every_kind(queue)
     before = _contents(context), standing(queue)
     locked_out(context.worker())
-    expect(_contents(context) == before[0], "its files were changed by one that was locked out")
-    expect(standing(queue) == before[1], "its items were changed by one that was locked out")
+    expect(_contents(context) == before[0], "its files were changed by a locked-out process")
+    expect(standing(queue) == before[1], "its items were changed by a locked-out process")
 
 
 def _contents(context: Context) -> dict[str, bytes]:
@@ -240,7 +242,7 @@ def _contents(context: Context) -> dict[str, bytes]:
 # --- kills ------------------------------------------------------------------------------------
 
 
-@kill_case("L1-QKILL-001", "acknowledged items outlive a kill", "L2, L4")
+@kill_case("L1-QKILL-001", "acknowledged items survive a kill", "L2, L4")
 def items_outlive(context: Context, worker: ProcessWorker) -> None:
     queue = worker.open_queue()
     seqs = put_some(queue, 20)
@@ -250,12 +252,18 @@ def items_outlive(context: Context, worker: ProcessWorker) -> None:
     expect(again.put(b"next") > max(seqs), "a number is given a second time")
 
 
-@kill_case("L1-QKILL-002", "acknowledged claims and their ends outlive a kill", "L2, L5")
+@kill_case(
+    "L1-QKILL-002", "acknowledged claims, acks, retries and quarantines survive a kill", "L2, L5"
+)
 def ends_outlive(context: Context) -> None:
     outlive(context, ProcessWorker.kill, "a kill")
 
 
-@kill_case("L1-QKILL-003", "killed while enqueuing: all acknowledged, at most one more", "L2, L4")
+@kill_case(
+    "L1-QKILL-003",
+    "a kill during enqueue keeps all acknowledged items, and at most one more",
+    "L2, L4",
+)
 def killed_while_enqueuing(context: Context) -> None:
     for attempt in range(3):
         path = context.root / str(attempt)
@@ -266,11 +274,13 @@ def killed_while_enqueuing(context: Context) -> None:
         acked = len(kill_within(worker, calls, context.rng.randrange(1, 50)))
         shown = [it.payload for it in context.worker().open_queue(path).items()]
         good = payloads[:acked], payloads[: acked + 1]
-        expect(shown in good, f"{len(shown)} items after {acked} were acknowledged, or others")
+        expect(shown in good, f"the {len(shown)} items do not match the {acked} acknowledged ones")
 
 
 @kill_case(
-    "L1-QKILL-004", "random calls on a queue that is killed again and again", "L2, L4, L5, L7, L8"
+    "L1-QKILL-004",
+    "random calls on a queue return the specified results across kills",
+    "L2, L4, L5, L7, L8",
 )
 def killed_again_and_again(context: Context) -> None:
     consumer = Consumer(context)
@@ -287,9 +297,7 @@ def killed_again_and_again(context: Context) -> None:
     consumer.judge()
 
 
-@kill_case(
-    "L1-QKILL-005", "killed while opening a queue, again and again: nothing is lost", "L4, L10"
-)
+@kill_case("L1-QKILL-005", "repeated kills while the queue opens lose nothing", "L4, L10")
 def killed_while_opening(context: Context, worker: ProcessWorker) -> None:
     queue = worker.open_queue()
     of_every_kind(queue)
@@ -302,4 +310,4 @@ def killed_while_opening(context: Context, worker: ProcessWorker) -> None:
         opener.open_queue(context.root / f"elsewhere-{attempt}")
         kill_opening(context, opener, attempt % 2 == 0, opener.begin_queue)
     again = context.worker().open_queue()
-    expect_equal("items after it are those before", again.items() == before, True)
+    expect_equal("items after the kills are those before", again.items() == before, True)

@@ -1,4 +1,4 @@
-"""Level 0: names, prefixes, modes and links of files, and files of other programs."""
+"""These cases of level 0 test the names, modes and links of files, and files of other programs."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ reopen_case = CaseGroup("stores, uses_path, survives_restart")
 
 
 def work(store: Store, mark: str) -> str:
-    """A bit of everything; one waiting and one dead task are left. The id of the waiting one."""
+    """Call most methods, and leave one pending and one dead task. Return the pending id."""
     kept = store.add_task({"mark": mark}, publish_at=YEAR_9999)
     store.remove_task(store.add_task("done"))
     store.add_dead_task(f"dead-{mark}", {"mark": mark})
@@ -38,7 +38,7 @@ def work(store: Store, mark: str) -> str:
 
 
 def expect_work(store: Store, mark: str, kept: str) -> None:
-    """What `work` left, and nothing else, is there."""
+    """Check that the store holds exactly what `work` left."""
     waiting = store.pending_tasks()
     expect_ids(f"pending tasks of {mark!a}", [it.task_id for it in waiting], [kept])
     expect_equal("the payload", waiting[0].task, {"mark": mark})
@@ -46,7 +46,7 @@ def expect_work(store: Store, mark: str, kept: str) -> None:
 
 
 def snapshot(root: Path) -> dict[str, tuple[bytes, int]]:
-    """Content and modification time of every file below `root`."""
+    """Return the content and modification time of every file below `root`."""
     files = [it for it in root.rglob("*") if it.is_file()]
     return {str(it.relative_to(root)): (it.read_bytes(), it.stat().st_mtime_ns) for it in files}
 
@@ -66,7 +66,7 @@ def files_are_named(context: Context) -> None:
     expect_equal("names without the prefix", foreign, [])
 
 
-@case("L0-FILE-002", "files of others in the directory are not touched", "D6, D7")
+@case("L0-FILE-002", "files of other programs in the directory are not touched", "D6, D7")
 def foreign_files_are_untouched(context: Context) -> None:
     leaves_alone(
         context,
@@ -104,7 +104,7 @@ def leaves_alone(context: Context, *names: str) -> None:
         expect(after[name][1] == changed, f"{name} was touched")
 
 
-@case("L0-FILE-003", "files are for their owner only, whatever the umask", "D27")
+@case("L0-FILE-003", "only the owner can access the files, whatever the umask", "D27")
 def modes_are_private(context: Context) -> None:
     before = context.umask(0)
     try:
@@ -116,18 +116,18 @@ def modes_are_private(context: Context) -> None:
         expect(mode & 0o177 == 0, f"{path.name} has mode {mode:04o}, expected 0600")
 
 
-@layout_case("L0-FILE-004", "a removal keeps the mode that somebody gave the data file", "D27")
+@layout_case("L0-FILE-004", "compaction keeps the mode of the dead-letter file", "D27")
 def compaction_keeps_the_mode(context: Context, store: Store) -> None:
     store.add_dead_task("gone")
     store.add_dead_task("kept")
     data_file(context).chmod(0o640)
     expect_equal("the count", store.remove_dead_tasks(["gone"]), 1)
     mode = stat.S_IMODE(data_file(context).stat().st_mode)
-    expect(mode == 0o640, f"the data file has mode {mode:04o}, before the removal it had 0640")
+    expect(mode == 0o640, f"compaction changed the mode of the file from 0640 to {mode:04o}")
 
 
 def apart(context: Context, prefixes: list[str]) -> None:
-    """Stores of several prefixes in one directory, opened twice, keep to themselves."""
+    """Check that stores with these prefixes share one directory without seeing each other."""
     kept = {}
     for prefix in prefixes:
         store = context.open(prefix=prefix)
@@ -141,11 +141,11 @@ def apart(context: Context, prefixes: list[str]) -> None:
 
 
 # fmt: off
-reopen_case.add("L0-FILE-005", "two prefixes, one the beginning of the other, keep apart", "D7",
+reopen_case.add("L0-FILE-005", "stores stay apart if one prefix begins with the other", "D7",
                 apart, ["a-", "a-0-", "a-0-20200101-", "a", "0-", "00-"])
-reopen_case.add("L0-FILE-006", "prefixes with glob characters and spaces keep apart", "D7", apart,
+reopen_case.add("L0-FILE-006", "prefixes may contain glob characters and spaces", "D7", apart,
                 ["*-", "?-", "[ab]-", "a-", "b-", "a b-", ".*", "{x,y}-", "$HOME-", "~"])
-reopen_case.add("L0-FILE-007", "prefixes of other scripts keep apart", "D7", apart,
+reopen_case.add("L0-FILE-007", "prefixes may contain letters beyond ASCII", "D7", apart,
                 ["aufträge-", "auftra\u0308ge-", "任務-", "\U0001f980-"])
 # fmt: on
 
@@ -161,7 +161,7 @@ def bad_prefixes_are_refused(context: Context) -> None:
     expect_equal("files after the rejections", left, [])
 
 
-@reopen_case("L0-FILE-009", "missing directories on the way are made", "D22, D9")
+@reopen_case("L0-FILE-009", "missing parent directories are created", "D22, D9")
 def directories_are_made(context: Context) -> None:
     path = context.path / "a" / "b c" / "d"
     store = context.open(path)
@@ -196,7 +196,9 @@ def relative_path(context: Context) -> None:
     expect_work(context.open(first / "storage"), "m", kept)
 
 
-@layout_case("L0-FILE-012", "a data file that is a symlink stays one and is followed", "D27")
+@layout_case(
+    "L0-FILE-012", "a dead-letter file that is a symlink is followed, and stays a symlink", "D27"
+)
 def linked_data_file(context: Context) -> None:
     elsewhere = context.root / "elsewhere"
     elsewhere.mkdir()
@@ -215,7 +217,9 @@ def linked_data_file(context: Context) -> None:
     expect_equal("dead tasks after reopening", context.reopen(store).dead_ids(), ["kept"])
 
 
-@layout_case("L0-FILE-013", "the dead-task files have the names of the format", "D6")
+@layout_case(
+    "L0-FILE-013", "the dead-letter file and its lock file have the documented names", "D6"
+)
 def dead_names(context: Context, store: Store) -> None:
     store.add_dead_task("job")
     expect(data_file(context).is_file(), f"there is no {data_file(context).name}")
@@ -235,7 +239,7 @@ def dead_lines(context: Context, store: Store) -> None:
         expect(whole, f"a line is not CRC, colon, body, newline: {line[:60]!r}")
 
 
-@layout_case("L0-FILE-015", "a waiting task is one line of the format", "W1, W8")
+@layout_case("L0-FILE-015", "a pending task is one line in the documented format", "W1, W8")
 def wal_lines(context: Context) -> None:
     store = context.open(fsync_frequency=BATCH_S)
     store.add_task({"k": "two\nlines"}, task_id="a:b%c\n")
@@ -249,8 +253,8 @@ def wal_lines(context: Context) -> None:
         expect(body is not None and body.startswith(start), f"got {body!r}, expected {start!r}…")
 
 
-@layout_case("L0-FILE-016", "no file is left behind by a removal", "D12, D18")
-def no_staging_left(context: Context, store: Store) -> None:
+@layout_case("L0-FILE-016", "removing dead tasks leaves no temporary file", "D12, D18")
+def no_temporary_file_left(context: Context, store: Store) -> None:
     for n in range(4):
         store.add_dead_task(f"job-{n}")
     store.remove_dead_tasks(["job-1"])
@@ -259,11 +263,13 @@ def no_staging_left(context: Context, store: Store) -> None:
     expect_equal("files", names, sorted([data_file(context).name, lock_file(context).name]))
 
 
-@layout_case("L0-FILE-017", "a finished store does not keep growing", "W5, W11", "survives_restart")
+@layout_case(
+    "L0-FILE-017", "WAL files without pending tasks do not pile up", "W5, W11", "survives_restart"
+)
 def files_do_not_pile_up(context: Context) -> None:
     for n in range(8):
         store = context.open()
         store.remove_task(store.add_task(n))
         store.close()
     names = [it.name for it in context.path.iterdir() if is_wal(it.name)]
-    expect(len(names) <= 1, f"{len(names)} tasks files are left of 8 runs with nothing to keep")
+    expect(len(names) <= 1, f"{len(names)} WAL files are left after 8 runs that kept no task")

@@ -1,4 +1,4 @@
-"""Level 1: a backend that was opened before a fork (D23, W13)."""
+"""These cases of level 1 use a backend that was opened before a fork (D23, W13)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ kill_case = CaseGroup("stores, fork_safe, multi_process, survives_process_kill")
 
 
 def parent(context: Context) -> tuple[ProcessWorker, Store]:
-    """A process that can fork, with the store open and used."""
+    """Start a process that can fork, and open and use the store in it."""
     if not hasattr(os, "fork"):
         raise NotMeasured("this system has no fork")
     worker = context.worker()
@@ -39,7 +39,7 @@ def dead_tasks_of_both(context: Context) -> None:
 
 @case(
     "L1-FORK-002",
-    "tasks of parent and child all wait when both are gone",
+    "the tasks of parent and child are all pending after both have ended",
     "W13, W2",
     "survives_restart",
 )
@@ -52,7 +52,7 @@ def tasks_of_both(context: Context) -> None:
     expect_ids("pending tasks", context.worker().open().pending_ids(), ids)
 
 
-@case("L1-FORK-003", "ids of parent and child differ", "W4, W13")
+@case("L1-FORK-003", "parent and child generate different ids", "W4, W13")
 def ids_of_both(context: Context) -> None:
     worker, store = parent(context)
     store.add_task("before")
@@ -63,7 +63,7 @@ def ids_of_both(context: Context) -> None:
 
 @kill_case(
     "L1-FORK-004",
-    "a child that ends takes nothing of its parent's with it",
+    "a child that ends does not release or delete its parent's tasks",
     "W13, W11",
     "pending_scope=owned_all",
 )
@@ -81,12 +81,12 @@ def child_ends(context: Context) -> None:
     expect_ids("pending tasks", context.worker().open().pending_ids(), mine)
 
 
-@kill_case("L1-FORK-005", "an idle child does not hold its dead parent's tasks back", "W13, D23")
+@kill_case("L1-FORK-005", "an idle child does not keep its dead parent's tasks locked", "W13, D23")
 def idle_child(context: Context) -> None:
     holds_nothing_back(context, lambda worker: worker.fork([], linger=True))
 
 
-@kill_case("L1-FORK-006", "a program that was started meanwhile holds nothing back either", "D23")
+@kill_case("L1-FORK-006", "a spawned program does not keep its dead parent's tasks locked", "D23")
 def bystander(context: Context) -> None:
     holds_nothing_back(context, ProcessWorker.start_bystander)
 
@@ -104,7 +104,7 @@ def holds_nothing_back(context: Context, start: Callable[[ProcessWorker], object
 
 @case(
     "L1-FORK-007",
-    "parent and child change the dead tasks at once: one order explains it",
+    "concurrent calls of parent and child on dead tasks fit one serial order",
     "D23, D15",
 )
 def both_at_once(context: Context) -> None:
@@ -124,10 +124,11 @@ def both_at_once(context: Context) -> None:
     history.judge()
 
 
-@case("L1-FORK-008", "a child goes on while its parent closes, and after it", "D23, W13")
+@case("L1-FORK-008", "a child keeps working while its parent closes the store", "D23, W13")
 def parent_closes(context: Context) -> None:
     wanted = []
-    for first in (0, 1, 2, 4, 8, 16):  # what the parent does first: one of them meets the moment
+    # With one of these delays, the close hits a call of the child.
+    for first in (0, 1, 2, 4, 8, 16):
         worker, store = parent(context)
         theirs = dead_calls(store, f"child-{first}", 30)
         mine = dead_calls(store, f"parent-{first}", first)

@@ -1,7 +1,7 @@
-"""Level 1: a process is killed between two calls or somewhere within one.
+"""These cases of level 1 kill a process between two calls, or at a random moment within one.
 
-SIGKILL takes nothing from the operating system: what was acknowledged is there afterwards, what was
-under way is there or not, whole (W3, W8, D17).
+SIGKILL loses nothing that the kernel has. So every acknowledged change must be there afterwards,
+and an interrupted change must be there whole or not at all (W3, W8, D17).
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ case = CaseGroup("stores, survives_process_kill")
 
 
 def successor(context: Context) -> Store:
-    """A new process with the store open."""
+    """Open the store in a new process."""
     return context.worker().open()
 
 
-@case("L1-KILL-001", "acknowledged tasks outlive a kill", "W3, W8")
+@case("L1-KILL-001", "acknowledged tasks survive a kill", "W3, W8")
 def tasks_outlive(context: Context, worker: ProcessWorker) -> None:
     store = worker.open(fsync_frequency=BATCH_S)
     ids = [store.add_task({"n": n}, publish_at=YEAR_9999) for n in range(20)]
@@ -36,7 +36,7 @@ def tasks_outlive(context: Context, worker: ProcessWorker) -> None:
     expect_ids("pending tasks", successor(context).pending_ids(), ids)
 
 
-@case("L1-KILL-002", "acknowledged dead tasks outlive a kill, in their order", "D17")
+@case("L1-KILL-002", "acknowledged dead tasks survive a kill, in their order", "D17")
 def dead_tasks_outlive(context: Context, worker: ProcessWorker) -> None:
     store = worker.open()
     ids = fill(store, 10)
@@ -47,7 +47,7 @@ def dead_tasks_outlive(context: Context, worker: ProcessWorker) -> None:
         expect_order("dead tasks", listed, ids)
 
 
-@case("L1-KILL-003", "acknowledged removals outlive a kill", "D17, W3")
+@case("L1-KILL-003", "acknowledged removals survive a kill", "D17, W3")
 def removals_outlive(context: Context, worker: ProcessWorker) -> None:
     store = worker.open(fsync_frequency=BATCH_S)
     dead = fill(store, 6)
@@ -62,13 +62,13 @@ def removals_outlive(context: Context, worker: ProcessWorker) -> None:
 
 
 def kill_somewhere(context: Context, worker: ProcessWorker, calls: list[StoreCall]) -> list[object]:
-    """Kills a worker after any number of replies but all; the results, none of them an error."""
+    """Kill a worker after a random number of replies. Return the results, which must be good."""
     return all_right(calls, kill_within(worker, calls, context.rng.randrange(1, len(calls) - 1)))
 
 
 @case(
     "L1-KILL-004",
-    "killed while adding tasks: all acknowledged ones wait, at most one more",
+    "a kill during add_task keeps all acknowledged tasks, and at most one more",
     "W3, W8",
     "caller_ids",
 )
@@ -92,7 +92,7 @@ def killed_while_adding_tasks(context: Context) -> None:
 
 @case(
     "L1-KILL-005",
-    "killed while adding dead tasks: all acknowledged ones, at most one more",
+    "a kill during add_dead_task keeps all acknowledged ones, and at most one more",
     "D17, D10",
 )
 def killed_while_adding_dead(context: Context) -> None:
@@ -112,7 +112,7 @@ def killed_while_adding_dead(context: Context) -> None:
 
 @case(
     "L1-KILL-006",
-    "killed while removing dead tasks: each removal happened or not, nothing else",
+    "a kill during remove_dead_tasks removes all of its ids or none",
     "D17, D18",
 )
 def killed_while_removing_dead(context: Context) -> None:
@@ -132,7 +132,7 @@ def killed_while_removing_dead(context: Context) -> None:
 
 
 def look_and_judge(context: Context, history: History) -> None:
-    """A new process sees everything there is."""
+    """Read the whole store in a new process, and judge the history."""
     store = successor(context)
     history.begin(9)
     listing = store.call("list_dead_tasks", limit=None, offset=0)
@@ -141,7 +141,7 @@ def look_and_judge(context: Context, history: History) -> None:
 
 
 def handoff(store: Store, count: int) -> list[StoreCall]:
-    """Dead-letters tasks: into the dead tasks first, then out of the waiting ones (U3)."""
+    """Return calls that add each task as a dead task, and then remove the pending one (U3)."""
     calls = []
     error = ErrorText("gave up")
     for n in range(count):
@@ -154,7 +154,7 @@ def handoff(store: Store, count: int) -> list[StoreCall]:
 
 @case(
     "L1-KILL-007",
-    "killed while dead-lettering tasks: every task waits or is dead",
+    "after a kill during the handoff, every task is pending or dead",
     "U3, D17",
     "caller_ids",
 )
@@ -176,7 +176,7 @@ def killed_in_handoff(context: Context) -> None:
 
 @case(
     "L1-KILL-008",
-    "killed while requeueing dead tasks: every task waits or is dead",
+    "after a kill while dead tasks are requeued, every task is pending or dead",
     "U4, D17",
     "caller_ids",
 )
@@ -200,7 +200,7 @@ def killed_in_retry(context: Context, worker: ProcessWorker) -> None:
 
 @case(
     "L1-KILL-009",
-    "random calls, killed again and again, give what the contract says",
+    "random calls return the specified results across kills",
     "D17, W3, W5, W6, W7",
     "caller_ids, not pending_scope=due_unclaimed",
 )
@@ -217,7 +217,7 @@ def killed_again_and_again(context: Context) -> None:
 
 @case(
     "L1-KILL-010",
-    "a killed process leaves no lock behind for the living",
+    "a killed process leaves no lock that blocks the others",
     "D13, D14",
     "multi_process",
 )
@@ -235,7 +235,7 @@ def no_lock_is_left(context: Context) -> None:
         expect(not lost, f"lost: {sorted(lost)}")
 
 
-@case("L1-KILL-011", "killed while opening, again and again: nothing is lost", "W2, W5, D9")
+@case("L1-KILL-011", "repeated kills while the store opens lose nothing", "W2, W5, D9")
 def killed_while_opening(context: Context, worker: ProcessWorker) -> None:
     store = worker.open()
     tasks = [store.add_task({"n": n, "pad": "x" * 2000}, publish_at=YEAR_9999) for n in range(150)]
@@ -252,7 +252,7 @@ def killed_while_opening(context: Context, worker: ProcessWorker) -> None:
 def kill_opening(
     context: Context, worker: ProcessWorker, at_once: bool, begin: Callable[[], object]
 ) -> None:
-    """Kills a process while it opens the store: as soon as that changes a file, or a bit later."""
+    """Kill a process while it opens the store, as soon as a file changes or a little later."""
     before = files_of(context)
     begin()
     while files_of(context) == before and not worker.process.has_reply():
@@ -263,12 +263,12 @@ def kill_opening(
 
 
 def files_of(context: Context) -> list[tuple[str, int, int, int]]:
-    """What tells that something below the path was changed."""
+    """Return the name, inode, size and time of each file, so that any change shows."""
     found = []
     for entry in os.scandir(context.path):
         try:
             status = entry.stat(follow_symlinks=False)
-        except FileNotFoundError:  # between the listing and the look
+        except FileNotFoundError:  # The file was removed after the listing.
             continue
         found.append((entry.name, status.st_ino, status.st_size, status.st_mtime_ns))
     return sorted(found)
@@ -276,7 +276,7 @@ def files_of(context: Context) -> list[tuple[str, int, int, int]]:
 
 @case(
     "L1-KILL-012",
-    "two processes killed at once lose nothing of either",
+    "if two processes are killed at once, the tasks of both survive",
     "W2, W5, D17",
     "multi_process",
 )

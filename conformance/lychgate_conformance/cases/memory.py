@@ -1,4 +1,4 @@
-"""Level 1: memory stays bounded, whatever the files hold; measured on a process of its own."""
+"""These cases of level 1 check that a process needs little memory, whatever the files hold."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ MB = 1024 * 1024
 
 @contextmanager
 def at_most(worker: ProcessWorker, limit: int, what: str) -> Iterator[None]:
-    """The worker's memory may grow by `limit` bytes in this block."""
+    """Check that the peak memory of the worker grows by less than `limit` bytes in this block."""
     before = worker.peak_memory()
     yield
     grown = worker.peak_memory() - before
@@ -26,7 +26,7 @@ def at_most(worker: ProcessWorker, limit: int, what: str) -> Iterator[None]:
     )
 
 
-@case("L1-MEM-001", "a tail of 200 MB of NULs takes no memory to speak of", "D28, F3")
+@case("L1-MEM-001", "a tail of 200 MB of NULs takes little memory", "D28, F3")
 def huge_tail(context: Context, worker: ProcessWorker) -> None:
     store = worker.open()
     store.add_dead_task("a")

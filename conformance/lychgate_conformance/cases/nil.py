@@ -1,4 +1,4 @@
-"""Level 0: the backend that accepts everything and stores nothing (D4)."""
+"""These cases of level 0 test a backend that accepts everything and stores nothing (D4)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def any_option(context: Context) -> None:
     expect_equal("pending tasks", store.pending_ids(), [])
 
 
-@case("L0-NIL-002", "a task is accepted, gets an id, and does not wait", "D4")
+@case("L0-NIL-002", "a task is accepted and gets an id, but is not kept", "D4")
 def tasks_are_dropped(store: Store) -> None:
     first = store.add_task({"n": 1})
     second = store.add_task({"n": 2}, publish_at=YEAR_9999)
@@ -34,7 +34,7 @@ def dead_tasks_are_dropped(store: Store) -> None:
     expect(store.find_dead_task("job") is None, "a dropped dead task is found")
 
 
-@case("L0-NIL-004", "removals find nothing and are no error", "D4")
+@case("L0-NIL-004", "removals find nothing, and do not fail", "D4")
 def removals_find_nothing(store: Store) -> None:
     task_id = store.add_task("t")
     store.remove_task(task_id)
@@ -43,7 +43,7 @@ def removals_find_nothing(store: Store) -> None:
     expect_equal("the count", store.remove_dead_tasks(["job", "unknown"]), 0)
 
 
-@case("L0-NIL-005", "nothing is written where a store would write", "D4")
+@case("L0-NIL-005", "no file is written", "D4")
 def nothing_is_written(context: Context, store: Store) -> None:
     store.add_task("t")
     store.add_dead_task("job")
@@ -52,7 +52,7 @@ def nothing_is_written(context: Context, store: Store) -> None:
     expect_equal("files", left, [])
 
 
-@case("L0-NIL-006", "what else a backend offers does nothing", "D4, D2")
+@case("L0-NIL-006", "the optional methods do nothing", "D4, D2")
 def the_rest_does_nothing(context: Context, store: Store) -> None:
     for method, args in (("tick", (0.0,)), ("sync", ()), ("stats", ()), ("close", ())):
         if store.offers(method):

@@ -1,6 +1,6 @@
-"""Level 1: which process has which waiting tasks, and who takes over from the dead (W2).
+"""These cases of level 1 test which process owns a task, and who adopts it after a kill (W2).
 
-For backends whose `pending_tasks` shows what the process owns (`pending_scope=owned_all`).
+They apply if `pending_tasks` returns the tasks that the process owns (`pending_scope=owned_all`).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from lychgate_conformance.harness.context import Context, ProcessWorker
 case = CaseGroup("stores, multi_process, survives_process_kill, pending_scope=owned_all")
 
 
-@case("L1-OWN-001", "the tasks of a living process are its own", "W2, W7")
+@case("L1-OWN-001", "a running process keeps its tasks to itself", "W2, W7")
 def living_owner(context: Context) -> None:
     _, (a, b) = open_all(context, 2)
     first = a.add_task("a", publish_at=YEAR_9999)
@@ -26,7 +26,7 @@ def living_owner(context: Context) -> None:
     expect_ids("the newcomer's tasks", third.pending_ids(), [])
 
 
-@case("L1-OWN-002", "a newcomer takes over from the dead, not from the living", "W2")
+@case("L1-OWN-002", "a new process adopts the tasks of dead processes only", "W2")
 def orphan_is_taken_over(context: Context) -> None:
     (_, dying), (living, dead) = open_all(context, 2)
     mine = living.add_task("living", publish_at=YEAR_9999)
@@ -34,10 +34,10 @@ def orphan_is_taken_over(context: Context) -> None:
     dying.kill()
     newcomer = context.worker().open()
     expect_ids("the newcomer's tasks", newcomer.pending_ids(), orphans)
-    expect_ids("the living one's tasks", living.pending_ids(), [mine])
+    expect_ids("the running process's tasks", living.pending_ids(), [mine])
 
 
-@case("L1-OWN-003", "what was taken over outlives the next kill, and the next", "W5, W2")
+@case("L1-OWN-003", "adopted tasks survive further kills", "W5, W2")
 def taken_over_again(context: Context) -> None:
     ids: list[str] = []
     for n in range(4):
@@ -49,7 +49,12 @@ def taken_over_again(context: Context) -> None:
     expect_ids("pending tasks", context.worker().open().pending_ids(), ids)
 
 
-@case("L1-OWN-004", "what was removed does not come back by taking over", "W5, W7", "caller_ids")
+@case(
+    "L1-OWN-004",
+    "removed tasks do not come back when a process adopts the others",
+    "W5, W7",
+    "caller_ids",
+)
 def removed_stays_removed(context: Context) -> None:
     workers, stores = open_all(context, 2)
     for n, store in enumerate(stores):
@@ -68,7 +73,7 @@ def removed_stays_removed(context: Context) -> None:
 
 @case(
     "L1-OWN-005",
-    "a removal in one process does not reach the same id of another",
+    "removing a task does not affect another process's task with the same id",
     "W12",
     "caller_ids",
 )
@@ -82,13 +87,16 @@ def same_id_in_two(context: Context) -> None:
     expect_tasks(context.worker().open(), {"job": "a's"})
 
 
-@case("L1-OWN-006", "comings and goings of others leave the files of the living alone", "W11, W2")
+@case(
+    "L1-OWN-006", "processes that open and close leave a running process's files alone", "W11, W2"
+)
 def others_come_and_go(context: Context, worker: ProcessWorker) -> None:
     store = worker.open()
     ids = [store.add_task("first", publish_at=YEAR_9999)]
     for n in range(3):
         ids.append(store.add_task({"n": n}, publish_at=YEAR_9999))
-        expect_ids("pending tasks", store.pending_ids(), ids)  # no call follows the last visitor
+        # The owner makes no call after the last visitor.
+        expect_ids("pending tasks", store.pending_ids(), ids)
         other = context.worker()
         visitor = other.open()
         visitor.remove_task(visitor.add_task("passing"))
@@ -103,7 +111,7 @@ def others_come_and_go(context: Context, worker: ProcessWorker) -> None:
 
 @case(
     "L1-OWN-007",
-    "newcomers that open at once share what the dead left, each task once",
+    "if several processes open at once, exactly one adopts each orphaned task",
     "W2, W11, W5",
 )
 def orphans_are_shared(context: Context) -> None:
@@ -113,14 +121,14 @@ def orphans_are_shared(context: Context) -> None:
     for worker in workers:
         worker.kill()
     stores = open_at_once(newcomers)
-    stores.append(context.worker().open())  # too late for anything
+    stores.append(context.worker().open())  # This one comes too late to adopt anything.
     found = [task_id for store in stores for task_id in store.pending_ids()]
     expect_ids("tasks of all newcomers", found, ids)
 
 
 @case(
     "L1-OWN-008",
-    "the files of the dead are cleared away once they are taken over",
+    "the WAL files of dead processes are deleted after their adoption",
     "W11, W5",
     "disk_layout",
 )
@@ -132,4 +140,4 @@ def files_are_cleared(context: Context) -> None:
     store = context.worker().open()
     expect_ids("pending tasks", store.pending_ids(), ids)
     files = [it.name for it in context.path.iterdir() if is_wal(it.name)]
-    expect(len(files) <= 1, f"{len(files)} tasks files are left after taking over from three")
+    expect(len(files) <= 1, f"{len(files)} WAL files are left after three were adopted")

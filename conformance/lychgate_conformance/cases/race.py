@@ -1,4 +1,4 @@
-"""Level 1: several processes on one store at once."""
+"""In these cases of level 1, several processes use one store at once."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ case = CaseGroup("stores, multi_process")
 lock_case = CaseGroup("stores, disk_layout")
 
 
-@case("L1-RACE-001", "dead tasks that processes add at once are all listed, once", "D13, D17, D31")
+@case("L1-RACE-001", "dead tasks that processes add at once are each listed once", "D13, D17, D31")
 def adds_at_once(context: Context) -> None:
     workers, stores = open_all(context, 3)
     plans = [dead_calls(store, f"w{n}", 25) for n, store in enumerate(stores)]
@@ -40,7 +40,7 @@ def adds_at_once(context: Context) -> None:
 
 @case(
     "L1-RACE-002",
-    "adding while another removes: one order explains everything",
+    "concurrent adds and removals fit one serial order",
     "D13, D12, D17, D31",
 )
 def adds_and_removes(context: Context) -> None:
@@ -60,7 +60,7 @@ def adds_and_removes(context: Context) -> None:
 
 
 def random_race(context: Context, processes: int, count: int, dead_only: bool) -> None:
-    """`count` random calls in each process at once, judged by the oracle."""
+    """Make `count` random calls in each process at once, and let the oracle judge them."""
     history = History(context.capabilities)
     workers, stores = open_all(context, processes)
     for number in range(processes):
@@ -72,25 +72,25 @@ def random_race(context: Context, processes: int, count: int, dead_only: bool) -
 
 
 @case(
-    "L1-RACE-003", "what is read while others write is whole and explained by one order", "D16, D31"
+    "L1-RACE-003", "reads during concurrent writes are whole, and fit one serial order", "D16, D31"
 )
 def reads_among_writes(context: Context) -> None:
     random_race(context, processes=3, count=30, dead_only=True)
 
 
-@case("L1-RACE-004", "of processes that remove the same dead task one finds it", "D12, D13")
+@case("L1-RACE-004", "if two processes remove the same dead task, exactly one finds it", "D12, D13")
 def one_remover_finds_it(context: Context) -> None:
     workers, stores = open_all(context, 2)
     ids = fill(stores[0], 12)
     plans = [[store.call("remove_dead_tasks", [it]) for it in ids] for store in stores]
-    answers = race(workers, plans)
-    first, second = (all_right(plan, replies) for plan, replies in zip(plans, answers, strict=True))
+    raced = race(workers, plans)
+    first, second = (all_right(plan, replies) for plan, replies in zip(plans, raced, strict=True))
     for task_id, pair in zip(ids, zip(first, second, strict=True), strict=True):
         expect(sorted(map(str, pair)) == ["0", "1"], f"the two removals of {task_id} found {pair}")
     expect_equal("dead tasks", stores[0].dead_ids(), [])
 
 
-@case("L1-RACE-005", "processes that open a new store at once all can use it", "D9, W2")
+@case("L1-RACE-005", "processes that open a new store at once can all use it", "D9, W2")
 def opening_at_once(context: Context) -> None:
     workers = started(context, 4)
     stores = open_at_once(workers)
@@ -100,7 +100,7 @@ def opening_at_once(context: Context) -> None:
 
 @case(
     "L1-RACE-006",
-    "tasks that processes add at once all wait afterwards",
+    "tasks that processes add at once are all pending afterwards",
     "W2, W4",
     "survives_restart",
 )
@@ -134,7 +134,7 @@ def coming_and_going(context: Context) -> None:
     expect_ids("pending tasks", context.worker().open().pending_ids(), kept)
 
 
-@case("L1-RACE-008", "what one process adds another sees at once, also after a removal", "D13, D20")
+@case("L1-RACE-008", "each process sees the changes of another at once", "D13, D20")
 def seen_at_once(context: Context) -> None:
     _, (a, b) = open_all(context, 2)
     there: list[str] = []
@@ -165,7 +165,7 @@ def seen_at_once(context: Context) -> None:
 
 @case(
     "L1-RACE-009",
-    "random calls of several processes at once: one order explains everything",
+    "concurrent random calls of several processes fit one serial order",
     "D31, D13, W2, W12",
     "caller_ids, not pending_scope=due_unclaimed",
 )
@@ -173,7 +173,7 @@ def everything_at_once(context: Context) -> None:
     random_race(context, processes=2, count=60, dead_only=False)
 
 
-@case("L1-ID-001", "ids of processes that run at once differ", "W4")
+@case("L1-ID-001", "concurrent processes generate different ids", "W4")
 def ids_differ(context: Context) -> None:
     workers, stores = open_all(context, 3)
     plans = [[store.call("add_task", n, publish_at=None) for n in range(50)] for store in stores]
@@ -181,7 +181,9 @@ def ids_differ(context: Context) -> None:
 
 
 @lock_case(
-    "L1-LOCK-001", "a lock that stays taken gives a typed time-out and changes nothing", "D14, D15"
+    "L1-LOCK-001",
+    "a call that cannot get the lock raises TimeoutError, and changes nothing",
+    "D14, D15",
 )
 def lock_time_out(context: Context, store: Store) -> None:
     task_id = store.add_task("t", publish_at=YEAR_9999)
@@ -212,16 +214,16 @@ def expect_time_out(call: StoreCall, reply: Json) -> None:
     except CallError as error:
         expect(
             "TimeoutError" in error.bases,
-            f"{call.method} raised {error.type_name}, no TimeoutError",
+            f"{call.method} raised {error.type_name}, not TimeoutError",
         )
-        expect(error.definite is not False, f"the time-out of {call.method} is not definite")
+        expect(error.definite is not False, f"the timeout of {call.method} is not definite")
     else:
         expect(False, f"{call.method} returned {value!r} while another held the lock")
 
 
 @lock_case(
     "L1-LOCK-002",
-    "somebody deletes the lock file: those who come later agree on the new one",
+    "if the lock file is deleted, all processes lock the same new one",
     "D24",
     "multi_process",
 )
@@ -235,10 +237,10 @@ def lock_file_deleted(context: Context) -> None:
     results(plans, race(workers, plans))
     wanted = [f"w{n}-{k}" for n in range(2) for k in range(15)]
     expect_ids("dead tasks", stores[0].dead_ids(), ["before-1", *wanted])
-    expect(lock_file(context).exists(), "no lock file was made anew")
+    expect(lock_file(context).exists(), "the lock file was not created again")
 
 
-@lock_case("L1-LOCK-003", "a lock that is taken for a moment is waited for", "D14, D13")
+@lock_case("L1-LOCK-003", "a call waits for a lock that is held briefly", "D14, D13")
 def lock_is_waited_for(context: Context, worker: ProcessWorker) -> None:
     store = worker.open()
     store.add_dead_task("before")
@@ -247,14 +249,14 @@ def lock_is_waited_for(context: Context, worker: ProcessWorker) -> None:
         fcntl.flock(held, fcntl.LOCK_EX)
         worker.send(call)
         context.wait(0.2)
-        expect(not worker.process.has_reply(), "an add ended under another's lock")
+        expect(not worker.process.has_reply(), "add_dead_task did not wait for the lock")
     value_of(call, worker.take())
     expect_ids("dead tasks", store.dead_ids(), ["before", "during-0"])
 
 
 @case(
     "L1-PFX-001",
-    "two prefixes in one directory, one of them killed, keep apart",
+    "stores with two prefixes stay apart when one process is killed",
     "D7, W2",
     "uses_path, survives_process_kill",
 )

@@ -1,4 +1,4 @@
-"""Level 1: a process ends in an ordinary way and another one goes on."""
+"""In these cases of level 1, a process exits normally and another one goes on."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from lychgate_conformance.oracle.task_history import History
 case = CaseGroup("stores, survives_restart")
 
 
-@case("L1-OPEN-001", "a later process finds the waiting tasks, payload and time included", "W2, W7")
+@case("L1-OPEN-001", "a later process finds each pending task with its payload and time", "W2, W7")
 def tasks_are_found(context: Context, worker: ProcessWorker) -> None:
     store = worker.open()
     added = {store.add_task({"n": n}, publish_at=YEAR_9999 + n / 4): n for n in range(20)}
@@ -71,7 +71,7 @@ def exit_without_close(context: Context, worker: ProcessWorker) -> None:
     expect_ids("dead tasks", again.dead_ids(), dead)
 
 
-@case("L1-OPEN-005", "many generations lose nothing and double nothing", "W2, W5, W11")
+@case("L1-OPEN-005", "many restarts neither lose nor duplicate a task", "W2, W5, W11")
 def generations(context: Context) -> None:
     tasks: list[str] = []
     dead: list[str] = []
@@ -110,7 +110,7 @@ def later_process_goes_on(context: Context) -> None:
     expect_tasks(context.worker().open(), {"retried": "second", "kept": "first"})
 
 
-@case("L1-OPEN-007", "text of any kind outlives the process", "D25, W1", "caller_ids, any_text")
+@case("L1-OPEN-007", "text of any kind survives a restart", "D25, W1", "caller_ids, any_text")
 def text_outlives(context: Context) -> None:
     ids = ["a:b", "%", "two\nlines", "\0", "\ud83d", "日本", "x" * 3000]
     first = context.worker()
@@ -128,7 +128,7 @@ def text_outlives(context: Context) -> None:
 
 @case(
     "L1-OPEN-008",
-    "random calls in process after process give what the contract says",
+    "random calls return the specified results across restarts",
     "D2, D12, D17, D26, W2, W7",
     "caller_ids, not pending_scope=due_unclaimed",
 )
@@ -146,7 +146,7 @@ def random_generations(context: Context) -> None:
 
 @case(
     "L1-OPEN-009",
-    "a process whose clock is a day behind loses nothing, and nothing of it is lost",
+    "no task is lost if the clock of one process is a day behind",
     "D17, W2, W4",
 )
 def clock_behind(context: Context) -> None:

@@ -1,4 +1,4 @@
-"""Level 0: long random sequences of calls, judged by the oracle."""
+"""These cases of level 0 make long random sequences of calls, which the oracle judges."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ IDS = [f"job-{n}" for n in range(6)]
 
 
 def random_call(store: Store, rng: random.Random, dead_only: bool = False) -> StoreCall:
-    """One call with ids from a small set, so that calls meet; of the methods that there are."""
+    """Return a random call that the store offers. The ids are few, so that calls collide."""
 
     def call(method: str, *args: object, **kwargs: object) -> StoreCall:
         return StoreCall(store.handle, method, args, tuple(kwargs.items()))
@@ -49,7 +49,7 @@ def random_call(store: Store, rng: random.Random, dead_only: bool = False) -> St
 
 
 def run_sequence(context: Context, count: int, objects: int, reopen: float) -> None:
-    """`count` random calls on one of several objects, some closed and opened again on the way."""
+    """Make `count` random calls on several objects. `reopen` is the chance of a reopening."""
     history = History(context.capabilities)
     stores = []
     for worker in range(objects):
@@ -67,10 +67,11 @@ def run_sequence(context: Context, count: int, objects: int, reopen: float) -> N
 
 
 # fmt: off
-case.add("L0-SEQ-001", "a random sequence of calls returns what the contract says",
+case.add("L0-SEQ-001", "random calls return the specified results",
          "D2, D12, D16, D26, W7", run_sequence, 300, objects=1, reopen=0.0)
-case.add("L0-SEQ-002", "so it does when the store is closed and opened on the way",
+case.add("L0-SEQ-002", "random calls return the specified results across reopenings",
          "D2, D17, W2, W7", run_sequence, 250, objects=1, reopen=0.1, needs="survives_restart")
-case.add("L0-SEQ-003", "so it does with several objects on one store", "D31, D13, W2, W12",
-         run_sequence, 250, objects=3, reopen=0.05, needs="survives_restart, multi_thread")
+case.add("L0-SEQ-003", "random calls on several objects return the specified results",
+         "D31, D13, W2, W12", run_sequence, 250, objects=3, reopen=0.05,
+         needs="survives_restart, multi_thread")
 # fmt: on

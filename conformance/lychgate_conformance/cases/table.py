@@ -1,13 +1,13 @@
-"""Levels 2 to 5: every operation of a profile, with every kind of interruption.
+"""The cases of levels 2 to 5 combine every operation with every kind of interruption.
 
 The rows of the table are `OPERATIONS`, and its columns are the `INTERRUPTIONS` that have a number.
 A cell is tried by a scenario of `scenarios.toml` if one interrupts that operation in that way.
 Every other cell becomes a case of its own, so a new operation or interruption cannot be forgotten.
-The id of such a case is made of the level, the operation and the column: L4-TICK-103.
+The id of such a case consists of the level, the operation and the column, as in L4-TICK-103.
 
 A pause has a second operation, which another process does meanwhile. So the case for a pause tries
-every operation of the profile as the second one, unless `why_not_paired` has a reason.
-The number 108 is for a change that is repeated after a kill (`_repetitions`).
+every operation of the profile as the second one, unless `why_not_paired` has a reason. The cases
+with the number 108 repeat a change after a kill (`_repetitions`).
 """
 
 from __future__ import annotations
@@ -31,16 +31,16 @@ from lychgate_conformance.harness.context import Context
 
 @dataclass(frozen=True, slots=True)
 class Interruption:
-    """One way in which an operation is disturbed."""
+    """An interruption is one way to disturb an operation."""
 
     level: int
     needs: str
-    """The claims without which nothing is promised."""
+    """A backend promises nothing about this interruption unless it has these capabilities."""
     play: Callable[[Context, Scenario], None]
     number: int = 0
-    """The number of its column. It is 0 for a variant that only scenarios use."""
+    """This is the number of its column. It is 0 for a variant that only scenarios use."""
     title: str = ""
-    """The title of its generated cases, with a place for the method."""
+    """This is the title of its generated cases, with a place for the method."""
 
 
 _KILL = "survives_process_kill"
@@ -111,17 +111,17 @@ QUEUE_PAUSE = Interruption(
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One method of a profile, and a short script that uses it on a store that is not empty."""
+    """An operation is a method, with a short script that calls it on a store with content."""
 
     method: str
     requires: str
     word: str
     then: str
-    """What follows, so that the script builds on whatever the interruption has left."""
+    """These calls follow, so that the script builds on whatever the interruption has left."""
     first: str = ""
-    """What the same process does before, so that the method has work to do."""
+    """The same process makes these calls first, so that the method has work to do."""
     other: str = ""
-    """The same method as another process calls it while the first one is paused."""
+    """With this script, another process calls the same method while the first is paused."""
 
     @property
     def kind(self) -> str:
@@ -164,12 +164,12 @@ OPERATIONS = {
 
 NOT_INTERRUPTED = {
     "stats": "its counts are for people, and no guarantee depends on them",
-    "clock": "it sets the time for the suite, and is no operation of a real queue",
+    "clock": "it sets the time for the suite, and is not an operation of a real queue",
 }
-"""The methods that have no row, and why."""
+"""These methods have no row, for these reasons."""
 
 _CONTENTS = {"tasks": "task:a task:b dead:a dead:b", "delivery": "put:a put:b"}
-"""What the store holds when an operation begins."""
+"""The store holds this when an operation begins."""
 
 
 def columns(profile: str) -> dict[str, Interruption]:
@@ -286,7 +286,7 @@ def _register(case_id: str, scenario: Scenario) -> None:
 
 WRITTEN = _written()
 SCENARIOS = WRITTEN | dict(_generated(WRITTEN)) | dict(_repetitions())
-"""Every case of levels 2 to 5, by id."""
+"""This holds every case of levels 2 to 5, by id."""
 
 for _case_id, _scenario in SCENARIOS.items():
     _register(_case_id, _scenario)

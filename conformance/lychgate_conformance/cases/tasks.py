@@ -1,4 +1,4 @@
-"""Level 0: adding, listing and removing tasks that wait."""
+"""These cases of level 0 add, list and remove pending tasks."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ JSON_VALUES: tuple[object, ...] = (
 YEAR_9999 = 253_402_214_400.0
 
 
-@case("L0-ADD-001", "a task added without an id gets one and waits under it", "D2")
+@case("L0-ADD-001", "a task that is added without an id gets one", "D2")
 def add_gives_an_id(store: Store) -> None:
     task_id = store.add_task({"n": 1})
     expect_ids("pending tasks", store.pending_ids(), [task_id])
@@ -75,7 +75,7 @@ def ids_differ_after_reopening(context: Context) -> None:
     expect_equal("distinct ids of 100 tasks", len(set(ids)), 100)
 
 
-@case("L0-ADD-005", "the same id again replaces payload and time", "U2", "caller_ids")
+@case("L0-ADD-005", "adding an id again replaces its payload and time", "U2", "caller_ids")
 def retry_replaces(store: Store) -> None:
     store.add_task("first", task_id="job")
     store.add_task("other", task_id="other")
@@ -85,7 +85,7 @@ def retry_replaces(store: Store) -> None:
     expect_equal("the retried task", list(waiting["job"]), ["second", YEAR_9999])
 
 
-@case("L0-ADD-006", "a retry may take the delay away", "U2", "caller_ids")
+@case("L0-ADD-006", "adding an id again can remove its delay", "U2", "caller_ids")
 def retry_takes_the_delay_away(store: Store) -> None:
     store.add_task("first", publish_at=YEAR_9999, task_id="job")
     store.add_task("second", task_id="job")
@@ -106,26 +106,26 @@ def unstorable_task_is_refused(store: Store) -> None:
         expect_ids("pending tasks after the rejection", store.pending_ids(), [before])
         expect(error.definite is not False, "a rejection says that it may have happened")
     after = store.add_task("after")
-    expect(after in store.pending_ids(), "a task added after the rejection does not wait")
+    expect(after in store.pending_ids(), "a task added after the rejection is not pending")
 
 
-@case("L0-ADD-009", "what the caller does to a task after adding it changes nothing", "W8")
+@case("L0-ADD-009", "changing a payload after add_task does not change the stored task", "W8")
 def later_changes_do_not_matter(store: Store) -> None:
     store.make(store.call("add_task", {"items": [1, 2]}, publish_at=None, task_id=None), spoil=True)
     expect_equal("the task", store.pending_tasks()[0].task, {"items": [1, 2]})
 
 
-@case("L0-PEND-001", "nothing waits in a new store", "D2")
+@case("L0-PEND-001", "a new store has no pending tasks", "D2")
 def nothing_waits(store: Store) -> None:
     expect_equal("pending tasks", store.pending_ids(), [])
 
 
-@case("L0-PEND-002", "every waiting task is listed once, with its payload", "D2, W7")
+@case("L0-PEND-002", "every pending task is listed once, with its payload", "D2, W7")
 def all_are_listed(store: Store) -> None:
     expect_tasks(store, {store.add_task({"n": n}): {"n": n} for n in range(50)})
 
 
-@case("L0-PEND-003", "an immediate task has no time, a delayed one keeps its own", "U1, W14")
+@case("L0-PEND-003", "publish_at comes back as it was given, also if it is None", "U1, W14")
 def times_are_kept(store: Store) -> None:
     soon = round(time.time() + 3.25, 2)
     times = [None, soon, soon + 0.5, 1_000_000_000.0, YEAR_9999, YEAR_9999 * 10]
@@ -139,7 +139,12 @@ def times_are_kept(store: Store) -> None:
             expect(close, f"publish_at {wanted!r} came back as {it.publish_at!r}")
 
 
-@case("L0-PEND-004", "asking twice changes nothing", "W7", "not pending_scope=due_unclaimed")
+@case(
+    "L0-PEND-004",
+    "calling pending_tasks twice gives the same result",
+    "W7",
+    "not pending_scope=due_unclaimed",
+)
 def asking_twice_changes_nothing(store: Store) -> None:
     for n in range(10):
         store.add_task(n, publish_at=YEAR_9999 if n % 2 else None)
@@ -150,7 +155,7 @@ def asking_twice_changes_nothing(store: Store) -> None:
 
 @case(
     "L0-PEND-005",
-    "what the caller does to a listed result changes nothing",
+    "changing a returned list does not change the store",
     "W7",
     "not pending_scope=due_unclaimed",
 )
@@ -163,16 +168,16 @@ def results_are_copies(store: Store) -> None:
     expect_equal("dead tasks", store.dead_ids(), ["gone"])
 
 
-@case("L0-PEND-006", "waiting tasks and dead tasks do not show in each other's list", "D2")
+@case("L0-PEND-006", "pending tasks and dead tasks are listed separately", "D2")
 def lists_are_apart(store: Store) -> None:
     waiting = store.add_task("w")
     store.add_dead_task("dead-1")
     expect_ids("pending tasks", store.pending_ids(), [waiting])
     expect_equal("dead tasks", store.dead_ids(), ["dead-1"])
-    expect(store.find_dead_task(waiting) is None, "a waiting task is found among the dead")
+    expect(store.find_dead_task(waiting) is None, "find_dead_task finds a pending task")
 
 
-@case("L0-REM-001", "a removed task does not wait any more, the others do", "D2")
+@case("L0-REM-001", "a removed task is gone, and the others stay", "D2")
 def removed_is_gone(store: Store) -> None:
     ids = [store.add_task(n) for n in range(10)]
     for task_id in ids[::2]:
@@ -180,7 +185,7 @@ def removed_is_gone(store: Store) -> None:
     expect_ids("pending tasks", store.pending_ids(), ids[1::2])
 
 
-@case("L0-REM-002", "removing an unknown id is no error and changes nothing", "W10")
+@case("L0-REM-002", "removing an unknown id succeeds, and changes nothing", "W10")
 def unknown_is_no_error(store: Store) -> None:
     store.remove_task("never-added")
     task_id = store.add_task("t")
@@ -188,7 +193,7 @@ def unknown_is_no_error(store: Store) -> None:
     expect_ids("pending tasks", store.pending_ids(), [task_id])
 
 
-@case("L0-REM-003", "removing a task twice is no error and takes no other with it", "W10")
+@case("L0-REM-003", "removing a task twice succeeds, and removes no other", "W10")
 def removing_twice(store: Store) -> None:
     ids = [store.add_task(n) for n in range(4)]
     for _ in range(3):
@@ -196,7 +201,7 @@ def removing_twice(store: Store) -> None:
     expect_ids("pending tasks", store.pending_ids(), [ids[0], ids[2], ids[3]])
 
 
-@case("L0-REM-004", "removing touches no id that only looks alike", "W1, D2", "caller_ids")
+@case("L0-REM-004", "removing an id leaves similar ids alone", "W1, D2", "caller_ids")
 def only_the_named_one(store: Store) -> None:
     ids = ["a", "ab", "a:b", "a:", "A", "a ", " a", "a-1", "a%3A", "a%3Ab"]
     for task_id in ids:
@@ -216,7 +221,7 @@ def add_after_remove(store: Store) -> None:
     expect_equal("the task", [it.task for it in store.pending_tasks()], ["last"])
 
 
-@case("L0-REM-006", "thousands of removals of unknown ids cost no task", "W10", limit_s=120.0)
+@case("L0-REM-006", "thousands of removals of unknown ids lose no task", "W10", limit_s=120.0)
 def unknown_removals_cost_nothing(store: Store) -> None:
     ids = [store.add_task(n, publish_at=YEAR_9999) for n in range(3)]
     for n in range(2000):
@@ -224,7 +229,12 @@ def unknown_removals_cost_nothing(store: Store) -> None:
     expect_ids("pending tasks", store.pending_ids(), ids)
 
 
-@case("L0-ROT-001", "a waiting task outlives any amount of traffic", "W5, W10", limit_s=120.0)
+@case(
+    "L0-ROT-001",
+    "a pending task survives while 48 MB of other tasks come and go",
+    "W5, W10",
+    limit_s=120.0,
+)
 def traffic_costs_nothing(store: Store) -> None:
     delayed = [store.add_task({"n": n}, publish_at=YEAR_9999) for n in range(5)]
     payload = "x" * 1_000_000
@@ -239,7 +249,7 @@ def traffic_costs_nothing(store: Store) -> None:
 
 
 def traffic(store: Store, megabytes: int) -> list[str]:
-    """Adds and removes tasks of a megabyte each; the ids of five delayed ones that stay."""
+    """Add and remove tasks of a megabyte each. Return the ids of five delayed ones that stay."""
     delayed = [store.add_task({"n": n}, publish_at=YEAR_9999) for n in range(5)]
     payload = "x" * 1_000_000
     for _ in range(megabytes):
@@ -249,7 +259,7 @@ def traffic(store: Store, megabytes: int) -> list[str]:
 
 @case(
     "L0-ROT-002",
-    "after any amount of traffic a reopened store has what waits and nothing that is done",
+    "after 40 MB of tasks came and went, a reopened store has exactly the pending ones",
     "W5, W7",
     "survives_restart",
     limit_s=120.0,
@@ -263,7 +273,7 @@ def traffic_and_reopening(context: Context, store: Store) -> None:
 
 @case(
     "L0-ROT-003",
-    "what is done does not stay in the files, delayed tasks or not",
+    "finished tasks do not stay in the files, even beside delayed ones",
     "W5, W10",
     "uses_path, reclaims_space",
     limit_s=120.0,
@@ -276,7 +286,7 @@ def files_shrink(context: Context, store: Store) -> None:
     expect(size < 40_000_000, f"after 72 MB of traffic there are {size // 1_000_000} MB in files")
 
 
-@case("L0-OPT-001", "tick returns the next time it is due, or nothing", "D1, D2")
+@case("L0-OPT-001", "tick returns the time of its next call, or None", "D1, D2")
 def tick_gives_a_time(store: Store) -> None:
     task_id = store.add_task("t")
     now = time.time()
@@ -287,7 +297,7 @@ def tick_gives_a_time(store: Store) -> None:
     expect_ids("pending tasks after tick", store.pending_ids(), [task_id])
 
 
-@case("L0-OPT-002", "sync changes nothing that can be seen", "D2")
+@case("L0-OPT-002", "sync changes no task", "D2")
 def sync_changes_nothing(store: Store) -> None:
     task_id = store.add_task("t")
     store.add_dead_task("dead")
@@ -297,7 +307,7 @@ def sync_changes_nothing(store: Store) -> None:
     expect_equal("dead tasks after sync", store.dead_ids(), ["dead"])
 
 
-@case("L0-OPT-003", "stats are counts by name, and looking changes nothing", "D33")
+@case("L0-OPT-003", "stats returns counts by name, and changes nothing", "D33")
 def stats_are_counts(store: Store) -> None:
     store.add_task("t")
     store.remove_task("unknown")
@@ -312,7 +322,7 @@ def stats_are_counts(store: Store) -> None:
 
 @case(
     "L0-OPT-004",
-    "close keeps everything, for an object opened later",
+    "close keeps every task for the next opening",
     "D1, D2, W8",
     "survives_restart",
 )
@@ -325,7 +335,7 @@ def close_keeps_everything(context: Context) -> None:
     expect_equal("dead tasks after close and open", again.dead_ids(), ["dead"])
 
 
-@case("L0-OPT-005", "every frequency of fsync is taken, fractions and zero too", "W9, D5")
+@case("L0-OPT-005", "fsync_frequency may be zero, a fraction or a whole day", "W9, D5")
 def frequencies_are_taken(context: Context) -> None:
     for n, frequency in enumerate((0, 0.001, 0.5, 1, 86_400.0)):
         store = context.open(context.path / str(n), fsync_frequency=frequency)

@@ -1,7 +1,7 @@
-"""Level 0: text of any kind, and 16 MB of it.
+"""These cases of level 0 store text of any kind, and 16 MB of it.
 
-D25 lets a backend reject what it cannot store, before it acknowledges. One that claims `any_text`
-stores it; any other may reject, but what it accepted it has to give back.
+A backend that declares `any_text` must store all of it. Any other backend may reject a text before
+it acknowledges, but it must give back unchanged whatever it has accepted (D25).
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ T = TypeVar("T")
 
 
 def accepted(context: Context, what: str, call: Callable[[], T]) -> list[T]:
-    """What a call returned, or nothing if it was rejected, which breaks the claim `any_text`."""
+    """Return a list with the result of a call, or an empty list after a permitted rejection."""
     try:
         return [call()]
     except CallError as error:
         if context.capabilities.any_text:
-            raise Failed(f"{what} is rejected, and any_text is claimed: {error}") from error
+            raise Failed(f"{what} is rejected despite any_text: {error}") from error
         return []
 
 
 def keep_task_ids(context: Context, ids: list[str]) -> None:
-    """Tasks with these ids wait, one each; then all but the first are removed."""
+    """Check that tasks with these ids are stored separately, and can be removed."""
     store = context.open()
     kept = []
     for task_id in ids:
@@ -51,7 +51,7 @@ def keep_task_ids(context: Context, ids: list[str]) -> None:
 
 
 def keep_dead_ids(context: Context, ids: list[str]) -> None:
-    """The same for dead tasks, with class names of the same text."""
+    """Check that dead tasks with these ids, and with such class names, are stored separately."""
     store = context.open()
     kept = []
     for task_id in ids:
@@ -106,13 +106,13 @@ SURROGATES = ["\ud83d", "\udc00", "a\udfffb", "\ud83d\ud83d", "\udc80"]
 # fmt: off
 ids_case.add("L0-TEXT-001", "task ids may hold separators, newlines and NUL", "D25, W1",
              keep_task_ids, SEPARATORS)
-ids_case.add("L0-TEXT-002", "task ids of other scripts stay apart and are not normalised",
+ids_case.add("L0-TEXT-002", "task ids beyond ASCII stay apart, and are not normalised",
              "D25, W1", keep_task_ids, UNICODE)
 ids_case.add("L0-TEXT-003", "task ids may hold lone surrogates", "D25, W1", keep_task_ids,
              SURROGATES)
 case.add("L0-TEXT-004", "dead task ids and class names may hold separators, newlines and NUL",
          "D25", keep_dead_ids, SEPARATORS)
-case.add("L0-TEXT-005", "dead task ids and class names of other scripts stay apart", "D25",
+case.add("L0-TEXT-005", "dead task ids and class names beyond ASCII stay apart", "D25",
          keep_dead_ids, UNICODE)
 case.add("L0-TEXT-006", "dead task ids and class names may hold lone surrogates", "D25",
          keep_dead_ids, SURROGATES)

@@ -1,4 +1,4 @@
-"""Level 1: threads (asyncio tasks) and several objects in one process (D15, D31)."""
+"""These cases of level 1 use threads or asyncio tasks, and several objects (D15, D31)."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def adds_on_several_objects(context: Context) -> None:
     expect_all_added(stores, plans, context.parallel(plans))
 
 
-@case("L1-THR-003", "tasks that threads add at once get different ids and all wait", "D31, W4")
+@case("L1-THR-003", "tasks that threads add at once get different ids, and are all kept", "D31, W4")
 def tasks_at_once(context: Context, store: Store) -> None:
     plans = [task_calls(store, 30) for _ in range(4)]
     ids = results(plans, context.parallel(plans))
@@ -48,7 +48,7 @@ def tasks_at_once(context: Context, store: Store) -> None:
 
 @random_case(
     "L1-THR-004",
-    "random calls of threads on one object: one order explains everything",
+    "random calls of threads on one object fit one serial order",
     "D15, D31, D12",
 )
 def random_on_one_object(context: Context) -> None:
@@ -57,7 +57,7 @@ def random_on_one_object(context: Context) -> None:
 
 @random_case(
     "L1-THR-005",
-    "random calls of threads on several objects: one order explains everything",
+    "random calls of threads on several objects fit one serial order",
     "D15, D31, D12, W2",
 )
 def random_on_several_objects(context: Context) -> None:
@@ -65,13 +65,13 @@ def random_on_several_objects(context: Context) -> None:
 
 
 def random_threads(context: Context, stores: Sequence[Store]) -> None:
-    """A thread for each place in `stores`; places may share an object."""
+    """Make random calls in one thread for each entry of `stores`. Entries may be the same."""
     history = History(context.capabilities)
     workers = [store.handle for store in stores]
     for number in sorted(set(workers)):
         history.begin(number)
     plans = [[random_call(store, context.rng) for _ in range(25)] for store in stores]
-    answers = context.parallel(plans)
-    for number, plan, replies in zip(workers, plans, answers, strict=True):
+    replied = context.parallel(plans)
+    for number, plan, replies in zip(workers, plans, replied, strict=True):
         history.did_all(number, plan, replies)
     history.judge()

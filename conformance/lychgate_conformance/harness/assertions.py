@@ -1,4 +1,4 @@
-"""Assertions of the cases. A failure is one sentence with both values."""
+"""The cases use these assertions. The message of a failure shows both values in one line."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from lychgate_conformance.verdict import Failed
 
 
 def expect(condition: bool, message: str) -> None:
-    """`message` says what is wrong."""
+    """Fail the case with `message` unless the condition holds."""
     if not condition:
         raise Failed(message)
 
 
 def expect_value(what: str, got: object, wanted: object, exact: bool) -> None:
-    """A stored value came back. Not `exact`: numbers are as good as a double keeps them."""
+    """Check that a stored value came back. Unless `exact` is true, compare numbers as doubles."""
     if not exact:
         got, wanted = _rounded(got), _rounded(wanted)
     expect_equal(what, got, wanted)
 
 
 def _rounded(value: object) -> object:
-    """Every number as a double, at any depth."""
+    """Convert every integer to a double, at any depth."""
     if isinstance(value, dict):
         return {key: _rounded(item) for key, item in value.items()}
     if isinstance(value, list):
@@ -35,13 +35,13 @@ def _rounded(value: object) -> object:
 
 
 def expect_equal(what: str, got: object, wanted: object) -> None:
-    """Equal, and of equal types where JSON tells them apart (True is not 1)."""
+    """Check that the values are equal and have the same JSON types, so that True is not 1."""
     if not same(got, wanted):
         raise Failed(f"{what}: got {short(got)}, expected {short(wanted)}")
 
 
 def same(a: object, b: object) -> bool:
-    """Equality that keeps bool, int and float apart, at any depth."""
+    """Compare two values at any depth, and keep bool, int and float apart."""
     if isinstance(a, dict) and isinstance(b, dict):
         return a.keys() == b.keys() and all(same(a[key], b[key]) for key in a)
     if isinstance(a, list) and isinstance(b, list):
@@ -50,7 +50,7 @@ def same(a: object, b: object) -> bool:
 
 
 def expect_ids(what: str, got: Iterable[str], wanted: Iterable[str]) -> None:
-    """The same ids, each as often, in any order."""
+    """Check that both have the same ids equally often, in any order."""
     have, want = Counter(list(got)), Counter(list(wanted))
     if have == want:
         return
@@ -63,7 +63,7 @@ def expect_ids(what: str, got: Iterable[str], wanted: Iterable[str]) -> None:
 
 
 def expect_order(what: str, got: list[str], wanted: list[str]) -> None:
-    """The same ids in the same order."""
+    """Check that both have the same ids in the same order."""
     expect_ids(what, got, wanted)
     if got != wanted:
         at = next(i for i, pair in enumerate(zip(got, wanted, strict=True)) if pair[0] != pair[1])
@@ -73,7 +73,7 @@ def expect_order(what: str, got: list[str], wanted: list[str]) -> None:
 
 
 def expect_tasks(store: Store, wanted: Mapping[str, object], exact: bool = True) -> None:
-    """Exactly these tasks wait, each once and with its payload."""
+    """Check that exactly these tasks are pending, each once and with its payload."""
     waiting = store.pending_tasks()
     expect_ids("pending tasks", [it.task_id for it in waiting], wanted)
     for it in waiting:
@@ -81,7 +81,7 @@ def expect_tasks(store: Store, wanted: Mapping[str, object], exact: bool = True)
 
 
 def rejected(call: Callable[[], object]) -> CallError | None:
-    """The error with which a call was rejected, or None when it was accepted."""
+    """Make the call and return its error, or None if it succeeded."""
     try:
         call()
     except CallError as error:

@@ -1,8 +1,8 @@
-"""Cases and their registry.
+"""This module defines cases and keeps the registry of all of them.
 
-An id is `L{level}-{area}-{number}`. It never changes and is never given to another case; a case
-that is taken out leaves a gap. What a case needs is written as claims: `stores`, `not stores`,
-`duplicates=kept`.
+An id is `L{level}-{area}-{number}`. It never changes and is never given to another case, because
+users keep lists of known failures. A case writes the capabilities that it needs as `stores`, `not
+stores` or `duplicates=kept`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from lychgate_conformance.harness.context import Context
 Function = Callable[..., None]
 
 BATCH_S = 3600.0
-"""An `fsync_frequency` so long that nothing is fsynced unless somebody asks for it."""
+"""With this `fsync_frequency`, nothing is fsynced unless a case asks for it."""
 
 _ID = re.compile(r"L([0-9])-([A-Z]+)-[0-9]{3}")
 
@@ -32,8 +32,8 @@ LEVELS = {
     0: "contract",
     1: "processes and restarts",
     2: "process kill at every call",
-    3: "host crash, every crash state",
-    4: "faults, every call in every way",
+    3: "power cut, every crash state",
+    4: "injected errors at every call",
     5: "schedules, a worker stopped at every call",
 }
 
@@ -46,7 +46,7 @@ SHOULD = frozenset(
         *("L0-FILE-005", "L0-FILE-006", "L0-FILE-018", "L1-PFX-001", "L0-QROOM-003"),
     )
 )
-"""Recommendations, such as the mode of a file: a failure is shown and does not fail the run."""
+"""These cases are recommendations. The report shows a failure, but the run does not fail."""
 
 
 QUICK = frozenset(
@@ -58,12 +58,12 @@ QUICK = frozenset(
         *("L2-QCUT-001", "L3-QCRASH-001", "L4-QWORK-001"),
     )
 )
-"""Few and cheap cases that together answer for each guarantee."""
+"""`--quick` runs these cheap cases, which together cover every guarantee."""
 
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One promise, tried."""
+    """A case tests one guarantee."""
 
     id: str
     level: int
@@ -74,29 +74,29 @@ class Case:
     limit_s: float
     profile: str = "tasks"
     crashes_servers: bool = False
-    """Whether the files of a server can stand in for the files that it needs."""
+    """If this is true, the case can also use the files of a server that the suite starts."""
 
     @property
     def must(self) -> bool:
-        """Whether a backend that claims what the case needs has to pass it."""
+        """Tell whether a backend that has the needed capabilities must pass this case."""
         return self.id not in SHOULD
 
     @property
     def weight(self) -> str:
-        """`MUST` or `SHOULD`, as standards have it."""
+        """Return `MUST` or `SHOULD`, in the sense of RFC 2119."""
         return "MUST" if self.must else "SHOULD"
 
     def as_json(self) -> dict[str, object]:
-        """The case as reports and lists show it."""
+        """Return the case as reports and lists show it."""
         named = {"id": self.id, "level": self.level, "title": self.title, "must": self.must}
         return {**named, "requires": list(self.requires), "needs": list(self.needs)}
 
     def __reduce__(self) -> tuple[Callable[[str], Case], tuple[str]]:
-        """Another process has the same cases."""
+        """Pickle only the id, because the other process has the same cases."""
         return case_of, (self.id,)
 
     def unmet(self, capabilities: Capabilities) -> str | None:
-        """The first need that the claims do not meet, in words; None when all are met."""
+        """Return a message about the first capability that is lacking, or None if none is."""
         if self.profile != capabilities.profile:
             return f"not supported: profile={self.profile}"
         values = as_mapping(capabilities)
@@ -121,7 +121,7 @@ _ARGUMENTS: dict[str, Callable[[Context], object]] = {
 
 @dataclass(frozen=True, slots=True)
 class CaseGroup:
-    """Cases of one profile that need the same claims."""
+    """A group registers cases of one profile that need the same capabilities."""
 
     needs: str = "stores"
     profile: str = "tasks"
@@ -131,7 +131,7 @@ class CaseGroup:
     def __call__(
         self, case_id: str, title: str, requires: str, needs: str = "", limit_s: float = 0.0
     ) -> Callable[[Function], None]:
-        """Registers a function as a case. `requires` and further `needs` are comma-separated.
+        """Register a function as a case. `requires` and further `needs` are comma-separated.
 
         As in pytest, the names of its parameters say what it gets: see `_ARGUMENTS`.
         """
@@ -169,7 +169,7 @@ class CaseGroup:
         needs: str = "",
         **options: object,
     ) -> None:
-        """Registers a case of one call: of `play`, with the context and these arguments."""
+        """Register a case that calls `play` with the context and these arguments."""
         self(case_id, title, requires, needs)(lambda context: play(context, *args, **options))
 
     def needing(self, more: str) -> CaseGroup:
@@ -178,20 +178,20 @@ class CaseGroup:
 
 @functools.cache
 def all_cases() -> tuple[Case, ...]:
-    """Every case, in the order of the ids."""
+    """Return every case, in the order of the ids."""
     for module in pkgutil.iter_modules(cases.__path__):
         import_module(f"{cases.__name__}.{module.name}")
     return tuple(_registry[case_id] for case_id in sorted(_registry))
 
 
 def case_of(case_id: str) -> Case:
-    """The case of an id that exists."""
+    """Return the case with this id, which must exist."""
     return next(it for it in all_cases() if it.id == case_id)
 
 
 @functools.cache
 def suite_digest() -> str:
-    """SHA-256 over the source, mutants and schemas of this package: which suite said so."""
+    """Return the SHA-256 of the files of this package, which identifies the suite in reports."""
     root = Path(__file__).parents[1]
     digest = hashlib.sha256()
     files = [it for it in root.rglob("*") if it.suffix in (".py", ".txt", ".json", ".toml")]

@@ -1,7 +1,7 @@
-"""Python backends in a process whose wall clock is a day behind: `behind(NAME)` names one.
+"""Load a Python backend in a process whose wall clock is a day behind.
 
-Somebody has set the clock of a host back, or another host shares the store. What a backend reads
-through `time.time` and `time.time_ns` is a day older; other processes keep the right time.
+This happens if somebody sets the clock back, or if another host shares the store. `time.time` and
+`time.time_ns` are replaced in that process only, when it loads the name that `behind` returns.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ _DAY_S = 86_400
 
 
 def behind(spec: str) -> str:
-    """The name by which such a process loads the backend of this name."""
+    """Return the name that loads the backend `spec` and sets the clock of the process back."""
     return f"{__name__}:{spec.replace('.', '/')}"
 
 

@@ -1,7 +1,7 @@
-"""`Context`: what a case holds in its hands. A directory of its own, processes, a seed, a clock.
+"""A `Context` gives a case its own directory, processes, random numbers and time limit.
 
-Nothing outlives the case: every process that it started is killed by its own id, every object it
-opened is closed, its directory is removed.
+Nothing outlives the case. The context kills every process that the case started, closes every
+object that it opened, and removes its directory.
 """
 
 from __future__ import annotations
@@ -35,19 +35,19 @@ else:
     time.sleep(60)
 """
 BYSTANDER = (sys.executable, "-S", "-c", _UNTIL_INPUT_ENDS)
-"""An unrelated program, which does nothing until our end of its standard input closes."""
+"""This unrelated program does nothing until our end of its standard input closes."""
 
 CALL_LIMIT_S = 30.0
-"""How long one call may take; longer is inconclusive."""
+"""A call that takes longer than this makes its case inconclusive."""
 
 
 class CaseClock:
-    """The time that a case has."""
+    """Keeps track of the time that a case has left."""
 
     def __init__(
         self, limit_s: float, call_limit_s: float = CALL_LIMIT_S, share_s: float | None = None
     ) -> None:
-        """`share_s`: the case's share of a budget, None where the run has none."""
+        """`share_s` is the case's share of the budget, or None if the run has no budget."""
         now = time.monotonic()
         with_share_s = 0.0 if share_s is None else share_s + call_limit_s
         self._end = now + max(limit_s, with_share_s)
@@ -55,11 +55,11 @@ class CaseClock:
         self._share_end = now + (share_s or 0.0)
 
     def has_share(self) -> bool:
-        """Whether a budget leaves time for more than the case needs."""
+        """Tell whether the budget leaves time for a larger sample."""
         return time.monotonic() < self._share_end
 
     def left(self) -> float:
-        """Seconds for the next wait; Inconclusive when the case has none left."""
+        """Return the seconds that the next wait may take. Raise Inconclusive if none are left."""
         left = self._end - time.monotonic()
         if left <= 0:
             raise Inconclusive("the case did not end within its time")
@@ -67,7 +67,7 @@ class CaseClock:
 
 
 class CaseWorker:
-    """Somebody who holds backend objects: the shared host, or a process of its own."""
+    """A worker holds backend objects, in the shared host or in a process of its own."""
 
     def __init__(self, host: Host, clock: CaseClock, path: Path, target: Target) -> None:
         self.host = host
@@ -77,7 +77,7 @@ class CaseWorker:
         self.target = target
         self._handles = 0
         self.undisturbed = False
-        """Whether this is a control run, in which nobody is killed and no calls overlap."""
+        """This is true in a control run, in which nobody is killed and no calls overlap."""
 
     def ask(self, request: Json) -> Json:
         return self.host.ask(request, self.clock.left())
@@ -86,14 +86,14 @@ class CaseWorker:
         return ok_of(verb, self.ask({"do": verb, **fields}))
 
     def open(self, path: Path | str | None = None, **options: object) -> Store:
-        """Open the backend. CallError("open") when the factory raises."""
+        """Open the backend. Raise CallError if the factory raises."""
         ok_of("open", self.ask(self._open_request(path, **options)))
         return Store(self, self._handles)
 
     def open_queue(
         self, path: Path | None = None, now_ms: int = BEGIN_MS, **options: object
     ) -> OpenQueue:
-        """Open a delivery queue at this time of its clock. CallError("open") if it is rejected."""
+        """Open a delivery queue with its clock at `now_ms`. Raise CallError if that fails."""
         request = self._queue_request(path, now_ms, **options)
         ok_of("open", self.ask(request))
         return OpenQueue(self, self._handles, request["options"].get("now_ms"))
@@ -101,13 +101,13 @@ class CaseWorker:
     def _queue_request(
         self, path: Path | None = None, now_ms: int = BEGIN_MS, **options: object
     ) -> Json:
-        """Opens under the next handle."""
+        """Return the request that opens a queue under the next handle."""
         self._handles += 1
         clock = {"now_ms": now_ms} if self.target.clock else {}
         return open_request(self._handles, path or self.path, **options, **clock)
 
     def _open_request(self, path: Path | str | None = None, **options: object) -> Json:
-        """Opens under the next handle."""
+        """Return the request that opens a store under the next handle."""
         self._handles += 1
         usual = OPTIONS["tasks"]
         return open_request(self._handles, self.path if path is None else path, **usual | options)
@@ -119,40 +119,40 @@ class CaseWorker:
         return int(self._do("umask", mask=mask))
 
     def parallel(self, plans: Sequence[Sequence[StoreCall]]) -> list[list[Json]]:
-        """Each plan in a thread of its own, all at once; the replies of each."""
+        """Run all plans at once, each in a thread of its own, and return the replies of each."""
         if self.undisturbed:
             return [[self.ask(call.request()) for call in plan] for plan in plans]
         return list(self._do("parallel", plans=[[call.request() for call in it] for it in plans]))
 
 
 class ProcessWorker(CaseWorker):
-    """A worker whose process is its own, and so can be killed."""
+    """This worker has a process of its own, so a case can kill it."""
 
     def __init__(self, host: KillableHost, clock: CaseClock, path: Path, target: Target) -> None:
         super().__init__(host, clock, path, target)
         self.process = host
 
     def send(self, call: StoreCall) -> None:
-        """Ask without waiting; `take` returns the replies in order."""
+        """Send a call without waiting. `take` returns the replies in order."""
         self.process.send(call.request())
 
     def take(self) -> Json:
         return self.process.take(self.clock.left())
 
     def begin_open(self) -> Store:
-        """Ask to open without waiting; `end_open` must follow before the store is used."""
+        """Begin to open a store. The case must call `end_open` before it uses the store."""
         self.process.send(self._open_request())
         return Store(self, self._handles)
 
     def begin_queue(self, path: Path | None = None) -> None:
-        """Ask to open a queue without waiting; `end_open` tells how that ended."""
+        """Begin to open a queue. `end_open` waits for the result."""
         self.process.send(self._queue_request(path))
 
     def end_open(self) -> None:
         ok_of("open", self.take())
 
     def kill(self) -> list[Json]:
-        """SIGKILL. The replies that it had still given, in order."""
+        """Send SIGKILL, and return the replies that the process had written, in order."""
         self.process.kill()
         return self.process.drain()
 
@@ -163,22 +163,25 @@ class ProcessWorker(CaseWorker):
     def fork(
         self, theirs: Sequence[StoreCall], mine: Sequence[StoreCall] = (), linger: bool = False
     ) -> tuple[list[Json], list[Json]]:
-        """Fork; the child makes `theirs` and ends (or lingers idle), the parent makes `mine`."""
+        """Fork, and return the replies to the child's calls `theirs` and the parent's `mine`.
+
+        The child then ends, or stays idle if `linger` is true.
+        """
         plans = [[call.request() for call in plan] for plan in (mine, theirs)]
         ours, others = self._do("fork", plans=plans, linger=linger)
         return others, ours
 
     def peak_memory(self) -> int:
-        """The most bytes of memory that the process has had so far."""
+        """Return the peak memory of the process so far, in bytes."""
         return int(self._do("memory"))
 
     def start_bystander(self) -> None:
-        """Start an unrelated program from within this worker; it lives until the case ends."""
+        """Start an unrelated program from within this worker. It lives until the case ends."""
         self._do("spawn", words=list(BYSTANDER))
 
 
 class Context(CaseWorker):
-    """All that one case works with. It is itself the worker on the shared host."""
+    """A context holds all that one case works with. It is also the worker on the shared host."""
 
     def __init__(
         self,
@@ -192,20 +195,19 @@ class Context(CaseWorker):
         self._pool = pool
         self.capabilities: Capabilities = target.capabilities
         self.notes: list[str] = []
-        """What a case wants said next to a pass: how much was looked at."""
+        """The report shows these notes next to a pass, for example how much the case tried."""
         self.known_bugs: set[str] = set()
-        """Signatures that the run has shown already: their next example need not be the shortest.
-        """
+        """The run has found these signatures already, so a case need not shrink their examples."""
         self.partial: list[str] = []
-        """What a bound has left out."""
+        """Each entry describes a sample, where the case did not try everything."""
         self.model: Model = PORTABLE
-        """The file-system model under which the power fails."""
+        """The power fails under this file-system model."""
         self.schedule = ""
-        """Level 5: play this one schedule in place of the case's own."""
+        """If this is set, a case of level 5 runs only this schedule."""
         self.replay: tuple[str, ...] = ()
-        """What a replay command needs besides the case, to do no more than show a failure."""
+        """With these further options, a replay runs only the part of the case that failed."""
         self.crash_state: Json = None
-        """The crash state that failed, for the report (`blackbox.failed_state`)."""
+        """The report keeps this crash state, which made the case fail (`blackbox.failed_state`)."""
         self.rng = random.Random(seed)
         self.root = Path(tempfile.mkdtemp(prefix="lychgate-case-", dir=base)).resolve()
         super().__init__(host, clock, self.root / "store", target)
@@ -224,17 +226,17 @@ class Context(CaseWorker):
 
     @property
     def pool(self) -> HostPool:
-        """Gives out processes. NotMeasured when no other process can load the backend."""
+        """Return the pool of processes. Raise NotMeasured if they cannot load the backend."""
         if self._pool is None:
             raise NotMeasured("no other process can import this factory: name it as module:factory")
         return self._pool
 
     def worker(self) -> ProcessWorker:
-        """A new process."""
+        """Return a worker in a new process."""
         return self._worker(self.pool.take())
 
     def worker_behind(self) -> ProcessWorker:
-        """A new process whose wall clock is a day behind. NotSupported where nobody can set it."""
+        """Return a worker whose wall clock is a day behind. Raise NotSupported for an adapter."""
         if self.target.spec is None:
             raise NotSupported("only a backend in Python can be given a clock that is behind")
         return self._worker(ProcessHost(behind(self.target.spec)))
@@ -251,16 +253,16 @@ class Context(CaseWorker):
         return [self.worker() for _ in range(count)]
 
     def wait(self, seconds: float) -> None:
-        """Let time pass, where a moment is what the case is about."""
+        """Sleep, for a case that depends on the passing of time."""
         time.sleep(min(seconds, self.clock.left()))
 
     def errors(self) -> str:
-        """The ends of what the processes of the case wrote to their standard error."""
+        """Return the last part of what each process of the case wrote to standard error."""
         texts = [host.errors() for host in (self.host, *self._processes)]
         return "\n".join(filter(None, texts))
 
     def end(self, reset: bool) -> None:
-        """Leave nothing behind; `reset` when the shared host is to be used again."""
+        """Remove all that the case has left. If `reset` is true, prepare the host for reuse."""
         for process in self._processes:
             process.end()
         try:

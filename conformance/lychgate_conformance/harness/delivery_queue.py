@@ -1,9 +1,8 @@
-"""`OpenQueue`: one opened delivery queue as a case sees it, wherever it lives (L1, L15).
+"""A case calls a delivery queue through `OpenQueue`, in whichever process it runs (L1, L15).
 
-The calls of the profile, with the shape of every answer checked on the way. A result that business
-brings (FULL, CLAIM_LOST) is an answer; what says that the queue cannot be used is a `CallError`.
-A queue that takes the time from the suite is given it when it is opened, and never reads a clock;
-with another one, time passes by waiting.
+Each method checks the shape of its result. Ordinary outcomes such as FULL and CLAIM_LOST are
+returned, whereas an error of the queue raises `CallError`. A queue with the feature `clock` gets
+its time from the suite. For any other queue, the suite has to sleep.
 """
 
 from __future__ import annotations
@@ -18,9 +17,9 @@ from lychgate_conformance.protocol.wire import Json, decode, short
 from lychgate_conformance.verdict import Failed
 
 BEGIN_MS = 1_800_000_000_000
-"""What a clock that the suite sets shows when a case begins."""
+"""A clock that the suite sets shows this time when a case begins."""
 LEASE_MS = 3_600_000
-"""A lease or delay that no case outlives."""
+"""No case lasts as long as this lease or delay."""
 
 FINISHED = ("OK", "ALREADY_DONE", "NOT_FOUND", "NOT_CLAIMED", "CLAIM_LOST")
 STATES = ("available", "leased", "delayed", "quarantined")
@@ -28,7 +27,7 @@ STATES = ("available", "leased", "delayed", "quarantined")
 
 @dataclass(frozen=True, slots=True)
 class LeasedItem:
-    """An item under a lease."""
+    """A consumer holds this item under a lease."""
 
     seq: int
     payload: bytes
@@ -38,7 +37,7 @@ class LeasedItem:
 
 @dataclass(frozen=True, slots=True)
 class ShownItem:
-    """An item that is not acked, as the queue shows it."""
+    """The queue lists this item, which is not acked yet."""
 
     seq: int
     state: str
@@ -49,7 +48,7 @@ class ShownItem:
 
 
 class OpenQueue(OpenBackend):
-    """The facade of one opened queue."""
+    """This has the methods of one open queue."""
 
     def __init__(self, worker: Asked, handle: int, now_ms: int | None) -> None:
         super().__init__(worker, handle)
@@ -61,29 +60,29 @@ class OpenQueue(OpenBackend):
     # --- the calls of the profile ---------------------------------------------------------------
 
     def enqueue(self, payload: bytes) -> int | str:
-        """The item's number; FULL or TOO_LARGE when it is rejected."""
-        answer = self.make(self.call("enqueue", payload))
-        assert isinstance(answer, (int, str))
-        return answer
+        """Return the number of the new item, or FULL or TOO_LARGE if the queue rejects it."""
+        result = self.make(self.call("enqueue", payload))
+        assert isinstance(result, (int, str))
+        return result
 
     def put(self, payload: bytes) -> int:
-        """Enqueue what has to be accepted."""
-        answer = self.enqueue(payload)
-        if isinstance(answer, str):
-            raise Failed(f"enqueue of {len(payload)} bytes returned {answer}")
-        return answer
+        """Enqueue an item, and fail the case if the queue rejects it."""
+        result = self.enqueue(payload)
+        if isinstance(result, str):
+            raise Failed(f"enqueue of {len(payload)} bytes returned {result}")
+        return result
 
     def claim(self, lease_ms: int = LEASE_MS) -> LeasedItem | None:
-        """The next item; None when there is none to be had now."""
+        """Claim the next item. Return None if no item is available now."""
         claimed = self.make(self.call("claim", lease_ms))
         assert claimed is None or isinstance(claimed, LeasedItem)
         return claimed
 
     def take(self, lease_ms: int = LEASE_MS) -> LeasedItem:
-        """Claim what has to be there."""
+        """Claim the next item, and fail the case if there is none."""
         claimed = self.claim(lease_ms)
         if claimed is None:
-            raise Failed("claim returned EMPTY, and there is an item that can be claimed")
+            raise Failed("claim returned EMPTY, although an item is available")
         return claimed
 
     def ack(self, seq: int, receipt: int | None = None) -> str:
@@ -96,7 +95,7 @@ class OpenQueue(OpenBackend):
         return str(self.make(self.call("quarantine", seq, receipt, reason)))
 
     def items(self) -> list[ShownItem]:
-        """Every item that is not acked."""
+        """Return every item that is not acked."""
         found = self.make(self.call("items"))
         assert isinstance(found, list)
         return found
@@ -108,21 +107,21 @@ class OpenQueue(OpenBackend):
 
     @property
     def sets_time(self) -> bool:
-        """Whether time passes by the suite's word, and costs nothing."""
+        """Tell whether the suite sets the clock of the queue, so that it need not sleep."""
         return self._now_ms is not None
 
     @property
     def short_ms(self) -> int:
-        """A lease or delay that `pass_time` can outlast, and that a busy machine does not."""
+        """Return a lease that `pass_time` can outlast, but that does not expire by accident."""
         return 60_000 if self._now_ms is not None else 1_500
 
     @property
     def now_ms(self) -> int:
-        """The queue's time: as it was set, or the system's."""
+        """Return the time of the queue, which is the system's unless the suite sets it."""
         return time.time_ns() // 1_000_000 if self._now_ms is None else self._now_ms
 
     def pass_time(self, length_ms: int) -> None:
-        """Let so much time pass, and a little more where there is no clock to set."""
+        """Advance the clock of the queue. If it has none, sleep a little longer than that."""
         if self._now_ms is None:
             time.sleep(length_ms / 1000 + 0.02)
             return
@@ -130,11 +129,11 @@ class OpenQueue(OpenBackend):
         self.make(self.call("clock", self._now_ms))
 
 
-# --- shapes of answers ------------------------------------------------------------------------
+# --- shapes of results ------------------------------------------------------------------------
 
 
 def result_of(call: StoreCall, reply: Json) -> object:
-    """What a reply says, as the type that the method promises. CallError when it raised."""
+    """Return the result of a call, with its shape checked. Raise CallError for an error."""
     value = value_of(call, reply)
     match call.method:
         case "enqueue":
@@ -172,7 +171,7 @@ def _claimed(value: Json) -> LeasedItem | None:
 
 
 def items_of(value: Json) -> list[ShownItem]:
-    """The items of a list on the wire. Failed when it is none."""
+    """Convert the reply to `items`. Raise Failed if it is not a list."""
     if not isinstance(value, list):
         raise Failed(f"items returned {short(decode(value))} instead of a list")
     return [_item(it) for it in value]

@@ -1,7 +1,7 @@
-"""`Store`: one backend object as a case sees it, wherever it lives.
+"""A case calls a task store through `Store`, in whichever process the backend runs.
 
-The seven calls, with the shape of every answer checked on the way: an id is text, a count is a
-count, a dead task has its fields (D2, D30). A call that raises becomes `CallError`.
+Each method checks the shape of its result, for example that an id is a string and that a dead task
+has all its fields (D2, D30). If the backend raises, the method raises `CallError`.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from lychgate_conformance.verdict import Failed, NotSupported
 
 
 class Asked(Protocol):
-    """Where a backend object lives: it takes a request and returns the reply."""
+    """This holds a backend object. It takes a request and returns the reply."""
 
     methods: frozenset[str]
-    """What the backend can be asked to do."""
+    """The backend has these methods."""
 
     def ask(self, request: Json) -> Json: ...
 
 
 class CallError(Exception):
-    """A call of the backend raised. A case that does not expect that has failed."""
+    """A call of the backend raised an error. This fails the case, unless the case expects it."""
 
     def __init__(self, method: str, error: Json) -> None:
         super().__init__(f"{method} raised {error['type']}: {short(error['text'])}")
@@ -38,13 +38,13 @@ class CallError(Exception):
         self.errno: int | None = error["errno"]
         self.definite: bool | None = error["definite"]
         self.code: str | None = error["code"]
-        """A code of the protocol, where the backend has such."""
+        """This is the error code of the protocol, if the backend gives one."""
         self.trace: str = error["trace"]
 
 
 @dataclass(frozen=True, slots=True)
 class Pending:
-    """A task that waits."""
+    """`pending_tasks` returned this task."""
 
     task_id: str
     task: object
@@ -53,7 +53,7 @@ class Pending:
 
 @dataclass(frozen=True, slots=True)
 class Dead:
-    """A dead task as it was listed or found."""
+    """`list_dead_tasks` or `find_dead_task` returned this task."""
 
     task_id: str
     task_class: str
@@ -67,7 +67,7 @@ class Dead:
 
 @dataclass(frozen=True, slots=True)
 class StoreCall:
-    """A call to be made: by a thread, a forked child, or ahead of its answer."""
+    """This describes a call, so that a thread or a forked child can make it later."""
 
     handle: int
     method: str
@@ -75,7 +75,7 @@ class StoreCall:
     kwargs: tuple[tuple[str, object], ...] = ()
 
     def request(self) -> Json:
-        """The message of docs/protocol.md."""
+        """Return the request for this call, as docs/protocol.md describes it."""
         names = METHODS[self.method]
         fields = {**_DEFAULTS, **dict(zip(names, self.args, strict=False)), **dict(self.kwargs)}
         given = {name: encode(fields[name]) for name in names}
@@ -86,29 +86,29 @@ _DEFAULTS: dict[str, object] = {"publish_at": None, "task_id": None, "limit": No
 
 
 def open_request(handle: int, path: object, **options: object) -> Json:
-    """The message that opens a store."""
+    """Return the request that opens a store."""
     return {"do": "open", "store": handle, "path": str(path), "options": options}
 
 
 PREFIX = "deferred-"
-"""The prefix of every store that a case does not name otherwise."""
+"""A store has this prefix unless its case chooses another one."""
 
 OPTIONS: dict[str, dict[str, Json]] = {
     "tasks": {"prefix": PREFIX, "fsync_frequency": 0.5},
     "delivery": {},
 }
-"""By profile: the options with which a backend is usually opened."""
+"""The suite usually opens a backend of each profile with these options."""
 
 
 def ok_of(what: str, reply: Json) -> Json:
-    """The value of a reply. CallError when it is an error."""
+    """Return the value of a reply. Raise CallError if the reply is an error."""
     if "error" in reply:
         raise CallError(what, reply["error"])
     return reply["ok"]
 
 
 def value_of(call: StoreCall, reply: Json) -> object:
-    """What a reply says, as the type that the method promises. CallError when it raised."""
+    """Return the result of a call, with its shape checked. Raise CallError for an error."""
     if "error" in reply and reply["error"]["code"] == "unsupported":
         raise NotSupported(f"not supported: {reply['error']['text']}")
     value, check = ok_of(call.method, reply), _SHAPES.get(call.method)
@@ -116,14 +116,14 @@ def value_of(call: StoreCall, reply: Json) -> object:
 
 
 class OpenBackend:
-    """One opened backend object of either profile."""
+    """This is one open backend object of either profile."""
 
     def __init__(self, worker: Asked, handle: int) -> None:
         self._worker = worker
         self.handle = handle
 
     def call(self, method: str, *args: object, **kwargs: object) -> StoreCall:
-        """A call, not made yet. NotSupported when the backend has no such method."""
+        """Describe a call without making it. Raise NotSupported if the method is missing."""
         if not self.offers(method):
             raise NotSupported(f"not supported: the backend has no {method}()")
         return StoreCall(self.handle, method, args, tuple(kwargs.items()))
@@ -132,19 +132,19 @@ class OpenBackend:
         return method in self._worker.methods
 
     def close(self) -> None:
-        """Close it where it can be closed; otherwise let go of it."""
+        """Call `close` if the backend has it, and drop the object."""
         if self.offers("close"):
             call = self.call("close")
             value_of(call, self.ask(call))
         self._worker.ask({"do": "forget", "store": self.handle})
 
     def ask(self, call: StoreCall) -> Json:
-        """The reply to a call, whatever it is."""
+        """Make a call and return its reply, even if that is an error."""
         return self._worker.ask(call.request())
 
 
 class Store(OpenBackend):
-    """The calls of a task store."""
+    """This has the methods of a task store."""
 
     def make(self, call: StoreCall, spoil: bool = False) -> Any:
         reply = self._worker.ask({**call.request(), "spoil": spoil})
@@ -165,7 +165,7 @@ class Store(OpenBackend):
         return list(self.make(self.call("pending_tasks")))
 
     def pending_ids(self) -> list[str]:
-        """The ids of the pending tasks, sorted: their order is nobody's promise."""
+        """Return the ids of the pending tasks. They are sorted, because no order is promised."""
         return sorted(it.task_id for it in self.pending_tasks())
 
     # --- dead tasks ---------------------------------------------------------------------------
@@ -185,7 +185,7 @@ class Store(OpenBackend):
         return list(self.make(self.call("list_dead_tasks", limit=limit, offset=offset)))
 
     def dead_ids(self) -> list[str]:
-        """The ids of the dead tasks as they are listed."""
+        """Return the ids of the dead tasks, in the order of the list."""
         return [it.task_id for it in self.list_dead_tasks()]
 
     def find_dead_task(self, task_id: str) -> Dead | None:
@@ -201,7 +201,7 @@ class Store(OpenBackend):
         return decode(self.make(self.call(method, *args)))
 
 
-# --- shapes of answers ------------------------------------------------------------------------
+# --- shapes of results ------------------------------------------------------------------------
 
 
 def _id(value: Json) -> str:
@@ -211,7 +211,7 @@ def _id(value: Json) -> str:
 
 
 def field_of(what: str, value: Json, name: str, *kinds: type) -> Any:
-    """A field of an answer. Failed when it has none of these types; a bool is no number."""
+    """Return a field of a result. Raise Failed for a wrong type. A bool is not a number here."""
     found = decode(value.get(name))
     if not isinstance(found, kinds) or isinstance(found, bool):
         raise Failed(f"{what} the {name} {short(found)}")
@@ -225,7 +225,7 @@ def _pending(value: Json) -> Pending:
 
 
 def _time(value: Any) -> Any:
-    """A time as cases compare it: not every language tells 1 from 1.0."""
+    """Convert a time to a float, because some languages do not tell 1 from 1.0."""
     return float(value) if type(value) is int else value
 
 

@@ -1,8 +1,9 @@
-"""The backend under test: from what the user named to something that can be opened.
+"""Turn the backend that the user has named into a `Target`, which cases can open.
 
-`disk`, `nil`, `package.module:factory` (`factory` may be dotted: a class method), or a command that
-speaks the adapter protocol. Level 0 runs on one host, level 1 on many processes that load the same
-name or run the same command; a factory that no other process can import is still good for level 0.
+The user names a built-in backend, `package.module:factory`, or the command of an adapter. `factory`
+may be a dotted name, such as that of a class method. Level 0 runs on one host. The other levels
+start processes that load the same name or run the same command, so a factory that no other process
+can import is tested only at level 0.
 """
 
 from __future__ import annotations
@@ -36,34 +37,34 @@ _OPEN_LIMIT_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A backend that was opened once and has the contract's shape."""
+    """A target is a backend that was opened once and has the required methods."""
 
     name: str
-    """What reports and replay commands call it."""
+    """Reports and replay commands use this name."""
     capabilities: Capabilities
     declared: bool
-    """Whether it declares its claims; if not, it is judged by the plain contract."""
+    """This is false if the backend declares no capabilities, so that the defaults apply."""
     type_name: str
     spec: str | None = None
-    """What a process of its own loads it by; None when only this process can."""
+    """Another process loads the backend by this name. It is None if no other process can."""
     factory: Factory | None = None
-    """Set when level 0 is to run in this process."""
+    """This is set if level 0 runs in this process."""
     command: Command | None = None
-    """The adapter's, where it is one; `spec` and `factory` are None then."""
+    """This is the command of an adapter. If it is set, `spec` and `factory` are None."""
     clock: bool = False
-    """Whether a queue takes the time from the suite."""
+    """This is true if a queue takes its time from the suite."""
     methods: frozenset[str] = frozenset()
-    """What it can be asked to do. A case that needs more is not claimed."""
+    """The backend has these methods. A case that needs another one is not supported."""
     server: ServerCommand | None = None
-    """The server that holds the store, if the suite starts it."""
+    """This server holds the store, if the suite starts one."""
 
     @property
     def words(self) -> tuple[str, ...]:
-        """The end of a command line that names it."""
+        """Return the words that name the backend on a command line."""
         return (self.name,) if self.command is None else ("--", *self.command.words)
 
     def new_host(self) -> Host:
-        """Where level 0 runs."""
+        """Return a host for level 0."""
         if self.command is not None:
             return StdioHost(self.command)
         if self.factory is not None:
@@ -72,12 +73,12 @@ class Target:
         return ProcessHost(self.spec)
 
     def new_pool(self) -> HostPool | None:
-        """Where level 1 runs; None when no other process can load it."""
+        """Return a pool of processes, or None if no other process can load the backend."""
         backend = self.command or self.spec
         return None if backend is None else HostPool(backend)
 
     def new_process(self, prefix: Sequence[str] = ()) -> KillableHost:
-        """A process of its own, with words in front of its command."""
+        """Start a process for the backend, with `prefix` in front of its command."""
         if self.command is not None:
             return StdioHost(replace(self.command, words=(*prefix, *self.command.words)))
         if self.spec is None:
@@ -88,7 +89,7 @@ class Target:
 def load_command(
     command: Command, overrides: Mapping[str, object] | None = None, base: str | None = None
 ) -> Target:
-    """The target for an adapter's command. AdapterError when it cannot be tested at all."""
+    """Return the target for an adapter. Raise AdapterError if it cannot be tested at all."""
     name = shlex.join(command.words)
     about = _open_once(name, StdioHost(command), base)
     return replace(_target(name, about, _capabilities.STDIO, overrides), command=command)
@@ -122,11 +123,11 @@ def on_server(command: ServerCommand, load: Callable[[], Target]) -> Iterator[Ta
 def _target(
     name: str, about: Json, family: Capabilities, overrides: Mapping[str, object] | None
 ) -> Target:
-    """What a host says of a backend, with the claims of its family where it declares none."""
+    """Build a target from a host's description. `family` has the default capabilities."""
     try:
         declared = _capabilities.merge(family, about["capabilities"] or {})
     except UsageError as error:
-        raise AdapterError(f"{name} declares a claim that there is not: {error}") from error
+        raise AdapterError(f"{name} declares an invalid capability: {error}") from error
     return Target(
         name,
         _capabilities.merge(declared, overrides or {}),
@@ -143,10 +144,10 @@ def load_target(
     in_process: bool = False,
     base: str | None = None,
 ) -> Target:
-    """The target for a name or a factory. AdapterError when it cannot be tested at all.
+    """Return the target for a name or a factory. Raise AdapterError if it cannot be tested.
 
-    `in_process`: level 0 runs in this process, even where another could load the backend.
-    `base`: where to make the directory in which it is opened once.
+    If `in_process` is true, level 0 runs in this process. The backend is opened once, in a
+    temporary directory below `base`.
     """
     factory = resolve(backend) if isinstance(backend, str) else backend
     spec = backend if isinstance(backend, str) else _importable(backend)
@@ -156,11 +157,11 @@ def load_target(
     about = _open_once(name, host, base)
     if about["errors"]:
         raise AdapterError(
-            f"{name} returned a {about['type']} that is no backend: {about['errors'][0]}"
+            f"{name} returned a {about['type']} that is not a backend: {about['errors'][0]}"
         )
     if about["strange_capabilities"]:
         raise AdapterError(
-            f"{name} declares claims that are no mapping: {about['strange_capabilities']}"
+            f"`claims` of {name} must be a mapping, not {about['strange_capabilities']}"
         )
     family = {"disk": _capabilities.DISK, "nil": _capabilities.NIL}.get(
         about["family"], _capabilities.STORE
@@ -171,19 +172,19 @@ def load_target(
 
 
 def _open_once(name: str, host: Host, base: str | None) -> Json:
-    """Opens the backend in an empty directory, asks what it is, and ends the host.
+    """Open the backend in an empty directory, return its description, and end the host.
 
-    What the backend puts beside that directory goes with it.
+    The store is a subdirectory, so that files which the backend puts beside it are removed too.
     """
     with tempfile.TemporaryDirectory(prefix="lychgate-", dir=base) as world:
         store = Path(world, "store")
         store.mkdir()
         try:
-            kind = _answer(name, host, {"do": "about"})
+            kind = _result(name, host, {"do": "about"})
             options = OPTIONS["delivery" if kind["profile"] == "delivery" else "tasks"]
-            _answer(name, host, open_request(1, store, **options))
-            about = _answer(name, host, {"do": "describe", "store": 1})
-            _answer(name, host, {"do": "reset"})
+            _result(name, host, open_request(1, store, **options))
+            about = _result(name, host, {"do": "describe", "store": 1})
+            _result(name, host, {"do": "reset"})
         except (BackendDied, Inconclusive) as error:
             raise AdapterError(f"{name} cannot be opened: {error}") from error
         finally:
@@ -191,8 +192,8 @@ def _open_once(name: str, host: Host, base: str | None) -> Json:
     return {**about, **kind}
 
 
-def _answer(name: str, host: Host, request: Json) -> Json:
-    """What a host answers to one of the first requests. AdapterError when it is an error."""
+def _result(name: str, host: Host, request: Json) -> Json:
+    """Return the result of one of the first requests. Raise AdapterError for an error."""
     reply = host.ask(request, _OPEN_LIMIT_S)
     if "error" in reply:
         error = reply["error"]
@@ -202,7 +203,7 @@ def _answer(name: str, host: Host, request: Json) -> Json:
 
 
 def _importable(factory: Factory) -> str | None:
-    """`module:qualname` when that leads back to this very object."""
+    """Return `module:qualname` if importing that name gives this very object, or else None."""
     module, name = getattr(factory, "__module__", None), getattr(factory, "__qualname__", None)
     if not (isinstance(module, str) and isinstance(name, str)) or module == "__main__":
         return None

@@ -1,4 +1,4 @@
-"""The control run of level 1: the same case, without kills and without calls that overlap."""
+"""A control run repeats a case of level 1 without kills and without calls that overlap."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _LIMIT_S = 30.0
 
 
 class UndisturbedHost:
-    """A process whose every call is done before the next one is sent, to whichever process.
+    """This host finishes each call at once, so that calls of different processes never overlap.
 
     In place of a kill it closes its stores and ends in the ordinary way.
     """

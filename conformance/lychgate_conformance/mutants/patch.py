@@ -1,4 +1,4 @@
-"""How mutants are written: those of this suite, of the engine and of the delivery queue.
+"""Read and apply the patches that make mutants of a backend, the engine or the delivery queue.
 
     name: what is wrong
       …                     lines that say which test must notice it
@@ -6,10 +6,9 @@
       - old text
       + new text
 
-Rules of a patch
-  * `-` is text that stands in the source exactly once, whatever its white space. `+` stands there
-    instead, indented like the line in which the old text begins.
-  * A patch that does not fit its source any more is an error.
+The text after `-` must occur exactly once in the source, with any white space. The text after `+`
+replaces it, and is indented like the line in which the old text begins. A patch that no longer fits
+is an error, because its mutant would otherwise be tested without its bug.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from typing import NamedTuple
 
 
 class Edit(NamedTuple):
-    """One replaced piece of source."""
+    """An edit replaces one piece of source."""
 
     function: str
     old: str
@@ -29,13 +28,13 @@ class Edit(NamedTuple):
 
 
 def patched(source: str, edits: Iterable[Edit]) -> str:
-    """The source with all edits made at once. Raises LookupError if one does not fit."""
+    """Return the source with all edits made at once. Raise LookupError if one does not fit."""
     places = []
     for function, old, new in edits:
         found = list(re.finditer(r"\s+".join(map(re.escape, old.split())), source))
         if len(found) != 1:
             where = function or "the source"
-            raise LookupError(f"{old!r} stands {len(found)} times in {where}, not once")
+            raise LookupError(f"{old!r} occurs {len(found)} times in {where}, not once")
         line = source[source.rfind("\n", 0, found[0].start()) + 1 :]
         margin = line[: len(line) - len(line.lstrip(" "))]
         places.append((*found[0].span(), new.replace("\n", f"\n{margin}")))
@@ -46,7 +45,7 @@ def patched(source: str, edits: Iterable[Edit]) -> str:
 
 
 def read_patches(text: str) -> Iterator[tuple[str, str, list[str], tuple[Edit, ...]]]:
-    """Name, bug, the lines about its test, and the edits of each mutant."""
+    """Yield the name, the bug, the lines about the test, and the edits of each mutant."""
     for name, bug, body in re.findall(r"(?m)^(\S+): (.*)\n  (.*(?:\n  .*)*)", text):
         test, edits, function, old = [], [], "", ""
         for word, lines in groupby(body.split("\n  "), key=lambda it: it.partition(" ")[0]):
@@ -59,5 +58,5 @@ def read_patches(text: str) -> Iterator[tuple[str, str, list[str], tuple[Edit, .
                 function = word
             else:
                 test.append(" ".join(lines))
-        assert not old, f"{name}: nothing stands in place of {old!r}"
+        assert not old, f"{name}: no `+` line replaces {old!r}"
         yield name, bug, test, tuple(edits)

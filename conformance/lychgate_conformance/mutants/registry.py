@@ -1,4 +1,4 @@
-"""Mutants: stores without a bug, each with one injected bug, as patches of their source.
+"""Load the mutants. Each is a patch that puts one bug into the source of a correct store.
 
 A `.txt` file names the source and its class, and then one mutant in each paragraph:
 
@@ -11,9 +11,9 @@ A `.txt` file names the source and its class, and then one mutant in each paragr
 
 The second line has the cases that must fail on the mutant.
 
-`patch.py` has the rules of a patch. Here, a `+` without `-` may come first. It is a method in place
-of the store's, which `super()` has. If the source is a module of the engine, the mutant is the
-real disk backend with that one module patched.
+`patch.py` has the rules of a patch. Here, a patch may also begin with a `+` without a `-`. That
+text overrides methods of the store's class, and may call the originals through `super()`. If the
+source is a module of the engine, the mutant is the real disk backend with that one module patched.
 """
 
 from __future__ import annotations
@@ -39,31 +39,31 @@ HOME = Path(__file__).parents[2]
 """The paths of sources begin here. In a checkout, this is the folder `conformance`."""
 _ENGINE = "../reference/"
 PROGRAMS = {"c": "cc", "mjs": "node", "rb": "ruby"}
-"""What runs or compiles an adapter in another language, by the end of its file's name."""
+"""An adapter with this file extension is run or compiled by this program."""
 
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """One store with one bug."""
+    """A mutant is a store with one deliberate bug."""
 
     name: str
     bug: str
     kills: tuple[str, ...]
-    """The cases that must fail on it."""
+    """These cases must fail on the mutant."""
     path: str
-    """The source of the store without the bug."""
+    """This is the source file of the correct store."""
     kind: str = ""
-    """Its class; empty for an adapter in another language."""
+    """This is the class of the store. It is empty for an adapter in another language."""
     edits: tuple[Edit, ...] = ()
 
     @property
     def program(self) -> str:
-        """What an adapter in another language needs; empty for a store in Python."""
+        """Return the program that runs or compiles the mutant, or "" if it is in Python."""
         return PROGRAMS.get(self.path.rpartition(".")[2], "")
 
     @property
     def spec(self) -> str:
-        """The name that any process can load a store in Python by."""
+        """Return the name by which any process can load a mutant in Python."""
         return f"{__package__}:{self.name}"
 
     @property
@@ -71,7 +71,7 @@ class Mutant:
         return _loaded(self)
 
     def source(self) -> str:
-        """The patched text."""
+        """Return the patched source."""
         text = (HOME / self.path).read_text(encoding="utf-8")
         text = patched(text, (it for it in self.edits if it.old))
         return text + "".join(self._subclass(it.new) for it in self.edits if not it.old)
@@ -81,7 +81,7 @@ class Mutant:
         return f"\n\nclass {name}({self.kind}):\n{indent(methods, '    ')}\n"
 
     def surroundings(self) -> AbstractContextManager[object]:
-        """What it needs around it while it is tried: a server, where its store lies on one."""
+        """Return a context that runs the server of the mutant, if it needs one."""
         if self.program:
             return nullcontext()
         serving: Callable[[], AbstractContextManager[object]]
@@ -89,7 +89,7 @@ class Mutant:
         return serving()
 
     def command(self, place: Path) -> Command:
-        """An adapter in another language, written or compiled into a directory."""
+        """Write or compile a mutant in another language into `place`, and return its command."""
         program = shutil.which(self.program)
         assert program is not None, f"{self.program} is not installed"
         file = place / Path(self.path).name
@@ -103,11 +103,11 @@ class Mutant:
 
 @functools.cache
 def _loaded(mutant: Mutant) -> Factory:
-    """The class of the patched source, in a module of its own."""
+    """Execute the patched source as a module of its own, and return its class."""
     if mutant.path.startswith(_ENGINE):
         return patched_disk(mutant.name, (HOME / mutant.path).resolve(), mutant.source())
     module = ModuleType(f"{__package__}.{mutant.name}")
-    sys.modules[module.__name__] = module  # where dataclasses look
+    sys.modules[module.__name__] = module  # `dataclass` looks the module up there.
     exec(compile(mutant.source(), f"<{mutant.name}: {mutant.path}>", "exec"), module.__dict__)
     factory: Factory = getattr(module, mutant.kind.rpartition(".")[2])
     return factory
@@ -125,7 +125,7 @@ def every_mutant() -> tuple[Mutant, ...]:
 
 
 def all_mutants() -> tuple[Mutant, ...]:
-    """Every mutant in Python, by name."""
+    """Return every mutant that is written in Python, sorted by name."""
     return tuple(it for it in every_mutant() if not it.program)
 
 

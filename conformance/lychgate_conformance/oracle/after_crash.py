@@ -1,10 +1,11 @@
-"""The states that a crash may leave, and the results that reads may return afterwards.
+"""Compute the states that a power cut may leave, and what reads may return afterwards.
 
-Rules of this file
-  * After a host crash reads bind nothing but acknowledged records (D34), except that what was seen
-    absent stays absent (D29).
-  * What was acknowledged and is not durable yet may be gone (W3).
-  * The end of a process takes nothing away; a call that was running may have happened or not.
+The end of a process loses nothing, although a running call may have taken effect or not. A power
+cut may also lose changes that were acknowledged but not durable yet (W3).
+
+A read does not make a record durable, so a record that a read has shown may still be lost unless
+its own call was acknowledged (D34). But if a read has shown that a record is absent after its call
+ended, the record must stay absent (D29).
 """
 
 from __future__ import annotations
@@ -37,10 +38,9 @@ def after_host_crash(
     durable: Callable[[Did], bool],
     initial: Iterable[StoreState] = (StoreState(),),
 ) -> frozenset[StoreState]:
-    """The states that a host crash at the end of the history may leave.
+    """Return the states that a power cut at the end of the history may leave.
 
-    A call that returned and of which `durable` is not true may be lost; so may one that was
-    running. What a read showed without an acknowledgement binds nothing (D34).
+    A call may be lost if it was running, or if it returned and `durable` is false for it.
     """
     kept = []
     for did in without_sights(history):
@@ -52,8 +52,11 @@ def after_host_crash(
 
 
 def without_sights(history: Iterable[Did]) -> Iterator[Did]:
-    """The history with every read weakened to what a host crash leaves of it: that a dead task
-    whose add may have happened, and had ended, was not there (D29)."""
+    """Yield the history with each read reduced to the part that must survive a power cut.
+
+    That part is the absence of a dead task whose `add_dead_task` had ended with an unknown outcome
+    (D29).
+    """
     doubtful: list[tuple[int, KnownDead]] = []
     for did in sorted(history, key=lambda it: it.ended):
         operation = did.operation
@@ -78,7 +81,7 @@ def _shows_absent(did: Did, record: KnownDead) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """What somebody who opens the store, and is alone, sees of it."""
+    """A single worker that opens the store sees these dead and pending tasks."""
 
     dead: tuple[KnownDead, ...]
     pending: frozenset[tuple[str, str, float | None]]
@@ -89,7 +92,7 @@ class View:
 
 
 def views(states: Iterable[StoreState], rules: Rules, worker: int = -1) -> frozenset[View]:
-    """Everything that a new, lone worker may see after any of the states."""
+    """Return everything that a single new worker may see after any of the states."""
     opened = Did(worker, Begin(), 0, 0)
     return frozenset(
         View(after.dead, pending_view(after, worker, rules))
@@ -99,7 +102,7 @@ def views(states: Iterable[StoreState], rules: Rules, worker: int = -1) -> froze
 
 
 def fits(view: View, allowed: frozenset[View], rules: Rules) -> bool:
-    """Whether a view is one of those that are allowed."""
+    """Tell whether a view is one of the allowed ones."""
     if rules.pending_scope != "due_unclaimed":
         return view in allowed
     return any(view.dead == it.dead and view.pending <= it.pending for it in allowed)

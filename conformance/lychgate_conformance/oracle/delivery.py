@@ -1,22 +1,23 @@
-"""The oracle of the delivery queue: what answered and unfinished calls allow to be seen (L1-L8).
+"""This oracle decides whether the results of a delivery queue are possible (L1-L8).
 
-One oracle for every level. A queue has one process and one consumer (L1), so that a history is a
-sequence; what makes a set of states out of one are the calls that nobody has an answer of.
+All levels use it. A queue has one process and one consumer (L1), so a history is a sequence. It
+leads to a set of states, because a call without a result may have taken effect or not.
 
     a call that returned            took effect, durably, and with the result that was seen
     a call that failed for sure     took no effect
-    any other call (killed, or      took effect or did not; what a later look has shown is settled
-    failed and nobody knows)        by it
+    any other call (killed, or      took effect or did not, until a later result shows which
+    with an indefinite error)
 
-Rules of this file
-  * A number is never given twice, and each is higher than every earlier one (L7). An item that was
-    enqueued without an answer has a number above all earlier ones, which a look tells.
-  * Times are pairs, not before and not after: with a clock that the suite sets both are the same.
-  * An item can be claimed if it waits, or its lease or delay has run out; where it may or may not
-    have, both are allowed. The lowest number comes first, if that is claimed.
-  * A claim lasts beyond its lease until the item is claimed again: the first consumer may still
-    finish (L5). One that shows an older receipt may not.
-  * The first end of an item is its only one, and the first reason stays (L8).
+Each new item gets a higher number than all earlier ones (L7). If its `enqueue` had no result, its
+number is unknown until `items` or `claim` shows it.
+
+A time is a pair of an earliest and a latest moment. Both are equal if the suite sets the clock. An
+item can be claimed if it is available, or if its lease or delay has expired. Where the times leave
+that open, both results are allowed. With `claim_order=number`, the lowest number comes first.
+
+A claim outlasts its lease until the item is claimed again, so the first consumer may still finish
+(L5). A consumer with an older receipt may not. An item is acked or quarantined only once, and the
+first reason stays (L8).
 """
 
 from __future__ import annotations
@@ -30,16 +31,19 @@ from lychgate_conformance.oracle.tasks import Fate
 from lychgate_conformance.protocol.wire import short
 
 Span = tuple[int, int]
-"""Milliseconds: not before, and not after."""
+"""A span is the earliest and the latest possible moment, in milliseconds."""
 
 UNKNOWN = -1
-"""The receipt of a claim that was not answered."""
+"""This stands for the receipt of a claim that had no result."""
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """An item that is not acked. `seq` is None while nobody knows its number; `reason` is that of
-    its quarantine; it can be claimed from some moment of `free` on."""
+    """An entry is an item that is not acked.
+
+    `seq` is None while its number is unknown. `reason` is set if it is quarantined. The item
+    becomes available at some moment of `free`.
+    """
 
     seq: int | None
     payload: bytes
@@ -49,19 +53,19 @@ class Entry:
     free: Span = (0, 0)
     reason: str | None = None
     above: int = 0
-    """While its number is unknown: the highest number that was given before it."""
+    """While the number is unknown, this is the highest number that was given before it."""
 
     def may_be_claimed(self, when: Span) -> bool:
         return self.reason is None and self.free[0] <= when[1]
 
     def can_be_claimed(self, when: Span) -> bool:
-        """For sure."""
+        """Tell whether the item is certainly available."""
         return self.reason is None and self.free[1] <= when[0]
 
 
 @dataclass(frozen=True, slots=True)
 class QueueState:
-    """The items in the order of their numbers, and the highest number that was ever seen."""
+    """A state has the items in the order of their numbers, and the highest number so far."""
 
     entries: tuple[Entry, ...] = ()
     high: int = 0
@@ -72,21 +76,21 @@ class QueueState:
 
 @dataclass(frozen=True, slots=True)
 class Enqueue:
-    """Result: the item's number, FULL or TOO_LARGE."""
+    """The result is the item's number, FULL or TOO_LARGE."""
 
     payload: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class TakeLease:
-    """Result: `LeasedItem` or None."""
+    """The result is a `LeasedItem` or None."""
 
     lease_ms: int
 
 
 @dataclass(frozen=True, slots=True)
 class Finish:
-    """What a consumer says of an item: `kind` is ack, retry or quarantine. Result: a word."""
+    """`kind` is ack, retry or quarantine. The result is a word such as OK."""
 
     kind: str
     seq: int
@@ -97,7 +101,7 @@ class Finish:
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """Result: tuple of `ShownItem`."""
+    """This is a call of `items`. The result is a tuple of `ShownItem`."""
 
 
 Operation = Enqueue | TakeLease | Finish | Look
@@ -105,7 +109,7 @@ Operation = Enqueue | TakeLease | Finish | Look
 
 @dataclass(frozen=True, slots=True)
 class QueueCall:
-    """One call, and when it ran by the queue's clock."""
+    """This is one call, with the time at which it ran by the queue's clock."""
 
     operation: Operation
     when: Span
@@ -117,7 +121,7 @@ class QueueCall:
 
 
 def steps(state: QueueState, did: QueueCall, capabilities: Capabilities) -> Iterator[QueueState]:
-    """The states that `did` can lead to; none when its result cannot be seen in `state`."""
+    """Yield the states that `did` can lead to. There are none if its result is impossible."""
     if did.fate is Fate.FAILED:
         yield state
         return
@@ -141,7 +145,7 @@ def steps(state: QueueState, did: QueueCall, capabilities: Capabilities) -> Iter
 def _enqueue(state: QueueState, did: QueueCall, payload: bytes) -> Iterator[QueueState]:
     if did.fate is Fate.MAYBE:
         yield replace(state, entries=(*state.entries, Entry(None, payload, above=state.high)))
-    elif isinstance(did.result, str):  # rejected
+    elif isinstance(did.result, str):  # The queue has rejected the item.
         yield state
     else:
         assert isinstance(did.result, int)
@@ -205,7 +209,7 @@ def _finish(
 def verdicts(
     state: QueueState, entry: Entry | None, said: Finish, capabilities: Capabilities
 ) -> tuple[str, ...]:
-    """The results that a consumer may get for what it says of an item."""
+    """Return the results that an ack, a retry or a quarantine may have."""
     if entry is None:
         return ("ALREADY_DONE",) if 0 < said.seq <= state.high else ("NOT_FOUND",)
     if entry.reason is not None:
@@ -237,7 +241,7 @@ def _is_number(entry: Entry, seq: int, state: QueueState) -> bool:
 
 
 def matched(state: QueueState, seen: tuple[ShownItem, ...], when: Span) -> QueueState | None:
-    """The state with the numbers that a look has told; None when it shows something else."""
+    """Return the state with the numbers that `items` has shown, or None if they disagree."""
     if len(seen) != len(state.entries):
         return None
     found = state
@@ -265,7 +269,7 @@ def _shows(entry: Entry, item: ShownItem, when: Span) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class QueueViolation:
-    """The first call that no state explains, and the states that were possible before."""
+    """No state in `before` explains the result of the call `did`."""
 
     did: QueueCall
     before: frozenset[QueueState]
@@ -278,7 +282,7 @@ class QueueViolation:
 
 
 def shown(entry: Entry) -> str:
-    """An entry for people."""
+    """Describe an entry for a message."""
     number = "without a known number" if entry.seq is None else str(entry.seq)
     state = "leased" if entry.claimed else "waiting"
     state = state if entry.reason is None else f"quarantined for {short(entry.reason, 40)}"
@@ -290,7 +294,7 @@ def outcomes(
     capabilities: Capabilities,
     initial: Iterable[QueueState] = (QueueState(),),
 ) -> frozenset[QueueState] | QueueViolation:
-    """The states in which the history can have left the queue, or why it cannot have happened."""
+    """Return the states that the history may leave, or the reason why it is impossible."""
     states = frozenset(initial)
     for did in history:
         after = frozenset(it for state in states for it in steps(state, did, capabilities))

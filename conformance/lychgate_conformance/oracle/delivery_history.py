@@ -1,4 +1,4 @@
-"""Calls of a delivery queue and their replies as the oracle's operations."""
+"""Convert the calls and replies of a delivery queue to the operations of the oracle."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from lychgate_conformance.protocol.wire import Json
 
 
 def operation_of(call: StoreCall) -> Operation | None:
-    """What a call means; None for one that changes and shows nothing."""
+    """Return the operation of a call, or None if the call changes and shows nothing."""
     args = call.args
     match call.method, args:
         case "enqueue", (bytes(payload),):
@@ -31,7 +31,7 @@ def operation_of(call: StoreCall) -> Operation | None:
 
 
 def did_of(call: StoreCall, reply: Json, when: Span) -> QueueCall | None:
-    """A call with its reply; without one, it may have happened."""
+    """Convert a call and its reply. A call without a reply may have taken effect."""
     operation = operation_of(call)
     if operation is None:
         return None

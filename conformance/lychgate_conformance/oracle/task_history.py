@@ -1,7 +1,7 @@
-"""From calls and replies to the oracle's words, and the verdict on them.
+"""Record the calls of a task store, and let the oracle judge them.
 
-A `History` is filled by a case: what each worker called, what came back and when. `judge` raises
-`Failed` with the call that cannot be explained.
+A case fills a `History` with what each worker called, what came back, and when. `judge` raises
+`Failed` with the first call whose result cannot be explained.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from lychgate_conformance.verdict import Failed
 
 
 def body_of(value: object) -> str:
-    """One canonical text for a JSON value."""
+    """Return a canonical text for a JSON value."""
     return json.dumps(encode(value), sort_keys=True, separators=(",", ":"))
 
 
@@ -30,7 +30,7 @@ def record_of(dead: Dead) -> KnownDead:
 
 
 def operation_of(call: StoreCall) -> Operation:
-    """What a call means. Ids are given by the caller: a history needs to know them."""
+    """Return the operation of a call. The caller must have chosen the id of each task."""
     args, kwargs = call.args, dict(call.kwargs)
     match call.method:
         case "add_task":
@@ -61,7 +61,7 @@ def operation_of(call: StoreCall) -> Operation:
 
 
 def result_of(value: object) -> object:
-    """A value as the oracle compares it."""
+    """Convert a result to the form that the oracle compares."""
     if isinstance(value, Dead):
         return record_of(value)
     if isinstance(value, list):
@@ -74,7 +74,7 @@ def result_of(value: object) -> object:
 
 
 class History:
-    """What several workers did to one store."""
+    """A history records the calls of several workers on one store."""
 
     def __init__(self, capabilities: Capabilities) -> None:
         self._rules = oracle.Rules.of(capabilities)
@@ -83,18 +83,18 @@ class History:
         self._errors: list[CallError] = []
 
     def begin(self, worker: int, alone: bool = True) -> None:
-        """The worker has just opened the store."""
+        """Record that the worker has just opened the store."""
         now = time.monotonic_ns()
         self._dids.append(Did(worker, oracle.Begin(alone), now, now))
         self._last[worker] = now
 
     def end(self, worker: int) -> None:
-        """The worker has just closed the store, or is dead by now."""
+        """Record that the worker has just closed the store, or has died."""
         now = time.monotonic_ns()
         self._dids.append(Did(worker, oracle.End(), now, now))
 
     def make(self, worker: int, store: Store, *calls: StoreCall) -> None:
-        """Makes calls, one after the other, and notes them."""
+        """Make calls one after the other, and record them."""
         self.did_all(worker, calls, [store.ask(call) for call in calls])
 
     def _did(self, worker: int, call: StoreCall, reply: Json) -> None:
@@ -114,8 +114,10 @@ class History:
             self._did(worker, call, reply)
 
     def killed(self, worker: int, calls: Sequence[StoreCall], replies: Sequence[Json]) -> None:
-        """A worker that was killed within `calls`: the first call without a reply may have
-        happened, those after it have not."""
+        """Record the calls of a worker that was killed during them.
+
+        The first call without a reply may have taken effect, and the later ones have not.
+        """
         self.did_all(worker, calls[: len(replies)], replies)
         now = time.monotonic_ns()
         if len(replies) < len(calls):
@@ -124,9 +126,9 @@ class History:
         self.end(worker)
 
     def judge(self) -> None:
-        """Failed when a call raised, or when no order of the calls explains what was seen."""
+        """Raise Failed if a call raised, or if no order of the calls explains their results."""
         if self._errors:
-            raise Failed(f"{len(self._errors)} calls raised without a reason: {self._errors[0]}")
+            raise Failed(f"{len(self._errors)} of the calls raised, first: {self._errors[0]}")
         found = oracle.outcomes(self._dids, self._rules)
         if isinstance(found, oracle.Violation):
             raise Failed(str(found))

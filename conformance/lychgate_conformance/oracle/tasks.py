@@ -1,23 +1,20 @@
-"""The oracle: what a set of acknowledged and unfinished calls allows to be seen.
+"""This oracle decides whether the results of a task store are possible.
 
-One oracle for everything that the suite and the simulator do: threads and processes that race, a
-process that is killed, a crash state that a crash leaves. It knows the facade's meaning (D2, D12,
-D16, D17, D26, W2, W7, W12) and nothing of files.
+The suite and the simulator use it for races, kills and crash states alike. It knows what the seven
+methods mean (D2, D12, D16, D17, D26, W2, W7, W12), and nothing about files.
 
     a call that returned            took effect once, between its begin and its end
     a call that failed for sure     took no effect
     any other call (killed, or      took effect once between its begin and its end, or never; so a
-    failed and nobody knows)        record seen absent after that does not appear later (D29)
+    with an indefinite error)       record seen absent after that does not appear later (D29)
 
 A history is allowed when its calls can be put into one order that respects real time and has the
 results that were seen (linearisability with crashes). The search keeps every state that is still
 possible and moves it from one begin or end to the next, so that its cost is set by how many calls
 overlap, not by how many there are.
 
-What a crash of the host leaves possible is the affair of `after_crash`.
-
-How the simulator uses it: `outcomes(history)` once per crash point, then one look-up per crash
-state.
+`after_crash` adds what a power cut may lose. The simulator calls `outcomes` once for each crash
+point, and then looks each crash state up in the result.
 """
 
 from __future__ import annotations
@@ -36,7 +33,7 @@ from lychgate_conformance.verdict import Inconclusive
 
 @dataclass(frozen=True, slots=True)
 class KnownDead:
-    """A dead task. `body` is all of it but times, in one canonical text."""
+    """This is a dead task. `body` is a canonical text of all its fields but the times."""
 
     task_id: str
     body: str
@@ -44,7 +41,7 @@ class KnownDead:
 
 @dataclass(frozen=True, slots=True)
 class KnownTask:
-    """A task that waits, and which worker holds it."""
+    """This is a pending task, with the worker that holds it."""
 
     holder: int
     task_id: str
@@ -54,7 +51,7 @@ class KnownTask:
 
 @dataclass(frozen=True, slots=True)
 class StoreState:
-    """The abstract store: dead tasks in order, waiting tasks, workers that are alive."""
+    """A state has the dead tasks in order, the pending tasks, and the workers that are alive."""
 
     dead: tuple[KnownDead, ...] = ()
     tasks: frozenset[KnownTask] = frozenset()
@@ -71,14 +68,14 @@ class AddDead:
 
 @dataclass(frozen=True, slots=True)
 class RemoveDead:
-    """Result: how many distinct ids were found."""
+    """The result is the number of distinct ids that were found."""
 
     task_ids: frozenset[str]
 
 
 @dataclass(frozen=True, slots=True)
 class ListDead:
-    """Result: tuple of `KnownDead`."""
+    """The result is a tuple of `KnownDead`."""
 
     limit: int | None = None
     offset: int = 0
@@ -86,14 +83,14 @@ class ListDead:
 
 @dataclass(frozen=True, slots=True)
 class FindDead:
-    """Result: `KnownDead` or None."""
+    """The result is a `KnownDead` or None."""
 
     task_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class SeeAbsent:
-    """What is left of a read after a host crash: none of these records was there."""
+    """A read has shown that these records are absent, which must hold after a power cut too."""
 
     records: frozenset[KnownDead]
 
@@ -112,14 +109,14 @@ class RemoveTask:
 
 @dataclass(frozen=True, slots=True)
 class ListPending:
-    """Result: tuple of (task_id, body, publish_at), in any order."""
+    """The result is a tuple of (task_id, body, publish_at), in any order."""
 
 
 @dataclass(frozen=True, slots=True)
 class Begin:
-    """A worker opens the store and takes over what dead workers held (W2).
+    """A worker opens the store and adopts the tasks of dead workers (W2).
 
-    `alone`: nobody else opened it at the same time; otherwise each takes a part.
+    If `alone` is false, other workers open it at the same time, and each adopts a part.
     """
 
     alone: bool = True
@@ -127,7 +124,7 @@ class Begin:
 
 @dataclass(frozen=True, slots=True)
 class End:
-    """A worker closed the store, exited or was killed; what it held waits for the next one."""
+    """A worker closed the store, exited or was killed. The next worker adopts its tasks."""
 
 
 Operation = (
@@ -146,7 +143,7 @@ READS = (ListDead, FindDead, ListPending)
 
 
 class Fate(enum.Enum):
-    """What is known of a call."""
+    """A fate says whether a call has taken effect."""
 
     RETURNED = "returned"
     MAYBE = "may have happened"
@@ -155,7 +152,7 @@ class Fate(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Did:
-    """One call of one worker. Times are any integers of one clock."""
+    """This is one call of one worker. The times are integers of any one clock."""
 
     worker: int
     operation: Operation
@@ -170,7 +167,7 @@ class Did:
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """The claims that change what may be seen."""
+    """These capabilities of the backend change which results are allowed."""
 
     pending_scope: str = "owned_all"
     list_order: str = "file"
@@ -185,7 +182,7 @@ class Rules:
 
 
 def steps(state: StoreState, did: Did, rules: Rules) -> Iterator[StoreState]:
-    """The states that `did` can lead to; none when its result cannot be seen in `state`."""
+    """Yield the states that `did` can lead to. There are none if its result is impossible."""
     operation = did.operation
     seen = did.result if did.fate is Fate.RETURNED else _UNKNOWN
     if isinstance(operation, AddDead):
@@ -242,7 +239,8 @@ def _take_over(state: StoreState, worker: int, operation: Begin) -> Iterator[Sto
         by_id: dict[str, set[KnownTask]] = {}
         for it in state.tasks - kept:
             by_id.setdefault(it.task_id, set()).add(replace(it, holder=worker))
-        for choice in itertools.product(*by_id.values()):  # one id in two files: either (W12)
+        # If two files have one id, either task may win (W12).
+        for choice in itertools.product(*by_id.values()):
             yield replace(state, tasks=kept | frozenset(choice))
 
 
@@ -274,7 +272,7 @@ def _readable(state: StoreState, did: Did, rules: Rules) -> bool:
 def pending_view(
     state: StoreState, worker: int, rules: Rules
 ) -> frozenset[tuple[str, str, float | None]]:
-    """What `pending_tasks` of a worker shows."""
+    """Return what `pending_tasks` of a worker shows."""
     mine = rules.pending_scope == "owned_all"
     return frozenset(
         (it.task_id, it.body, it.publish_at)
@@ -288,7 +286,7 @@ def pending_view(
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """The first call that no allowed order explains, and the states that were possible before."""
+    """No allowed order explains the call `did`. `before` has the states that were possible."""
 
     did: Did
     before: frozenset[StoreState]
@@ -307,7 +305,7 @@ class Violation:
         )
 
     def _lacks(self, state: StoreState) -> bool:
-        """Whether a list is shorter than it must be in this state."""
+        """Tell whether a list is shorter than it must be in this state."""
         assert isinstance(self.did.result, tuple)
         if isinstance(self.did.operation, ListDead):
             return len(self.did.result) < len(state.dead)
@@ -330,9 +328,9 @@ def _cut(value: object, limit: int = 300) -> str:
 def outcomes(
     history: Iterable[Did], rules: Rules, initial: Iterable[StoreState] = (StoreState(),)
 ) -> frozenset[StoreState] | Violation:
-    """The states in which the history can have left the store, or why it cannot have happened.
+    """Return the states that the history may leave, or the reason why it is impossible.
 
-    Raises TooMany where too many calls may have happened or not.
+    Raise TooMany if too many calls have an unknown outcome.
     """
     dids = [did for did in history if did.fate is not Fate.FAILED]
     events = [(did.begun, 0, i) for i, did in enumerate(dids)]
@@ -356,17 +354,17 @@ CONFIGS_MAX = 20_000
 
 
 class TooMany(Inconclusive):
-    """More than CONFIGS_MAX states stayed possible: too much of the history is unknown."""
+    """More than CONFIGS_MAX states stayed possible, because too many outcomes are unknown."""
 
 
 _Config = tuple[StoreState, frozenset[int]]
-"""A possible state, and which of the running calls have taken effect in it."""
+"""A configuration is a possible state, with the running calls that have taken effect in it."""
 
 
 def _settle(
     configs: set[_Config], running: set[int], ending: int, dids: Sequence[Did], rules: Rules
 ) -> set[_Config]:
-    """The configurations in which call `ending` has taken effect, or never will."""
+    """Return the configurations in which call `ending` has taken effect, or never will."""
     settled: set[_Config] = set()
     seen = set(configs)
     stack = list(configs)

@@ -1,8 +1,8 @@
-"""Findings: what an adapter may do wrong, by name, and where docs/protocol.md speaks of it.
+"""This module names the mistakes that an adapter can make, which are called findings.
 
-A finding is a fault of the adapter and never a verdict on its backend: the case in which it shows
-is a harness error, and the run ends with exit code 3. An adapter that dies inside a call is no
-finding: its backend has failed the case.
+A finding says nothing about the backend. The case in which it appears is a harness error, and the
+run ends with exit code 3. If an adapter dies during a case, that is not a finding, because its
+backend has failed the case.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from lychgate_conformance.verdict import AdapterError
 _PACKAGE = Path(__file__).parents[1]
 _IN_WHEEL = _PACKAGE / "docs" / "protocol.md"
 PAGE = str(_IN_WHEEL if _IN_WHEEL.exists() else _PACKAGE.parents[1] / "docs" / "protocol.md")
-"""Where the text of the protocol is on this machine."""
+"""This is the path of the protocol's description on this machine."""
 
 FINDINGS: dict[str, tuple[str, str]] = {
     "does-not-start": ("the command cannot be started, or ends before its greeting", "greeting"),
@@ -25,21 +25,24 @@ FINDINGS: dict[str, tuple[str, str]] = {
     "endless-line": ("a line of standard output has no end", "lines"),
     "not-by-schema": ("a field is missing, or has the wrong type", "messages"),
     "out-of-order": ("a reply has the id of another request", "lines"),
-    "unrequested": ("a reply without a request", "lines"),
+    "unrequested": ("a reply came without a request", "lines"),
     "error-class": ("`definite` does not fit the error code", "errors"),
-    "lies-about-error": ("an error says that nothing happened, and something did", "errors"),
-    "hangs": ("no reply in time", "lines"),
+    "lies-about-error": (
+        "an error says that nothing happened, but the store has changed",
+        "errors",
+    ),
+    "hangs": ("no reply came in time", "lines"),
     "dies": ("the process ended inside a call", "the-end-of-a-process"),
     "does-not-end": ("the process continues after the end of its input", "the-end-of-a-process"),
     "leaves-children": ("processes are left when the adapter has ended", "the-end-of-a-process"),
     "fills-disk": ("the store grew beyond the limit", "files"),
     "path-outside": ("a returned path is outside the store's directory", "files"),
 }
-"""Name: what it means, and the heading of the page."""
+"""Each finding has its meaning, and the heading of docs/protocol.md that explains the rule."""
 
 
 class ProtocolError(AdapterError):
-    """One finding, with the line of the adapter's output where there is one."""
+    """The adapter broke the protocol. `line` is the line of its output, or 0 if there is none."""
 
     def __init__(self, name: str, what: str, line: int = 0, trace: str = "") -> None:
         where = f"line {line} of its output: " if line else ""

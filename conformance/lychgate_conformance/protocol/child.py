@@ -1,8 +1,7 @@
-"""`python -m lychgate_conformance.protocol.child SPEC`: a process that holds backend objects for
-the suite.
+"""`python -m lychgate_conformance.protocol.child SPEC` holds backend objects for the suite.
 
-Its first line is a greeting, or the reason why there is no such backend. Then it answers like any
-adapter in Python (`python_adapter.serve`), and ends by the ordinary way of an interpreter.
+Its first line is a greeting, or the reason why the backend cannot be loaded. Then it replies like
+any adapter in Python (`python_adapter.serve`), and exits normally when its input ends.
 """
 
 from __future__ import annotations

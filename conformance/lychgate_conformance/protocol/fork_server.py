@@ -1,15 +1,15 @@
-"""Processes that start at once: forked from one that has the interpreter and this suite ready.
+"""A fork server starts processes quickly, because it has loaded Python and this suite already.
 
     suite ── socket ── fork server (`python -m lychgate_conformance.protocol.fork_server`)
                           ├─ process of a case: loads the backend after the fork, by its name
                           └─ …
 
-A run needs a hundred processes and starting an interpreter is most of what one costs. This server
-has imported the standard library, the suite and the engine, which is made to be forked. It imports
-no other backend: what that does at import happens anew in every process, as when a program starts.
+A run needs hundreds of processes, and starting an interpreter is most of their cost. The server
+imports the standard library, the suite and the engine, which is safe to fork. It imports no other
+backend, so each process runs the backend's import code anew, as a real program would.
 
-The fork server is the parent of the processes, so it kills and reaps them, by ids
-that are still its own. When the suite goes away, however, so do all of them.
+The fork server is the parent of the processes, so their ids stay valid until it reaps them. When
+the suite ends for any reason, the server kills all of them.
 """
 
 from __future__ import annotations
@@ -29,32 +29,32 @@ from lychgate_conformance.protocol import child
 
 _REQUEST_BYTES_MAX = 65536
 _PRELOADED = ("asyncio", "random", "sqlite3", "tempfile", "uuid", "lychgate")
-"""Modules that forked processes find loaded."""
+"""The server imports these modules before it forks."""
 
 
 class ForkServer:
-    """The suite's side."""
+    """The suite talks to the fork server through this object."""
 
     def __init__(self, prefix: Sequence[str] = ()) -> None:
-        """`prefix`: words in front of its command."""
+        """Start the server, with `prefix` in front of its command."""
         self._process, self._socket = start_helper("-m", __name__, prefix=prefix)
 
     def start(self, spec: str, stdin: int, stdout: int, stderr: int) -> ForkedProcess:
-        """A process that serves `spec` on these descriptors."""
+        """Start a process that serves `spec` on these descriptors."""
         pid = self._ask({"do": "start", "spec": spec}, [stdin, stdout, stderr])
         assert isinstance(pid, int)
         return ForkedProcess(self, pid)
 
     def ask(self, verb: str, pid: int) -> int | None:
-        """`kill` (gives the exit status) or `poll` (gives it, or None while it runs)."""
+        """Send `kill` or `poll`. Return the exit status, or None while the process runs."""
         return self._ask({"do": verb, "pid": pid}, [])
 
     def _ask(self, request: dict[str, object], fds: list[int]) -> int | None:
         socket.send_fds(self._socket, [json.dumps(request).encode()], fds)
-        answer = self._socket.recv(_REQUEST_BYTES_MAX)
-        if not answer:
-            raise OSError("the process that starts processes has ended")
-        result: int | None = json.loads(answer)
+        reply = self._socket.recv(_REQUEST_BYTES_MAX)
+        if not reply:
+            raise OSError("the fork server of the suite has ended")
+        result: int | None = json.loads(reply)
         return result
 
     def end(self) -> None:
@@ -63,7 +63,7 @@ class ForkServer:
 
 
 class ForkedProcess:
-    """A process of the fork server, with the part of `subprocess.Popen` that a host needs."""
+    """Gives a child of the fork server the methods of `subprocess.Popen` that a host needs."""
 
     def __init__(self, fork_server: ForkServer, pid: int) -> None:
         self._fork_server = fork_server
@@ -89,14 +89,14 @@ class ForkedProcess:
 
 
 def environment() -> dict[str, str]:
-    """For a new process, which then finds the same modules as this one."""
+    """Return an environment in which a new process finds the same modules as this one."""
     return {**os.environ, "PYTHONPATH": os.pathsep.join(it or os.getcwd() for it in sys.path)}
 
 
 def start_helper(
     *words: str, kind: int = socket.SOCK_SEQPACKET, prefix: Sequence[str] = ()
 ) -> tuple[subprocess.Popen[bytes], socket.socket]:
-    """Starts Python in a session of its own. Its last argument is the other end of the socket."""
+    """Start Python in a session of its own. Its last argument is the other end of the socket."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, kind)
     with theirs:
         process = subprocess.Popen(
@@ -114,7 +114,7 @@ def start_helper(
 
 
 def serve(channel: socket.socket) -> int:
-    """Serve until the suite goes away. In a forked process: serve its backend, give its code."""
+    """Serve until the suite ends. A forked child serves its backend and returns its exit code."""
     running: set[int] = set()
     while True:
         data, fds, _, _ = socket.recv_fds(channel, _REQUEST_BYTES_MAX, 3)
@@ -129,19 +129,19 @@ def serve(channel: socket.socket) -> int:
             for fd in fds:
                 os.close(fd)
             running.add(pid)
-            answer: int | None = pid
+            reply: int | None = pid
         else:
-            answer = _status(request["pid"], kill=request["do"] == "kill")
-            if answer is not None:
+            reply = _status(request["pid"], kill=request["do"] == "kill")
+            if reply is not None:
                 running.discard(request["pid"])
-        channel.send(json.dumps(answer).encode())
+        channel.send(json.dumps(reply).encode())
     for pid in running:
         _status(pid, kill=True)
     return 0
 
 
 def _begin(spec: str, fds: list[int]) -> int:
-    """In the forked process: take the descriptors of a program and become one."""
+    """Set up the standard streams of a forked child, and serve the backend."""
     os.setsid()
     for target, fd in enumerate(fds):
         os.dup2(fd, target)
@@ -150,7 +150,7 @@ def _begin(spec: str, fds: list[int]) -> int:
 
 
 def _status(pid: int, kill: bool) -> int | None:
-    """A child's exit code as `subprocess` has it; None while it runs."""
+    """Return the exit code of a child as `subprocess` would, or None while the child runs."""
     if kill:
         os.kill(pid, signal.SIGKILL)
     found, status = os.waitpid(pid, 0 if kill else os.WNOHANG)
@@ -161,5 +161,5 @@ if __name__ == "__main__":
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     for name in _PRELOADED:
         import_module(name)
-    gc.freeze()  # else each child copies these pages when it collects garbage
+    gc.freeze()  # Otherwise each child would copy these pages when it collects garbage.
     sys.exit(serve(socket.socket(fileno=int(sys.argv[1]))))

@@ -1,12 +1,11 @@
-"""Hosts: how the suite talks to a server, beside it or in a process of its own.
+"""A host carries requests to a Python backend, in this process or in another one.
 
-Rules
-  * Only processes that were started here are ended, by their own id, and every one of them is.
-  * A request has a time limit. A host that let one pass is stuck: it is killed and never used
-    again.
-  * Requests may be sent ahead. Replies come in order, one written before the next request is
-    looked at; so when a process is killed, the replies that can still be read are exactly its
-    acknowledgements, and only the first request without one may have had an effect.
+Each request has a time limit. A host that exceeds it is stuck, so it is killed and never used
+again. This module ends every process that it has started, and no other.
+
+Requests may be sent ahead. The process writes each reply before it reads the next request. So after
+a kill, the replies that can still be read are exactly its acknowledgements, and only the first
+request without a reply may have had an effect.
 """
 
 from __future__ import annotations
@@ -33,20 +32,20 @@ from lychgate_conformance.verdict import AdapterError, BackendDied
 
 
 class Host(Protocol):
-    """A server that can be asked."""
+    """A host takes requests and returns replies."""
 
     def ask(self, request: Json, limit_s: float) -> Json:
-        """The reply to a request. BackendDied or Inconclusive when there is none."""
+        """Return the reply to a request. Raise BackendDied or Inconclusive if none comes."""
 
     def end(self) -> None:
-        """Nothing of this host is left when this returns."""
+        """End the host, and leave nothing of it behind."""
 
     def errors(self) -> str:
-        """The end of what its process has written to standard error."""
+        """Return the last part of what its process has written to standard error."""
 
 
 class LocalHost:
-    """A server in this process: a hanging call hangs us, and coverage sees the backend."""
+    """Runs the backend in this process. Coverage sees it, but a hanging call blocks the suite."""
 
     def __init__(self, factory: Factory) -> None:
         self._server = BackendServer(factory)
@@ -63,36 +62,36 @@ class LocalHost:
 
 
 class KillableHost(Host, Protocol):
-    """A server in a process of its own, which may be killed, and asked ahead of its answers."""
+    """Runs the backend in a process that can be killed, and that accepts requests in advance."""
 
     @property
     def pid(self) -> int: ...
 
     @property
     def output(self) -> str:
-        """The pipe of its standard output, as Linux names it."""
+        """Return the name that Linux gives to the pipe of its standard output."""
 
     def send(self, request: Json) -> None:
-        """Queue a request; it is written as replies are waited for, and at once where it fits."""
+        """Queue a request. What does not fit into the pipe is written during later waits."""
 
     def take(self, limit_s: float) -> Json:
-        """The next reply."""
+        """Wait for the next reply and return it."""
 
     def has_reply(self) -> bool:
-        """Whether the next reply has arrived already."""
+        """Tell whether the next reply has arrived already."""
 
     def drain(self, limit_s: float = 10.0) -> list[Json]:
-        """After a kill: the replies that had been written."""
+        """Return the replies that a killed process had written."""
 
     def kill(self) -> None:
-        """SIGKILL, and wait until it is gone. What it had answered can still be taken."""
+        """Send SIGKILL and wait for the end. The replies so far can still be taken."""
 
     def exit(self, limit_s: float) -> None:
-        """End by the ordinary way of a program, without closing a backend."""
+        """Let the process exit normally, without closing its backends."""
 
 
 class ProcessHost:
-    """A server in a process that was started for it, by a fork server or by itself."""
+    """Runs a Python backend in a new process, which may come from a fork server."""
 
     def __init__(self, spec: str, start: Start | None = None) -> None:
         self.spec = spec
@@ -102,7 +101,7 @@ class ProcessHost:
 
     @classmethod
     def prefixed(cls, spec: str, prefix: Sequence[str]) -> ProcessHost:
-        """With words in front of its command. A kill also hits the processes that it starts."""
+        """Start a host with `prefix` in front of its command. A kill also hits its children."""
         return cls(spec, partial(_start, _Group, prefix, spec))
 
     @property
@@ -168,7 +167,7 @@ class ProcessHost:
             raise AdapterError(hello["error"]["text"], hello["error"]["trace"])
 
     def _next(self, deadline: float) -> Json:
-        """The next reply, None at the end of the output."""
+        """Return the next reply, or None at the end of the output."""
         if not self._greeted:
             self._greeted = True
             self._pipes.next_line(deadline)
@@ -178,9 +177,9 @@ class ProcessHost:
 
 
 class HostPool:
-    """Processes for the cases of one run, some of them started ahead.
+    """Provides the processes for the cases of one run, and starts a few of them in advance.
 
-    Each is handed out once; what is left is ended with the run.
+    Each process is handed out once. The unused ones are ended with the run.
     """
 
     def __init__(self, backend: str | Command) -> None:
@@ -190,13 +189,13 @@ class HostPool:
         self._fork_servers: dict[tuple[str, ...], ForkServer] = {}
 
     def take(self) -> KillableHost:
-        """A process that nobody has used yet."""
+        """Return a process that no case has used yet."""
         while len(self._ready) <= self._ahead:
             self._ready.append(self.new_process())
         return self._ready.pop(0)
 
     def new_process(self, prefix: tuple[str, ...] = ()) -> KillableHost:
-        """One that is started now. Processes with the same `prefix` may share its effect."""
+        """Start a process now. Processes with the same `prefix` may share one fork server."""
         backend = self._backend
         if isinstance(backend, Command):
             return StdioHost(replace(backend, words=(*prefix, *backend.words)))
@@ -214,13 +213,13 @@ class HostPool:
 
 
 class _Group(subprocess.Popen[bytes]):
-    """A process and what it has started: strace would leave its child alone when it is killed."""
+    """Kills a whole process group, because the child of strace survives a kill of strace alone."""
 
     def kill(self) -> None:
         if self.poll() is None:
             try:
                 os.killpg(self.pid, signal.SIGKILL)
-            except (ProcessLookupError, PermissionError):  # nobody is left
+            except (ProcessLookupError, PermissionError):  # The group has no members any more.
                 super().kill()
 
 
@@ -234,5 +233,5 @@ def _start(
         stdout=stdout,
         stderr=stderr,
         env=environment(),
-        start_new_session=True,  # a Ctrl-C at the terminal is ours to pass on
+        start_new_session=True,  # The suite decides what Ctrl-C does to this process.
     )

@@ -1,10 +1,7 @@
-"""Lines to and from a process, over pipes that neither side can block.
+"""Exchange lines with a process, over pipes that neither side can block.
 
-Rules
-  * Lines are written as they fit and read as they come, in one loop: two sides that both write a
-    lot cannot wait for each other.
-  * A wait has a deadline; a process that misses it is killed and never used again.
-  * Only processes that were started here are ended, and every one of them is.
+One loop writes lines as they fit and reads lines as they come, so that two sides which both write a
+lot cannot deadlock. Each wait has a deadline, and a process that misses it is killed.
 """
 
 from __future__ import annotations
@@ -21,16 +18,16 @@ from typing import Protocol
 from lychgate_conformance.verdict import Inconclusive
 
 LINE_BYTES_MAX = 256 * 1024 * 1024
-"""A longer line is not waited for."""
+"""A longer line raises LineTooLong."""
 
-_CHUNK_BYTES = 1 << 16  # what a pipe holds; a larger buffer costs a mapping for each read
+_CHUNK_BYTES = 1 << 16  # A pipe holds this much. A larger buffer costs an mmap for each read.
 
 # poll takes descriptors of any number, but some builds of Python for macOS lack it.
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 
 class Process(Protocol):
-    """What pipes need of a process: `subprocess.Popen` has it, and so have our own."""
+    """`Pipes` needs these methods of a process. `subprocess.Popen` has them."""
 
     pid: int
 
@@ -42,7 +39,7 @@ class Process(Protocol):
 
 
 Start = Callable[[int, int, int], Process]
-"""Starts a process on the descriptors of its standard input, output and error."""
+"""This starts a process on the descriptors of its standard input, output and error."""
 
 
 class LineTooLong(Exception):
@@ -50,7 +47,7 @@ class LineTooLong(Exception):
 
 
 class Pipes:
-    """One process and the lines between it and us."""
+    """This holds one process, and the buffers of its input and output."""
 
     def __init__(self, start: Start) -> None:
         self._errors = tempfile.TemporaryFile()
@@ -74,15 +71,15 @@ class Pipes:
         self._in_open = True
         self._closed = False
         self.on_wait: Callable[[], None] | None = None
-        """Called now and then during a wait."""
+        """This is called regularly during a wait."""
 
     @property
     def output(self) -> str:
-        """The pipe of its standard output, as Linux names it: the same name at both ends."""
+        """Return the name that Linux gives to the pipe of standard output, at both ends."""
         return f"pipe:[{os.fstat(self._out).st_ino}]"
 
     def write(self, line: bytes) -> None:
-        """Queue a line; it is written at once where it fits, else as lines are waited for."""
+        """Queue a line. What does not fit into the pipe is written during later waits."""
         if self._in_open:
             self._to_write += line
             self._write_some()
@@ -91,29 +88,29 @@ class Pipes:
         self._to_write.clear()
 
     def end_input(self) -> None:
-        """The process reads the end of its input."""
+        """Close the standard input of the process."""
         if self._in_open:
             self._in_open = False
             self._to_write.clear()
             os.close(self._in)
 
     def has_line(self) -> bool:
-        """Whether a line has arrived already."""
+        """Tell whether a line has arrived already."""
         if self._in_open:
             self._write_some()
         self._read_some()
         return b"\n" in self._buffer
 
     def next_line(self, deadline: float) -> bytes | None:
-        """A line without its end; None when the output has ended.
+        """Return the next line without its newline, or None if the output has ended.
 
-        At the deadline the process is killed: Inconclusive.
+        At the deadline, kill the process and raise Inconclusive.
         """
         while (line := self._cut_line()) is None:
             left = deadline - time.monotonic()
             if left <= 0:
                 self.process.kill()
-                raise Inconclusive("no answer from the backend within the time")
+                raise Inconclusive("the backend did not reply in time")
             with _Selector() as selector:
                 selector.register(self._out, selectors.EVENT_READ)
                 if self._to_write:
@@ -129,7 +126,7 @@ class Pipes:
         return line
 
     def unfinished_line(self) -> bytes:
-        """What came after the last whole line."""
+        """Return the bytes that came after the last whole line."""
         return bytes(self._buffer)
 
     def _cut_line(self) -> bytes | None:
@@ -157,7 +154,7 @@ class Pipes:
             written = os.write(self._in, memoryview(self._to_write)[:_CHUNK_BYTES])
         except BlockingIOError:
             return
-        except OSError:  # it died; reading will say so
+        except OSError:  # The process has died, and the next read will show that.
             self._to_write.clear()
             return
         del self._to_write[:written]
@@ -165,12 +162,12 @@ class Pipes:
     # --- the end ------------------------------------------------------------------------------
 
     def kill(self) -> None:
-        """SIGKILL, and wait until it is gone. What it had written can still be read."""
+        """Send SIGKILL and wait for the end. The output so far can still be read."""
         self.process.kill()
         self.process.wait()
 
     def close(self) -> None:
-        """Nothing of the process is left when this returns."""
+        """Kill the process if it still runs, and close the pipes."""
         if self._closed:
             return
         self._closed = True
@@ -182,7 +179,7 @@ class Pipes:
         self._errors.close()
 
     def how_it_ended(self) -> str:
-        """Its exit code or signal, in words."""
+        """Describe the exit code or signal of the process."""
         try:
             code = self.process.wait(timeout=1.0)
         except subprocess.TimeoutExpired:
@@ -191,11 +188,11 @@ class Pipes:
             return f"exit code {code}"
         try:
             return f"signal {signal.Signals(-code).name}"
-        except ValueError:  # a real-time signal has no name
+        except ValueError:  # A real-time signal has no name.
             return f"signal {-code}"
 
     def errors(self, bytes_max: int = 8000) -> str:
-        """The end of what the process wrote to its standard error."""
+        """Return the last part of what the process wrote to standard error."""
         if self._closed:
             return ""
         size = os.fstat(self._errors.fileno()).st_size
@@ -203,7 +200,7 @@ class Pipes:
         return data.decode("utf-8", "replace").strip()
 
     def last_words(self) -> str:
-        """How the process ended and the last line that it wrote to standard error."""
+        """Describe how the process ended, with the last line of its standard error."""
         how = self.how_it_ended()
         lines = self.errors().splitlines()
         return f"{how}; {ascii(lines[-1])[:300]}" if lines else how

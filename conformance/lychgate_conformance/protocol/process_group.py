@@ -1,15 +1,13 @@
-"""The process of an adapter, with everything that it starts.
+"""Start the process of an adapter, and end it together with everything that it has started.
 
     suite ── adapter (leader of a session of its own) ── whatever it forks
 
-Rules
-  * The leader is not reaped before the end, so that its id and its group's stay its own while
-    signals are sent.
-  * The group is killed as a whole. A process that left the group is found by a word in its
-    environment, which every process inherits from the adapter (on Linux; elsewhere the group
-    must do).
-  * Whatever is still there when this program ends, for a Ctrl-C may come at any moment, is killed.
-  * No file may grow over the limit: an adapter that fills the disk is stopped by the system.
+The leader is not reaped before the end, so that the system cannot reuse its id while we send
+signals. The group is killed as a whole. On Linux, a process that has left the group is found by a
+variable in its environment, which it inherits from the adapter.
+
+An exit handler kills whatever is left, because Ctrl-C may come at any moment. A limit on the size
+of files keeps an adapter from filling the disk.
 """
 
 from __future__ import annotations
@@ -25,16 +23,16 @@ from contextlib import suppress
 
 _MARK = "LYCHGATE_ADAPTER"
 DISK_BYTES_MAX = 2 * 1024**3
-"""How large one file, and one store, of an adapter may become."""
+"""Neither a file nor a store of an adapter may grow beyond this size."""
 
 
 class ProcessGroup:
-    """A started command. The part of `subprocess.Popen` that `Pipes` needs, for a whole group."""
+    """Gives a whole process group the methods of `subprocess.Popen` that `Pipes` needs."""
 
     def __init__(
         self, command: Sequence[str], umask: int, disk_bytes_max: int, *streams: int
     ) -> None:
-        """OSError when there is no such command."""
+        """Start the command. Raise OSError if it does not exist."""
         self.mark = f"{_MARK}={os.getpid()}-{secrets.token_hex(8)}"
         name, _, value = self.mark.partition("=")
         _marks.add(self.mark)
@@ -45,7 +43,7 @@ class ProcessGroup:
             stdout=stdout,
             stderr=stderr,
             env={**os.environ, name: value},
-            start_new_session=True,  # a Ctrl-C at the terminal is ours to pass on
+            start_new_session=True,  # The suite decides what Ctrl-C does to this process.
             umask=umask,
         )
         self.pid = self._popen.pid
@@ -54,7 +52,7 @@ class ProcessGroup:
         self._swept = False
 
     def poll(self) -> int | None:
-        """The leader's exit code, negative for a signal; None while it runs."""
+        """Return the leader's exit code, which is negative for a signal, or None while it runs."""
         return self._look(os.WNOHANG)
 
     def _look(self, how: int) -> int | None:
@@ -71,19 +69,20 @@ class ProcessGroup:
         return self._code
 
     def kill(self) -> None:
-        """SIGKILL to the group and to every process that left it."""
+        """Send SIGKILL to the group and to every process that has left it."""
         if self._swept:
             return
-        with suppress(ProcessLookupError, PermissionError):  # nobody is left (macOS says EPERM)
+        # The group is empty (macOS says EPERM).
+        with suppress(ProcessLookupError, PermissionError):
             os.killpg(self.pid, signal.SIGKILL)
         self.wait()
         _kill_marked(self.mark)
         self._swept = True
 
     def kill_leader(self) -> None:
-        """SIGKILL to the adapter alone, and wait until it is gone."""
+        """Send SIGKILL to the adapter alone, and wait until it has ended."""
         if self.poll() is None:
-            os.kill(self.pid, signal.SIGKILL)  # not reaped yet, so the id is still its own
+            os.kill(self.pid, signal.SIGKILL)  # It is not reaped yet, so the id is still its own.
             self.wait()
 
     def wait(self, timeout: float | None = None) -> int:
@@ -95,29 +94,29 @@ class ProcessGroup:
         return code
 
     def leftovers(self) -> list[int]:
-        """Processes that the adapter started and that still run, but for the adapter itself."""
+        """Return the processes that the adapter has started and that still run."""
         return [pid for pid in _marked(self.mark) if pid != self.pid]
 
     def reap(self) -> None:
-        """The end: whatever is left is killed, and the ids are given back."""
+        """Kill whatever is left, and reap the leader."""
         self.kill()
         self._popen.wait()
         _marks.discard(self.mark)
 
 
 _marks: set[str] = set()
-"""The marks of groups that may have processes."""
+"""The groups with these environment variables may still have processes."""
 
 
 @atexit.register
 def end_all() -> None:
-    """Kills what no one has ended: a Ctrl-C may have come between a start and the note of it."""
+    """Kill the groups that nobody has ended, because Ctrl-C came right after their start."""
     while _marks:
         _kill_marked(_marks.pop())
 
 
 def _kill_marked(mark: str) -> None:
-    """They may fork meanwhile: until none is found."""
+    """Kill the marked processes. Repeat until none is found, because they may fork meanwhile."""
     for _ in range(50):
         left = _marked(mark)
         for pid in left:
@@ -138,7 +137,8 @@ def _limit_files(pid: int, size: int) -> None:
         import resource
 
         resource.prlimit(pid, resource.RLIMIT_FSIZE, (size, size))
-    except (ImportError, AttributeError, OSError):  # Linux only, and not for one that has ended
+    # Only Linux has prlimit, and the process may have ended.
+    except (ImportError, AttributeError, OSError):
         return
 
 
@@ -150,16 +150,16 @@ def _processes() -> list[int]:
 
 
 def _has(pid: int, word: bytes) -> bool:
-    """Whether a living process has the word in its environment."""
+    """Tell whether a living process has the word in its environment."""
     try:
         with open(f"/proc/{pid}/environ", "rb", buffering=0) as environment:
-            return word in environment.readall() + b"\0"  # a zombie's is empty
-    except OSError:  # it is gone, or somebody else's
+            return word in environment.readall() + b"\0"  # The environment of a zombie is empty.
+    except OSError:  # The process has ended, or belongs to another user.
         return False
 
 
 def size_of(directory: str) -> int:
-    """The bytes that a directory takes on the disk; holes take none."""
+    """Return the bytes that a directory takes on the disk. Holes in files take none."""
     total = 0
     stack = [directory]
     while stack:
@@ -170,6 +170,6 @@ def size_of(directory: str) -> int:
                         stack.append(entry.path)
                     else:
                         total += entry.stat(follow_symlinks=False).st_blocks * 512
-        except OSError:  # it went away meanwhile
+        except OSError:  # The directory was removed meanwhile.
             continue
     return total

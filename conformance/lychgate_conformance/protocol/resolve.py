@@ -1,4 +1,4 @@
-"""From the name of a backend to its factory."""
+"""Find the factory of a backend by its name."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from importlib import import_module
 from lychgate_conformance.verdict import AdapterError, UsageError
 
 Factory = Callable[..., object]
-"""Called with `path`, `prefix` and `fsync_frequency`; gives a backend, or something to await."""
+"""A factory takes `path`, `prefix` and `fsync_frequency`, and returns a backend or an awaitable."""
 
 _SQL = "lychgate_conformance.adapters.sql_store"
-_BUILT_IN = {
+BUILT_IN = {
     "disk": "lychgate_conformance.adapters.disk_worker:Disk",
     "nil": "lychgate:Nil",
     "sqlite": f"{_SQL}:sqlite",
@@ -23,23 +23,24 @@ _BUILT_IN = {
 
 
 def resolve(spec: str) -> Factory:
-    """The factory that a name means. AdapterError in one line when there is none."""
-    module_name, colon, path = _BUILT_IN.get(spec, spec).partition(":")
+    """Import the factory with this name. Raise AdapterError if that fails."""
+    module_name, colon, path = BUILT_IN.get(spec, spec).partition(":")
     if not (module_name and colon and path):
-        names = ", ".join(_BUILT_IN)
+        names = ", ".join(BUILT_IN)
         raise UsageError(f"no backend named {spec!r}: give {names} or package.module:factory")
     try:
         found: object = import_module(module_name)
         for name in path.split("."):
             found = getattr(found, name)
-    except Exception as error:  # foreign code
+    except Exception as error:  # The user's module may raise anything.
         what = f"{type(error).__name__}: {error}".splitlines()[0]
         raise AdapterError(f"cannot load {spec}: {what}", traceback.format_exc()) from error
     if not callable(found):
-        raise AdapterError(f"{spec} is a {type(found).__name__}; a factory can be called")
+        raise AdapterError(f"{spec} is a {type(found).__name__}, which cannot be called")
     factory: Callable[..., object] = found
     if isinstance(found, type) and not hasattr(found, "add_task"):
-        from lychgate_conformance.adapters.plain_store import mapped  # few backends need it
+        # The import is late, because few backends need it.
+        from lychgate_conformance.adapters.plain_store import mapped
 
         return mapped(found) or factory
     return factory

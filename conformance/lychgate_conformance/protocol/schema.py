@@ -1,11 +1,11 @@
-"""A validator for the part of JSON Schema (2020-12) that our own schemas use.
+"""Validate JSON against the subset of JSON Schema (2020-12) that our own schemas use.
 
-Standard library only, so it is small: `KEYWORDS` is everything it knows, and a schema with any
-other keyword is a defect of ours that a test finds. `problem` returns the first thing that is wrong
-and the field it is wrong with, as `error.code` or `ok[3].task_id`; None when nothing is.
+The suite uses only the standard library, so it has this small validator. `KEYWORDS` lists all that
+it knows, and a test checks that our schemas use nothing else. `problem` returns the first mistake
+with its field, such as `error.code` or `ok[3].task_id`.
 
-A choice (`oneOf`) that fails is reported by the alternative that came furthest, which for an
-object is the one whose constants match.
+If no alternative of a `oneOf` fits, the mistake comes from the alternative that matched furthest.
+For an object, that is the one whose constants match.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ Found: TypeAlias = "SchemaProblem | None"
 SCHEMAS = Path(__file__).parents[1] / "schemas"
 
 NOTES = frozenset({"$schema", "$id", "$defs", "title", "description"})
-"""Keywords that say nothing about an instance."""
+"""These keywords do not constrain an instance."""
 
 _BOUNDS: dict[str, tuple[tuple[type, ...], str]] = {
     **dict.fromkeys(("minimum", "maximum"), ((int, float), "the value")),
     **dict.fromkeys(("minLength", "maxLength"), ((str,), "the length")),
     **dict.fromkeys(("minItems", "maxItems"), ((list,), "the number of items")),
 }
-"""Keyword: the types that it bounds, and what it measures."""
+"""Each of these keywords applies to certain types, and bounds one of their measures."""
 
 _OF_OBJECTS = ("required", "properties", "additionalProperties")
 KEYWORDS = {"$ref", "oneOf", "type", "const", "enum", "items", "pattern", *_OF_OBJECTS, *_BOUNDS}
@@ -42,12 +42,12 @@ _KINDS = {
     str: "string",
     list: "array",
 }
-"""1.0 is no integer here: stricter than the standard."""
+"""This is stricter than the standard, because 1.0 does not count as an integer."""
 
 
 @dataclass(frozen=True, slots=True)
 class SchemaProblem:
-    """What is wrong, and where. `depth` is how far into the instance it was found."""
+    """This says what is wrong with which field. `depth` is the nesting depth of that field."""
 
     field: str
     what: str
@@ -59,19 +59,19 @@ class SchemaProblem:
 
 @functools.cache
 def load(name: str) -> Schema:
-    """A shipped schema: `protocol-1` or `report-1`."""
+    """Load one of the files in schemas/, such as `protocol-1`."""
     return Schema(json.loads((SCHEMAS / f"{name}.json").read_text(encoding="utf-8")))
 
 
 class Schema:
-    """One document with its definitions."""
+    """This holds one schema document with its definitions."""
 
     def __init__(self, document: Json) -> None:
         self.document = document
         self._defs: dict[str, Json] = document.get("$defs", {})
 
     def problem(self, instance: Json, definition: str | None = None) -> SchemaProblem | None:
-        """The first problem of an instance, by one definition or by the document as a whole."""
+        """Return the first problem of an instance, by one definition or by the whole schema."""
         schema = self.document if definition is None else self._defs[definition]
         return self._first(instance, schema, "")
 
@@ -134,7 +134,7 @@ class Schema:
         first = None
         for name, inner in named.items():
             if name in instance and (it := self._first(instance[name], inner, _member(at, name))):
-                if "const" in inner:  # it says which form a message means to have
+                if "const" in inner:  # A constant tells which form the message was meant to have.
                     return it
                 first = first or it
         return first

@@ -1,4 +1,4 @@
-"""The server of `lychgate conform --server`: starting it on a directory, and stopping it again.
+"""Start the server of `lychgate conform --server` on a directory, and stop it again.
 
 Its command may contain {dir} for the data directory, {socket} for a Unix socket, and {port} for a
 port on 127.0.0.1. The backend finds the last two in LYCHGATE_SOCKET and LYCHGATE_PORT.
@@ -38,20 +38,20 @@ _MEMORY_BYTES_MIN = 1 << 30
 
 @dataclass(frozen=True, slots=True)
 class ServerCommand:
-    """How a server is started."""
+    """This says how to start a server."""
 
     words: tuple[str, ...]
     setup: tuple[str, ...] = ()
-    """A command that prepares an empty {dir} once, as `initdb` does."""
+    """This command prepares an empty {dir} once, as `initdb` does."""
     user: str = ""
-    """The user who runs both commands, for servers that refuse to run as root."""
+    """This user runs both commands, because some servers refuse to run as root."""
     start_limit_s: float = START_LIMIT_S
     prepared: Path | None = None
-    """The directory as `setup` has left it. `prepared` sets it."""
+    """`setup` has left this directory. The function `prepared` sets the field."""
 
     @property
     def options(self) -> tuple[str, ...]:
-        """The options of `lychgate conform` that start this server."""
+        """Return the options of `lychgate conform` that start this server."""
         values = shlex.join(self.words), shlex.join(self.setup), self.user
         pairs = zip(("--server", "--server-setup", "--server-user"), values, strict=True)
         return tuple(word for pair in pairs if pair[1] for word in pair)
@@ -82,7 +82,7 @@ def server_command(
 
 
 class ServerPlace:
-    """An address and a directory of our own, where one server runs at a time."""
+    """This is a private address and directory, where one server runs at a time."""
 
     def __init__(self, command: ServerCommand) -> None:
         self.command = command
@@ -101,7 +101,7 @@ class ServerPlace:
 
     @property
     def prefix(self) -> tuple[str, ...]:
-        """The words in front of a backend's command that tell it this address."""
+        """Return the words in front of a backend's command that tell it this address."""
         return ("env", *(f"{name}={value}" for name, value in self.environment.items()))
 
     def filled(self, words: Sequence[str]) -> list[str]:
@@ -162,7 +162,7 @@ class ServerPlace:
 
     def _last_words(self) -> str:
         lines = (self.base / "log").read_text(errors="replace").strip().splitlines()
-        return f"; its last words: {ascii(lines[-1][:300])}" if lines else ""
+        return f"; its last line of output: {ascii(lines[-1][:300])}" if lines else ""
 
     def stop(self) -> str:
         """Stop the server and all that it has started. Return what went wrong, or ""."""
@@ -170,7 +170,7 @@ class ServerPlace:
         return "" if warden is None else warden.communicate()[0].strip()
 
     def end(self) -> None:
-        """Leave nothing behind."""
+        """Stop the server and remove its directory."""
         self.stop()
         shutil.rmtree(self.base, ignore_errors=True)
 

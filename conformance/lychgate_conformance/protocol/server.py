@@ -1,13 +1,11 @@
-"""Backend objects of the suite's own processes, or of this one: the Python adapter, and what no
-protocol has.
+"""Serve a Python backend to the suite, with a few requests that the protocol does not have.
 
-Requests and replies are those of docs/protocol.md, with these differences:
-  * An error has the classes of its exception.
-  * A value that JSON does not have arrives as `wire.Strange`.
-  * A store can be used after its `close`, until it is forgotten.
+Requests and replies are those of docs/protocol.md, with three differences. An error lists the
+classes of its exception. A value that JSON cannot hold arrives as `wire.Strange`. A store can still
+be called after its `close`, until it is forgotten, so that cases can test that.
 
-The backend is foreign code: it may raise anything, print, hang or end the process. Nothing of that
-is hidden here; the other side tells them apart.
+The backend may raise anything, print, hang or end the process. This module hides none of that,
+because the suite has to judge it.
 """
 
 from __future__ import annotations
@@ -25,7 +23,7 @@ from lychgate_conformance.protocol.wire import Json, encode
 
 
 class BackendServer(Adapter):
-    """Backend objects by number, and the verbs on them."""
+    """Holds backend objects by their numbers, and executes requests on them."""
 
     def __init__(self, factory: Factory) -> None:
         super().__init__(factory, {})
@@ -34,11 +32,14 @@ class BackendServer(Adapter):
         self.passed: list[Any] = []
 
     def offers(self, message: Json) -> bool:
-        return True  # a case asks for nothing else
+        return True  # A case calls only methods that the backend has.
 
     def begin(self, message: Json) -> Any:
-        """Arguments are given by position or by name, as callers do. `spoil`: they are overwritten
-        afterwards, and so is the result."""
+        """Call a method with positional and named arguments, as real callers do.
+
+        If the request has `spoil`, `shown` clears the arguments and the result afterwards. That
+        exposes a backend which keeps references to them.
+        """
         name = message["do"]
         by_position, by_name = parameters_of(name)
         args = [argument(field, message[field]) for field in by_position]
@@ -59,35 +60,35 @@ class BackendServer(Adapter):
         self.call(message)
 
     def do_about(self, message: Json) -> Json:
-        """The factory's profile, and whether the suite may set the clock of what it opens."""
+        """Return the profile of the factory, and whether the suite can set its clock."""
         settable = callable(getattr(self.factory, "clock", None))
         return {"profile": self.profile, "clock": settable}
 
     def do_describe(self, message: Json) -> Json:
-        """What a store is: see `shape.describe_backend`."""
+        """Describe a store (see `shape.describe_backend`)."""
         return describe_backend(self.factory, self.stores[message["store"]], self.profile)
 
     def do_forget(self, message: Json) -> None:
-        """Lets go of a store without closing it."""
+        """Drop a store without closing it."""
         self.stores.pop(message["store"], None)
 
     def do_reset(self, message: Json) -> None:
-        """Closes every store, quietly, and goes back to the first working directory."""
+        """Close every store, ignore errors, and return to the first working directory."""
         for store in self.stores.values():
-            with suppress(Exception):  # the case that opened it has its verdict already
+            with suppress(Exception):  # The case that opened it has its verdict already.
                 self.close(store)
         self.stores.clear()
         os.chdir(self.home)
 
     def do_exit(self, message: Json) -> Json:
-        """The ordinary end of a program, which closes nothing."""
+        """Exit normally, without closing any store."""
         sys.exit(0)
 
     def do_umask(self, message: Json) -> Json:
         return os.umask(message["mask"])
 
     def do_memory(self, message: Json) -> Json:
-        """The most memory that this process ever had, in bytes."""
+        """Return the peak memory of this process, in bytes."""
         import resource
 
         peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
@@ -97,10 +98,10 @@ class BackendServer(Adapter):
         return encode(value)
 
     def describe(self, problem: BaseException, verb: str) -> Json:
-        """An exception as plain values: names of its classes, text, errno, definite, traceback."""
+        """Return an exception as plain values."""
         try:
             text = str(problem)
-        except Exception:  # foreign code
+        except Exception:  # `__str__` of the backend's exception may raise.
             text = "(no text)"
         definite = getattr(problem, "definite", None)
         code = getattr(problem, "code", None)

@@ -1,8 +1,8 @@
-"""One adapter process and what is said between it and us, checked in both directions.
+"""Talk to one adapter process, and check the messages in both directions.
 
-docs/protocol.md is the text, schemas/protocol-1.json the form. Nothing that an adapter says is
-believed before it has been checked here: every line, every field, the order of the replies, and
-the paths that it names, which are looked at and never opened.
+docs/protocol.md describes the protocol, and schemas/protocol-1.json defines its messages. The suite
+trusts nothing that an adapter says before this module has checked it: every line, every field, the
+order of the replies, and the paths that it names. Those paths are never opened.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ CODES: dict[str, bool | None] = {
     "corrupt": None,
     "internal": False,
 }
-"""Error code: definite or not; None where the error itself has to say."""
+"""Each error code fixes the value of `definite`. With None, the adapter chooses it."""
 
 _PATHS_MAX = 32
 _TAGS = ("bytes", "pairs", "opaque", "undecodable")
@@ -49,7 +49,7 @@ _TAGS = ("bytes", "pairs", "opaque", "undecodable")
 
 @dataclass(frozen=True, slots=True)
 class Hello:
-    """What an adapter says of itself."""
+    """An adapter describes itself with this greeting."""
 
     name: str
     version: str
@@ -59,7 +59,7 @@ class Hello:
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """The answer to one request, and the nanoseconds between which the call ran."""
+    """This is the reply to one request, whose call ran from `begun` to `ended` (nanoseconds)."""
 
     ok: Json
     error: Json | None
@@ -68,7 +68,7 @@ class Reply:
 
     @classmethod
     def of(cls, message: Json, sent: int, read: int) -> Reply:
-        """With the adapter's times, as far as they can be true: within those of its pipes."""
+        """Build a reply. The adapter's times are limited to the span from `sent` to `read`."""
         times = message.get("t") or (sent, read)
         begun, ended = max(sent, times[0]), min(read, times[1])
         span = (begun, ended) if begun <= ended else (sent, read)
@@ -77,7 +77,7 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """How an adapter is started."""
+    """This says how to start an adapter."""
 
     words: tuple[str, ...]
     disk_bytes_max: int = process_group.DISK_BYTES_MAX
@@ -86,7 +86,7 @@ class Command:
 
 
 class Session:
-    """An adapter process. Requests may be sent ahead; replies come in their order."""
+    """A session is one adapter process. Requests may be sent ahead, and replies come in order."""
 
     def __init__(self, command: Command, umask: int = -1) -> None:
         self.command = command
@@ -98,10 +98,10 @@ class Session:
         self.pipes.on_wait = self._watch
         self.next_id = 0
         self.line = 0
-        """How many lines of output have been read."""
-        self._waiting: deque[Json] = deque()  # not sent yet
-        self._open: deque[tuple[Json, int]] = deque()  # sent, when, and not answered
-        self._paths: deque[str] = deque(maxlen=_PATHS_MAX)  # where stores were opened of late
+        """This many lines of output have been read."""
+        self._waiting: deque[Json] = deque()  # These requests are not sent yet.
+        self._open: deque[tuple[Json, int]] = deque()  # These are sent, but have no reply yet.
+        self._paths: deque[str] = deque(maxlen=_PATHS_MAX)  # The latest stores were opened here.
         self._looked = time.monotonic()
         self._hello: Hello | None = None
 
@@ -113,7 +113,7 @@ class Session:
     # --- the greeting -------------------------------------------------------------------------
 
     def hello(self) -> Hello:
-        """The adapter's greeting, once asked for."""
+        """Return the greeting of the adapter. The first call asks for it."""
         if self._hello is None:
             self._send_now(self.request("hello", protocol=PROTOCOL, suite=SUITE))
             try:
@@ -141,7 +141,7 @@ class Session:
     # --- requests -----------------------------------------------------------------------------
 
     def request(self, verb: str, **fields: Json) -> Json:
-        """A message with the next id, checked."""
+        """Return a request with the next id, after checking it against the schema."""
         message = {"id": self.next_id, "do": verb, **fields}
         problem = load("protocol-1").problem(message, f"{verb}.request")
         assert problem is None, f"our own request is wrong: {problem}"
@@ -149,7 +149,7 @@ class Session:
         return message
 
     def send(self, verb: str, **fields: Json) -> None:
-        """Queue a request. Without the feature `times` each waits for the reply before it."""
+        """Queue a request. Without the feature `times`, it waits for the previous reply."""
         features = self.hello().features
         self._waiting.append(self.request(verb, **fields))
         if "times" in features or not self._open:
@@ -163,7 +163,7 @@ class Session:
         self.pipes.write(dump_line(message))
 
     def send_unchecked(self, verb: str, **fields: Json) -> None:
-        """A request that the schema does not allow; for the smoke checks."""
+        """Send a request that the schema may not allow. Only the smoke test does that."""
         self.hello()
         self._send_now({"id": self.next_id, "do": verb, **fields})
         self.next_id += 1
@@ -174,7 +174,7 @@ class Session:
         return self.take(limit_s)
 
     def take(self, limit_s: float) -> Reply:
-        """The next reply. BackendDied, Inconclusive or ProtocolError when there is none."""
+        """Return the next reply, or raise BackendDied, Inconclusive or ProtocolError."""
         line = self._line(time.monotonic() + limit_s)
         if line is None:
             rest = self.pipes.unfinished_line()
@@ -193,7 +193,7 @@ class Session:
         return line
 
     def drain(self, limit_s: float) -> list[Reply]:
-        """After a kill: the replies that had been written."""
+        """Return the replies that a killed adapter had written."""
         self._waiting.clear()
         self.pipes.forget_unwritten()
         deadline = time.monotonic() + limit_s
@@ -209,7 +209,7 @@ class Session:
         now = time.monotonic_ns()
         reply = self._message(line)
         if reply["id"] not in [request["id"] for request, _ in self._open]:
-            what = f"a reply to request {reply['id']}, which is not open"
+            what = f"a reply to request {reply['id']}, which is not waiting for one"
             raise self._finding("unrequested", what)
         request, sent = self._open[0]
         if reply["id"] != request["id"]:
@@ -233,21 +233,21 @@ class Session:
             what = f"{short(text, 60)} is not JSON ({short(str(error), 80)})"
             raise self._finding("noise-on-stdout", what) from None
         if not isinstance(reply, dict):
-            raise self._finding("noise-on-stdout", f"{short(text, 60)} is no object")
+            raise self._finding("noise-on-stdout", f"{short(text, 60)} is not a JSON object")
         problem = load("protocol-1").problem(reply, "reply")
         if problem is not None:
             raise self._finding("not-by-schema", str(problem))
         return reply
 
     def _check(self, request: Json, reply: Json) -> None:
-        """That a reply fits its request; plans are checked call by call."""
+        """Check that a reply fits its request. Plans are checked call by call."""
         verb = request["do"]
         if "error" in reply:
             self._check_error(reply["error"])
             return
         ok = reply["ok"]
         if verb == "hello" and isinstance(ok, dict) and ok.get("protocol", 1) != PROTOCOL:
-            said = f"the adapter speaks version {short(ok['protocol'], 20)}, this is {PROTOCOL}"
+            said = f"the adapter speaks version {short(ok['protocol'], 20)}, not {PROTOCOL}"
             raise self._finding("wrong-protocol", said)
         problem = load("protocol-1").problem(ok, f"{verb}.result")
         if problem is not None:
@@ -260,13 +260,13 @@ class Session:
         else:
             self._check_values(ok)
 
-    def _check_plans(self, request: Json, answers: Json) -> None:
+    def _check_plans(self, request: Json, replies: Json) -> None:
         plans = request["plans"]
-        if [len(plan) for plan in plans] != [len(answer) for answer in answers]:
+        if [len(plan) for plan in plans] != [len(some) for some in replies]:
             what = f"reply to {request['do']}: not one reply for each call"
             raise self._finding("not-by-schema", what)
-        for plan, answer in zip(plans, answers, strict=True):
-            for call, reply in zip(plan, answer, strict=True):
+        for plan, some in zip(plans, replies, strict=True):
+            for call, reply in zip(plan, some, strict=True):
                 if reply["id"] != call["id"]:
                     what = f"in a plan, request {call['id']} has the reply {reply['id']}"
                     raise self._finding("out-of-order", what)
@@ -288,7 +288,7 @@ class Session:
                 raise self._finding("path-outside", what)
 
     def _check_values(self, value: Json) -> None:
-        """Tagged objects at any depth: what has the key `$` is one of those that exist."""
+        """Check that each object with the key `$`, at any depth, is a valid tagged value."""
         stack = [value]
         while stack:
             item = stack.pop()
@@ -302,12 +302,12 @@ class Session:
                     raise self._finding("not-by-schema", f"a value of kind {tag}: {problem}")
 
     def _finding(self, name: str, what: str) -> ProtocolError:
-        """A finding ends the process: nothing that it says later can be trusted."""
+        """Kill the adapter, whose later replies cannot be trusted, and return the error."""
         self.pipes.kill()
         return ProtocolError(name, what, self.line, self.pipes.errors())
 
     def _watch(self) -> None:
-        """Now and then: does the store fill the disk?"""
+        """Check the size of the stores, at most four times a second."""
         now = time.monotonic()
         if now - self._looked >= 0.25:
             self._looked = now
@@ -322,26 +322,26 @@ class Session:
     # --- the end ------------------------------------------------------------------------------
 
     def exit(self, limit_s: float) -> None:
-        """The end of the input: the process ends by itself, and alone."""
+        """End the input, and check that the adapter exits and leaves no process behind."""
         self._measure()
         self.pipes.end_input()
         deadline = time.monotonic() + min(limit_s, self.command.end_limit_s)
         while self.group.poll() is None:
             if time.monotonic() > deadline:
-                raise self._finding("does-not-end", "its input ended, and it goes on")
-            if self.pipes.has_line() and not self._open:  # it may still have replies to write
+                raise self._finding("does-not-end", "it still runs after the end of its input")
+            if self.pipes.has_line() and not self._open:  # It may still have replies to write.
                 raise self._finding("unrequested", "lines after the end of its input")
             time.sleep(0.001)
         left = self.group.leftovers()
         if left:
-            what = f"{len(left)} processes that it started run on after its end"
+            what = f"it has ended, but left {len(left)} of its child processes running"
             raise self._finding("leaves-children", what)
 
     def end(self) -> None:
-        """Nothing of the adapter is left."""
+        """End the adapter and every process that it has started."""
         self.pipes.close()
         self.group.reap()
 
 
 def _no_number(word: str) -> float:
-    raise ValueError(f"{word} is no number in JSON")
+    raise ValueError(f"{word} is not a number in JSON")

@@ -1,7 +1,7 @@
-"""A host whose server is an adapter: sends the suite's requests over standard input and output.
+"""This host sends the suite's requests to an adapter, over standard input and output.
 
-What an adapter cannot be told to do (it lacks the feature) makes a case NOT MEASURED where it is
-claimed. `spoil` has no meaning here, since whatever crosses a pipe is a copy.
+If a case needs a feature that the adapter lacks, the case is NOT MEASURED. `spoil` has no effect
+here, because every value that crosses a pipe is a copy.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _PROBES: dict[str, dict[str, dict[str, Json]]] = {
         "items": {},
     },
 }
-"""Methods that an adapter may lack, and a request of each that changes nothing."""
+"""An adapter may lack these methods. Each has a harmless request that finds that out."""
 _ALWAYS = {
     "tasks": ("add_task", "pending_tasks", "close"),
     "delivery": ("enqueue", "claim", "ack", "close"),
@@ -42,11 +42,11 @@ _BASES = {
     "lock_timeout": ("DeadTasksLockTimeout", "TimeoutError", "OSError"),
     "storage": ("StorageError", "OSError"),
 }
-"""Error code: the classes that the same error has in Python, for cases that ask for them."""
+"""In Python, an error with this code has these classes. Some cases check them."""
 
 
 class StdioHost:
-    """One adapter, asked in the suite's own words."""
+    """Translates between the suite's requests and the protocol of one adapter."""
 
     def __init__(self, command: Command) -> None:
         self._command = command
@@ -55,11 +55,11 @@ class StdioHost:
         self._stores: set[int] = set()
         self._moved = False
         self._lingers = False
-        self._sent: list[Json] = []  # requests of `send`, not taken
+        self._sent: list[Json] = []  # `take` has not returned the replies to these yet.
 
     @property
     def session(self) -> Session:
-        """The adapter; after its end, a new one."""
+        """Return the session of the adapter, and start a new one if it has ended."""
         if self._session is None:
             self._session = Session(self._command, self._umask)
         return self._session
@@ -93,17 +93,17 @@ class StdioHost:
 
     def take(self, limit_s: float) -> Json:
         reply = self.session.take(limit_s)
-        return self._answer(self._sent.pop(0), reply)
+        return self._converted(self._sent.pop(0), reply)
 
     def has_reply(self) -> bool:
         return self.session.pipes.has_line()
 
     def drain(self, limit_s: float = 10.0) -> list[Json]:
         replies = self.session.drain(limit_s)
-        return [self._answer(self._sent.pop(0), reply) for reply in replies]
+        return [self._converted(self._sent.pop(0), reply) for reply in replies]
 
-    def _answer(self, request: Json, reply: Reply) -> Json:
-        """A reply, with an error as Python would have it."""
+    def _converted(self, request: Json, reply: Reply) -> Json:
+        """Convert a reply, and describe an error as a Python host would."""
         times = [reply.begun, reply.ended]
         if reply.error is not None:
             return {"error": _error(reply.error, self.session.pipes.errors()), "t": times}
@@ -127,14 +127,14 @@ class StdioHost:
         }
 
     def _methods(self, store: int, limit_s: float) -> set[str]:
-        """The features, and the methods to which the adapter does not answer `unsupported`."""
+        """Return the features, and the methods for which the reply is not `unsupported`."""
         hello = self.session.hello()
         profile = str(hello.capabilities.get("profile", "tasks"))
         found = {*hello.features, *_ALWAYS.get(profile, ())}
         for method, fields in _PROBES.get(profile, {}).items():
             try:
                 error = self.session.ask(method, limit_s, store=store, **fields).error
-            except (AdapterError, CaseEnd):  # the cases judge that
+            except (AdapterError, CaseEnd):  # The cases will report this failure.
                 self.end()
                 return found | {*_PROBES[profile], "add_dead_task"}
             if error is None or error["code"] != "unsupported":
@@ -142,10 +142,10 @@ class StdioHost:
         return found | ({"add_dead_task"} if "list_dead_tasks" in found else set())
 
     def _do_forget(self, request: Json, limit_s: float) -> Json:
-        """What was not closed stays open over there: the suite lets go of the number only."""
+        """Do nothing. A store that was not closed stays open in the adapter."""
 
     def _do_reset(self, request: Json, limit_s: float) -> Json:
-        """Closes every store, quietly; an adapter that was moved is not used again."""
+        """Close every store. End the adapter if a case has changed its directory or umask."""
         if self._session is None:
             return None
         for store in sorted(self._stores):
@@ -157,13 +157,13 @@ class StdioHost:
         return None
 
     def _offered(self, feature: str, request: Json, limit_s: float) -> Reply:
-        """The reply to a request that needs a feature. NotMeasured when it cannot be done."""
+        """Send a request that needs a feature. Raise NotMeasured if it cannot be done."""
         verb = request["do"]
         if feature not in self.session.hello().features:
             raise NotMeasured(f"the adapter lacks the feature {feature}, which {verb} needs")
         reply = self.session.ask(verb, limit_s, **_fields(request))
         if reply.error is not None:
-            raise NotMeasured(f"{verb} is offered and fails: {reply.error['message']}")
+            raise NotMeasured(f"the adapter offers {verb}, but it failed: {reply.error['message']}")
         return reply
 
     def _do_chdir(self, request: Json, limit_s: float) -> Json:
@@ -171,28 +171,28 @@ class StdioHost:
         return self._offered("chdir", request, limit_s).ok
 
     def _do_umask(self, request: Json, limit_s: float) -> Json:
-        """A process takes its umask from the one that starts it; so another one is started."""
+        """End the adapter, so that the next one inherits the new umask."""
         if not self._stores:
             self.end()
         self._umask = request["mask"]
         return 0o022
 
     def _do_parallel(self, request: Json, limit_s: float) -> list[list[Json]]:
-        """The replies of several lists of calls."""
+        """Run several lists of calls at once, and return their replies."""
         self.session.hello()
         plans = [
             [self.session.request(call["do"], **_fields(call)) for call in plan]
             for plan in request["plans"]
         ]
         reply = self._offered(request["do"], {**request, "plans": plans}, limit_s)
-        answers = []
+        converted = []
         for plan, said in zip(plans, reply.ok, strict=True):
             replies = [Reply.of(it, reply.begun, reply.ended) for it in said]
-            answers.append([self._answer(*it) for it in zip(plan, replies, strict=True)])
-        return answers
+            converted.append([self._converted(*it) for it in zip(plan, replies, strict=True)])
+        return converted
 
     def _do_memory(self, request: Json, limit_s: float) -> Json:
-        """The most memory that the process ever had, as the system knows it."""
+        """Return the peak memory of the adapter in bytes, as /proc shows it."""
         self.session.hello()
         try:
             status = Path(f"/proc/{self.pid}/status").read_text(encoding="ascii", errors="replace")
@@ -214,7 +214,7 @@ class StdioHost:
     # --- the end ------------------------------------------------------------------------------
 
     def kill(self) -> None:
-        if self._lingers:  # the case is about what outlives it
+        if self._lingers:  # The case is about the children that outlive the adapter.
             self.session.group.kill_leader()
         else:
             self.session.pipes.kill()
@@ -233,7 +233,7 @@ class StdioHost:
 
 
 def _fields(request: Json) -> dict[str, Json]:
-    """What goes over the wire besides the verb."""
+    """Return the fields of a request that are sent besides its verb."""
     return {name: value for name, value in request.items() if name not in ("do", "spoil")}
 
 

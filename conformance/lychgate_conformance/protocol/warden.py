@@ -1,6 +1,6 @@
 """`python warden.py USER SECONDS COMMAND...`: run a server, and leave no process of it behind.
 
-The warden adopts every orphan of the server, so not even a daemon gets away. When its standard
+The warden adopts every orphan of the server, so not even a daemon escapes. When its standard
 input ends, which also happens if the suite is killed, it sends SIGTERM and waits for SECONDS. Then
 it kills whatever still runs, and prints one line that says what was wrong, if anything was.
 

@@ -1,13 +1,13 @@
-"""Values on a wire: JSON, with a tag where JSON has no word.
+"""Encode values as JSON, with a tag for those that JSON cannot hold.
 
-A case may run beside the backend or in another process, and must see the same values either way;
-so both ways go through `encode`. Text of any kind passes (lone surrogates as \\u escapes), a bool
-stays a bool and an int an int; a tuple becomes a list. What is neither JSON nor tagged arrives as
-`Strange`, which equals nothing that was ever stored.
+A backend may run in the process of the case or in another one. The case must see the same values
+either way, so both ways go through `encode`. Any text passes, with lone surrogates as escapes. A
+bool stays a bool, an int stays an int, and a tuple becomes a list. Any other value without a tag
+arrives as `Strange`, which equals nothing that was ever stored.
 
-Tags are objects with the key `$`:
-    bytes, undecodable (codec and bytes, D30), pairs (an object with unusual keys), strange,
-    and, towards the backend only, opaque (an object no codec knows).
+A tagged value is an object with the key `$`. The tags are `bytes`, `undecodable` (a codec and its
+bytes, D30), `pairs` (an object with unusual keys), `strange`, and `opaque` (an object that no codec
+knows, which is only sent to the backend).
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ from typing import Any
 from lychgate_conformance.adapters import python_adapter
 
 Json = Any
-"""What `json` returns and takes; no static type says more about it."""
+"""`json` takes and returns such values. No static type describes them better."""
 
 ASKED: set[str] = set()
-"""The kinds of requests that this process has sent to backends since its current case began."""
+"""This process has sent these kinds of requests since its current case began."""
 
 
 @dataclass(frozen=True, slots=True)
 class Strange:
-    """A value that no wire can carry: its type and the beginning of its repr."""
+    """This stands for a value that cannot be encoded. It has its type and the start of its repr."""
 
     type_name: str
     text: str
@@ -37,7 +37,7 @@ class Strange:
 
 @dataclass(frozen=True, slots=True)
 class RawValue:
-    """Stored bytes that the backend keeps and cannot decode."""
+    """The backend keeps these bytes, but cannot decode them."""
 
     codec: str
     data: bytes
@@ -52,8 +52,8 @@ class Opaque:
 class ErrorText:
     """Stands for the exception that a task raised.
 
-    `kind` is `plain` (a ValueError), `foreign` (a class of nobody's module) or `mute` (its text
-    cannot be made: `__str__` raises).
+    `kind` is `plain` for a ValueError, `foreign` for a class that no module defines, or `mute` for
+    an exception whose `__str__` raises.
     """
 
     message: str
@@ -65,7 +65,7 @@ class ErrorText:
 
 
 def encode(value: object) -> Json:
-    """`value` for `json.dumps`."""
+    """Convert a value so that `json.dumps` accepts it."""
     return python_adapter.encode(value, _encode_other)
 
 
@@ -81,13 +81,13 @@ def _encode_other(value: object) -> Json:
         return {"class": value.class_name, "message": message}
     try:
         text = repr(value)[:200]
-    except Exception as error:  # foreign code
+    except Exception as error:  # `__repr__` of the backend's value may raise.
         text = f"(no repr: {type(error).__name__})"
     return {"$": "strange", "type": type(value).__qualname__, "text": text}
 
 
 def decode(value: Json) -> object:
-    """The value behind what `encode` made."""
+    """Convert the result of `encode` back to a value."""
     if isinstance(value, list):
         return [decode(item) for item in value]
     if not isinstance(value, dict):
@@ -108,11 +108,11 @@ def decode(value: Json) -> object:
 
 
 def dump_line(message: Json) -> bytes:
-    """One message as one line."""
+    """Return a message as one line of JSON."""
     return json.dumps(message, separators=(",", ":")).encode("ascii") + b"\n"
 
 
 def short(value: object, limit: int = 160) -> str:
-    """A value in a message to people: its repr, cut, safe to print anywhere."""
+    """Return the repr of a value in ASCII, cut to a length that fits into a message."""
     text = ascii(value)
     return text if len(text) <= limit else f"{text[: limit - 12]}… ({len(text)} characters)"

@@ -1,7 +1,7 @@
-"""`CaseRunner`: one case after the other on one target, each with a result.
+"""`CaseRunner` runs cases on one backend, one after the other.
 
-The seed of a case depends on its id and `Options.seed` alone, so that one case alone does exactly
-what it does within a whole run.
+The seed of a case depends only on its id and on `Options.seed`. A case that is run alone therefore
+does exactly what it does in a whole run.
 """
 
 from __future__ import annotations
@@ -37,26 +37,24 @@ from lychgate_conformance.verdict import (
 _SERVER_SLOWDOWN = 4
 """A case gets this many times its time if it may have to start a server again and again."""
 _DISTURBED = r"L1-(Q?KILL|OWN|RACE|THR)-"
-"""The cases of level 1 that can also be run without their kills and races."""
+"""These cases of level 1 can also be run without their kills and races."""
 _ELSEWHERE = "not supported: uses_path"
-_CAPABILITIES = frozenset(
-    ("tick", "sync", "stats", "clock", "recover", "chdir", "parallel", "fork")
-)
-"""Those that run code of the backend. The others only help the suite."""
+_FEATURES = frozenset(("tick", "sync", "stats", "clock", "recover", "chdir", "parallel", "fork"))
+"""These features run code of the backend. The other features only help the suite."""
 
 
 def _out_of_reach(case: Case) -> str:
-    """Why a case about files is NOT MEASURED where the store lies on a server (Q1)."""
+    """Explain why a case about files is NOT MEASURED if the store is on a server (Q1)."""
     crash = "survives_host_crash" in case.needs
-    what = "the host that would crash is its server's" if crash else "it has no files here"
+    what = "the power would have to fail on the server" if crash else "it has no local files"
     return (
-        f"its store lies behind a connection, and {what}; let the suite start the server with "
+        f"the store is behind a connection, so {what}; let the suite start the server with "
         "--server, or leave this out with --capability survives_host_crash=no"
     )
 
 
 class CaseRunner:
-    """Runs cases on one target; those that need no process of their own share one host."""
+    """Runs cases on one target. Cases that need no process of their own share one host."""
 
     def __init__(self, target: Target, options: Options) -> None:
         self.target = target
@@ -65,12 +63,12 @@ class CaseRunner:
         self._pool = target.new_pool()
         self._base: tempfile.TemporaryDirectory[str] | None = None
         self.known_bugs: set[str] = set()
-        self._no_connection = ""  # what a case has said that saw none
+        self._no_connection = ""  # This is set once a case has found neither files nor a socket.
 
     def run_case(self, case: Case, share_s: float | None = None) -> Result:
-        """The result of one case; never raises for what the backend does.
+        """Run one case and return its result. Nothing that the backend does makes this raise.
 
-        `share_s`: its share of the budget, for cases that can use more time than they need.
+        `share_s` is the case's share of the budget, which it may use for a larger sample.
         """
         if case.id in self.options.skip:
             return self.result(case, Verdict.SKIPPED, self.options.skip[case.id])
@@ -78,8 +76,8 @@ class CaseRunner:
         if has_server and case.crashes_servers:
             capabilities = replace(capabilities, uses_path=True)
         if (unmet := case.unmet(capabilities)) is not None:
-            is_claimed = case.level >= 2 and capabilities.survives_host_crash
-            if unmet == _ELSEWHERE and is_claimed and not has_server:
+            is_promised = case.level >= 2 and capabilities.survives_host_crash
+            if unmet == _ELSEWHERE and is_promised and not has_server:
                 return self.result(case, Verdict.NOT_MEASURED, _out_of_reach(case))
             if unmet == _ELSEWHERE and has_server:
                 unmet = "not tried on a server: the case needs the files of the client"
@@ -108,7 +106,7 @@ class CaseRunner:
     def _try(self, case: Case, share_s: float | None, undisturbed: bool = False) -> Result:
         if self._host is None:
             self._host = self.target.new_host()
-        if self._base is None:  # what an interrupt leaves of a case goes with it
+        if self._base is None:  # It also holds whatever an interrupted case leaves behind.
             self._base = tempfile.TemporaryDirectory(
                 prefix="lychgate-run-", dir=self.options.path, ignore_cleanup_errors=True
             )
@@ -120,29 +118,29 @@ class CaseRunner:
         context.model = VERDICT_MODELS[self.options.model]
         context.schedule = self.options.schedule
         context.known_bugs = self.known_bugs
-        verdict, message, trace, fault = Verdict.HARNESS_ERROR, "", "", ""
+        verdict, message, trace, bug = Verdict.HARNESS_ERROR, "", "", ""
         try:
             case.function(context)
             verdict, message = Verdict.PASS, "; ".join(context.notes)
         except CallError as error:
             verdict, message, trace = Verdict.FAIL, str(error), error.trace
         except CaseEnd as error:
-            verdict, message, fault = error.verdict, str(error), error.signature
+            verdict, message, bug = error.verdict, str(error), error.signature
             self._no_connection = message if isinstance(error, NoConnection) else ""
         except AdapterError as error:
             verdict, message, trace = Verdict.HARNESS_ERROR, str(error), error.trace
-        except Exception as error:  # a defect of the case itself
+        except Exception as error:  # The case itself has a bug.
             verdict, message = Verdict.HARNESS_ERROR, f"{type(error).__name__}: {error}"
             trace = traceback.format_exc()
         finally:
             stderr = "" if verdict is Verdict.PASS else context.errors()
             self._clear(context, sound=verdict is Verdict.PASS)
-        result = self.result(case, verdict, message, fault, context.replay)
+        result = self.result(case, verdict, message, bug, context.replay)
         state, partial = context.crash_state, "; ".join(context.partial)
         return replace(result, trace=trace, stderr=stderr, crash_state=state, partial=partial)
 
     def _clear(self, context: Context, sound: bool) -> None:
-        """Ends the context; a host that saw trouble is not used again."""
+        """End the context. A host is used again only if its case has passed."""
         if not sound:
             self._end_host()
         try:
@@ -165,16 +163,19 @@ class CaseRunner:
             self._base = None
 
     def result(
-        self, case: Case, verdict: Verdict, message: str, fault: str = "", more: Sequence[str] = ()
+        self, case: Case, verdict: Verdict, message: str, bug: str = "", more: Sequence[str] = ()
     ) -> Result:
-        """`fault`: the signature, if the case names one. `more`: further words for a replay."""
+        """Build the result of a case.
+
+        `bug` is the signature, if the case gives one. `more` holds further options for the replay.
+        """
         options, target = self.options, self.target.words
         how = ("--case", case.id, "--seed", str(options.seed), *more, *options.replay_options)
         if self.target.server is not None:
             how += self.target.server.options
         words = (*target, *how) if self.target.command is None else (*how, *target)
         failed = verdict is Verdict.FAIL
-        signature = (fault or signature_of(message, case.level == 0)) if failed else ""
+        signature = (bug or signature_of(message, case.level == 0)) if failed else ""
         known = options.expected.get(case.id)
         expected = known.reason if known is not None and known.covers(signature) else None
         return Result(
@@ -188,5 +189,5 @@ class CaseRunner:
             expected,
             signature=signature,
             unmeasured_ok=options.unmeasured_ok,
-            unused=tuple(sorted(self.target.methods & _CAPABILITIES)),
+            unused=tuple(sorted(self.target.methods & _FEATURES)),
         )

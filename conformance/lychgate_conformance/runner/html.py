@@ -96,12 +96,12 @@ def _notes(report: Report) -> list[str]:
         for case_id, how in report.stale.items()
     ]
     notes += [
-        f"It claims less than it does: <code>{_text(it.capability)}</code> could be "
+        f"The backend declares less than it does: <code>{_text(it.capability)}</code> could be "
         f"<code>{_text(as_word(it.value))}</code>"
         for it in report.understated
     ]
     if not report.declared:
-        notes.append("It declares no claims, so the plain contract applied.")
+        notes.append("The backend declares no capabilities, so the defaults applied.")
     return ["<ul>", *(f"<li>{note}</li>" for note in notes), "</ul>"] if notes else []
 
 

@@ -1,7 +1,7 @@
-"""A report as JUnit XML, for continuous integration that shows such files.
+"""Write a report as JUnit XML, which continuous integration systems can display.
 
-A known failure is `skipped`, as is what was not claimed or left out by the user. What is claimed
-and was not measured is a `failure`. A harness error and a case without an answer are `error`.
+A known failure, an unsupported case and a case that the user left out are `skipped`. A capability
+that could not be measured is a `failure`. A harness error and a timeout are an `error`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from lychgate_conformance.runner.summary import opening_lines
 
 
 def as_junit(report: Report) -> str:
-    """One test suite per level, one test case per case."""
+    """Return the XML, with one test suite for each level and one test case for each case."""
     root = Tree.Element("testsuites", name=_clean(f"lychgate {report.backend}"))
     for level, name in LEVELS.items():
         results = [it for it in report.results if it.case.level == level]
@@ -68,7 +68,7 @@ def _suite(name: str, results: list[Result], report: Report) -> Tree.Element:
 
 
 def _kind(result: Result) -> str:
-    """The element of a result; a pass has none."""
+    """Return the XML element for a result, or an empty string for a pass."""
     return {"passed": "", "failed": "failure"}.get(result.ending, result.ending)
 
 
@@ -78,7 +78,7 @@ def _message(result: Result) -> str:
 
 
 def _clean(text: str) -> str:
-    """Text without what XML cannot hold."""
+    """Replace the characters that XML cannot hold."""
     return "".join(
         char if char in "\t\n" or (char.isprintable() and not "\ud800" <= char <= "\udfff") else "?"
         for char in text

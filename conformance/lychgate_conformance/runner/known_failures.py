@@ -1,12 +1,12 @@
-"""Expected failures: a file of case ids, each with the reason why it is known to fail.
+"""Read and write the list of known failures, which gives a reason for each case.
 
     {"schema": …, "backend": …,
      "failures": [{"id": "L0-ADD-005", "reason": "issue 12", "signature": "the retried task: …"}]}
 
-The signature is the fault: another one in the same case is new, and fails the run.
+The signature identifies the bug, so that a different bug in the same case still fails the run.
 
-A run that is given the file counts these failures as known. An expectation whose case passes, or is
-not claimed any more, is stale, and a stale one is an error: lists that nobody prunes rot.
+An entry is stale if its case passes or is no longer supported. A stale entry fails the run too,
+because it would otherwise hide the bug when it comes back.
 """
 
 from __future__ import annotations
@@ -24,15 +24,14 @@ SCHEMA = "lychgate-expectations/1"
 
 
 def read_expected(path: Path) -> dict[str, Known]:
-    """The known failure of each case. UsageError when the file is none of these, or
-    names what does not exist."""
+    """Return the known failures by case id. Raise UsageError if the file is not valid."""
     found = read_report(path, "expectations-1", "list of known failures")
     known: dict[str, Known] = {}
     for it in found["failures"]:
         if it["id"] in known:
-            raise UsageError(f"{path}: {it['id']} stands twice")
+            raise UsageError(f"{path}: {it['id']} is listed twice; remove one entry")
         if it["id"] not in known_ids():
-            raise UsageError(f"{path}: no case named {it['id']!r}; take it out")
+            raise UsageError(f"{path}: no case named {it['id']!r}; remove that entry")
         known[it["id"]] = Known(it["reason"], it.get("signature", ""))
     return known
 
@@ -40,16 +39,18 @@ def read_expected(path: Path) -> dict[str, Known]:
 def expected_of(
     report: Any, old: Mapping[str, Known], reason: str | None
 ) -> tuple[dict[str, Known], list[str], list[str]]:
-    """The expectations that a report calls for; which of them are new, and which old ones went.
+    """Return the list that fits a report, the ids that are new in it, and those that are gone.
 
-    Cases that the report did not try keep their old expectation. UsageError when a new failure has
-    no reason.
+    A case that the report did not try keeps its entry. Raise UsageError if there is a new failure
+    and no reason.
     """
     failed = {it["id"]: it["signature"] for it in report["results"] if it["verdict"] == "fail"}
     settled = {it["id"] for it in report["results"] if it["verdict"] in ("pass", "not supported")}
     new = [it for it, found in failed.items() if it not in old or not old[it].covers(found)]
     if new and not (reason or "").strip():
-        raise UsageError(f"{len(new)} failures are new, {new[0]} …: give --reason for them")
+        raise UsageError(
+            f"the report has new failures, such as {new[0]}; explain them with --reason"
+        )
     kept = {
         case_id: Known(it.reason, it.signature or failed.get(case_id, ""))
         for case_id, it in old.items()
@@ -61,7 +62,7 @@ def expected_of(
 
 
 def write_expected(path: Path, backend: str, known: Mapping[str, Known]) -> None:
-    """The file, replaced as a whole."""
+    """Write the list, and replace the file if it exists."""
     failures = [
         {"id": case_id, "reason": it.reason, "signature": it.signature}
         for case_id, it in known.items()

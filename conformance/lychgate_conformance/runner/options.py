@@ -1,4 +1,4 @@
-"""Options of a run, and the cases that they select."""
+"""The options of a run select its cases and say how to run them."""
 
 from __future__ import annotations
 
@@ -14,55 +14,55 @@ from lychgate_conformance.verdict import UsageError
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """What to run, and how."""
+    """The options say which cases to run, and how."""
 
     levels: tuple[int, ...] = ()
-    """Empty: all."""
+    """Only these levels are run. If this is empty, all levels are."""
     case_ids: tuple[str, ...] = ()
-    """Empty: all of the levels."""
+    """Only these cases are run. If this is empty, `levels` decides."""
     profile: str | None = None
-    """Of which profile the levels are; None: of all. A run takes the backend's."""
+    """Only cases of this profile are selected. `run` sets it to the profile of the backend."""
     skip: Mapping[str, str] = field(default_factory=dict)
-    """Case id: the user's reason."""
+    """This maps the id of each skipped case to the user's reason."""
     seed: int = 0
     path: str | None = None
-    """Where the files go; None: the system's temporary directory."""
+    """The files go into this directory, or into the system's temporary directory if it is None."""
     replay_options: tuple[str, ...] = ()
-    """What a replay command needs besides case and seed, such as overridden claims."""
+    """A replay command needs these options besides the case and the seed."""
     call_limit_s: float = CALL_LIMIT_S
-    """How long one call may take; longer is inconclusive."""
+    """A call that takes longer than this makes its case inconclusive."""
     budget_s: float | None = None
     """After this many seconds no further case is begun."""
     expected: Mapping[str, Known] = field(default_factory=dict)
-    """Case id: the failure that is known."""
+    """This maps case ids to their known failures."""
     unmeasured_ok: bool = False
-    """What is claimed and cannot be measured here does not fail the run."""
+    """If this is true, a capability that cannot be measured here does not fail the run."""
     quick: bool = False
-    """Only the few cases that answer for each guarantee."""
+    """Run only a few representative cases for each guarantee."""
     jobs: int = 1
-    """How many cases run at a time. More than one need a backend that other processes can load."""
+    """This many cases run at a time. More than one need a backend that other processes can load."""
     fail_fast: bool = False
     """Begin no case after the first that fails."""
     model: str = "portable"
-    """The file-system model of power cuts: a key of `crash.models.VERDICT_MODELS`."""
+    """Power cuts follow this file-system model, which is a key of `crash.models.VERDICT_MODELS`."""
     schedule: str = ""
-    """The one schedule that a case of level 5 plays; empty: all of its own."""
+    """A case of level 5 runs only this schedule. If this is empty, it runs all of its own."""
     probe: bool = False
-    """Try claims that are lower than they could be, once the cases are done."""
+    """After the cases, look for capabilities that the backend has but does not declare."""
 
 
 def select(options: Options) -> list[Case]:
-    """The cases that the options name. UsageError for what does not exist."""
+    """Return the cases that the options select. Raise UsageError for an unknown name."""
     cases = {case.id: case for case in all_cases()}
     for case_id in [*options.case_ids, *options.skip]:
         if case_id not in cases:
             raise UsageError(f"no case named {case_id!r}")
     for level in options.levels:
         if level not in LEVELS:
-            raise UsageError(f"no level {level}; there are: {', '.join(map(str, LEVELS))}")
+            raise UsageError(f"no level {level}; choose from: {', '.join(map(str, LEVELS))}")
     if options.model not in VERDICT_MODELS:
         names = ", ".join(VERDICT_MODELS)
-        raise UsageError(f"no file-system model named {options.model!r}; there are: {names}")
+        raise UsageError(f"no file-system model named {options.model!r}; choose from: {names}")
     if options.case_ids:
         return [cases[case_id] for case_id in sorted(set(options.case_ids))]
     return [

@@ -1,4 +1,4 @@
-"""The cases as pytest items; loaded only when the plugin's option is given."""
+"""Turn the cases into pytest items. The plugin loads this only if a backend is named."""
 
 from __future__ import annotations
 
@@ -32,14 +32,16 @@ _NODE = "lychgate"
 
 @pytest.fixture(scope="session")
 def lychgate_backend(pytestconfig: pytest.Config) -> str | Factory:
-    """The backend under test. Override it to return a factory of your own. It is a name, a factory,
-    or `-- COMMAND` of an adapter."""
+    """Return the backend under test, as a name, a factory, or `-- COMMAND` of an adapter.
+
+    Override this fixture to test a factory of your own.
+    """
     backend: str = pytestconfig.getoption("--lychgate-backend")
     return backend
 
 
 def target_of(backend: str | Factory, capabilities: dict[str, object]) -> Target:
-    """The backend, opened once. AdapterError or UsageError when that is not possible."""
+    """Open the backend once and return its target, or raise AdapterError or UsageError."""
     if isinstance(backend, str) and backend.startswith("-- "):
         words = tuple(shlex.split(backend.removeprefix("-- ")))
         return load_command(Command(words), capabilities)
@@ -47,7 +49,7 @@ def target_of(backend: str | Factory, capabilities: dict[str, object]) -> Target
 
 
 class Items:
-    """Adds one item per case; holds the runner that they share."""
+    """Adds one item for each case, and holds the runner that the items share."""
 
     def __init__(self) -> None:
         self._runners: dict[object, CaseRunner] = {}
@@ -55,7 +57,7 @@ class Items:
         self._server: ServerCommand | None = None
         self._running = ExitStack()
 
-    @pytest.hookimpl(tryfirst=True)  # before anybody selects by keyword
+    @pytest.hookimpl(tryfirst=True)  # The items must exist before `-k` selects among them.
     def pytest_collection_modifyitems(
         self, session: pytest.Session, config: pytest.Config, items: list[pytest.Item]
     ) -> None:
@@ -82,8 +84,8 @@ class Items:
                 replay_options=tuple(replay_options),
             )
             cases = select(options)
-            for claim in capabilities:
-                self._capabilities |= parse_capability(claim)
+            for text in capabilities:
+                self._capabilities |= parse_capability(text)
         except UsageError as error:
             raise pytest.UsageError(str(error)) from error
         for case in cases:
@@ -108,7 +110,7 @@ class Items:
 
     def _runner_for(self, backend: object, options: Options) -> CaseRunner:
         if not isinstance(backend, str) and not callable(backend):
-            pytest.fail(f"lychgate_backend is {backend!r}: neither a name nor a factory", False)
+            pytest.fail(f"lychgate_backend is {backend!r}, not a name or a factory", False)
         if backend not in self._runners:
             load = partial(target_of, backend, self._capabilities)
             try:
@@ -123,7 +125,7 @@ class Items:
         return self._runners[backend]
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
-        """The answer of the whole run, and the passes of which a bound has left out a part."""
+        """Print the summary of the run, and the passed cases that tried only a sample."""
         reports = [it for some in terminalreporter.stats.values() for it in some]
         calls = [it for it in reports if isinstance(it, pytest.TestReport) and it.when == "call"]
         said = [str(value) for it in calls for name, value in it.user_properties if name == _NODE]
@@ -145,7 +147,7 @@ class Items:
 
 
 class CaseCollector(pytest.Collector):
-    """The parent of the items; it has no file."""
+    """This is the parent of the items, because they belong to no file."""
 
     obj = None
 
@@ -154,14 +156,14 @@ class CaseCollector(pytest.Collector):
 
 
 def _said(result: Result) -> dict[str, str]:
-    """A result as properties of its test. The summary, perhaps in another process, reads them."""
+    """Return a result as properties of its test, so that the summary can read it under xdist."""
     whole = report.result_json(replace(result, crash_state=None, stderr=""))
     names = ("verdict", "signature", "partial", "expected")
     return {**{name: whole[name] for name in names if whole[name]}, _NODE: json.dumps(whole)}
 
 
 def verdict(result: Result) -> None:
-    """A result in pytest's words: what is claimed and was not measured fails."""
+    """Pass, skip or fail the current test. A capability that was not measured fails it."""
     text = f"{result.verdict.value}: {result.message}"
     if result.ending == "skipped":
         pytest.skip(text)

@@ -1,9 +1,8 @@
-"""The report of a run: one object, from which every form is made.
+"""Write the report of a run as JSON and as text.
 
-The JSON form is for machines and for keeping: it names its schema, the digest of the suite that
-said so, the seed, the versions and every case with its verdict.
-Times stand in fields of their own; everything else is the same for the same seed and the
-same versions.
+The JSON form names its schema, the digest of the suite, the seed, the versions, and every case with
+its verdict. Apart from the fields that hold times, it is the same for the same seed and the same
+versions.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ _TROUBLE = (Verdict.FAIL, Verdict.HARNESS_ERROR, Verdict.INCONCLUSIVE, Verdict.N
 
 
 def as_json(report: Report) -> dict[str, Any]:
-    """The report as plain values."""
+    """Return the report as plain values that fit schemas/report-1.json."""
     return {
         "schema": SCHEMA,
         "suite": {"version": _version(), "digest": suite_digest(), "cases": len(all_cases())},
@@ -69,8 +68,8 @@ def as_json(report: Report) -> dict[str, Any]:
 
 
 def summary_json(results: Sequence[Result]) -> dict[str, Any]:
-    """What `opening_lines` says, as plain values."""
-    faults = [
+    """Return the content of `opening_lines` as plain values."""
+    bugs = [
         {
             "guarantee": it.guarantee,
             "effect": it.effect,
@@ -80,7 +79,7 @@ def summary_json(results: Sequence[Result]) -> dict[str, Any]:
         }
         for it in bugs_of(results)
     ]
-    return {"summary": summary_of(results), "bugs": faults, "unexercised": unexercised(results)}
+    return {"summary": summary_of(results), "bugs": bugs, "unexercised": unexercised(results)}
 
 
 EXECUTED = (Verdict.PASS, Verdict.FAIL, Verdict.INCONCLUSIVE, Verdict.HARNESS_ERROR)
@@ -104,7 +103,7 @@ def result_json(result: Result) -> dict[str, Any]:
 
 
 def result_from(said: Any) -> Result:
-    """A result of `result_json`, as far as the answer depends on it."""
+    """Rebuild a result from `result_json`, with the fields that the summary needs."""
     return Result(
         case_of(said["id"]),
         Verdict(said["verdict"]),
@@ -128,8 +127,10 @@ def _version() -> str:
 
 
 def as_text(report: Report, debug: bool = False) -> str:
-    """The report for a person: the answer, the distinct faults, one example of each, the rest in a
-    table, the verdict last."""
+    """Return the report for a person.
+
+    It has the summary, the distinct bugs with one example of each, a table, and the verdict.
+    """
     lines = [*opening_lines(report.results), "", *_untried(report)]
     examples = {it.case_ids[0] for it in bugs_of(report.results)}
     for result in report.results:
@@ -142,16 +143,15 @@ def as_text(report: Report, debug: bool = False) -> str:
         lines += [f"STALE  {case_id}  expected to fail ({reason}): {how}", ""]
     if skipped := [it for it in report.results if it.verdict is Verdict.SKIPPED]:
         lines += ["skipped by user:", *(f"  {it.case.id}  {it.message}" for it in skipped), ""]
-    lines += _not_claimed(report)
+    lines += _not_supported(report)
     lines += _partial(report)
     lines += _table(report)
     for it in report.understated:
         value = as_word(it.value)
-        lines.append(
-            f"It claims less than it does: {it.capability}={value} ({', '.join(it.case_ids)})"
-        )
+        passed = ", ".join(it.case_ids)
+        lines.append(f"The backend could declare {it.capability}={value}: it passes {passed}.")
     if not report.declared:
-        lines.append("The backend declares no claims, so the plain contract applied.")
+        lines.append("The backend declares no capabilities, so the defaults applied.")
     if report.server:
         lines.append(f"The server was `{shlex.join(report.server)}`. Its own calls never failed.")
     if report.model != "portable":
@@ -161,23 +161,23 @@ def as_text(report: Report, debug: bool = False) -> str:
 
 
 def _partial(report: Report) -> list[str]:
-    """Passes of which not everything was looked at, with the bounds that cut something."""
+    """List the passed cases that tried only a sample, with the size of each sample."""
     cut = [
         f"  {it.case.id}  {it.partial}"
         for it in report.results
         if it.verdict is Verdict.PASS and it.partial
     ]
-    return ["PARTIAL, passed as far as they were looked at:", *cut, ""] if cut else []
+    return ["PARTIAL, these cases passed but tried only a sample:", *cut, ""] if cut else []
 
 
 def replay(result: Result) -> str:
-    """The line that tells how to do a case again."""
+    """Return the line with the command that runs a case again."""
     return f"replay: {shlex.join(result.replay)}"
 
 
 def _trouble(result: Result, debug: bool) -> list[str]:
     word = "KNOWN FAIL" if result.known else result.verdict.value.upper()
-    mark = "" if result.case.must else "  (SHOULD: the run does not fail for it)"
+    mark = "" if result.case.must else "  (SHOULD: a recommendation, which does not fail the run)"
     lines = [
         f"{word}  {result.case.id}  {result.case.title}  [{', '.join(result.case.requires)}]{mark}",
         *(f"  {line}" for line in result.message.splitlines() or [""]),
@@ -192,10 +192,10 @@ def _trouble(result: Result, debug: bool) -> list[str]:
 
 def _untried(report: Report) -> list[str]:
     left = [it for it in report.results if it.untried]
-    return [f"{left[0].message}: {len(left)} cases, {left[0].case.id} …", ""] if left else []
+    return [f"{left[0].message}: {_some([it.case.id for it in left])}", ""] if left else []
 
 
-def _not_claimed(report: Report) -> list[str]:
+def _not_supported(report: Report) -> list[str]:
     by_reason: dict[str, list[str]] = {}
     for result in report.results:
         if result.verdict is Verdict.NOT_SUPPORTED:

@@ -1,4 +1,4 @@
-"""Results of a run: one for each case, and the verdict on all.
+"""A run has one result for each case, and a report that sums them up.
 
 Every form of the report, the exit code and the pytest plugin go by `Result.counts_as`.
 """
@@ -17,11 +17,11 @@ from lychgate_conformance.verdict import ExitCode, Verdict, counts_as, exit_code
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """A failure that is known: the reason, and the fault that it is about."""
+    """A known failure has the user's reason and the signature of its bug."""
 
     reason: str
     signature: str = ""
-    """Empty in lists of older releases: any fault of the case."""
+    """If this is empty, the entry covers every bug of the case."""
 
     def covers(self, signature: str) -> bool:
         return not self.signature or set(signature.split("\n")) <= set(self.signature.split("\n"))
@@ -40,7 +40,7 @@ _ENDINGS = {
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """How one case ended, and the command that does it again."""
+    """A result says how one case ended, and has the command that runs it again."""
 
     case: Case
     verdict: Verdict
@@ -50,45 +50,45 @@ class Result:
     seconds: float
     replay: tuple[str, ...]
     expected: str | None = None
-    """Why it was known to fail."""
+    """If the failure is known, this is the user's reason."""
     crash_state: Json = None
-    """The crash state that failed, if it was one (`blackbox.failed_state`)."""
+    """If a crash state made the case fail, this holds its files (`blackbox.failed_state`)."""
 
     signature: str = ""
-    """The faults of a failure, one in each line; the same in each run."""
+    """This has one line for each bug of a failure, and is the same in each run."""
     partial: str = ""
-    """What a bound has left out; empty when everything was looked at."""
+    """This says how large the sample was. It is empty if the case tried everything."""
     unmeasured_ok: bool = False
-    """The user allows what is claimed and cannot be measured here."""
+    """The user accepts that a capability cannot be measured here."""
     unused: tuple[str, ...] = ()
-    """Capabilities of the backend that this case has not used."""
+    """The case did not call these optional methods of the backend."""
 
     @property
     def counts_as(self) -> Verdict:
-        """What it means for the run (`verdict.counts_as`)."""
+        """Return the verdict that counts for the run (see `verdict.counts_as`)."""
         return counts_as(
             self.verdict, known=self.known, must=self.case.must, unmeasured_ok=self.unmeasured_ok
         )
 
     @property
     def ending(self) -> str:
-        """`passed`, `skipped`, `failed` or `error`: the same under pytest and in JUnit's form."""
+        """Return `passed`, `skipped`, `failed` or `error`, for pytest and for JUnit XML."""
         return _ENDINGS[self.counts_as]
 
     @property
     def untried(self) -> bool:
-        """It was never begun."""
+        """Tell whether the run stopped before it began this case."""
         return self.verdict is Verdict.INCONCLUSIVE and self.message.startswith("not tried: ")
 
     @property
     def known(self) -> bool:
-        """It failed, and that was expected."""
+        """Tell whether the case failed in the way that the user expected."""
         return self.verdict is Verdict.FAIL and self.expected is not None
 
 
 @dataclass(frozen=True, slots=True)
 class Understated:
-    """A claim that is lower than what the backend does, and the cases that say so."""
+    """The backend does not declare this capability, although it passes the cases that test it."""
 
     capability: str
     value: object
@@ -97,12 +97,12 @@ class Understated:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """Everything that is said about one run."""
+    """A report holds everything that is known about one run."""
 
     backend: str
     type_name: str
     command: tuple[str, ...]
-    """An adapter's; empty for a backend in Python."""
+    """This is the command of an adapter. It is empty for a backend in Python."""
     capabilities: Capabilities
     declared: bool
     seed: int
@@ -114,58 +114,65 @@ class Report:
     complete: bool
     seconds: float
     model: str = "portable"
-    """The file-system model of its power cuts."""
+    """Power cuts followed this file-system model."""
     server: tuple[str, ...] = ()
-    """The command of the server, if the suite has started one."""
+    """This is the command of the server, if the suite has started one."""
 
     @property
     def exit_code(self) -> ExitCode:
-        """A run that was cut short is never conformant, nor is one with a stale expectation."""
+        """Return the exit code. An interrupted run is never conformant, nor is a stale one."""
         seen = [(it.verdict, it.counts_as) for it in self.results]
         return run_code(seen, bool(self.stale), self.complete)
 
     @property
     def stale(self) -> dict[str, str]:
-        """Expected failures that did not fail, and how their cases ended."""
+        """Return the verdicts of the cases that were expected to fail and did not."""
         return stale([(it.case.id, it.verdict) for it in self.results], self.expected)
 
     def counts(self, level: int | None = None) -> dict[Verdict, int]:
-        """How many cases ended how; of one level or of all."""
+        """Count the cases of one level, or of all levels, by verdict."""
         chosen = [it for it in self.results if level in (None, it.case.level)]
         counted = Counter(it.verdict for it in chosen)
         return {verdict: counted[verdict] for verdict in Verdict}
 
     @property
     def sentence(self) -> str:
-        """The verdict in one sentence."""
+        """Return the verdict of the run in one sentence."""
         tried = [it for it in self.results if it.verdict is Verdict.PASS]
         known = sum(it.known for it in self.results)
         failed = self.counts()[Verdict.FAIL]
         if not self.complete:
-            return f"{self.backend}: interrupted after {len(self.results)} cases"
+            return f"{self.backend}: interrupted after {_cases(len(self.results))}"
         match self.exit_code:
             case ExitCode.CONFORMANT if known:
                 return (
-                    f"{self.backend} violates a guarantee in {known} cases, all of them expected, "
-                    f"and keeps the others that were tried ({len(tried)} cases)"
+                    f"{self.backend} violates a guarantee in {_cases(known)}, as expected, "
+                    f"and keeps the others that were tried ({_cases(len(tried))})"
                 )
             case ExitCode.CONFORMANT:
-                return f"{self.backend} gives every guarantee that was tested ({len(tried)} cases)"
+                count = _cases(len(tried))
+                return f"{self.backend} gives every guarantee that was tested ({count})"
             case ExitCode.NOT_CONFORMANT if self.stale and failed == known:
-                return f"{self.backend}: {len(self.stale)} expected failures did not fail"
+                return f"{self.backend}: {_cases(len(self.stale))} did not fail as expected"
             case ExitCode.NOT_CONFORMANT:
                 also = f", {known} of them expected" if known else ""
-                total = len(self.results)
-                return f"{self.backend} violates a guarantee in {failed} of {total} cases{also}"
+                total = _cases(len(self.results))
+                return f"{self.backend} violates a guarantee in {failed} of {total}{also}"
             case ExitCode.TOOL_ERROR:
                 return f"{self.backend}: the adapter or the suite failed; see the harness errors"
             case _:
-                return f"{self.backend}: not everything that is claimed could be tried"
+                return f"{self.backend}: not every declared capability could be tested"
+
+
+def _cases(count: int) -> str:
+    return "1 case" if count == 1 else f"{count} cases"
 
 
 def run_code(seen: Iterable[tuple[Verdict, Verdict]], is_stale: bool, complete: bool) -> ExitCode:
-    """What a run amounts to: its verdicts with what they count as, and whether an expectation is
-    stale. A failure that does not count was tried all the same."""
+    """Return the exit code for pairs of a verdict and what it counts as.
+
+    A failure that does not count is treated as a pass, because its case was tried.
+    """
     counted = {
         counts if verdict is not Verdict.FAIL or counts is verdict else Verdict.PASS
         for verdict, counts in seen
@@ -179,12 +186,12 @@ def run_code(seen: Iterable[tuple[Verdict, Verdict]], is_stale: bool, complete: 
 
 
 def verdict_word(code: ExitCode) -> str:
-    """An exit code as a report names it: `not conformant`."""
+    """Return the name of an exit code in a report, such as `not conformant`."""
     return code.name.lower().replace("_", " ")
 
 
 def stale(verdicts: Sequence[tuple[str, Verdict]], expected: Container[str]) -> dict[str, str]:
-    """Expectations of failure whose case passed, or is not even claimed any more."""
+    """Return the known failures whose cases have passed, or are no longer supported."""
     over = (Verdict.PASS, Verdict.NOT_SUPPORTED)
     return {
         case_id: verdict.value

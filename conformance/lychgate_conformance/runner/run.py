@@ -1,7 +1,7 @@
-"""One run: the cases that were asked for, on one target, one or several at a time.
+"""Run the selected cases on one backend, one or several at a time.
 
-A case does the same whatever runs beside it (`case_runner`), and the report has the cases in the
-order of their ids.
+A case does the same whatever runs beside it (see `case_runner`), and the report lists the cases in
+the order of their ids. The number of jobs therefore does not change the report.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from lychgate_conformance.runner.workers import Parallel
 from lychgate_conformance.verdict import Verdict
 
 Progress = Callable[[int, float, Case], None]
-"""Told before each case: how many are done, how much of the time is over (0 to 1), and the next."""
+"""Before each case, this gets the number of finished cases, the progress (0 to 1) and the case."""
 
 
 class StopRule:
-    """When to begin no further case: the budget is used up, or there is no use in going on."""
+    """Stops a run when its budget is used up, or when further cases would be useless."""
 
     def __init__(self, budget_s: float | None, fail_fast: bool = False) -> None:
         self._budget_s = budget_s
@@ -42,40 +42,40 @@ class StopRule:
             self._streak = [*self._streak[1 - STREAK :], verdict]
 
     def share_s(self, cases: int) -> float | None:
-        """What is left of the budget for each of so many cases; None without a budget."""
+        """Divide the remaining budget among this many cases. Return None if there is no budget."""
         if self._budget_s is None:
             return None
         return max(0.0, self._budget_s - (time.monotonic() - self._begun)) / cases
 
     def end(self) -> str | None:
-        """Why to stop; None while there is reason to go on."""
+        """Return the reason to stop, or None if the run should go on."""
         if self._fail_fast and self._failed:
             return "--fail-fast, and a case has failed"
         if self._budget_s is not None and time.monotonic() - self._begun > self._budget_s:
             return f"the budget of {self._budget_s:g} s is used up"
         hopeless = (Verdict.HARNESS_ERROR, Verdict.INCONCLUSIVE)
         if len(self._streak) == STREAK and all(it in hopeless for it in self._streak):
-            return f"{STREAK} cases in a row ended in harness errors or without an answer"
+            return f"{STREAK} cases in a row ended in harness errors or timeouts"
         return None
 
 
 STREAK = 4
-"""After so many cases without a verdict on the backend nothing more is tried."""
+"""The run stops after this many cases in a row have given no verdict on the backend."""
 
 
 class Forecast:
-    """How much of the time of a run is over.
+    """Estimates the progress of a run in time.
 
-    Cases of one level take about as long as each other, and cases of level 3 fifty times as
-    long as those of level 0. So the time of a level is learnt from its cases that are done. Until
-    there are some, `USUAL_S` is scaled by how this backend did so far.
+    Cases of one level take about as long as each other, but cases of level 3 take fifty times as
+    long as those of level 0. So the time of a level is estimated from its finished cases. Until
+    there are some, `USUAL_S` is scaled by the speed of this backend so far.
     """
 
     USUAL_S = (0.1, 0.3, 2.0, 5.0, 2.5, 1.5)
     _WEIGHT = 2
-    """As many cases as the usual time counts for."""
+    """In the estimate, the usual time counts as this many finished cases."""
     _START_S = 3.0
-    """The first cases are slow: what they start, later ones find running."""
+    """The first cases are slow, because they start the processes that later cases use."""
 
     def __init__(self, target: Target, cases: Sequence[Case]) -> None:
         self._left = [0] * len(LEVELS)
@@ -88,13 +88,13 @@ class Forecast:
         return case.unmet(self._capabilities) is None
 
     def saw(self, case: Case, seconds: float) -> None:
-        """A case is done."""
+        """Record the time of a finished case."""
         if self._counts(case):
             self._left[case.level] -= 1
             self._taken[case.level].append(seconds)
 
     def share(self) -> float:
-        """Between 0 and 1; 0 when nothing is known yet."""
+        """Return the progress between 0 and 1. It is 0 until a case has finished."""
         over = sum(map(sum, self._taken))
         usual = sum(len(it) * one for it, one in zip(self._taken, self.USUAL_S, strict=True))
         if not over or not usual:
@@ -108,11 +108,12 @@ class Forecast:
 
 
 def run(target: Target, options: Options, progress: Progress | None = None) -> Report:
-    """Run and report. On Ctrl-C the report holds what was done, and says that it is not whole."""
-    suite_digest()  # kept from now on: the report names the suite as it was when it began
+    """Run the cases and return the report. After Ctrl-C, the report is marked as incomplete."""
+    # The digest is cached, so that the report names the suite as it was at the start.
+    suite_digest()
     options = replace(options, profile=target.capabilities.profile)
     cases = select(options)
-    if options.quick:  # the report names them
+    if options.quick:  # The report then names the chosen cases.
         options = replace(options, case_ids=tuple(it.id for it in cases))
     runner = CaseRunner(target, options)
     jobs = max(1, min(options.jobs, len(cases))) if target.factory is None else 1
@@ -159,7 +160,7 @@ def _run_all(
     results: list[Result],
     progress: Progress | None,
 ) -> None:
-    """Fill in the results. After `patience` has ended, the rest is noted as not tried."""
+    """Append a result for each case. Once `patience` has ended, cases are listed as not tried."""
     waiting = deque(cases)
     while waiting or workers.running:
         if waiting and workers.running < workers.size:
@@ -207,17 +208,17 @@ _QUEUE_PROBES: dict[str, tuple[object, tuple[str, ...]]] = {
     "reclaims_space": (True, ("L0-QROOM-004",)),
 }
 _PROBES = {"tasks": _TASK_PROBES, "delivery": _QUEUE_PROBES}
-"""Claim: the higher value, and cases that a backend passes only if it keeps that."""
+"""Each capability has its stronger value, and the cases that pass only with that value."""
 
 
 def probe(target: Target, options: Options) -> tuple[Understated, ...]:
-    """Claims that are lower than what the backend was seen to do."""
+    """Return the capabilities that the backend seems to have, although it does not declare them."""
     if not target.capabilities.stores:
         return ()
     found = []
-    claimed = as_mapping(target.capabilities)
+    declared = as_mapping(target.capabilities)
     for name, (value, ids) in _PROBES[target.capabilities.profile].items():
-        if claimed[name] == value:
+        if declared[name] == value:
             continue
         higher = replace(target, capabilities=merge(target.capabilities, {name: value}))
         runner = CaseRunner(higher, replace(options, skip={}, expected={}))

@@ -1,4 +1,4 @@
-"""Reading a report, or a list of known failures, that an earlier run has saved."""
+"""Read a report, or a list of known failures, that an earlier run has saved."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ from lychgate_conformance.protocol.schema import load
 from lychgate_conformance.verdict import UsageError
 
 
-def read_report(path: Path, schema: str = "report-1", what: str = "report of this suite") -> Any:
-    """A report, or another file with a schema. UsageError when it is none."""
+def read_report(path: Path, schema: str = "report-1", what: str = "conformance report") -> Any:
+    """Read a JSON file. Raise UsageError if it does not fit the schema."""
     try:
         report = json.loads(path.read_text(encoding="utf-8"))
     except OSError as error:
         raise UsageError(f"{path} cannot be read: {error.strerror}") from error
     except (ValueError, RecursionError) as error:
-        raise UsageError(f"{path} is no JSON: {error}") from error
+        raise UsageError(f"{path} is not valid JSON: {error}") from error
     problem = load(schema).problem(report)
     if problem is not None:
-        raise UsageError(f"{path} is no {what}: {problem}")
+        raise UsageError(f"{path} is not a {what}: {problem}")
     return report
 
 
 def same_suite(report: Any) -> bool:
-    """Whether the report is by the suite that is installed here."""
+    """Tell whether the suite that is installed here has made the report."""
     return bool(report["suite"]["digest"] == suite_digest())
 
 

@@ -1,9 +1,8 @@
-"""Smoke: is it the adapter that is at fault, or the backend?
+"""The smoke test tells mistakes of an adapter from bugs of its backend.
 
-A dozen checks of the protocol on one adapter, in a second. A check that fails says which of the two
-it is: what an adapter may do wrong has a name in `protocol/adapter_errors.py`; anything else is the
-backend's. After a fault of the adapter nothing more is tried, since nothing that it says can be
-trusted.
+It makes about ten checks of the protocol, in about a second. A failure that has a name in
+`protocol/adapter_errors.py` is blamed on the adapter, and any other failure on the backend. The
+test stops at the first mistake of the adapter, because its later replies cannot be trusted.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ OK, ADAPTER, BACKEND, LEFT_OUT = "ok", "adapter", "backend", "left out"
 
 @dataclass(frozen=True, slots=True)
 class SmokeResult:
-    """How one check ended. `finding` is the name of an adapter's fault."""
+    """This says how one check ended. `finding` names the mistake, if the adapter made one."""
 
     check: str
     title: str
@@ -42,7 +41,7 @@ class SmokeResult:
 
 @dataclass(slots=True)
 class Smoke:
-    """What smoke found out."""
+    """This holds the outcomes of all checks."""
 
     command: tuple[str, ...]
     name: str = ""
@@ -61,14 +60,14 @@ class Smoke:
 
 
 def _unknown(adapter: AdapterUnderTest) -> None:
-    """What does not exist gets a definite error, and the adapter goes on."""
+    """Check that an unknown request or store gets a definite error."""
     look = "items" if adapter.queue else "pending_tasks"
     for verb, fields in (("no_such_verb", {}), (look, {"store": 4711})):
         adapter.session.send_unchecked(verb, **fields)
         reply = adapter.session.take(adapter.limit_s)
         if reply.error is None or not reply.error["definite"]:
             said = "ok" if reply.error is None else "an error that is not definite"
-            what = f"{verb} of nothing was answered with {said}"
+            what = f"{verb} should get a definite error here, but it got {said}"
             raise ProtocolError("not-by-schema", what, adapter.session.line)
 
 
@@ -107,7 +106,7 @@ def _dead(adapter: AdapterUnderTest) -> None:
 
 
 def _values(adapter: AdapterUnderTest) -> None:
-    """Bytes in base64, an object with the key `$`, text with newline and NUL."""
+    """Check bytes in base64, an object with the key `$`, and text with a newline and NUL."""
     adapter.stores()
     values: list[Json] = [
         {"$": "bytes", "data": "AP8KgA=="},
@@ -128,7 +127,7 @@ def _values(adapter: AdapterUnderTest) -> None:
 
 
 def _refusals(adapter: AdapterUnderTest) -> None:
-    """An error that says that nothing happened is held to it."""
+    """Check that the store is unchanged after an error which says that nothing happened."""
     adapter.stores()
     before = adapter.pending()
     for task, task_id in (({"$": "opaque"}, None), ("t", "\ud83d"), ("t", "x" * 100_000)):
@@ -137,16 +136,16 @@ def _refusals(adapter: AdapterUnderTest) -> None:
         if reply.error is None:
             adapter.ask("remove_task", store=1, task_id=reply.ok)
         elif reply.error["definite"] and after != before:
-            what = f"add_task says {reply.error['code']}, and the task waits"
+            what = f"add_task says {reply.error['code']}, but the task was stored"
             raise ProtocolError("lies-about-error", what, adapter.session.line)
         before = adapter.pending()
 
 
 def _optional(adapter: AdapterUnderTest) -> None:
-    """What is offered is answered; what the backend does not claim is not tried."""
+    """Send one request for each feature, unless the backend lacks the capability for it."""
     capabilities = adapter.capabilities
-    unclaimed = {"parallel": not capabilities.multi_thread, "fork": not capabilities.fork_safe}
-    offered = {it for it in adapter.session.hello().features if not unclaimed.get(it)}
+    lacking = {"parallel": not capabilities.multi_thread, "fork": not capabilities.fork_safe}
+    offered = {it for it in adapter.session.hello().features if not lacking.get(it)}
     calls: dict[str, Json] = {"tick": {"now": time.time()}, "sync": {}, "stats": {}}
     if adapter.queue:
         calls = {"clock": {"now_ms": BEGIN_MS}, "stats": {}, "recover": {}}
@@ -165,7 +164,7 @@ def _optional(adapter: AdapterUnderTest) -> None:
 
 
 def _restarts(adapter: AdapterUnderTest) -> None:
-    """The end of the input is the end of the process, and what was acknowledged is kept."""
+    """Check that the process ends with its input, and that the next one finds its task."""
     adapter.stores()
     adapter.persists()
     reply = adapter.add("kept")
@@ -186,42 +185,42 @@ def _crash_check(adapter: AdapterUnderTest) -> None:
 CHECKS: dict[str, tuple[str, Check]] = {
     "greets": ("the command starts and greets", lambda adapter: adapter.capabilities),
     "opens": ("a new store opens and is empty", _opens),
-    "errors": ("what does not exist is answered with an error", _unknown),
+    "errors": ("an unknown request or store gets an error", _unknown),
     "tasks": ("a task is added, listed and removed", _tasks),
     "dead": ("a dead task is added, listed, found and removed", _dead),
     "values": ("bytes and text of any kind come back", _values),
-    "refusals": ("an error that says nothing happened is true", _refusals),
-    "optional": ("what is offered is answered", _optional),
+    "refusals": ("a definite error leaves the store unchanged", _refusals),
+    "optional": ("each declared feature works", _optional),
     "restarts": ("a restart keeps what was acknowledged", _restarts),
     "crash-check": ("crash_check sees what a store holds", _crash_check),
-    "ends": ("the process ends with its input, and alone", AdapterUnderTest.start_again),
+    "ends": ("the process ends with its input and leaves no child", AdapterUnderTest.start_again),
 }
-"""Name: what is checked, in the order of checking."""
+"""The checks of a task store run in this order."""
 
 QUEUE_CHECKS: dict[str, tuple[str, Check]] = {
     "greets": CHECKS["greets"],
     "opens": ("a new queue opens and is empty", smoke_delivery.opens),
     "errors": CHECKS["errors"],
     "items": ("an item is enqueued, claimed, given back and acked", smoke_delivery.items),
-    "quarantine": ("an item is set aside, with its reason", smoke_delivery.quarantine),
-    "refusals": ("what is rejected changes nothing", smoke_delivery.refusals),
+    "quarantine": ("an item is quarantined, with its reason", smoke_delivery.quarantine),
+    "refusals": ("a rejected call changes nothing", smoke_delivery.refusals),
     "optional": CHECKS["optional"],
     "restarts": CHECKS["restarts"][:1] + (smoke_delivery.restarts,),
     "crash-check": ("crash_check sees what a queue holds", smoke_delivery.crash_check),
     "ends": CHECKS["ends"],
 }
-"""The same for the adapter of a delivery queue."""
+"""The checks of a delivery queue run in this order."""
 
 
 def smoke(command: Command, limit_s: float = CALL_LIMIT_S, base: str | None = None) -> Smoke:
-    """Run the checks. Nothing of the adapter is left when this returns."""
+    """Run the checks. No process of the adapter is left when this returns."""
     result = Smoke(command.words)
     begun = time.monotonic()
     with TemporaryDirectory(prefix="lychgate-smoke-", dir=base) as directory:
         try:
             adapter = AdapterUnderTest(command, Path(directory) / "store", limit_s)
         except ProtocolError as finding:
-            result.outcomes.append(_fault("starts", "the command starts", finding))
+            result.outcomes.append(_blame_adapter("starts", "the command starts", finding))
             result.outcomes += [_untried(name, title) for name, (title, _) in CHECKS.items()]
         else:
             _check_all(adapter, result)
@@ -230,7 +229,7 @@ def smoke(command: Command, limit_s: float = CALL_LIMIT_S, base: str | None = No
 
 
 def _check_all(adapter: AdapterUnderTest, result: Smoke) -> None:
-    """The greeting, and then the checks of the profile that it names. Ends the adapter."""
+    """Check the greeting, run the checks of the profile that it names, and end the adapter."""
     try:
         result.outcomes.append(_outcome("greets", *CHECKS["greets"], adapter))
         is_queue = result.exit_code is not ExitCode.TOOL_ERROR and adapter.queue
@@ -246,7 +245,7 @@ def _check_all(adapter: AdapterUnderTest, result: Smoke) -> None:
 
 
 def _untried(name: str, title: str) -> SmokeResult:
-    return SmokeResult(name, title, LEFT_OUT, "not tried after a fault of the adapter")
+    return SmokeResult(name, title, LEFT_OUT, "not tried, because the adapter broke the protocol")
 
 
 def _outcome(name: str, title: str, check: Check, adapter: AdapterUnderTest) -> SmokeResult:
@@ -265,8 +264,8 @@ def _outcome(name: str, title: str, check: Check, adapter: AdapterUnderTest) -> 
         return SmokeResult(name, title, LEFT_OUT, str(error))
     except Failed as error:
         return SmokeResult(name, title, BACKEND, str(error), stderr=adapter.session.pipes.errors())
-    return _fault(name, title, finding, adapter.session.pipes.errors())
+    return _blame_adapter(name, title, finding, adapter.session.pipes.errors())
 
 
-def _fault(name: str, title: str, finding: ProtocolError, stderr: str = "") -> SmokeResult:
+def _blame_adapter(name: str, title: str, finding: ProtocolError, stderr: str = "") -> SmokeResult:
     return SmokeResult(name, title, ADAPTER, str(finding), finding.name, finding.trace or stderr)

@@ -1,4 +1,4 @@
-"""An adapter, a directory and time limits for the checks of `smoke`."""
+"""The checks of `smoke` talk to the adapter through this class."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from lychgate_conformance.verdict import Failed, NotMeasured, UsageError
 
 
 class AdapterUnderTest:
-    """What a check stands on: an adapter, a directory, a time for each call."""
+    """This holds an adapter, the directory of its store, and the time limit of each call."""
 
     def __init__(self, command: Command, path: Path, limit_s: float) -> None:
         self.path = path
@@ -23,7 +23,7 @@ class AdapterUnderTest:
 
     @property
     def queue(self) -> bool:
-        """Whether the adapter is that of a delivery queue."""
+        """Tell whether the backend is a delivery queue."""
         return self.capabilities.profile == "delivery"
 
     @property
@@ -35,7 +35,7 @@ class AdapterUnderTest:
             raise ProtocolError("not-by-schema", what, self.session.line) from error
 
     def crash_check(self) -> Json:
-        """Closes the store, and asks `crash_check` about it. NotMeasured without that verb."""
+        """Close the store and call `crash_check` on it. Raise NotMeasured if it is missing."""
         if "crash_check" not in self.session.hello().features:
             raise NotMeasured("the adapter does not offer crash_check")
         self.ask("close", store=1)
@@ -44,8 +44,10 @@ class AdapterUnderTest:
         )
 
     def ask(self, verb: str, **fields: Json) -> Json:
-        """A request's result; Failed when it is rejected, NotMeasured for a method that a backend
-        may lack."""
+        """Send a request and return its result.
+
+        Raise Failed if the backend rejects it, and NotMeasured if it lacks an optional method.
+        """
         reply = self.reply(verb, **fields)
         if reply.error is not None:
             error = reply.error
@@ -55,12 +57,12 @@ class AdapterUnderTest:
         return reply.ok
 
     def stores(self) -> None:
-        """NotMeasured for a backend that stores nothing."""
+        """Raise NotMeasured if the backend stores nothing."""
         if not self.capabilities.stores:
-            raise NotMeasured("the backend claims to store nothing")
+            raise NotMeasured("the backend declares that it stores nothing")
 
     def persists(self) -> None:
-        """NotMeasured for a backend that need not keep anything in a restart."""
+        """Raise NotMeasured if the backend need not keep anything across a restart."""
         if not self.capabilities.survives_restart:
             raise NotMeasured("not supported: survives_restart")
 
@@ -77,7 +79,7 @@ class AdapterUnderTest:
         return self.reply("add_task", store=1, task=task, publish_at=None, task_id=task_id)
 
     def start_again(self) -> None:
-        """The end of the input, then another process."""
+        """End the input of the adapter, and start another process."""
         self.session.exit(self.limit_s)
         self.session.end()
         self.session = Session(self.session.command)

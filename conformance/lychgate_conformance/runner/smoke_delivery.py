@@ -1,4 +1,4 @@
-"""Smoke for the adapter of a delivery queue: the checks of `smoke` in its own calls."""
+"""These are the checks of `smoke` for the adapter of a delivery queue."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def opens(adapter: AdapterUnderTest) -> None:
 
 
 def items(adapter: AdapterUnderTest) -> None:
-    """An item is enqueued, claimed, given back, claimed again and acked."""
+    """Check that an item can be enqueued, claimed, given back, claimed again and acked."""
     seq = _put(adapter)
     claimed = _claim(adapter)
     expect_equal("the item claimed", [claimed["seq"], claimed["payload"]], [seq, _BYTES])
@@ -27,7 +27,7 @@ def items(adapter: AdapterUnderTest) -> None:
 
 
 def quarantine(adapter: AdapterUnderTest) -> None:
-    """An item that is set aside keeps its payload and the reason."""
+    """Check that a quarantined item keeps its payload and the reason."""
     seq = _put(adapter)
     _end(adapter, "quarantine", _claim(adapter), reason="no such address")
     (kept,) = adapter.ask("items", store=1)
@@ -36,19 +36,19 @@ def quarantine(adapter: AdapterUnderTest) -> None:
 
 
 def refusals(adapter: AdapterUnderTest) -> None:
-    """An end that is rejected changes nothing."""
+    """Check that `ack`, `retry` and `quarantine` of an unknown item change nothing."""
     before = adapter.ask("items", store=1)
     for verb, more in (("ack", {}), ("retry", {"delay_ms": 0}), ("quarantine", {"reason": ""})):
         reply = adapter.reply(verb, store=1, seq=4711, receipt=None, **more)
         refused = reply.error is None and reply.ok["result"] == "NOT_FOUND"
-        expect(refused, f"{verb} of an item that there is not: {reply.ok or reply.error}")
+        expect(refused, f"{verb} of an unknown item returned {reply.ok or reply.error}")
     if adapter.ask("items", store=1) != before:
-        what = "a call was answered with NOT_FOUND, and an item has changed"
+        what = "a call returned NOT_FOUND, but an item has changed"
         raise ProtocolError("lies-about-error", what, adapter.session.line)
 
 
 def restarts(adapter: AdapterUnderTest) -> None:
-    """The end of the input is the end of the process, and what was acknowledged is kept."""
+    """Check that the process ends with its input, and that the next one finds its item."""
     adapter.persists()
     seq = _put(adapter)
     adapter.start_again()
@@ -64,17 +64,17 @@ def crash_check(adapter: AdapterUnderTest) -> None:
 
 
 def _put(adapter: AdapterUnderTest) -> int:
-    answer = adapter.ask("enqueue", store=1, payload=_BYTES)
-    expect_equal("enqueue", answer["result"], "OK")
-    return int(answer["seq"])
+    result = adapter.ask("enqueue", store=1, payload=_BYTES)
+    expect_equal("enqueue", result["result"], "OK")
+    return int(result["seq"])
 
 
 def _claim(adapter: AdapterUnderTest) -> Json:
-    answer = adapter.ask("claim", store=1, lease_ms=LEASE_MS)
-    expect_equal("claim", answer["result"], "OK")
-    return answer
+    result = adapter.ask("claim", store=1, lease_ms=LEASE_MS)
+    expect_equal("claim", result["result"], "OK")
+    return result
 
 
 def _end(adapter: AdapterUnderTest, verb: str, claimed: Json, **more: Json) -> None:
-    answer = adapter.ask(verb, store=1, seq=claimed["seq"], receipt=claimed["receipt"], **more)
-    expect_equal(verb, answer, {"result": "OK"})
+    result = adapter.ask(verb, store=1, seq=claimed["seq"], receipt=claimed["receipt"], **more)
+    expect_equal(verb, result, {"result": "OK"})

@@ -1,9 +1,9 @@
-"""The answer of a report: what holds when, and which distinct faults there are.
+"""The summary of a report says which guarantees hold, and lists the distinct bugs.
 
     process kill: loses tasks · power cut: safe · races: hangs
 
-Every form of the report opens with this line. A fault shows in many cases, so that failures are
-grouped by their cause. The shortest message with the worst effect stands for its group.
+Every form of the report opens with such a line. One bug makes many cases fail, so failures are
+grouped by their cause. The shortest message with the worst effect represents its group.
 """
 
 from __future__ import annotations
@@ -33,22 +33,22 @@ GUARANTEES = {
     "restarts": r"L1-Q?OPEN",
     "races": r"L[15]-",
 }
-"""What a user asks for: the cases that answer it. The first that fits a case counts."""
+"""Each guarantee has a pattern for the ids of its cases. A case belongs to the first match."""
 
 
 @dataclass(frozen=True, slots=True)
 class Bug:
-    """One fault, the cases in which it shows, and its shortest example."""
+    """A bug has the cases in which it appears, and its shortest example."""
 
     guarantee: str
     effect: str
     signature: str
     example: str
-    """Its first line."""
+    """This is the first line of the example's message."""
     case_ids: tuple[str, ...]
     """The case of the example comes first."""
     file_systems: tuple[str, ...] = ()
-    """For a fault that needs a power cut: the file-system models under which it was seen."""
+    """If the bug needs a power cut, it was seen under these file-system models."""
 
     @property
     def cause(self) -> str:
@@ -56,14 +56,14 @@ class Bug:
 
     @property
     def is_charged(self) -> bool:
-        """Whether a case of another guarantee has seen it, before its own interruption."""
+        """Tell whether a case of another guarantee hit this bug without its interruption."""
         return CHARGED in self.signature
 
     def explains(self, other: Bug) -> bool:
         """Tell whether another failure has the same cause as this one.
 
         A proven cause is the same in every case and at every level, and may have several effects.
-        A failure without one, such as that of a kill at a random moment, belongs to a fault with
+        A failure without one, such as that of a kill at a random moment, belongs to a bug with
         the same guarantee and effect.
         """
         if other.cause:
@@ -87,7 +87,7 @@ def guarantee_of(case_id: str) -> str:
 
 
 def _examples(results: Sequence[Result]) -> Iterator[Bug]:
-    """Yield each fault of each failure that counts, those with short messages first."""
+    """Yield each bug of each failure that counts, beginning with the shortest messages."""
     for result in sorted(results, key=lambda it: (len(it.message), it.case.id)):
         if result.counts_as is not Verdict.FAIL:
             continue
@@ -100,7 +100,7 @@ def _examples(results: Sequence[Result]) -> Iterator[Bug]:
 
 
 def bugs_of(results: Sequence[Result]) -> list[Bug]:
-    """Return the distinct faults behind the failures that count."""
+    """Return the distinct bugs that cause the failures that count."""
 
     def precedence(it: Bug) -> tuple[bool, bool, int, int]:
         mildest = [*GUARANTEES].index(it.guarantee)
@@ -110,7 +110,7 @@ def bugs_of(results: Sequence[Result]) -> list[Bug]:
     for it in sorted(_examples(results), key=precedence):
         fitting = [group for group in groups if any(one.explains(it) for one in group)]
         if not fitting and not it.cause and (it.is_charged or it.guarantee == "process kill"):
-            # Nothing shows that this is a fault of its own, and not one that is listed already.
+            # Nothing shows that this is a separate bug, so it joins one that is listed already.
             fitting = [group for group in groups if it.guarantee in _guarantees(group)]
         if not fitting:
             groups.append([it])
@@ -128,7 +128,7 @@ def _guarantees(group: Sequence[Bug]) -> set[str]:
 
 
 def _merged(group: Sequence[Bug]) -> Bug:
-    """Return the first example of a fault, with the cases and file systems of all of them."""
+    """Return the first example of a bug, with the cases and file systems of all its examples."""
     case_ids = tuple(dict.fromkeys(it.case_ids[0] for it in group))
     named = {
         name for it in group if bool(it.cause) == bool(group[0].cause) for name in it.file_systems
@@ -140,7 +140,7 @@ def _merged(group: Sequence[Bug]) -> Bug:
 
 
 def summary_of(found: Sequence[Result]) -> dict[str, str]:
-    """Say what holds and what does not, for each guarantee of which there is something to say."""
+    """Return the result for each guarantee of which at least one case applies."""
     examples = list(_examples(found))
     words = {}
     for name in GUARANTEES:
@@ -160,7 +160,7 @@ def _word(results: Sequence[Result]) -> str:
         return "known failures only"
     for verdict, word in (
         (Verdict.HARNESS_ERROR, "not judged: the adapter or the suite failed"),
-        (Verdict.INCONCLUSIVE, "no answer in time"),
+        (Verdict.INCONCLUSIVE, "no result in time"),
         (Verdict.NOT_MEASURED, "NOT MEASURED"),
     ):
         if verdict in {it.verdict for it in results}:
@@ -170,20 +170,20 @@ def _word(results: Sequence[Result]) -> str:
 
 
 def headline(results: Sequence[Result]) -> str:
-    """The answer in one line; empty when nothing was tried."""
+    """Return the summary in one line, which is empty if nothing was tried."""
     return " · ".join(f"{name}: {word}" for name, word in summary_of(results).items())
 
 
 def unexercised(results: Sequence[Result]) -> list[str]:
-    """The capabilities that the backend offers, and that none of these cases has used."""
+    """Return the optional methods of the backend that none of these cases has called."""
     unused = [set(it.unused) for it in results]
     return sorted(set.intersection(*unused)) if unused else []
 
 
 def opening_lines(results: Sequence[Result]) -> list[str]:
-    """The first lines of each form of the report: the answer, the faults, what was not tried."""
+    """Return the summary, the bugs and the unused methods, with which every report begins."""
     lines = [headline(results)]
     lines += [f"bug {number}, {it}" for number, it in enumerate(bugs_of(results), 1)]
     if names := unexercised(results):
-        lines.append(f"offered and not exercised: {', '.join(names)}")
+        lines.append(f"optional methods that this run did not call: {', '.join(names)}")
     return lines

@@ -1,13 +1,11 @@
-"""Runs the cases in several worker processes (`Options.jobs`).
+"""Run the cases in several worker processes (`Options.jobs`).
 
     run ── socket ── worker: a `CaseRunner` of its own ── the processes of its cases
         ── socket ── worker
 
-Rules
-  * A worker leads a session of its own. So Ctrl-C reaches `run` alone, and `run` ends the workers:
-    an idle one by closing its socket, a busy one by SIGTERM.
-  * A worker that has lost `run` ends after its case.
-  * Both sides are this package, so they send pickled objects.
+Each worker leads a session of its own, so Ctrl-C reaches only `run`. It ends an idle worker by
+closing its socket, and a busy one by SIGTERM. If `run` dies, a worker ends after its current case.
+Both sides run this package, so they can send pickled objects.
 """
 
 from __future__ import annotations
@@ -28,10 +26,10 @@ _START = f"import sys; from {__name__} import work; work(int(sys.argv[1]))"
 
 
 class Parallel:
-    """Several at a time, in worker processes."""
+    """Runs several cases at a time, in worker processes."""
 
     def __init__(self, runner: CaseRunner, jobs: int) -> None:
-        """Each worker has a runner like this one, which speaks for a worker that died."""
+        """Each worker gets a copy of `runner`. The original builds the result if a worker dies."""
         self.size = jobs
         self._runner = runner
         self._idle: list[RunnerProcess] = []
@@ -50,7 +48,7 @@ class Parallel:
         worker.connection.send((case, share_s, self._known_bugs))
 
     def take(self) -> Result:
-        """The result of the case that ends first."""
+        """Wait for the case that ends first, and return its result."""
         ready = wait(list(self._busy))[0]
         assert isinstance(ready, Connection)
         worker = self._busy[ready]
@@ -75,7 +73,7 @@ class Parallel:
 
 
 class RunnerProcess:
-    """One worker process, as `run` sees it."""
+    """This is one worker process, as `run` sees it."""
 
     def __init__(self, runner: CaseRunner) -> None:
         self.process, ours = start_helper("-P", "-c", _START, kind=socket.SOCK_STREAM)
@@ -84,7 +82,7 @@ class RunnerProcess:
         self.connection.send((runner.target, runner.options))
 
     def end(self) -> int:
-        """Its exit status."""
+        """End the worker and return its exit status."""
         self.connection.close()
         try:
             return self.process.wait(_END_LIMIT_S)
@@ -94,7 +92,7 @@ class RunnerProcess:
 
 
 def work(fd: int) -> None:
-    """Run the cases that come, until the socket is closed."""
+    """Run the cases that arrive on the socket, until it is closed."""
     connection = Connection(fd)
     runner: CaseRunner | None = None
     try:

@@ -1,10 +1,10 @@
-"""`LogQueue`: a delivery queue on one log, durable and in few words.
+"""`LogQueue` is a small correct delivery queue on one log.
 
     log     a line for each event: CRC, blank, JSON; first of all the highest number that was given
     lock    flock, held from opening to closing
 
-An event is appended and fsynced at once. A log that has doubled is written anew beside
-the old one and renamed. The suite must find nothing in it; `../delivery.txt` has its mutants.
+Each event is appended and fsynced at once. When the log has doubled in size, it is rewritten
+through a temporary file and a rename. `../delivery.txt` has the mutants of this queue.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from typing import Any, ClassVar
 from examples.sqlite_queue import QueueError
 from lychgate_conformance.mutants.stores.durable import DurableCalls, opened
 
-Answer = dict[str, Any]
+Fields = dict[str, Any]
 Event = list[Any]
 
 LOG_BYTES_MAX = 1_000
 
 
 class LogQueue(DurableCalls):
-    """One file and a lock."""
+    """This queue has one log and a lock file."""
 
     claims: ClassVar[Mapping[str, object]] = {
         "profile": "delivery",
@@ -47,7 +47,7 @@ class LogQueue(DurableCalls):
         except BlockingIOError:
             os.close(self.lock)
             raise QueueError("locked", "another instance has the directory") from None
-        self.known: dict[int, Answer] = {}
+        self.known: dict[int, Fields] = {}
         self.high = 0
         try:
             self.recover()
@@ -58,7 +58,7 @@ class LogQueue(DurableCalls):
     # --- the log ------------------------------------------------------------------------------
 
     def recover(self) -> None:
-        """Replay the log, and drop what is torn at its end: what is shown is durable."""
+        """Replay the log, cut off a torn tail, and make the rest durable before it is shown."""
         self.poisoned = True
         self.known, self.high = {}, 0
         with opened(self.log, os.O_RDWR | os.O_CREAT) as fd:
@@ -73,7 +73,7 @@ class LogQueue(DurableCalls):
         self.poisoned = False
 
     def replay(self, data: bytes) -> int:
-        """Apply every whole event; where they end."""
+        """Apply every whole event, and return the offset at which they end."""
         size = 0
         for line in data.splitlines(keepends=True):
             event = self.event(line)
@@ -84,7 +84,7 @@ class LogQueue(DurableCalls):
         return size
 
     def event(self, line: bytes) -> Event | None:
-        """The event of a line, None when there is none."""
+        """Return the event of a line, or None if the line is torn or damaged."""
         body = line[9:-1]
         if not line.endswith(b"\n") or line[:9] != b"%08x " % zlib.crc32(body):
             return None
@@ -92,7 +92,7 @@ class LogQueue(DurableCalls):
         return found
 
     def append(self, event: Event) -> None:
-        """One event, durable, and only then known. What ends it early leaves the queue poisoned."""
+        """Make an event durable, and then apply it. An error leaves the queue poisoned."""
         self.poisoned = True
         with opened(self.log, os.O_WRONLY | os.O_APPEND) as fd:
             self.write(fd, self.line(event))
@@ -108,12 +108,12 @@ class LogQueue(DurableCalls):
         return [["high", self.high], *(["item", seq, it] for seq, it in self.known.items())]
 
     def replace(self, events: Iterable[Event]) -> None:
-        """Another log under the same name."""
-        staging = f"{self.log}.new"
-        with opened(staging, os.O_WRONLY | os.O_CREAT | os.O_TRUNC) as fd:
+        """Replace the log with these events, atomically and durably."""
+        temporary = f"{self.log}.new"
+        with opened(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC) as fd:
             self.write(fd, b"".join(map(self.line, events)))
             self.sync_file(fd)
-        os.rename(staging, self.log)
+        os.rename(temporary, self.log)
         self.sync_directory(self.directory)
 
     def apply(self, event: Event) -> None:
@@ -126,10 +126,10 @@ class LogQueue(DurableCalls):
             self.known[seq] |= rest[0]
         self.high = max(self.high, seq)
 
-    # --- the facade ---------------------------------------------------------------------------
+    # --- the methods --------------------------------------------------------------------------
 
     def sound(self) -> None:
-        """Rejects everything once a write has failed: what the disk holds is not known (L11)."""
+        """Reject every call after a failed write, because the disk's content is unknown (L11)."""
         if self.poisoned:
             raise QueueError("poisoned", "a write failed; open the queue anew")
 
@@ -139,14 +139,14 @@ class LogQueue(DurableCalls):
     def now(self) -> int:
         return time.time_ns() // 1_000_000 if self.now_ms is None else self.now_ms
 
-    def enqueue(self, payload: bytes) -> Answer:
+    def enqueue(self, payload: bytes) -> Fields:
         self.sound()
         seq = self.high + 1
         item = {"state": "waiting", "attempts": 0, "until_ms": 0, "reason": None}
         self.append(["item", seq, {**item, "payload": base64.b64encode(payload).decode("ascii")}])
         return {"result": "OK", "seq": seq}
 
-    def claim(self, lease_ms: int) -> Answer:
+    def claim(self, lease_ms: int) -> Fields:
         self.sound()
         now = self.now()
         for seq, it in sorted(self.known.items()):  # noqa: B007  # The code below uses `seq`.
@@ -160,7 +160,7 @@ class LogQueue(DurableCalls):
         found = {"seq": seq, "payload": payload, "receipt": receipt, "lease_until_ms": until}
         return {"result": "OK", **found}
 
-    def end(self, seq: int, receipt: int | None, event: Event) -> Answer:
+    def end(self, seq: int, receipt: int | None, event: Event) -> Fields:
         self.sound()
         it = self.known.get(seq)
         if it is None:
@@ -174,23 +174,23 @@ class LogQueue(DurableCalls):
         self.append(event)
         return {"result": "OK"}
 
-    def ack(self, seq: int, receipt: int | None) -> Answer:
+    def ack(self, seq: int, receipt: int | None) -> Fields:
         return self.end(seq, receipt, ["ack", seq])
 
-    def retry(self, seq: int, receipt: int | None, delay_ms: int) -> Answer:
+    def retry(self, seq: int, receipt: int | None, delay_ms: int) -> Fields:
         free = {"state": "waiting", "until_ms": self.now() + delay_ms}
         return self.end(seq, receipt, ["set", seq, free])
 
-    def quarantine(self, seq: int, receipt: int | None, reason: str) -> Answer:
+    def quarantine(self, seq: int, receipt: int | None, reason: str) -> Fields:
         aside = {"state": "quarantined", "reason": reason}
         return self.end(seq, receipt, ["set", seq, aside])
 
-    def items(self) -> list[Answer]:
+    def items(self) -> list[Fields]:
         self.sound()
         return [self.shown(seq, it) for seq, it in sorted(self.known.items())]
 
-    def shown(self, seq: int, it: Answer) -> Answer:
-        """An item in the words of the protocol."""
+    def shown(self, seq: int, it: Fields) -> Fields:
+        """Return an item as the protocol describes it."""
         state = it["state"]
         if state != "quarantined":
             held = {"claimed": "leased", "waiting": "delayed"}[state]

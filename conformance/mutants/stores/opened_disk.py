@@ -11,7 +11,7 @@ from lychgate_conformance.cases.support.disk_files import is_wal
 
 
 class OpenedDisk(Disk):
-    """The disk backend, with something to change before and after its files are opened."""
+    """This disk backend calls a hook before it opens its files, and another one afterwards."""
 
     def __init__(
         self, path: str = "storage", prefix: str = "deferred-", fsync_frequency: float = 0.5
@@ -23,7 +23,7 @@ class OpenedDisk(Disk):
         self.after_open()
 
     def before_open(self) -> None:
-        """By default rewrites the tasks files that nobody owns."""
+        """Apply `rewrite` to each WAL file that no process owns."""
         for path, content in self.free().items():
             if (changed := self.rewrite(content)) != content:
                 with open(path, "wb") as file:
@@ -33,15 +33,15 @@ class OpenedDisk(Disk):
         return content
 
     def after_open(self) -> None:
-        """What nobody owned is taken over."""
+        """Do nothing. When this is called, the backend has adopted the orphaned tasks."""
 
     def files(self) -> list[str]:
-        """The tasks files of all owners."""
+        """Return the WAL files of all processes."""
         names = os.listdir(self.directory) if os.path.isdir(self.directory) else []
         return [os.path.join(self.directory, it) for it in sorted(names) if is_wal(it, self.prefix)]
 
     def free(self) -> dict[str, bytes]:
-        """The regular ones that nobody owns, and what is in them."""
+        """Return the content of each regular WAL file that no process owns."""
         found = {}
         for path in self.files():
             if os.path.isfile(path) and not os.path.islink(path):

@@ -122,7 +122,7 @@ class OriginalWal:
 
 
 class OriginalDisk:
-    """The facade, and the dead-task store."""
+    """This has the seven methods, and implements the dead-letter store."""
 
     claims: ClassVar[Mapping[str, object]] = {
         "survives_host_crash": True,

@@ -1,16 +1,17 @@
-"""A store behind a connection that is right: a server of a few lines, and a client without a
-fault. The mutants in `../remote.txt` are this client with one fault.
+"""This is a small correct store behind a connection, with its server and its client.
+
+The mutants in `../remote.txt` are this client with one bug each.
 
     client  ["begin", store]   ->  the whole store, and nobody else has it
             ["commit", store]  ->  true: that is the store now, and others may have it
     the end of the connection: nothing has happened
 
-Rules of this file
-  * The server lives in the process that tries mutants (`RemoteStore.serving`), so no end of a
-    worker reaches it. It keeps stores in memory, by the path and prefix that they are opened with.
-  * Whatever fails before the commit is sent is definite; from then on nobody knows. A connection on
-    which anything has failed is dropped, and the next call makes a new one. One that had died in
-    idleness is replaced at once, since nothing has been asked of it.
+The server runs in the process that tries the mutants (`RemoteStore.serving`), so it survives when a
+worker is killed. It keeps the stores in memory, by their path and prefix.
+
+An error is definite if it comes before the commit is sent. After that, the client cannot know the
+outcome. The client drops a connection after any error, and the next call makes a new one. If an
+idle connection turns out to be dead, the client reconnects at once, because it has sent no change.
 """
 
 from __future__ import annotations
@@ -44,11 +45,11 @@ class _Server(socketserver.ThreadingUnixStreamServer):
         self.locks: dict[str, threading.Lock] = defaultdict(threading.Lock)
 
     def handle_error(self, request: object, client_address: object) -> None:
-        """A client that has gone away is nothing to be told."""
+        """Ignore the error, because clients are killed on purpose."""
 
 
 class _Session(socketserver.StreamRequestHandler):
-    """One connection, one transaction after the other."""
+    """Serves one connection, with one transaction after the other."""
 
     server: _Server
 
@@ -67,7 +68,7 @@ class _Session(socketserver.StreamRequestHandler):
 
 
 class RemoteError(OSError):
-    """The server cannot be reached, or has gone."""
+    """The server cannot be reached, or has closed the connection."""
 
     def __init__(self, cause: OSError, definite: bool) -> None:
         super().__init__(cause.errno, f"the store's server: {cause}")
@@ -75,7 +76,7 @@ class RemoteError(OSError):
 
 
 class RemoteStore:
-    """A backend whose store is on a server."""
+    """This backend keeps its store on the server."""
 
     claims: ClassVar[Mapping[str, object]] = {
         "fsync_policy": "always",
@@ -92,7 +93,7 @@ class RemoteStore:
     @staticmethod
     @contextmanager
     def serving() -> Iterator[None]:
-        """A server for as long as the block runs; processes started in it find it."""
+        """Run a server during the block. Processes that start in the block can find it."""
         with tempfile.TemporaryDirectory(prefix="lychgate-remote-") as place:
             with _Server(f"{place}/socket") as server:
                 thread = threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True)
@@ -108,7 +109,7 @@ class RemoteStore:
     # --- the connection -----------------------------------------------------------------------
 
     def ask(self, word: str, value: object) -> Any:
-        """One request and its answer. OSError when there is none."""
+        """Send a request and return its reply. Raise OSError if none comes."""
         self.say(word, value)
         return self.answer()
 
@@ -136,7 +137,7 @@ class RemoteStore:
     # --- transactions -------------------------------------------------------------------------
 
     def begin(self) -> State:
-        """The store as it is."""
+        """Begin a transaction, and return the content of the store."""
         was_idle = self.connection is not None
         try:
             found: State = self.ask("begin", self.name)

@@ -1,7 +1,7 @@
-"""`./dev results`: measures what docs/results.md shows, and writes it.
+"""`./dev results` measures what docs/results.md shows, and writes that page.
 
-There are two parts, and one can be measured without the other: stores of other projects under the
-suite, and the suite's own mutants. Apart from dates and versions the same seed gives the same data.
+The page has two parts, which can be measured separately: the stores of other projects, and the
+suite's own mutants. Apart from dates and versions, the same seed gives the same data.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ EXAMPLE = """./dev results --verify docs/results.md
   ./dev results --part stores --store litequeue_store:Full
   ./dev results --part mutants --write docs/results.md --jobs 2
 
-`--write` puts the data into a JSON file next to the page, and makes the page of it. Parts and
-stores that were not measured stay as they are. A finding in a store is no failure of this command.
+`--write` puts the data into a JSON file next to the page, and generates the page from it. Parts
+and stores that were not measured stay as they are. A bug in a store does not fail this command.
 
 exit codes:
   0 done   1 the page is incomplete, or a mutant survives   2 a store is missing   4 usage"""
@@ -32,12 +32,14 @@ exit codes:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--write", metavar="FILE", help="update this page and its data")
     parser.add_argument("--verify", metavar="FILE", help="only check that this page is complete")
-    parser.add_argument("--part", choices=PARTS, action="append", default=[], help="only this part")
+    parser.add_argument(
+        "--part", choices=PARTS, action="append", default=[], help="measure only this part"
+    )
     parser.add_argument(
         "--store", metavar="MODULE:CLASS", action="append", default=[], help="test only this store"
     )
     parser.add_argument(
-        "--jobs", type=positive, default=1, metavar="N", help="processes (default: 1)"
+        "--jobs", type=positive, default=1, metavar="N", help="use N processes (default: 1)"
     )
 
 

@@ -1,7 +1,8 @@
-"""`./dev mutants suite`: does the conformance suite see what it says it sees?
+"""`./dev mutants suite` checks that the conformance suite finds the bugs that it should.
 
-Every backend with an injected fault is run on the cases that it names, all of which must fail; then
-the controls, on which none may. A case that no mutant fails stays only for a written reason.
+Each mutant, a backend with one deliberate bug, is run on the cases that it names, and all of them
+must fail. Then no case may fail on the controls, which are the same backends without a bug. The
+command also fails if no mutant names a hand-written case.
 """
 
 from __future__ import annotations
@@ -40,13 +41,13 @@ _QUICK_LEVELS = (0, 1)
 
 @dataclass(slots=True)
 class Score:
-    """What is known so far."""
+    """This holds the results so far."""
 
     levels: tuple[int, ...]
     wanted: Mapping[str, tuple[str, ...]]
-    """Mutant: the cases that must fail on it."""
+    """This maps each mutant to the cases that must fail on it."""
     idle: Sequence[str]
-    """The written cases that no mutant names."""
+    """No mutant names these hand-written cases."""
     trials: list[Trial] = field(default_factory=list)
     controls: list[Trial] = field(default_factory=list)
     controls_left: int = 0
@@ -72,7 +73,7 @@ class Score:
         return ExitCode.INCONCLUSIVE if untried or self.left else ExitCode.OK
 
     def rows(self) -> list[tuple[object, ...]]:
-        """One for each level: cases and mutants, and how many of each do what they must."""
+        """Return a row for each level, with the numbers of `HEADERS`."""
         found: list[tuple[object, ...]] = []
         for level in self.levels:
             mark = f"L{level}-"
@@ -94,7 +95,7 @@ def _of(mark: str, case_ids: Iterable[str]) -> list[str]:
 
 
 def plan(levels: Iterable[int], names: Iterable[str], quick: bool) -> Score:
-    """What is to be tried."""
+    """Choose the mutants and cases to try."""
     chosen = tuple(levels) or tuple(LEVELS)
     wanted = {}
     for mutant in every_mutant():
@@ -106,7 +107,7 @@ def plan(levels: Iterable[int], names: Iterable[str], quick: bool) -> Score:
 
 
 def measure(score: Score, jobs: int, budget_s: float | None, quick: bool, alone: bool) -> None:
-    """Fill in what happens. `alone`: no controls. What an interrupt leaves is what was done."""
+    """Run the trials and add each result to `score`. If `alone` is true, skip the controls."""
     levels = [it for it in score.levels if not quick or it in _QUICK_LEVELS]
     held = {} if alone else controls(levels)
     score.controls_left = len(held)
@@ -143,7 +144,7 @@ def run(args: argparse.Namespace) -> int:
             raise unknown("mutant", name, known)
     for level in args.level:
         if level not in LEVELS:
-            raise UserError(f"no level {level}", ExitCode.USAGE)
+            raise UserError(f"no level {level}; choose from 0 to {max(LEVELS)}", ExitCode.USAGE)
     score = plan(sorted(set(args.level)), args.names, args.quick)
     interrupted = False
     try:
@@ -158,7 +159,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def as_json(score: Score) -> dict[str, Any]:
-    """Everything that was found, as plain values."""
+    """Return all results as plain values."""
     mutants = {it.name: it for it in every_mutant()}
     return {
         "schema": SCHEMA,
@@ -195,7 +196,7 @@ def _tell(score: Score) -> None:
     dead = sum(it.dead for it in score.trials)
     print(f"{dead} of {len(score.trials)} mutants killed")
     if score.left:
-        print(colour(f"{score.left} mutants and controls were not tried", "note"))
+        print(colour(f"mutants and controls that were not tried: {score.left}", "note"))
 
 
 def _row(trial: Trial, mutant: Mutant) -> tuple[object, ...]:
@@ -203,7 +204,7 @@ def _row(trial: Trial, mutant: Mutant) -> tuple[object, ...]:
 
 
 def control_rows(score: Score) -> list[tuple[object, ...]]:
-    """The controls with the cases that passed and failed on them."""
+    """Return a row for each control, with the numbers of passed and failed cases."""
     return [
         (it.name, len(it.survived), len(it.killed) + len(it.odd), seconds(it.seconds))
         for it in score.controls

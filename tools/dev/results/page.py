@@ -1,7 +1,7 @@
-"""docs/results.md, and the data that it is made of.
+"""Generate docs/results.md from the data in docs/results.json.
 
-results.json    everything that was measured; `./dev results --write` replaces parts of it
-results.md      what a person reads: the page is a function of the data and of the adapters
+`./dev results --write` replaces the parts of the data that it has measured. The page depends only
+on the data and on the descriptions in the adapters.
 """
 
 from __future__ import annotations
@@ -28,35 +28,38 @@ from lychgate_conformance.verdict import effect_of
 from lychgate_tools.operate.doctor.mounts import mount_of
 
 Data = dict[str, Any]
-"""The parts "stores" and "mutants", as plain values."""
+"""The data have the parts "stores" and "mutants", as plain values."""
 
 _MAPPINGS = "../conformance/examples/third_party/__init__.py"
 _HEAD = """# Results
 
 <!-- Written by `./dev results --write docs/results.md`; do not edit. -->
 
-The conformance suite tested queues of other projects, and backends with a bug on purpose. This page
+The conformance suite tested queues of other projects, and backends with deliberate bugs. This page
 has the findings; [results.json](results.json) has every number.
 """
 _STORES = """## Does my queue lose tasks?
 
-Each package is judged by its own documentation. **Bold**: it breaks what is documented. *Not
-promised*: the documentation does not rule it out.
+Each package is judged by its own documentation. A result in **bold** contradicts that
+documentation. *Not promised* means that the documentation makes no promise about this event.
+*Not run* means that only the other setting of the package was tested for it.
 """
-_READING = f"""- "Safe" means that a few cases found nothing. It is no proof.
+_READING = f"""- "Safe" means that a few cases found nothing. It is not a proof.
   The cases are {", ".join(CASES)}.
 - A server gets {", ".join(ON_SERVERS)},
   and a small sample of their crash states. It is the server that is killed,
   and its own calls are not made to fail.
-- The suite calls each package through an [adapter]({_MAPPINGS}). A fault may lie in the adapter.
-- A power cut *may* leave what is shown, because the [model](crash-handbook.md) of any POSIX file
-  system, `portable`, allows it. "Only POSIX" means that the models of ext4, XFS and Btrfs did not.
+- The suite calls each package through an [adapter]({_MAPPINGS}). The adapter may have bugs too.
+- A power cut *may* leave what is shown, because the [file-system model](crash-handbook.md)
+  `portable` allows all that POSIX does.
+  "Only POSIX" means that the models of ext4, XFS and Btrfs did not show the bug.
 - To add your package, submit its adapter.
 """
 _FINDINGS = """## Findings
 
-For each kind of failure, the finding that hits the most file systems, with the calls before it
-and a command that reproduces it.
+For each kind of failure, we show the bug that can happen on the most file systems, the calls before
+it, and a command that reproduces it. In those calls, `task:a` adds the task `a`, and `dead:a` adds
+it as a dead task. A call that is "in flight" had not returned yet.
 """
 _PROMISES = """## What each package promises
 
@@ -69,7 +72,7 @@ and pass that to `lychgate conform`. A server also needs the `--server` options 
 
 
 def environment() -> str:
-    """When and where, in a sentence."""
+    """Return a sentence that says when and where this measurement is made."""
     mount = mount_of(tempfile.gettempdir())
     kind = mount.kind if mount is not None else "an unknown file system"
     return (
@@ -80,7 +83,7 @@ def environment() -> str:
 
 
 def stores_data(held: Sequence[ListedStore], before: Data | None = None) -> Data:
-    """These stores, measured now, and those of the data from `before` that are not among them."""
+    """Return the data of these stores, and keep those of the other stores in `before`."""
     found = {it["spec"]: it for it in (before or {}).get("held", ())}
     found |= {it.spec: asdict(replace(it, measured=it.measured or environment())) for it in held}
     return {"held": [found[name] for name in map(spec, all_stores()) if name in found]}
@@ -101,26 +104,26 @@ def mutants_data(score: Score) -> Data:
 
 
 def data_of(path: Path) -> Path:
-    """The file with the data of a page."""
+    """Return the file that holds the data of a page."""
     return path.with_suffix(".json")
 
 
 def read(path: Path) -> Data:
-    """The data of a page; empty when there are none yet."""
+    """Return the data of a page, which are empty if nothing was measured yet."""
     file = data_of(path)
     data: Data = json.loads(file.read_text(encoding="utf-8")) if file.exists() else {}
     return data
 
 
 def write(path: Path, data: Data) -> None:
-    """The data, and the page of them."""
+    """Write the data, and the page that shows them."""
     text = json.dumps(data, indent=1, ensure_ascii=False, sort_keys=True)
     data_of(path).write_text(f"{text}\n", encoding="utf-8")
     path.write_text(render(data), encoding="utf-8")
 
 
 def problems(path: Path) -> list[str]:
-    """What the data lack: a part, a store, a level; or that the page is not made of them."""
+    """Return the parts, stores and levels that the data lack, and whether the page is outdated."""
     data = read(path)
     found = [f"no part {name}" for name in ("stores", "mutants") if name not in data]
     held = {it["spec"]: it for it in data.get("stores", {}).get("held", ())}
@@ -133,7 +136,7 @@ def problems(path: Path) -> list[str]:
     levels = {str(row[0])[0] for row in data.get("mutants", {}).get("levels", ())}
     found += [f"mutants: no level {it}" for it in LEVELS if str(it) not in levels]
     if not found and path.read_text(encoding="utf-8") != render(data):
-        found.append(f"{path.name} is not the page of {data_of(path).name}")
+        found.append(f"{path.name} was not generated from {data_of(path).name}")
     return found
 
 
@@ -141,7 +144,7 @@ def problems(path: Path) -> list[str]:
 
 
 def render(data: Mapping[str, Any]) -> str:
-    """The page of these data."""
+    """Return the page that shows these data."""
     parts = [_HEAD]
     if "stores" in data:
         parts += [*_stores(data["stores"])]
@@ -160,11 +163,11 @@ QUESTIONS = {
     "power cut": ("L3-",),
     "full disk, failed calls": ("L4-",),
 }
-"""What a user asks, and the beginnings of the cases that answer."""
+"""Each column of the table sums up the cases whose ids begin like this."""
 
 
 def _held(values: Mapping[str, Any]) -> ListedStore:
-    """What `asdict` made of it, as it was."""
+    """Rebuild a `ListedStore` from the result of `asdict`."""
     lists = {key: tuple(Observation(**it) for it in values[key]) for key in _OBSERVED}
     return ListedStore(**{**values, **lists})
 
@@ -201,7 +204,7 @@ def _stores(part: Data) -> Iterator[str]:
 
 
 def _measured(held: Sequence[ListedStore]) -> Iterator[str]:
-    """When and where; with the names of the stores where that differs."""
+    """Yield when and where the stores were measured, with their names if that differs."""
     texts = dict.fromkeys(it.measured for it in held)
     for text in texts:
         names = dict.fromkeys(_peer(it).name for it in held if it.measured == text)
@@ -217,21 +220,22 @@ def _setting(held: ListedStore) -> str:
 
 
 def _worst(held: ListedStore, question: str) -> tuple[Observation, bool] | None:
-    """The first finding that answers a question, and whether the documentation rules it out.
+    """Return the first finding for a column, and whether it contradicts the documentation.
 
-    No package documents what failed calls do. Where it promises durable writes, they are to hold
-    then, too."""
+    No package documents what happens when a call fails. If a package promises durable writes, we
+    expect that promise to hold after a failed call too.
+    """
     durable = bool(store_named(held.spec).claims.get("survives_host_crash"))
-    for found, claimed in ((held.observations, True), (held.beyond, False)):
+    for found, promised in ((held.observations, True), (held.beyond, False)):
         for it in found:
             if it.case_id.startswith(QUESTIONS[question]) and it.verdict == "fail":
-                claimed = claimed and effect_of(it.what) not in _peer(held).allows
-                return it, claimed and (durable or not it.case_id.startswith("L4-"))
+                promised = promised and effect_of(it.what) not in _peer(held).allows
+                return it, promised and (durable or not it.case_id.startswith("L4-"))
     return None
 
 
 def _fate(held: ListedStore, question: str) -> str:
-    """What happens to tasks then, with a link to the finding."""
+    """Return the cell of the table for one store and question, with a link to the finding."""
     if held.version is None:
         return "-"
     if worst := _worst(held, question):
@@ -249,7 +253,7 @@ def _fate(held: ListedStore, question: str) -> str:
     if _peer(held).server:
         return "not tried" if level == "4" else "safe (not promised)"
     if _peer(held).like:
-        return "as with the other setting"
+        return "not run"
     return "not promised" if held.counts[level]["not supported"] else "not tried"
 
 
@@ -261,7 +265,7 @@ def _findings(held: ListedStore) -> Iterator[str]:
             models = it.where.partition(";")[0]
             yield (
                 f"- **{question.capitalize()}**, {_setting(held)}: after `{after}`, "
-                f"{_escaped(it.what)}.{f' Models that allow it: {models}.' if models else ''}"
+                f"{_escaped(it.what)}.{f' File systems: {models}.' if models else ''}"
                 f"<br>`{it.replay}`"
             )
             if it.crash:
@@ -272,7 +276,7 @@ def _findings(held: ListedStore) -> Iterator[str]:
 
 
 def _escaped(text: str) -> str:
-    """Text of a report within a line of Markdown."""
+    """Make the text of a report fit into one line of Markdown."""
     return re.sub(r"\s+", " ", text).replace("`", "'").replace("|", "\\|").rstrip(".")
 
 
@@ -288,6 +292,10 @@ def _mutants(part: Data) -> Iterator[str]:
         f"{f'{left} were not tried. ' if left else ''}To repeat this: `./dev mutants suite`."
     )
     yield _table(HEADERS, part["levels"])
+    yield (
+        "A case *kills* a mutant if it fails on it. A mutant is counted at every level that tests "
+        "it, so the column adds up to more than the number of mutants."
+    )
     notes = [f"- Not found: {name}: {', '.join(cases)}" for name, cases in lived.items()]
     notes += [f"- False alarm: {_escaped(it)}" for it in alarms]
     notes += [f"- No mutant fails {it}." for it in part["cases_without_mutant"]]

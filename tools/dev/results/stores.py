@@ -1,8 +1,8 @@
-"""Other people's stores tested by the conformance suite: which cases, and what came of them.
+"""Run the conformance suite on the stores of other projects, and collect the results.
 
 Only a few cases are run for each question of the page, so that a store takes a minute or two.
-`lychgate conform` runs the rest. A store that does not claim to survive a kill or a power cut is
-tried all the same, because its users want to know what may be lost there.
+`lychgate conform` runs the rest. A store that does not promise to survive a kill or a power cut is
+tried all the same, because its users want to know what they may lose.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ CASES = (
     *("L4-DEAD-001", "L4-SHORT-001", "L4-TASK-001"),
 )
 BEYOND = ("L3-HANDOFF-001",)
-"""What is looked at where it is not claimed."""
+"""These cases are also run on a store that does not promise to survive a power cut."""
 FEW = ("L0-ADD-001", "L0-DEAD-001", "L1-OPEN-003")
-"""What is run where a store differs from another one in durability only, besides `BEYOND`."""
+"""If two settings differ only in durability, one of them gets only these cases and `BEYOND`."""
 ON_SERVERS = ("L0-ADD-001", "L0-DEAD-001", "L2-CUT-004", "L3-HANDOFF-001")
-"""What is run on a server, which is started once for each crash state."""
+"""A server gets only these cases, because it is started once for each crash state."""
 
 COUNTED = {
     "passed": (Verdict.PASS,),
@@ -50,36 +50,37 @@ COUNTED = {
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """A case that did not pass, in words, and the command that shows it again."""
+    """This describes a case that did not pass, and has the command that reproduces it."""
 
     case_id: str
     title: str
     verdict: str
     what: str
     after: str
-    """The calls before it, where the suite has cut them down."""
+    """These calls came before the failure, if the suite has shrunk the example."""
     where: str
-    """The models of file systems on which it may happen; empty below level 3."""
+    """The failure can happen under these file-system models. This is empty below level 3."""
     replay: str
     crash: str = ""
-    """The files that were left, the first calls that were lost, the cause and the fix."""
+    """This lists the files that were left, the first calls that were lost, the cause and the fix.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class ListedStore:
-    """One store under one setting."""
+    """This holds the results of one store with one setting."""
 
     spec: str
     version: str | None
     capabilities: str
     counts: dict[str, dict[str, int]]
-    """Level: how many cases ended how; empty when the store is not installed."""
+    """This counts the verdicts of each level. It is empty if the store is not installed."""
     observations: tuple[Observation, ...]
     beyond: tuple[Observation, ...]
     beyond_passed: int
-    """Of the cases of `BEYOND`; -1 where they are part of what is claimed."""
+    """This many cases of `BEYOND` passed. It is -1 if the store promises to survive a power cut."""
     measured: str = ""
-    """When and where, in a sentence."""
+    """This sentence says when and where the store was measured."""
 
 
 def store_named(name: str) -> type[Listed]:
@@ -115,7 +116,7 @@ def hold(name: str) -> ListedStore:
 
 def _run(target: Target, options: Options) -> Report:
     report = run(target, options)
-    if not report.complete:  # half a measurement must not replace a whole one
+    if not report.complete:  # An interrupted measurement must not replace a whole one.
         raise KeyboardInterrupt
     return report
 
@@ -154,7 +155,7 @@ def _skipped(store: type[Listed], chosen: tuple[str, ...]) -> dict[str, str]:
 
 
 def _counts(report: Report, store: type[Listed]) -> dict[str, dict[str, int]]:
-    """What was not chosen counts as left out."""
+    """Count the verdicts of each level. A case that was not chosen counts as left out."""
     found = {}
     for level in LEVELS:
         counted = Counter(report.counts(level))
@@ -166,10 +167,10 @@ def _counts(report: Report, store: type[Listed]) -> dict[str, dict[str, int]]:
 
 
 def _capabilities(report: Report) -> str:
-    """The claims that differ from those of the plain contract."""
+    """Describe the capabilities that differ from the debugs."""
     plain, mine = as_mapping(STORE), as_mapping(report.capabilities)
     differ = [f"{name}={_word(value)}" for name, value in mine.items() if value != plain[name]]
-    return ", ".join(differ) or "those of the plain contract"
+    return ", ".join(differ) or "the defaults"
 
 
 def _word(value: object) -> str:
@@ -183,12 +184,12 @@ def _observations(report: Report) -> tuple[Observation, ...]:
 
 
 def _observation(result: Result) -> Observation:
-    """Describe the fault of a result that hits the most real file systems."""
-    faults = result.message.split(ANOTHER_BUG)
-    shown = max(range(len(faults)), key=lambda it: len(file_systems_in(faults[it])))
-    fix = [it for it in faults[-1].splitlines() if it.startswith("suggested fix: ")]
+    """Describe the bug of a result that can happen on the most file systems."""
+    bugs = result.message.split(ANOTHER_BUG)
+    shown = max(range(len(bugs)), key=lambda it: len(file_systems_in(bugs[it])))
+    fix = [it for it in bugs[-1].splitlines() if it.startswith("suggested fix: ")]
     cause = result.signature.split("\n")[shown].partition(THROUGH)[2]
-    lines = faults[shown].splitlines() or [""]
+    lines = bugs[shown].splitlines() or [""]
     words = [it.strip() for it in lines[1:] if re.match(r"  \S", it)]
     history = words[: _end_of_history(lines)] if len(lines) > 1 else []
     hit = [it.removeprefix("hit under: ") for it in lines if it.startswith("hit under: ")]
@@ -210,7 +211,7 @@ _LINES_MAX = 4
 
 
 def _crash(lines: list[str], cause: str, fix: list[str]) -> Iterator[str]:
-    """Yield the files that a fault leaves, what was lost, its cause and the suggested fix."""
+    """Yield the files that a bug leaves, what was lost, the cause and the suggested fix."""
     own = "\n".join(lines)
     for head, body in re.findall(r"^(crash state|lost with the crash).*((?:\n  .*)+)", own, re.M):
         found = re.findall(r"^  \S.*[^/\n]$", body, re.M) or ["  no file"]
@@ -220,12 +221,12 @@ def _crash(lines: list[str], cause: str, fix: list[str]) -> Iterator[str]:
 
 
 def _lasting(text: str) -> str:
-    """Text of a report without the directories and names of this run."""
+    """Remove the directories and temporary names of this run from the text of a report."""
     return re.sub(r"\btmp[\w*]+", "tmp…", re.sub(r"/[^\s'\"]*/store\b", "/store", text))
 
 
 def _end_of_history(lines: list[str]) -> int:
-    """How many indented lines there are before the image begins."""
+    """Return the number of indented lines before the crash state begins."""
     count = 0
     for line in lines[2:]:
         if not line.startswith(" "):

@@ -1,7 +1,7 @@
-"""`lychgate conform`: which guarantees of a backend hold?
+"""`lychgate conform` finds out which guarantees of a backend hold.
 
-The suite itself is `lychgate_conformance`; this module is its command line: what to run, where to,
-and the words for what goes wrong before a case can run.
+The suite itself is `lychgate_conformance`. This module reads the options, starts the run, and
+prints or writes the report.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from lychgate_conformance.capabilities import PROFILES
 from lychgate_conformance.crash.models import PORTABLE, VERDICT_MODELS
 from lychgate_conformance.harness.target import on_server
 from lychgate_conformance.protocol.adapter_errors import PAGE
+from lychgate_conformance.protocol.resolve import BUILT_IN
 from lychgate_conformance.protocol.served import server_command
 from lychgate_conformance.runner.html import as_html
 from lychgate_conformance.runner.junit import as_junit
@@ -58,24 +59,30 @@ EXAMPLE = f"""lychgate conform disk
 
 A factory is called with path, prefix and fsync_frequency, and returns an object with the seven
 methods add_task, remove_task, pending_tasks, add_dead_task, list_dead_tasks, find_dead_task and
-remove_dead_tasks. Its attribute `claims` says what it promises. An adapter is a program in any
-language that speaks the adapter protocol; try `lychgate smoke` on it first. The protocol is in
+remove_dead_tasks. Its attribute `claims` declares its capabilities. An adapter is a program in any
+language that speaks the adapter protocol. Try `lychgate smoke` on it first. The protocol is in
 {PAGE}
 
 {CODES}"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_target_arguments(parser)
+    add_target_arguments(parser, BUILT_IN)
     parser.add_argument(
-        "--level", metavar="N", type=int, action="append", default=[], help="only this level"
+        "--level", metavar="N", type=int, action="append", default=[], help="run only this level"
     )
-    parser.add_argument("--case", metavar="ID", action="append", default=[], help="only this case")
+    parser.add_argument(
+        "--case", metavar="ID", action="append", default=[], help="run only this case"
+    )
     parser.add_argument(
         "--skip", metavar="ID=REASON", action="append", default=[], help="do not run this case"
     )
     parser.add_argument(
-        "--capability", metavar="NAME=VALUE", action="append", default=[], help="set a claim"
+        "--capability",
+        metavar="NAME=VALUE",
+        action="append",
+        default=[],
+        help="override a capability that the backend declares",
     )
     parser.add_argument(
         "--seed", metavar="N", type=int, default=0, help="seed of all random choices (default: 0)"
@@ -92,17 +99,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--allow-unmeasured",
         action="store_true",
-        help="do not fail if a claim cannot be measured here",
+        help="do not fail if a capability cannot be measured on this machine",
     )
     parser.add_argument(
-        "--quick", action="store_true", help="only the few cases that answer for each guarantee"
+        "--quick", action="store_true", help="run a few representative cases for each guarantee"
     )
     parser.add_argument(
         "--jobs",
         metavar="N",
         type=positive,
         default=_processors(),
-        help="run so many cases at a time (default: one for each processor, here %(default)s)",
+        help="run N cases at a time (default: one for each processor, here %(default)s)",
     )
     parser.add_argument(
         "--model",
@@ -118,10 +125,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "{port}, which the backend finds in LYCHGATE_SOCKET and LYCHGATE_PORT",
     )
     parser.add_argument(
-        "--server-setup", metavar="COMMAND", help="prepare an empty {dir} with this command first"
+        "--server-setup", metavar="COMMAND", help="run this once to prepare an empty {dir}"
     )
     parser.add_argument(
-        "--server-user", metavar="NAME", help="as root: run the server as this user"
+        "--server-user", metavar="NAME", help="if you are root, run the server as this user"
     )
     parser.add_argument("--fail-fast", action="store_true", help="stop at the first failure")
     parser.add_argument(
@@ -149,7 +156,7 @@ def run(args: argparse.Namespace) -> int:
     if args.list:
         return listing.run(args)
     if args.profile:
-        raise UserError("--profile needs --list; a backend names its own profile", ExitCode.USAGE)
+        raise UserError("--profile works only with --list", ExitCode.USAGE)
     with errors_in_words(args.debug):
         spec = "" if args.adapter is not None else spec_of(args)
         with surroundings(spec):
@@ -158,7 +165,7 @@ def run(args: argparse.Namespace) -> int:
 
 def _conform(args: argparse.Namespace) -> int:
     capabilities, options = capabilities_of(args.capability), _options(args)
-    select(options)  # what does not exist is said before anything is started
+    select(options)  # This reports an unknown name before anything is started.
     server = server_command(args.server, args.server_setup, args.server_user, args.start_limit)
     if server is None:
         if not args.case:
@@ -186,13 +193,13 @@ def _report(args: argparse.Namespace, target: Target, options: Options) -> int:
 
 
 def _smoke(args: argparse.Namespace, options: Options) -> None:
-    """An adapter's own faults end the run before any case blames its backend for them."""
+    """End the run if the adapter breaks the protocol, before a case blames the backend."""
     command = adapter_command(args)
     if command is None:
         return
     for it in smoke(command, options.call_limit_s, options.path).outcomes:
         if it.verdict == ADAPTER:
-            raise AdapterError(f"the adapter is at fault: {it.message}", it.stderr)
+            raise AdapterError(f"the adapter breaks the protocol: {it.message}", it.stderr)
 
 
 def _options(args: argparse.Namespace) -> Options:
@@ -226,9 +233,9 @@ def _options(args: argparse.Namespace) -> Options:
 
 
 def _check_schedule(args: argparse.Namespace) -> None:
-    """UsageError when the text is no schedule, or is not one for the case."""
+    """Raise UsageError unless there is one case of level 5 and a valid schedule."""
     if len(args.case) != 1 or not known_case(args.case[0]).startswith("L5-"):
-        raise UsageError("--schedule goes with one --case of level 5")
+        raise UsageError("--schedule needs exactly one --case of level 5")
     try:
         Schedule.of(args.schedule)
     except ValueError as error:
@@ -236,7 +243,7 @@ def _check_schedule(args: argparse.Namespace) -> None:
 
 
 def _write(report: Report, directory: Path) -> None:
-    """Four files, named after the backend; each replaced as a whole."""
+    """Write the report in its four forms, to files that are named after the backend."""
     base = Path(report.command[-1]).name if report.command else report.backend
     name = re.sub(r"[^A-Za-z0-9._-]+", "-", f"conform-{base}")
     contents = {

@@ -1,4 +1,4 @@
-"""`lychgate expect`: known failures from a report, each with its reason."""
+"""`lychgate expect` makes a list of known failures from a report."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from lychgate_tools.ui import ExitCode, UserError, print_json
 EXAMPLE = """lychgate expect reports/conform-disk.json --write known.json --reason issue-12
   lychgate expect reports/conform-disk.json --old known.json
 
-The report is one of `lychgate conform … --report DIR`; `lychgate conform … --expect known.json`
-then counts these failures as known. Old reasons are kept, cases that pass by now are taken out.
-Without --write it shows what would change, and ends with 1 when something would.
+`lychgate conform … --report DIR` writes the report. With `--expect known.json`, later runs accept
+the failures in the list. This command keeps old reasons, and removes the cases that pass by now.
+Without --write, it only shows what would change.
 
 exit codes:
-  0 nothing to change, or written   1 the list and the report differ   4 usage"""
+  0 the list is up to date, or was written   1 the list and the report differ   4 wrong usage"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -51,6 +51,6 @@ def run(args: argparse.Namespace) -> int:
             print(f"{'new ' if case_id in new else 'kept'}  {case_id}  {it.reason}")
         for case_id in gone:
             print(f"gone  {case_id}  {old[case_id].reason}")
-        print(f"{len(known)} known failures, {len(new)} new, {len(gone)} gone")
+        print(f"known failures: {len(known)} in all, {len(new)} new, {len(gone)} gone")
     changed = bool(new or gone) and not args.write
     return ExitCode.SHORT if changed else ExitCode.OK

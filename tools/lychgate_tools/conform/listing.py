@@ -1,4 +1,4 @@
-"""`lychgate conform --list`: the cases, the mutants and the claims of the conformance suite."""
+"""`lychgate conform --list` shows the cases and the mutants of the conformance suite."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ def run(args: argparse.Namespace) -> int:
         (it["id"], "MUST" if it["must"] else "SHOULD", it["title"], ", ".join(it["requires"]))
         for it in listed["cases"]
     ]
-    print(table(("case", "weight", "promise", "requires"), rows))
+    print(table(("case", "strength", "guarantee", "requirements"), rows))
     print()
     print(table(("mutant", "bug"), [(it["name"], it["bug"]) for it in listed["mutants"]]))
     return ExitCode.OK
 
 
 def as_json(options: Options) -> dict[str, Any]:
-    """Everything that can be listed, as plain values."""
+    """Return the levels, default capabilities, cases and mutants as plain values."""
     cases = select(options)
     ids = {it.id for it in cases}
     mutants = [it for it in all_mutants() if not options.profile or ids & {*it.kills}]

@@ -1,7 +1,7 @@
-"""`lychgate replay`: the failures of a report once more, with its seed, claims and backend.
+"""`lychgate replay` runs the failed cases of a report again, with the same seed and backend.
 
-A plan of the simulator, or `--mutant`, in the place of a report: `simulator/replay_command.py` runs
-it again.
+If it gets a plan of the simulator or `--mutant` in place of a report, it hands over to
+`simulator/replay_command.py`.
 """
 
 from __future__ import annotations
@@ -33,11 +33,12 @@ EXAMPLE = """lychgate replay reports/conform-disk.json
   lychgate replay reports/conform-my-adapter.json --image 3f2a90c1
   lychgate replay --mutant no-tail-repair
 
-It runs the command that the report names, in the current directory: read it first where the report
-is not your own (`--dry-run` prints it).
+This runs the command that the report names, in the current directory. If the report is not your
+own, read that command first: `--dry-run` prints it.
 
 exit codes:
-  0 every case ends as in the report   1 one ends otherwise   3 fault of the adapter   4 usage"""
+  0 every case ended as in the report   1 a case ended differently
+  3 the adapter failed   4 wrong usage"""
 
 _TROUBLE = ("fail", "harness error", "inconclusive")
 
@@ -50,7 +51,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "explore` printed",
     )
     parser.add_argument(
-        "--mutant", metavar="NAME", help="the run that shows this mutant, or the plan on it"
+        "--mutant", metavar="NAME", help="show the bug of this engine mutant, or run the plan on it"
     )
     parser.add_argument(
         "--case", metavar="ID", action="append", default=[], help="run this case, even if it passed"
@@ -113,21 +114,22 @@ def run(args: argparse.Namespace) -> int:
         for case_id, (before, now) in other.items():
             print(f"{case_id} was {before!r} and is {now or 'not tried'!r}")
         if not same_suite(said):
-            print("another version of the suite made the report")
-        print("every case ended as in the report" if not other else f"{len(other)} ended otherwise")
+            print("the report was made by another version of the suite")
+        differing = f"cases that ended differently: {len(other)}"
+        print(differing if other else "every case ended as in the report")
     if not again.complete:
         raise KeyboardInterrupt
     return ExitCode.SHORT if other else ExitCode.OK
 
 
 def _words(said: Any) -> str:
-    """The backend as a person sees it."""
+    """Return the name or the command of the report's backend."""
     command: list[str] = said["backend"]["command"]
     return shlex.join(command) if command else str(said["backend"]["name"])
 
 
 def _again(said: Any, ids: tuple[str, ...], whole: bool) -> Report:
-    """The cases once more; one that names its failed schedule plays that one alone."""
+    """Run the cases again. Unless `whole` is true, level 5 runs only the failed schedules."""
     target = _target(said)
     expected = {case_id: Known(reason) for case_id, reason in said["expected"].items()}
     options = Options(
@@ -146,14 +148,14 @@ def _again(said: Any, ids: tuple[str, ...], whole: bool) -> Report:
 
 
 def _schedule(said: Any, case_id: str) -> str:
-    """The schedule of a failure of level 5; empty for any other case."""
+    """Return the failed schedule of a case of level 5, or an empty string."""
     (words,) = (shlex.split(it["replay"]) for it in said["results"] if it["id"] == case_id)
     return words[words.index("--schedule") + 1] if "--schedule" in words else ""
 
 
 def _shown(said: Any, ids: tuple[str, ...], whole: bool, path: Path) -> Report:
-    """The same, with the last crash that failed a case written as a page."""
-    from lychgate_tools.page import from_failure, output  # nobody else needs the simulator
+    """Run the cases again, and write a page about the last crash that made one fail."""
+    from lychgate_tools.page import from_failure, output  # It loads the simulator, which is slow.
 
     found: list[CrashFailure] = []
     WATCHERS.append(found.append)
@@ -162,7 +164,7 @@ def _shown(said: Any, ids: tuple[str, ...], whole: bool, path: Path) -> Report:
     finally:
         WATCHERS.remove(found.append)
     if not found:
-        raise UserError(f"no case failed by a crash; {path} was not written", ExitCode.SHORT)
+        raise UserError(f"no crash made a case fail, so {path} was not written", ExitCode.SHORT)
     failed = [it.case.id for it in again.results if it.verdict.value == "fail"]
     name = failed[-1] if failed else ids[-1]
     output.write(from_failure.trace_of(found[-1], _words(said), name), path)

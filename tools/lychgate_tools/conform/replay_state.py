@@ -1,7 +1,7 @@
-"""`lychgate replay REPORT --image DIGEST`: tests the same adapter on a failed crash state again.
+"""`lychgate replay REPORT --image DIGEST` tests a backend on a failed crash state again.
 
-The report holds every byte of it (`blackbox.failed_state`). What the adapter lists is compared with
-what it listed then; whether that is allowed, the case has said.
+The report holds every byte of the crash state (`blackbox.failed_state`). This command only compares
+what the backend lists now with what it listed then. It does not judge whether that is correct.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from lychgate_tools.ui import ExitCode, UserError, print_json
 def run(
     said: Any, digest: str, directory: str | None, load: Callable[[Any], Target], as_json: bool
 ) -> int:
-    """0 when the adapter makes the same of it, 1 when it does not."""
+    """Return 0 if the backend lists the same as in the report, and 1 if it does not."""
     result = _result(said, digest)
     kept = result["image"]
     crash_state = crash_state_from(kept)
@@ -42,13 +42,13 @@ def run(
     print("\n".join(f"  {line}" for line in crash_state_lines(crash_state)))
     print(f"then: {kept['seen']}\nnow:  {now}")
     if kept["boot"] and not can_reboot():
-        print("the boot id stays: mounts are not allowed here")
+        print("the boot id was not changed, because this machine does not allow mounts")
     print("as in the report" if same else "not as in the report")
     return ExitCode.OK if same else ExitCode.SHORT
 
 
 def _result(said: Any, digest: str) -> Any:
-    """The one result whose crash state has this digest, or begins with it."""
+    """Return the one result whose crash state has a digest that begins like this."""
     kept = [it for it in said["results"] if "image" in it]
     found = [it for it in kept if it["image"]["digest"].startswith(digest.lower())]
     if len(found) != 1:

@@ -1,4 +1,4 @@
-"""`lychgate smoke`: a second of checks that tell an adapter's faults from its backend's."""
+"""`lychgate smoke` quickly tells mistakes of an adapter from bugs of its backend."""
 
 from __future__ import annotations
 
@@ -27,11 +27,12 @@ EXAMPLE = """lychgate smoke -- node my_adapter.mjs
   lychgate smoke shop.storage:make_backend
 
 exit codes:
-  0 all well   1 a fault of the backend   3 a fault of the adapter   4 usage"""
+  0 all checks passed   1 the backend has a bug
+  3 the adapter breaks the protocol   4 wrong usage"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_target_arguments(parser)
+    add_target_arguments(parser, _OWN)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -49,7 +50,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _wrapped(spec: str) -> Command:
-    """A Python backend behind the adapter that is shipped."""
+    """Return the command that serves a Python backend through our own adapter."""
     capabilities: tuple[str, ...] = ()
     if spec in _OWN:
         spec, said = _OWN[spec]
@@ -96,8 +97,8 @@ def _sentence(result: Smoke, target: str) -> str:
     name = result.name or "the adapter"
     verdicts = {it.verdict for it in result.outcomes}
     if ADAPTER in verdicts:
-        return "the fault is the adapter's: fix it before anything is said of the backend"
+        return "the adapter breaks the protocol; fix that before you test the backend"
     if BACKEND in verdicts:
-        return f"{name} speaks the protocol; its backend falls short"
+        return f"{name} speaks the protocol, but its backend has a bug"
     took = seconds(result.seconds)
     return f"{name} speaks the protocol ({took}); now try `lychgate conform {target}`"

@@ -1,6 +1,6 @@
-"""Shared by the commands of the conformance suite: choosing a backend, and explaining its faults.
+"""The commands of the conformance suite share this code, which chooses and loads a backend.
 
-A backend is `disk`, `nil`, `package.module:factory`, `--mutant NAME`, or, after `--`, the command
+A backend is a built-in name, `package.module:factory`, `--mutant NAME`, or, after `--`, the command
 of an adapter that speaks the protocol of docs/protocol.md.
 """
 
@@ -11,7 +11,7 @@ import os
 import shlex
 import sys
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
@@ -29,16 +29,16 @@ from lychgate_tools.sql_server import server_for
 from lychgate_tools.ui import ExitCode, Progress, UserError, nearest, unknown
 
 CODES = """exit codes:
-  0 conformant   1 not   2 inconclusive   3 fault of the adapter or of the suite   4 usage"""
+  0 conformant   1 not conformant   2 inconclusive   3 the adapter or the suite failed
+  4 wrong usage"""
+_OTHER_BACKENDS = "package.module:factory, or -- COMMAND of an adapter"
 
 
-def add_target_arguments(parser: argparse.ArgumentParser) -> None:
-    """The backend, where its files go, and the limits on an adapter."""
+def add_target_arguments(parser: argparse.ArgumentParser, built_in: Iterable[str]) -> None:
+    """Add the options that name the backend, its directory and its limits."""
+    parser.add_argument("backend", nargs="*", help=f"{', '.join(built_in)}, {_OTHER_BACKENDS}")
     parser.add_argument(
-        "backend", nargs="*", help="disk, nil, package.module:factory, or -- COMMAND of an adapter"
-    )
-    parser.add_argument(
-        "--mutant", metavar="NAME", help="a backend of the suite with an injected fault"
+        "--mutant", metavar="NAME", help="test one of our backends with a deliberate bug"
     )
     parser.add_argument(
         "--path", metavar="DIR", help="directory for the files (default: a temporary one)"
@@ -48,21 +48,21 @@ def add_target_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="MB",
         type=int,
         default=DISK_BYTES_MAX // 1024**2,
-        help="stop an adapter whose store takes more (default: %(default)s)",
+        help="stop an adapter whose store grows beyond this size (default: %(default)s)",
     )
     parser.add_argument(
         "--start-limit",
         metavar="DURATION",
         type=duration,
         default=START_LIMIT_S,
-        help="seconds for an adapter's greeting (default: %(default)g)",
+        help="how long to wait for an adapter or a server to start (default: %(default)gs)",
     )
     parser.add_argument(
         "--call-limit",
         metavar="DURATION",
         type=duration,
         default=CALL_LIMIT_S,
-        help="seconds for one call (default: %(default)g)",
+        help="how long to wait for one call (default: %(default)gs)",
     )
     parser.add_argument("--debug", action="store_true", help="show tracebacks")
     parser.set_defaults(adapter=None)
@@ -70,7 +70,7 @@ def add_target_arguments(parser: argparse.ArgumentParser) -> None:
 
 @contextmanager
 def errors_in_words(debug: bool) -> Iterator[None]:
-    """What the suite raises before a case runs, as one line and an exit code."""
+    """Turn an error that the suite raises outside a case into one line and an exit code."""
     try:
         yield
     except UsageError as error:
@@ -82,44 +82,41 @@ def errors_in_words(debug: bool) -> Iterator[None]:
 
 
 def adapter_command(args: argparse.Namespace) -> Command | None:
-    """The adapter's command, where one is named."""
+    """Return the command of the adapter, or None if the backend is not an adapter."""
     if args.adapter is None:
         return None
     if args.backend or args.mutant:
         raise UsageError("name a backend or an adapter's command, not both")
     if not args.adapter:
-        raise UsageError("after -- comes the command of an adapter")
+        raise UsageError("the command of an adapter must follow --")
     if args.disk_limit <= 0:
         raise UsageError("--disk-limit must be more than 0")
     return Command(tuple(args.adapter), args.disk_limit * 1024**2, args.start_limit)
 
 
 def load(args: argparse.Namespace, capabilities: dict[str, object]) -> Target:
-    """The backend that the command line names, opened once."""
+    """Open the backend of the command line once, and return its target."""
     base = writable_path(args.path)
     command = adapter_command(args)
     if command is not None:
         return load_command(command, capabilities, base)
     spec = spec_of(args)
     if os.getcwd() not in sys.path:
-        sys.path.insert(0, os.getcwd())  # where `package.module` of the user is
+        sys.path.insert(0, os.getcwd())  # The user's `package.module` may be here.
     return load_target(spec, capabilities, base=base)
 
 
 def surroundings(spec: str) -> AbstractContextManager[object]:
-    """What a backend in Python needs around it: a server, where its store lies on one that we can
-    start; `postgres` and `mariadb` are such, and mutants are."""
+    """Return a context that runs the server of `postgres`, `mariadb` or a mutant, if any."""
     mutant = next((it for it in all_mutants() if it.spec == spec), None)
     return server_for(spec) if mutant is None else mutant.surroundings()
 
 
 def spec_of(args: argparse.Namespace) -> str:
-    """The name of a backend in Python."""
+    """Return the name of the Python backend or mutant that the command line selects."""
     if args.mutant is None:
         if not args.backend:
-            raise UsageError(
-                "name a backend: disk, nil, package.module:factory or -- COMMAND of an adapter"
-            )
+            raise UsageError(f"name a backend: a built-in one such as disk, {_OTHER_BACKENDS}")
         if len(args.backend) > 1:
             hint = f"an adapter's command comes after --: -- {shlex.join(args.backend)}"
             raise UsageError(f"one backend at a time; {hint}")
@@ -133,17 +130,17 @@ def spec_of(args: argparse.Namespace) -> str:
 
 
 def capabilities_of(words: list[str]) -> dict[str, object]:
-    """`--capability NAME=VALUE`, any number of them."""
+    """Parse the values of all `--capability NAME=VALUE` options."""
     return {name: value for text in words for name, value in parse_capability(text).items()}
 
 
 def shown_by(progress: Progress) -> Callable[[int, float, Case], None]:
-    """Passes the progress of a run on to the terminal."""
+    """Return a function that passes the progress of a run on to the terminal."""
     return lambda done, share, case: progress.update(done, case.id, share)
 
 
 def known_case(case_id: str) -> str:
-    """An id that exists; else UsageError with the nearest one."""
+    """Return the id if it exists. Otherwise raise UsageError, and suggest a similar id."""
     known = [it.id for it in all_cases()]
     if case_id not in known:
         hint = nearest(case_id, known)
@@ -152,7 +149,7 @@ def known_case(case_id: str) -> str:
 
 
 def writable_path(path: str | None) -> str | None:
-    """The directory of `--path`, made where it is missing."""
+    """Return the directory of `--path`, and create it if it is missing."""
     if path is None:
         return None
     try:
@@ -166,7 +163,7 @@ def writable_path(path: str | None) -> str | None:
 
 
 def replay_words(args: argparse.Namespace) -> tuple[str, ...]:
-    """What a replay needs besides case and seed."""
+    """Return the options that a replay needs besides the case and the seed."""
     words = [word for text in args.capability for word in ("--capability", text)]
     if args.path is not None:
         words += ["--path", os.path.abspath(args.path)]

@@ -1,4 +1,4 @@
-"""Shared by the cases of levels 2 and 3: explore a script, and report what was tested."""
+"""The cases of levels 2 and 3 use these functions to check the crash states of a script."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ from lychgate_conformance.verdict import THROUGH, NotMeasured, effect_of
 
 BOUNDS = Bounds()
 KILLS_MAX = 60
-"""Real kills of one case; beyond it an even sample of the calls."""
+"""A case makes at most this many real kills. If there are more calls, it takes an even sample."""
 SUCCESSIONS_MAX = 16
-"""Kills of one case after which another worker goes on."""
+"""A case makes at most this many kills after which another worker goes on."""
 SERVER_BOUNDS = Bounds(states_max=75, again_max=30, further_max=1, failures_max=8)
 """A server is started for each crash state, so it gets fewer of them."""
 
@@ -49,7 +49,7 @@ def explorer_for(context: Context, bounds: Bounds, server: ServerPlace | None = 
 def crashes(context: Context, scenario: Scenario, boot: int) -> None:
     """Record the script, and check the crash states of kills (`boot` 0) or of power cuts (1)."""
     if boot and not can_reboot():
-        context.notes.append("the boot id stays: mounts are not allowed here")
+        context.notes.append("the boot id was not changed, because mounts are not allowed here")
     script = scenario.script_for(context.target, f"{scenario.before} {scenario.script}")
     kinds = [it.kind for it in script.words]
     since = min(place for place, kind in enumerate(kinds) if kind in scenario.interrupted)
@@ -144,14 +144,14 @@ def real_kills(context: Context, scenario: Scenario) -> None:
     try:
         control(context, explorer, script)
         calls = killer.points(script)
-        if len(calls) <= len(script.words):  # answers only
+        if len(calls) <= len(script.words):  # The only calls are the writes of the replies.
             raise unseen(context.capabilities, "the adapter")
         places = evenly(range(1, len(calls) + 1), KILLS_MAX, context.rng)
         chosen = sample(context, places, KILLS_MAX, "calls to kill at")
         checker = explorer.checker(script, 0)
         kills = (killer.kill(script, it, checker) for it in chosen)
         _judge(context, explorer, checker, kills)
-        text = f"{killer.happened} kills of {len(places)} places"
+        text = f"killed at {killer.happened} of {len(places)} calls"
         context.notes.append(text)
         if killer.missed:
             missed = ", ".join(map(str, killer.missed[:5]))
@@ -164,7 +164,7 @@ def real_kills(context: Context, scenario: Scenario) -> None:
 def _judge(
     context: Context, explorer: Explorer, checker: Checker, kills: Iterable[Killed | None]
 ) -> None:
-    """Kills in a row that have the same effect show one fault."""
+    """Check the state after each kill. Consecutive kills with the same effect count as one bug."""
     before = ""
     with findings(context) as found:
         for it in filter(None, kills):
@@ -183,7 +183,7 @@ def _judge(
 
 
 def _keep(context: Context, checker: Checker, failure: CrashFailure) -> None:
-    """Keeps its crash state for the report, if the store has files."""
+    """Keep the crash state of a failure for the report, if the store has files."""
     if context.capabilities.uses_path:
         state = failure.state
         context.crash_state = evidence(state, checker, failure.script.frequency, failure.boot)

@@ -1,4 +1,4 @@
-"""Shared by the cases for delivery queues."""
+"""The cases for delivery queues share these helpers."""
 
 from __future__ import annotations
 
@@ -23,54 +23,54 @@ REASONS = ("no such address", "refused by the receiver", "")
 
 
 def again(queue: OpenQueue, claimed: LeasedItem) -> LeasedItem:
-    """The same item claimed a second time, after its first claim was given back."""
+    """Retry a claimed item at once, and return the next claim."""
     if (said := queue.retry(claimed.seq, claimed.receipt)) != "OK":
         raise Failed(f"retry of a claimed item returned {said}")
     return queue.take()
 
 
 def put_and_take(queue: OpenQueue, payload: bytes = b"x", lease_ms: int = LEASE_MS) -> LeasedItem:
-    """Enqueues an item, and claims the next one."""
+    """Enqueue an item, and claim the next one."""
     queue.put(payload)
     return queue.take(lease_ms)
 
 
 def put_some(queue: OpenQueue, count: int) -> list[int]:
-    """Enqueues items with different payloads; their numbers."""
+    """Enqueue items with different payloads, and return their numbers."""
     return [queue.put(b"%d" % n) for n in range(count)]
 
 
 def only(queue: OpenQueue) -> ShownItem:
-    """The one item that there is."""
+    """Return the only item of the queue. Raise Failed if it has more or none."""
     items = queue.items()
     if len(items) != 1:
-        raise Failed(f"items shows {len(items)} items, and there is one")
+        raise Failed(f"items shows {len(items)} items, expected one")
     return items[0]
 
 
 def standing(queue: OpenQueue) -> list[tuple[int, str, int, str | None, bytes]]:
-    """Every item with all of it but its time."""
+    """Return every item with all its fields but the time."""
     return [(it.seq, it.state, it.attempts, it.reason, it.payload) for it in queue.items()]
 
 
 def bytes_below(path: Path) -> int:
-    """The sizes of all files below a directory, added up."""
+    """Return the total size of the files below a directory."""
     return sum(it.stat().st_size for it in path.rglob("*") if it.is_file())
 
 
 class Consumer:
-    """Makes random calls, and keeps their history; knows of the queue what a consumer would."""
+    """Makes random calls and records their history. It knows only what a real consumer would."""
 
     def __init__(self, context: Context) -> None:
-        self._claimed = context.capabilities
+        self._capabilities = context.capabilities
         self._history: list[QueueCall | None] = []
         self._choose = context.rng.randrange
         self._made = 0
         self.claims: list[LeasedItem] = []
-        """Every claim that was ever given, old ones included."""
+        """This holds every claim so far, so that calls can also use old receipts."""
 
     def call(self, queue: OpenQueue) -> StoreCall:
-        """The next call."""
+        """Choose the next call."""
         self._made += 1
         kind = self._choose(10)
         if kind < 3:
@@ -89,11 +89,11 @@ class Consumer:
         return queue.call("items")
 
     def work(self, queue: OpenQueue, count: int) -> None:
-        """Makes so many calls."""
+        """Make `count` random calls."""
         for _ in range(count):
-            answer = self._make(queue, self.call(queue))
-            if isinstance(answer, LeasedItem):
-                self.claims.append(answer)
+            result = self._make(queue, self.call(queue))
+            if isinstance(result, LeasedItem):
+                self.claims.append(result)
 
     def look(self, queue: OpenQueue) -> None:
         if queue.offers("items"):
@@ -106,14 +106,13 @@ class Consumer:
         return result_of(call, reply)
 
     def note(self, calls: Sequence[StoreCall], replies: Sequence[Json], when: Span) -> None:
-        """The first call without a reply may have happened, those after it have not."""
+        """Record calls. The first without a reply may have happened, and later ones have not."""
         self._history += [did_of(*it, when) for it in zip(calls, [*replies, None], strict=False)]
 
     def judge(self) -> None:
-        """Failed when what was seen cannot have happened."""
-        if isinstance(
-            found := outcomes(filter(None, self._history), self._claimed), QueueViolation
-        ):
+        """Raise Failed if no correct queue could have given the recorded results."""
+        found = outcomes(filter(None, self._history), self._capabilities)
+        if isinstance(found, QueueViolation):
             raise Failed(str(found))
 
     def _length(self) -> int:

@@ -1,8 +1,10 @@
-"""The disk backend's files, as the suite knows them: written from D6, D7, D8 and W1, not from the
-engine. Cases that look into files or damage them need the claim `disk_layout`.
+"""This module describes the files of the disk backend, for cases that read or damage them.
+
+Such cases need the capability `disk_layout`. The module follows the requirements (D6, D7, D8, W1)
+and imports nothing of the engine, so that it cannot share the engine's mistakes.
 
     {prefix}dead_tasks-0           dead tasks, one line each
-    {prefix}dead_tasks-0.tmp       staging
+    {prefix}dead_tasks-0.tmp       temporary file of a compaction
     {prefix}dead_tasks.lock        lock
     {prefix}0-{date}-{pid}-{random}    tasks, one file per process
 
@@ -26,7 +28,7 @@ def data_file(context: Context, prefix: str = PREFIX) -> Path:
     return context.path / f"{prefix}dead_tasks-0"
 
 
-def staging_file(context: Context) -> Path:
+def temporary_file(context: Context) -> Path:
     return context.path / f"{PREFIX}dead_tasks-0.tmp"
 
 
@@ -35,7 +37,7 @@ def lock_file(context: Context) -> Path:
 
 
 def is_wal(name: str, prefix: str = PREFIX) -> bool:
-    """Whether a name is a tasks file of exactly this prefix."""
+    """Tell whether a name is that of a WAL file with exactly this prefix."""
     return name.startswith(prefix) and bool(re.fullmatch(_WAL, name[len(prefix) :], re.ASCII))
 
 
@@ -44,30 +46,30 @@ def wal_files(context: Context, prefix: str = PREFIX) -> list[Path]:
 
 
 def the_wal_file(context: Context) -> Path:
-    """The only tasks file."""
+    """Return the only WAL file. Raise Failed if there are more or none."""
     files = wal_files(context)
     if len(files) != 1:
-        raise Failed(f"there are {len(files)} tasks files where one process works")
+        raise Failed(f"one process has {len(files)} WAL files, expected one")
     return files[0]
 
 
 def seal(body: bytes) -> bytes:
-    """The line of a body."""
+    """Return the line for a body, with its CRC and its newline."""
     return b"%08x:%b\n" % (zlib.crc32(body), body)
 
 
 def body_of_line(line: bytes) -> bytes | None:
-    """The body of a line without its newline; None when the CRC is wrong."""
+    """Return the body of a line that has no newline, or None if its CRC is wrong."""
     crc, colon, body = line.partition(b":")
     return body if colon and crc == b"%08x" % zlib.crc32(body) else None
 
 
 def lines(path: Path) -> list[bytes]:
-    """The lines of a file, each with its newline; the last may lack it."""
+    """Return the lines of a file with their newlines. The last line may lack one."""
     return path.read_bytes().splitlines(keepends=True) if path.exists() else []
 
 
 def flip(data: bytes, at: int) -> bytes:
-    """One bit of one byte turned; never into a newline."""
+    """Flip one bit of one byte, but never so that the byte becomes a newline."""
     changed = data[at] ^ 1
     return data[:at] + bytes([changed if changed != 10 else data[at] ^ 2]) + data[at + 1 :]

@@ -1,4 +1,8 @@
-"""Shared by the cases of level 4: study a script, make its calls fail, judge each run."""
+"""The cases of level 4 use these functions to inject errors into the system calls of a script.
+
+A first run without errors shows which calls the script makes. Then the script is run once for each
+injected error, which the code calls a `Fault`, and each run is judged.
+"""
 
 from __future__ import annotations
 
@@ -25,23 +29,24 @@ from lychgate_conformance.harness.context import Context
 from lychgate_conformance.verdict import Failed, Inconclusive, NotMeasured, NotSupported, charged_to
 
 FAULTS_MAX = 32
-"""The number of faults that one case tries without --budget. If its script makes more kinds of
-calls than that, it tries up to twice as many, so that each kind fails once."""
+"""A case injects this many errors without --budget. If its script makes more kinds of calls than
+that, it injects up to twice as many, so that each kind fails once.
+"""
 POWER_CUT_FAULTS_MAX = 16
-"""The same for a case in which the power fails after each fault."""
+"""A case injects this many errors if the power fails after each of them."""
 BOUNDS = Bounds(states_max=60, further_max=1)
-"""Crash states of the host's crashes after one fault."""
+"""These bounds limit the crash states that are checked after one injected error."""
 
 _EARLIER = 9
 _SHRINKS_MAX = 4
 Plan = Callable[[Sequence[Site], Recording], Iterable[Fault]]
-"""Gives the faults for the calls of a run in which nothing failed."""
+"""A plan chooses the errors to inject, from the calls of a run in which nothing failed."""
 
 
 def faults(
     context: Context, scenario: Scenario, plan: Plan, power_cut: bool = False, other: bool = False
 ) -> None:
-    """Run the script once for each fault of the plan. Raises Failed with all that do harm.
+    """Run the script once for each error of the plan. Raise Failed with all that do harm.
 
     With `power_cut`, the crash states of each run are checked too. With `other`, a second process
     uses the store after each word.
@@ -67,12 +72,12 @@ def faults(
         kinds_of_calls = len({it.kind[:3] for it in planned})
         needed = max(FAULTS_MAX, min(kinds_of_calls, 2 * FAULTS_MAX))
         needed = POWER_CUT_FAULTS_MAX if power_cut else needed
-        _try_each(context, faulter, script, choose, sample(context, planned, needed, "faults"))
+        _try_each(context, faulter, script, choose, sample(context, planned, needed, "errors"))
         context.notes.append(_tally(faulter, len(planned)))
         if not faulter.happened:
-            raise NotMeasured(f"no fault happened: {'; '.join(faulter.missed[:3])}")
+            raise NotMeasured(f"no error could be injected: {'; '.join(faulter.missed[:3])}")
         if faulter.unclear == faulter.happened:
-            raise NotMeasured("no run with a fault can be followed to crash the host after it")
+            raise NotMeasured("no power cut could be simulated after any injected error")
 
 
 def _one_after_the_other(earlier: Sequence[Word], script: Script) -> Script:
@@ -82,9 +87,9 @@ def _one_after_the_other(earlier: Sequence[Word], script: Script) -> Script:
 def _chosen(
     context: Context, scenario: Scenario, plan: Plan, sites: Sequence[Site], recording: Recording
 ) -> Iterator[Fault]:
-    """Yield the faults in the words that the scenario interrupts.
+    """Yield the errors to inject into the words that the scenario interrupts.
 
-    A queue that offers `recover` gets each fault twice: with and without a call of that method.
+    A queue that offers `recover` gets each error twice: with and without a call of that method.
     """
     spared = () if context.capabilities.passive_reads else READS
     can_recover = scenario.profile == "delivery" and "recover" in context.methods
@@ -141,7 +146,7 @@ def _explains(anyway: FaultFailure, broken: FaultFailure) -> bool:
 def smallest(
     faulter: FaultRunner, script: Script, choose: Plan, broken: FaultFailure
 ) -> FaultFailure:
-    """The same fault in a shorter script, if that still violates a guarantee; a few are tried."""
+    """Try a few shorter scripts, and return the shortest that shows the same bug."""
     words = script.words[: broken.faulted.fault.word + 1]
     best = _alike(faulter, replace(script, words=words), choose, broken)
     if best is None:
@@ -158,7 +163,7 @@ def smallest(
 def _alike(
     faulter: FaultRunner, script: Script, choose: Plan, broken: FaultFailure
 ) -> FaultFailure | None:
-    """What the same fault breaks in the last word of another script."""
+    """Inject the same error into the last word of a script. Return the failure if it recurs."""
     kind, last = broken.faulted.fault.kind, len(script.words) - 1
     try:
         found = choose(*faulter.study(script))
@@ -167,23 +172,23 @@ def _alike(
             again = judge(faulter.explorer, faulter.setup, run) if run is not None else None
             if again is not None and again.signature == broken.signature:
                 return again
-    except (Failed, Inconclusive, NotMeasured):  # what was found stands without it
+    except (Failed, Inconclusive, NotMeasured):  # The failure that was found before remains valid.
         pass
     return None
 
 
 def _tally(faulter: FaultRunner, planned: int) -> str:
-    """How much was tried."""
-    text = f"{faulter.happened} faults happened of {planned}"
+    """Describe how many errors were injected."""
+    text = f"{faulter.happened} of {planned} errors were injected"
     if faulter.unclear:
-        text += f", {faulter.unclear} could not be followed to crash the host"
+        text += f", {faulter.unclear} could not be followed by a power cut"
     if faulter.missed:
-        text += f", {len(faulter.missed)} did not: {'; '.join(faulter.missed[:2])}"
+        text += f", {len(faulter.missed)} missed: {'; '.join(faulter.missed[:2])}"
     return text
 
 
 def _left_by(context: Context, explorer: Explorer, script: Script) -> Setup:
-    """What a process leaves that has done a script; to the oracle it is another worker."""
+    """Run a script in another worker, and return the store that this worker leaves."""
     script = replace(script, words=tuple(replace(it, worker=_EARLIER) for it in script.words))
     world = explorer.world()
     answered = leave(explorer, context.pool.take(), world, script)

@@ -1,4 +1,4 @@
-"""A case goes on after a failure, so that one fault does not hide the next."""
+"""A case goes on after a failure, so that one bug does not hide the next."""
 
 from __future__ import annotations
 
@@ -11,8 +11,10 @@ from lychgate_conformance.verdict import ANOTHER_BUG, CaseEnd, Failed, signature
 
 @contextmanager
 def findings(context: Context) -> Iterator[dict[str, str]]:
-    """Collects an example for each signature. The block ends with Failed if there is any, even if
-    something else has cut it short."""
+    """Collect one example for each signature.
+
+    If there is any, the block ends with Failed, even if something else has cut it short.
+    """
     found: dict[str, str] = {}
     try:
         yield found

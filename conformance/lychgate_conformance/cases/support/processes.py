@@ -1,4 +1,4 @@
-"""Several processes at once, and processes that are killed on the way."""
+"""These helpers run several processes at once, and kill them during their calls."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from lychgate_conformance.protocol.wire import ErrorText, Json
 
 
 def open_all(context: Context, count: int) -> tuple[list[ProcessWorker], list[Store]]:
-    """Processes with the store open, started side by side."""
+    """Start `count` processes, and open the store in each."""
     workers = context.workers(count)
     return workers, [worker.open() for worker in workers]
 
@@ -20,7 +20,7 @@ def open_all(context: Context, count: int) -> tuple[list[ProcessWorker], list[St
 def race(
     workers: Sequence[ProcessWorker], plans: Sequence[Sequence[StoreCall]]
 ) -> list[list[Json]]:
-    """Each worker makes its calls as fast as it can, all of them at once; the replies of each."""
+    """Let all workers make their calls at once, and return the replies of each."""
     for round_of in range(max(map(len, plans))):
         for worker, plan in zip(workers, plans, strict=True):
             if round_of < len(plan):
@@ -29,14 +29,14 @@ def race(
 
 
 def kill_within(worker: ProcessWorker, calls: Sequence[StoreCall], after: int) -> list[Json]:
-    """Makes calls and kills the process after `after` replies; all replies that it returned."""
+    """Send calls, and kill the process after `after` replies. Return all replies it wrote."""
     for call in calls:
         worker.send(call)
     return [*(worker.take() for _ in range(after)), *worker.kill()]
 
 
 def open_at_once(workers: Sequence[ProcessWorker]) -> list[Store]:
-    """All workers open the store at the same time."""
+    """Let all workers open the store at the same time."""
     stores = [worker.begin_open() for worker in workers]
     for worker in workers:
         worker.end_open()
@@ -44,7 +44,7 @@ def open_at_once(workers: Sequence[ProcessWorker]) -> list[Store]:
 
 
 def started(context: Context, count: int) -> list[ProcessWorker]:
-    """Processes that have imported everything, by opening another store."""
+    """Start processes, and let them open another store, so that their imports are done."""
     workers = context.workers(count)
     for worker in workers:
         worker.open(context.root / "elsewhere")
@@ -52,12 +52,12 @@ def started(context: Context, count: int) -> list[ProcessWorker]:
 
 
 def task_calls(store: Store, count: int) -> list[StoreCall]:
-    """Adds of delayed tasks without ids."""
+    """Return calls that add delayed tasks without ids."""
     return [store.call("add_task", {"n": n}, publish_at=YEAR_9999) for n in range(count)]
 
 
 def dead_calls(store: Store, mark: str, count: int) -> list[StoreCall]:
-    """Adds of dead tasks, each with its own id."""
+    """Return calls that add dead tasks, each with its own id."""
     error = ErrorText("out of stock")
     return [
         store.call("add_dead_task", f"{mark}-{n}", {"n": n}, error, "shop.Ship", 1)
@@ -66,20 +66,20 @@ def dead_calls(store: Store, mark: str, count: int) -> list[StoreCall]:
 
 
 def all_right(calls: Sequence[StoreCall], replies: Sequence[Json]) -> list[object]:
-    """The values of replies, none of which may be an error."""
+    """Return the results of the calls. Raise CallError if a reply is an error."""
     return [value_of(call, reply) for call, reply in zip(calls, replies, strict=False)]
 
 
-def results(plans: Sequence[Sequence[StoreCall]], answers: Sequence[Sequence[Json]]) -> list[str]:
-    """The same for several plans, as one list of texts."""
-    return [str(it) for pair in zip(plans, answers, strict=True) for it in all_right(*pair)]
+def results(plans: Sequence[Sequence[StoreCall]], replies: Sequence[Sequence[Json]]) -> list[str]:
+    """Return the results of several plans as one list of strings."""
+    return [str(it) for pair in zip(plans, replies, strict=True) for it in all_right(*pair)]
 
 
 def expect_all_added(
-    stores: Sequence[Store], plans: Sequence[Sequence[StoreCall]], answers: Sequence[Sequence[Json]]
+    stores: Sequence[Store], plans: Sequence[Sequence[StoreCall]], replies: Sequence[Sequence[Json]]
 ) -> None:
-    """No add of a dead task raised, and each store lists exactly these."""
-    results(plans, answers)
+    """Check that no call of add_dead_task raised, and that each store lists exactly those."""
+    results(plans, replies)
     wanted = [str(call.args[0]) for plan in plans for call in plan]
     for store in stores:
         expect_ids("dead tasks", store.dead_ids(), wanted)

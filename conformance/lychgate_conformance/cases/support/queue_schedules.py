@@ -2,7 +2,7 @@
 
 At most one of the two may have the queue. If the second one gets it, it does its other words before
 the first one goes on. The last one to have the queue enqueues an item, and a later process must
-find what all of them were told.
+find every change that was acknowledged to either of them.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import THROUGH, Failed, NotMeasured, effect_of
 
 _PATIENCE_S = 1.0
-"""A worker that neither sleeps nor answers for so long is taken to wait for the paused one."""
+"""A worker that neither sleeps nor replies for this long is assumed to be waiting."""
 
 
 def paused_queue(context: Context, scenario: Scenario) -> None:
@@ -38,7 +38,7 @@ def paused_queue(context: Context, scenario: Scenario) -> None:
         control(context, explorer, script)
         last = _QueueRun(workers, script, seconds[0]).play(ANSWER)
         if last is None:
-            raise NotMeasured(f"the result of {scenario.word} was not seen to be written")
+            raise NotMeasured(f"the tracer did not see the reply to {scenario.word}")
         places = evenly(range(1, last.number + 1), PLACES_MAX, context.rng)
         schedules = 0
         for place in sample(context, places, PLACES_MAX, "places to pause at"):
@@ -47,14 +47,14 @@ def paused_queue(context: Context, scenario: Scenario) -> None:
                 schedules += run.play(place) is not None
                 if not run.has_second_got_in:
                     break  # All words of worker 2 begin with `open`, so they would end alike.
-        context.notes.append(f"{schedules} schedules")
+        context.notes.append(f"schedules: {schedules}")
     finally:
         workers.end()
         explorer.end()
 
 
 class _QueueRun:
-    """One run of a script, whose last word is paused. `second` begins with `open`."""
+    """This is one run of a script whose last word is paused. `second` begins with `open`."""
 
     def __init__(self, workers: TracedWorkers, script: Script, second: Sequence[Word]) -> None:
         self._workers, self._script = workers, script
@@ -63,7 +63,7 @@ class _QueueRun:
         self._answered: list[Answered] = []
         self._stop: Stop | None = None
         self.has_second_got_in = False
-        """Whether worker 2 has opened the queue while worker 1 was paused."""
+        """This is true if worker 2 has opened the queue while worker 1 was paused."""
 
     def play(self, place: int) -> Stop | None:
         """Return where worker 1 was paused, or None if it did not get there. Raises Failed."""

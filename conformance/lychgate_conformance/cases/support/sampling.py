@@ -1,4 +1,4 @@
-"""Where a case has more to try than a run needs, it takes an even sample and says how large."""
+"""If a case has too much to try, it takes an even sample and reports the size of that sample."""
 
 from __future__ import annotations
 

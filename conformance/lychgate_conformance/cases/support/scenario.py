@@ -1,6 +1,7 @@
 """A scenario is a script and the way in which it is interrupted. Each case of levels 2 to 5 is one.
 
-Before a failure is charged to the interruption, `control` runs the script without it.
+Each item of a script, such as `task:a`, is called a word. Before a failure is blamed on the
+interruption, `control` runs the script without the interruption.
 """
 
 from __future__ import annotations
@@ -22,12 +23,12 @@ from lychgate_conformance.protocol.host import KillableHost
 from lychgate_conformance.verdict import Failed, NotSupported, charged_to
 
 LIMITS = {"items_max": 8, "payload_bytes_max": 50, "segment_bytes": 400, "segments_max": 2}
-"""Limits under which a few retries make a queue compact."""
+"""With these limits, a few retries make a queue compact."""
 
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """The keys of an entry in scenarios.toml."""
+    """The fields are the keys of an entry in scenarios.toml."""
 
     title: str
     requires: str
@@ -35,23 +36,23 @@ class Scenario:
     script: str
     profile: str = "tasks"
     needs: str = ""
-    """Claims that it needs besides those of its interruption."""
+    """The scenario needs these capabilities besides those of its interruption."""
     before: str = ""
-    """What an earlier process does, without being interrupted."""
+    """An earlier process runs this script without being interrupted."""
     interrupts: Sequence[str] = ()
-    """The kinds of words that are interrupted. If it is empty, all of them are."""
+    """Words of these kinds are interrupted. If this is empty, all words are."""
     word: str = ""
-    """For a pause: the word in which worker 1 is paused after the script."""
+    """In a scenario with a pause, worker 1 is paused in this word, which follows the script."""
     others: Sequence[str] = ()
-    """What other workers do during a pause, or after a kill. Each entry is tried by itself."""
+    """Other workers run these scripts during a pause or after a kill, one script in each run."""
     batched: bool = False
-    """Whether the store may put off the fsync of tasks until `sync` or `close`."""
+    """If this is true, the store may put off the fsync of tasks until `sync` or `close`."""
     small: bool = False
-    """Whether a queue gets limits that a few items fill."""
+    """If this is true, a queue gets limits that a few items fill."""
     recoveries: int = 0
-    """The number of crash states in whose recovery the power fails again."""
+    """The power fails again during the recovery from this many crash states."""
     states_max: int = Bounds().states_max
-    """The number of crash states without --budget. A long script has large files, so fewer."""
+    """A case checks this many crash states without --budget. Large files need fewer."""
 
     @property
     def frequency(self) -> float:
@@ -59,13 +60,13 @@ class Scenario:
 
     @property
     def interrupted(self) -> set[str]:
-        """The kinds of words that it interrupts."""
+        """Return the kinds of words that the scenario interrupts."""
         words = words_in(self.profile, self.word or self.script)
         return set(self.interrupts) or {it.kind for it in words}
 
     @property
     def covered(self) -> set[str]:
-        """The same, but opening counts only if the store can hold something by then."""
+        """Return the interrupted kinds, but `open` only if it may find a store with content."""
         words = words_in(self.profile, f"{self.script} {self.word}")
         opens = [it for it in words if it.kind == "open"]
         return self.interrupted - (set() if self.before or opens[1:] else {"open"})

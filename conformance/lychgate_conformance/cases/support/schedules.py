@@ -1,4 +1,4 @@
-"""Shared by the cases of level 5: every place to stop a worker at, and the text of a finding."""
+"""The cases of level 5 use these functions to pause a worker at each of its system calls."""
 
 from __future__ import annotations
 
@@ -35,21 +35,22 @@ from lychgate_conformance.verdict import (
 )
 
 PLACES_MAX = 24
-"""Stops of one word that are tried with each thing that others do: an even sample where there are
-more, and the rest as far as the case's share of a budget goes."""
+"""A word is paused at no more than this many calls, which are an even sample. A case tries the
+other calls too while its share of the budget lasts.
+"""
 PAIRS_MAX = 30
-"""The same where a word is stopped twice."""
+"""This limit applies instead if a word is paused twice."""
 KILLS_MAX = 12
-"""The same where the stopped worker is killed: each needs a new process."""
+"""This limit applies instead if the paused worker is killed, which costs a new process."""
 _MAY_DO_NOTHING = ("close", *SILENT, *READS)
-"""Words for which a store need not touch its files; they are stopped before their answer only."""
+"""A store need not touch its files for these words, so the reply may be their only call."""
 _NEAR = 2
-"""A stop is looked for so many calls around its place when the history gets shorter."""
+"""When a history is shortened, the pause may move by up to this many calls."""
 
 
 @dataclass(slots=True)
 class _Tally:
-    """What was looked at."""
+    """This counts the schedules of a case."""
 
     played: int = 0
     waited: int = 0
@@ -58,14 +59,14 @@ class _Tally:
     def __str__(self) -> str:
         text = f"{self.played} schedules, {self.waited} words waited"
         if self.missed:
-            text += f"; in {self.missed} more the worker ended before its stop: not counted"
+            text += f"; in {self.missed} more, the worker finished before its pause"
         return text
 
 
 def paused(context: Context, scenario: Scenario, killed: bool = False) -> None:
-    """Stop worker 1 before each call of its word, and let other workers do their words then.
+    """Pause worker 1 before each call of its word, and let other workers do their words then.
 
-    If those have a bar in them (`2/dead:b | 3/dead:c`), worker 1 is stopped twice.
+    If those have a bar in them (`2/dead:b | 3/dead:c`), worker 1 is paused twice.
     """
     runner = ScheduleRunner(context.target, context.pool, context.clock.left)
     tally = _Tally()
@@ -73,14 +74,14 @@ def paused(context: Context, scenario: Scenario, killed: bool = False) -> None:
         if context.schedule:
             _play(runner, [Schedule.of(context.schedule, BATCH_S)], tally, context)
             if not tally.played:
-                raise NotMeasured("worker 1 has ended its word before the stop of the schedule")
+                raise NotMeasured("worker 1 finished its call before the pause of the schedule")
         else:
             methods = context.target.methods
-            (stands,) = parse_words(scenario.word)
-            if (name := lacking(stands, methods)) is not None:
+            (word,) = parse_words(scenario.word)
+            if (name := lacking(word, methods)) is not None:
                 raise NotSupported(f"not supported: the backend has no {name}()")
             earlier = offered(parse_words(scenario.script), methods)
-            first = Schedule(earlier, stands, (ANSWER,), ((),), killed, BATCH_S)
+            first = Schedule(earlier, word, (ANSWER,), ((),), killed, BATCH_S)
             _play(runner, _plans(runner, first, scenario.others, context), tally, context)
     except Inconclusive as error:
         raise Inconclusive(f"{error}; so far {tally}") from error
@@ -92,12 +93,12 @@ def paused(context: Context, scenario: Scenario, killed: bool = False) -> None:
 def _plans(
     runner: ScheduleRunner, first: Schedule, others: Sequence[str], context: Context
 ) -> Iterator[Schedule]:
-    """Every schedule of a case, the early stops first."""
+    """Yield the schedules of a case, after one run that counts the calls of the word."""
     counted = runner.play(replace(first, killed=False))
     if counted.problem:
         raise Failed(explanation(counted), charged_to("calls", counted.problem))
     if not counted.stops:
-        raise NotMeasured(f"the answer to {first.word} was not seen to be written")
+        raise NotMeasured(f"the tracer did not see the reply to {first.word}")
     places = counted.stops[0].number
     may_buffer = context.capabilities.uses_path and context.capabilities.fsync_policy != "always"
     may_do_nothing = (*_MAY_DO_NOTHING, *(("task", "done") if may_buffer else ()))
@@ -107,7 +108,7 @@ def _plans(
     texts = [[offered(parse_words(it), methods) for it in text.split("|")] for text in others]
     groups = [tuple(it) for it in texts if all(it)]
     if not groups:
-        raise NotSupported("not supported: the backend lacks what others were to do meanwhile")
+        raise NotSupported("not supported: the backend lacks the methods of the other workers")
     depth = len(groups[0])
     stops = list(itertools.combinations(range(1, places + 1), depth))
     most = KILLS_MAX if first.killed else PLACES_MAX if depth == 1 else PAIRS_MAX
@@ -127,13 +128,16 @@ def _play(
             tally.missed += not played.happened
             if not played.problem or (signature := _signature(played)) in found:
                 continue
-            hangs = effect_of(played.problem) == "hangs"  # each further hang costs a time-out
+            hangs = effect_of(played.problem) == "hangs"  # Each further hang would cost a timeout.
             if not hangs and (anyway := _without_overlap(runner, plan)) is not None:
                 found.setdefault(*anyway)
                 continue
             if not hangs and signature not in context.known_bugs:
                 played = smallest(runner, played)
-            context.replay = context.replay or ("--schedule", str(_without_answer(played.schedule)))
+            context.replay = context.replay or (
+                "--schedule",
+                str(_without_last_pause(played.schedule)),
+            )
             found[signature] = explanation(played)
             if hangs:
                 return
@@ -155,7 +159,7 @@ def _without_overlap(runner: ScheduleRunner, plan: Schedule) -> tuple[str, str] 
 
 
 def _signature(played: Played) -> str:
-    """The effect, and the method that is not safe while others work; empty for a good run."""
+    """Return the effect and the paused method, or an empty string for a good run."""
     word = played.schedule.word
     method = "open" if word.kind == "open" else call_of(word, 0, 1).method
     how = "kill" if played.schedule.killed else "pause"
@@ -163,9 +167,9 @@ def _signature(played: Played) -> str:
 
 
 def smallest(runner: ScheduleRunner, played: Played) -> Played:
-    """The same failure by new processes, with a shorter history where that fails as well.
+    """Reproduce a failure with new processes, and shorten its history as far as possible.
 
-    Where worker 1 lives on, it is stopped before its answer too: so its last calls are shown.
+    Unless worker 1 is killed, it is also paused before its reply, so that its last calls are shown.
     """
     schedule = played.schedule
     if not schedule.killed and ANSWER not in schedule.stops:
@@ -194,16 +198,16 @@ def _near(schedule: Schedule) -> Iterator[Schedule]:
             yield replace(schedule, stops=stops)
 
 
-def _without_answer(schedule: Schedule) -> Schedule:
-    """The schedule without the stop that only shows the last calls."""
+def _without_last_pause(schedule: Schedule) -> Schedule:
+    """Return the schedule without the pause that only serves to show the last calls."""
     if len(schedule.stops) > 1 and schedule.stops[-1] == ANSWER and not schedule.during[-1]:
         return replace(schedule, stops=schedule.stops[:-1], during=schedule.during[:-1])
     return schedule
 
 
 def explanation(played: Played) -> str:
-    """A finding: the schedule, what happened, the files."""
-    shown = _without_answer(played.schedule)
+    """Describe a failure with its schedule, its history and the files at the end."""
+    shown = _without_last_pause(played.schedule)
     lines = [played.problem, f"schedule: {shown}", "history:"]
     lines += [f"  {text}" for text in played.lines]
     if played.crash_state is not None:

@@ -1,1 +1,1 @@
-"""Mutants are made from these small stores, which have no fault."""
+"""Mutants are made from these small stores, which have no bug."""

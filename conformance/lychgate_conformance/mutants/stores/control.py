@@ -1,9 +1,9 @@
-"""The control: a small backend that is right, and as unlike the disk backend as can be.
+"""`Control` is a small correct backend that is as unlike the disk backend as possible.
 
-One SQLite file, one connection and one transaction per call. The suite must find nothing in it:
-whatever it does find is the suite asking for more than the contract says. Most mutants are this
-backend with one fault (`../control.txt`). It promises nothing about host crashes
-(`synchronous = OFF`).
+It has one SQLite file, and uses one connection and one transaction for each call. If the suite
+reports anything about it, the suite demands more than the capabilities promise. It does not promise
+to survive a power cut (`synchronous = OFF`). Most mutants are this backend with one bug
+(`conformance/mutants/control.txt`).
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ CREATE INDEX IF NOT EXISTS dead_id ON dead (id);
 
 
 class Control:
-    """A backend on one SQLite file."""
+    """This backend keeps its tasks in one SQLite file."""
 
     claims: ClassVar[Mapping[str, object]] = {"pending_scope": "all", "uses_path": True}
 
@@ -48,7 +48,7 @@ class Control:
 
     @contextmanager
     def transaction(self) -> Iterator[sqlite3.Connection]:
-        """A connection in a write transaction, which ends when the block does."""
+        """Give a connection in a write transaction, and commit when the block ends."""
         db = sqlite3.connect(self.file, timeout=30.0, isolation_level=None)
         try:
             db.execute("PRAGMA synchronous = OFF")
@@ -73,7 +73,7 @@ class Control:
         return secrets.token_hex(12)
 
     def key(self, task_id: str) -> str:
-        """What is stored of an id: text of any kind."""
+        """Return the form in which an id is stored, which can hold any text."""
         return json.dumps(task_id)
 
     def remove_task(self, task_id: str) -> None:
@@ -118,11 +118,11 @@ class Control:
     # --- the rest -----------------------------------------------------------------------------
 
     def tick(self, now: float) -> float | None:
-        """Nothing is ever due."""
+        """Do nothing, because this store has no periodic work."""
         return None
 
     def sync(self) -> None:
-        """Every call is committed when it returns."""
+        """Do nothing, because every call is committed when it returns."""
 
     def stats(self) -> dict[str, int]:
         with self.transaction() as db:
@@ -131,4 +131,4 @@ class Control:
         return {"tasks": tasks, "dead_tasks": dead}
 
     def close(self) -> None:
-        """No call leaves anything open."""
+        """Do nothing, because no call leaves anything open."""

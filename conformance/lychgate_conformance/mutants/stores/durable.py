@@ -1,11 +1,12 @@
-"""`Durable`: a small store on two plain files that survives a host crash.
+"""`Durable` is a small correct store on two plain files that survives a power cut.
 
     {prefix}tasks   {prefix}dead   one line for each record: CRC, blank, JSON
     {prefix}lock    flock, held by every call
 
-A record is appended and fsynced; anything else rewrites the file beside it and renames. After a
-change that failed the file is rewritten before the next one: what a failed fsync leaves in the
-cache proves nothing. The suite must find nothing in it; `../durable.txt` has its mutants.
+A new record is appended and fsynced. Any other change writes a temporary file and renames it. After
+a change has failed, the file is rewritten before the next change, because data that a failed fsync
+leaves in the cache may never reach the disk. `conformance/mutants/durable.txt` has the mutants of
+this store.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ def opened(path: str, flags: int) -> Iterator[int]:
 
 
 class DurableCalls:
-    """Whole writes, syncs and lines with a checksum, in one directory."""
+    """Provides complete writes, fsyncs and lines with a checksum, for one directory."""
 
     directory: str
 
@@ -53,8 +54,11 @@ class DurableCalls:
             view = view[os.write(fd, view) :]
 
     def make_directory(self) -> None:
-        """Every directory that is made is fsynced into its parent, and so is the last one where
-        somebody else made it: they may have died, or failed, before that."""
+        """Create the directory with its parents, and fsync the parent of each new one.
+
+        The last one is fsynced even if it exists, because its creator may have died before its own
+        fsync.
+        """
         missing = [self.directory]
         while not os.path.isdir(parent := os.path.dirname(missing[-1])):
             missing.append(parent)
@@ -68,7 +72,7 @@ class DurableCalls:
 
 
 class Durable(DurableCalls):
-    """Two files and a lock."""
+    """This store has two data files and a lock file."""
 
     claims: ClassVar[Mapping[str, object]] = {
         "pending_scope": "all",
@@ -100,7 +104,7 @@ class Durable(DurableCalls):
     # --- files --------------------------------------------------------------------------------
 
     def recover(self, file: str) -> None:
-        """What an earlier process left: a file that is not there, or a rewrite that was cut off."""
+        """Create a data file if it is missing, and make its name durable."""
         if self.is_there(file):
             self.sync_directory(self.directory)
             return
@@ -108,11 +112,11 @@ class Durable(DurableCalls):
         try:
             self.sync_directory(self.directory)
         except OSError:
-            os.unlink(file)  # or the next one takes its name for durable
+            os.unlink(file)  # Otherwise the next process would trust its name.
             raise
 
     def is_there(self, file: str) -> bool:
-        """OSError where that cannot be told: a file that cannot be looked at is not a new one."""
+        """Tell whether a file exists. Raise OSError in doubt, because it may hold tasks."""
         try:
             os.stat(file)
         except FileNotFoundError:
@@ -120,14 +124,14 @@ class Durable(DurableCalls):
         return True
 
     def row(self, line: bytes) -> Row | None:
-        """The record of a line, None when there is none."""
+        """Return the record of a line, or None if its checksum is wrong."""
         if line[8:9] != b" " or line[:8] != b"%08x" % zlib.crc32(line[9:].rstrip(b"\n")):
             return None
         row: Row = json.loads(line[9:])
         return row
 
     def append(self, file: str, row: Row) -> None:
-        """Behind the last whole line; what is left of a torn one goes."""
+        """Cut off a torn line, if there is one, and append a record durably."""
         with open(file, "rb") as found:
             content = found.read()
         with opened(file, os.O_WRONLY | os.O_APPEND) as fd:
@@ -136,23 +140,23 @@ class Durable(DurableCalls):
                 os.ftruncate(fd, whole)
             self.write(fd, self.line(row))
             self.sync_file(fd)
-        self.sync_directory(self.directory)  # its name may be somebody's who died before this
+        self.sync_directory(self.directory)  # The file's creator may have died before this fsync.
 
-    def staged(self, file: str, rows: Iterable[Row]) -> str:
-        """A file with these rows beside `file`, synced."""
-        staging = f"{file}.new"
-        with opened(staging, os.O_WRONLY | os.O_CREAT | os.O_TRUNC) as fd:
+    def write_temporary(self, file: str, rows: Iterable[Row]) -> str:
+        """Write these rows to a temporary file beside `file`, fsync it, and return its name."""
+        temporary = f"{file}.new"
+        with opened(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC) as fd:
             self.write(fd, b"".join(map(self.line, rows)))
             self.sync_file(fd)
-        return staging
+        return temporary
 
     def replace(self, file: str, rows: Iterable[Row]) -> None:
-        """Other rows under the same name."""
-        os.rename(self.staged(file, rows), file)
+        """Replace the content of a file with these rows, atomically and durably."""
+        os.rename(self.write_temporary(file, rows), file)
         self.sync_directory(self.directory)
 
     def rows(self, file: str) -> list[Row]:
-        """The valid records of a file."""
+        """Return the valid records of a file."""
         with open(file, "rb") as found:
             lines = [it for it in found.read().splitlines(keepends=True) if it.endswith(b"\n")]
         return [row for row in map(self.row, lines) if row is not None]
@@ -165,7 +169,7 @@ class Durable(DurableCalls):
 
     @contextmanager
     def changing(self, file: str) -> Iterator[None]:
-        """The lock, and a file whose state is known: it is not, from a change to its good end."""
+        """Hold the lock for a change. If the previous change failed, rewrite the file first."""
         with self.locked():
             if file in self.unsure:
                 self.replace(file, self.rows(file))
@@ -173,7 +177,7 @@ class Durable(DurableCalls):
             yield
             self.unsure.discard(file)
 
-    # --- the facade ---------------------------------------------------------------------------
+    # --- the methods --------------------------------------------------------------------------
 
     def add_task(
         self, task: object, publish_at: float | None = None, task_id: str | None = None
@@ -221,7 +225,7 @@ class Durable(DurableCalls):
         return len({row["task_id"] for row in gone})
 
     def _keep(self, file: str, wanted: Callable[[Row], bool]) -> list[Row]:
-        """Drop the other rows; which they were."""
+        """Remove the rows that are not wanted, and return them."""
         rows = self.rows(file)
         gone = [row for row in rows if not wanted(row)]
         if gone:
@@ -229,14 +233,14 @@ class Durable(DurableCalls):
         return gone
 
     def sync(self) -> None:
-        """Everything was fsynced before it was acknowledged."""
+        """Do nothing, because every change was fsynced before it was acknowledged."""
 
     def close(self) -> None:
-        """Nothing is held between two calls."""
+        """Do nothing, because nothing is held between two calls."""
 
 
 class Mapped(Durable):
-    """Writes through a shared mapping, which no trace of calls can follow: not measurable."""
+    """Writes through a shared mapping, which strace cannot see, so it is NOT MEASURED."""
 
     def write(self, fd: int, data: bytes) -> None:
         size = os.fstat(fd).st_size
