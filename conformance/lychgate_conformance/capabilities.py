@@ -99,7 +99,7 @@ class Capabilities:
     """`claim` returns the available item with the lowest number, or any available item (L1)."""
 
     receipts: bool = True
-    """Each claim has a receipt; a caller with an older one is told that the claim is lost."""
+    """Each claim has a new receipt. A call with an older receipt returns CLAIM_LOST."""
 
     dense_numbers: bool = True
     """Item numbers have no gaps, so a rejected item uses no number (L6)."""

@@ -212,7 +212,7 @@ def linked_data_file(context: Context) -> None:
     expect_equal("the count", store.remove_dead_tasks(["gone"]), 1)
     expect(data_file(context).is_symlink(), "the link was replaced by a file")
     expect(os.readlink(data_file(context)) == str(target), "the link leads elsewhere")
-    expect_equal("lines behind the link", len(lines(target)), 1)
+    expect_equal("lines in the target of the link", len(lines(target)), 1)
     expect_equal("dead tasks", store.dead_ids(), ["kept"])
     expect_equal("dead tasks after reopening", context.reopen(store).dead_ids(), ["kept"])
 

@@ -22,6 +22,8 @@ Found: TypeAlias = "SchemaProblem | None"
 
 SCHEMAS = Path(__file__).parents[1] / "schemas"
 
+MISSING = "is missing"
+
 NOTES = frozenset({"$schema", "$id", "$defs", "title", "description"})
 """These keywords do not constrain an instance."""
 
@@ -95,7 +97,7 @@ class Schema:
                 case "required" if isinstance(instance, dict):
                     for name in wanted:
                         if name not in instance:
-                            return _at(_member(at, name), "is missing")
+                            return _at(_member(at, name), MISSING)
                 case "properties" if isinstance(instance, dict):
                     found = self._properties(instance, wanted, at)
                 case "additionalProperties" if isinstance(instance, dict):

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from lychgate_conformance.harness.case import all_cases, suite_digest
-from lychgate_conformance.protocol.schema import load
+from lychgate_conformance.protocol.schema import MISSING, load
 from lychgate_conformance.verdict import UsageError
 
 
@@ -20,6 +20,8 @@ def read_report(path: Path, schema: str = "report-1", what: str = "conformance r
     except (ValueError, RecursionError) as error:
         raise UsageError(f"{path} is not valid JSON: {error}") from error
     problem = load(schema).problem(report)
+    if problem is not None and problem.what == MISSING:
+        raise UsageError(f'{path} is not a {what}: it has no "{problem.field}" field')
     if problem is not None:
         raise UsageError(f"{path} is not a {what}: {problem}")
     return report
