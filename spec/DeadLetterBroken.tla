@@ -28,14 +28,21 @@ WithoutRename    == Omit({"Rename"})
 WithoutFsyncDir  == Omit({"FsyncDir"})
 WithoutUnlock    == AddIs(Except(Add, {"Unlock"}))
 WithoutRelease   == Omit({"Release"})
+WithoutClearFlag == Omit({"ClearFlag"})
+NoFault == FALSE
 
 \* The flag is set in two places, and both are needed.
 WithoutFlagForFsync  == AddIs(<<"Lock", "ReadFlag">> \o Compact \o Except(AppendSteps, {"SetFlag"}))
 WithoutFlagForRename == [Omit({"SetFlag"}) EXCEPT !.add = Add]
 
-\* An fsync of the directory mends what a kill leaves, but not what a failed fsync leaves.
+\* An fsync of the directory repairs what a kill leaves, but not what a failed fsync leaves.
 HealByFsyncDir == AddIs(<<"Lock", "ReadFlag", "FsyncDir">> \o AppendSteps)
 ReleaseFirst   == AddIs(<<"Release">> \o Except(Add, {"Release"}))
+
+\* No worker ever takes the log of a dead one.
+TakeOverNothing(p) == /\ Do(p, "TakeOver") /\ up' = up \cup {WorkerOf(p)}
+                      /\ UNCHANGED <<wal, files, locks, deleted>>
+NeverAdopts(w, ts) == FALSE
 
 \* A worker that starts takes every log that it finds, and does not ask whether its owner lives.
 TakeOverAll(p) == /\ Do(p, "TakeOver") /\ Move(TasksAt({"orphaned"} \cup Workers), WorkerOf(p))

@@ -28,6 +28,7 @@ from tools.programs import PROGRAM_OF, PROGRAMS, executable, parse
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md"))]
 # A newcomer reads these pages first. Only `./test --all` runs the blocks of the others.
+CHAPTERS = sorted((ROOT / "docs" / "how-it-works").glob("*.md"))  # Their blocks are excerpts.
 FIRST = ("README", "quickstart", "first-counterexample")
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 NOT_RUN = re.compile(r"<!-- not run by the tests: [^>]{5,} -->\s*\Z")
@@ -153,7 +154,7 @@ def test_shown_output_is_matched_loosely_in_numbers_only() -> None:
 def _shown_commands() -> list[tuple[str, str]]:
     """Return each command line of ours in a console block or a code span, with its page."""
     found: list[tuple[str, str]] = []
-    for page in PAGES:
+    for page in PAGES + CHAPTERS:
         for block in blocks(page):
             if block.kind == "console":
                 found += [(page.name, command) for command, _ in commands(block)]
@@ -198,7 +199,7 @@ def _anchors(page: Path) -> set[str]:
     }
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", PAGES + CHAPTERS, ids=lambda page: page.name)
 def test_links_lead_somewhere(page: Path) -> None:
     """Every relative link names a file of the repository, and its anchor names a heading."""
     prose = FENCE.sub("", page.read_text(encoding="utf-8"))
@@ -208,6 +209,8 @@ def test_links_lead_somewhere(page: Path) -> None:
         path, _, anchor = target.partition("#")
         linked = (page.parent / path).resolve() if path else page
         assert linked.exists(), f"{page.name}: {target}"
+        if linked.suffix != ".md" and re.fullmatch(r"L\d+", anchor):
+            continue  # The anchor is a line of a source file.
         assert not anchor or anchor in _anchors(linked), f"{page.name}: {target}"
 
 
@@ -334,7 +337,7 @@ PRIVATE_IN_CODE = re.compile(rf"\b({_PRIVATE})\b", re.IGNORECASE)
 """`fiber` is a field of traces and a set of the specification, and locks are held to the end."""
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", PAGES + CHAPTERS, ids=lambda page: page.name)
 def test_pages_use_standard_terms(page: Path) -> None:
     """Names in code may be older than the page; its sentences may not (F3)."""
     text = re.sub(r"`[^`\n]*`|\]\([^)]*\)", "", CODE.sub("", page.read_text(encoding="utf-8")))

@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 
 from conformance.browser import Browser
+from dev.chapters import evidence
+from dev.chapters.chapter import Chapter, chapters, switches
 from dev.cli import main as dev
 from dev.site.build import LEFT_OUT, slug
 from dev.site.links import broken
@@ -78,7 +80,7 @@ def test_broken_links_are_found(tmp_path: Path) -> None:
         "#y: no such place on the page",
         "b.html: no such file",
         "a.html#z: no such place on the page",
-        "https://example.org/i.png would be fetched from afar",
+        "https://example.org/i.png would be loaded from the network",
     ]
 
 
@@ -162,4 +164,38 @@ def test_it_fits_every_screen(width: int, scheme: str, site: Path, browser: Brow
         assert browser.js(f"{html}.scrollWidth - {html}.clientWidth") <= 0, page
     paper = browser.js("getComputedStyle(document.body).backgroundColor")
     assert (sum(map(int, re.findall(r"\d+", paper))) < 200) == (scheme == "dark")
+    assert browser.errors == []
+
+
+@pytest.mark.parametrize("word", ["hypothesis", "counterexample", "tail repair", "handoff"])
+def test_the_search_finds_the_chapters(word: str, site: Path, browser: Browser) -> None:
+    browser.open(site / "index.html", f"?{word.replace(' ', '-')}")
+    browser.js("document.querySelector('[name=q]').focus()")
+    browser.call("Input.insertText", text=word)
+    found = "[...document.querySelectorAll('#found a')].map((it) => it.getAttribute('href'))"
+    browser.wait_for(f"{found}.some((it) => /^([1-6]-|how-it-works)/.test(it))")
+
+
+@pytest.mark.parametrize("chapter", chapters(), ids=lambda it: it.name)
+def test_each_switch_of_a_chapter(chapter: Chapter, site: Path, browser: Browser) -> None:
+    """A reader on a phone goes from step to step, and flips each switch on and off again."""
+    browser.resize(390, 800)
+    browser.open(site / f"{chapter.name}.html")
+    stepper = "[...document.querySelectorAll('main > .stepper')].at(-1)"
+    panel = f"{stepper}.querySelector(':scope > .panels > .current')"
+    for step in chapter.steps:
+        correct = browser.js(f"{panel}.innerText")
+        assert step.sentence in correct and f"{step.name}(" in correct
+        assert "Hypothesis" not in correct
+        if step.switch:
+            switch, flip = switches()[step.switch], f"{panel}.querySelector('.switch > label')"
+            browser.js(f"{flip}.click()")
+            broken = browser.js(f"{panel}.innerText")
+            error = evidence.load()[switch.name]["error"]
+            assert all(text in broken for text in (switch.model, error, *switch.mutant.kills))
+            assert browser.js(f"{panel}.querySelector('.consequences del').checkVisibility()")
+            assert browser.js("document.documentElement.scrollWidth <= innerWidth")
+            browser.js(f"{flip}.click()")
+            assert browser.js(f"{panel}.innerText") == correct
+        browser.js(f"""{stepper}.querySelector(':scope > .controls > [data-move="1"]').click()""")
     assert browser.errors == []

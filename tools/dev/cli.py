@@ -42,6 +42,7 @@ DEV = Program(
         },
         "generate pages": {
             "site": Subcommand("site.command", "build a searchable web site from the pages"),
+            "chapters": Subcommand("chapters.command", "write the chapters of docs/how-it-works"),
             "diagram": Subcommand("diagram", "draw the state diagrams of the protocols"),
         },
     },

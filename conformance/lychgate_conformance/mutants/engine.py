@@ -32,7 +32,7 @@ def patched_disk(name: str, file: Path, source: str) -> Factory:
 
     def factory(path: str, prefix: str, fsync_frequency: float) -> Any:
         disk = backend.Disk(path, prefix, fsync_frequency)
-        disk.set_running(True)
+        disk.read_tasks([])  # This adopts every orphan, as in adapters/disk_worker.py.
         return disk
 
     return factory

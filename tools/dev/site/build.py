@@ -1,16 +1,16 @@
-"""The site as files: names and texts. Plain functions; `command.py` writes them.
+"""Builds the files of the site, which `command.py` then writes.
 
     index.html      README.md
     guide.html      docs/guide.md, and so on
+    1-lock.html     and the other chapters, with the steppers of `dev.chapters`
     lessons.html    and other pages that are made from data (`learn.py`)
     source/…        files and directories of the checkout that the pages link to, as text
     images/…        the pictures that they show
-    search.js       the index: every section with its text, and the few lines that look in it
+    search.js       the text of every section, and the script that searches it
 
-Rules of this file
-  * Links inside the checkout are rewritten to what the site has; links to elsewhere stay.
-  * A heading has the id that GitHub gives it, so that one link serves both.
-  * A page is complete without its script: that only searches.
+A link into the checkout is rewritten, so that it leads to the site's copy of its target. A heading
+gets the id that GitHub gives it, so that one link works in both places. Every page can be read
+without its scripts.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 from html import escape
 from importlib.resources import files
 from pathlib import Path, PurePosixPath
@@ -26,12 +27,17 @@ from typing import Any
 from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
+from dev.chapters import html, markdown
+from dev.chapters.chapter import Chapter, chapters
 from dev.site import learn, save_file
 from dev.site.learn import FRONT_DOOR, Page, Section
 from lychgate_conformance import frame
+from lychgate_tools.page import draw
 from lychgate_tools.page.lessons.lesson import LESSONS
 
+_CHAPTERS = "How it works"
 _ORDER = (
+    (_CHAPTERS, ("how-it-works", *(chapter.name for chapter in chapters()))),
     (
         "Learn",
         (
@@ -73,22 +79,23 @@ _ORDER = (
     ),
     ("Evidence", ("crash-results", "results", "litmus", "performance", "diagrams")),
 )
-"""Groups of the navigation; a page that is not named comes in a group of its own."""
+"""The navigation has these groups. A page that none of them names goes into the group More."""
 
 LEFT_OUT = {"requirements.md"}
 """These pages are for maintainers, and a test checks them."""
 
 _SEARCHED = {"results": 2, "litmus": 1, "diagrams": 1}
-"""How many sections the search knows of long lists: it would find little else."""
+"""The search knows only the first N sections of these long lists, or it would find little else."""
 
 
 def site(root: Path) -> dict[str, bytes]:
-    """Every file of the site by its name."""
+    """Return every file of the site by its name."""
     names = sorted(it.name for it in (root / "docs").glob("*.md") if it.name not in LEFT_OUT)
-    sources = ["README.md", *(f"docs/{name}" for name in names)]
-    targets = {source: _name_of(source) for source in sources}
-    shown = _Linked(root, targets)
-    first, *pages = [_page(root, source, shown) for source in sources]
+    sources = ["README.md", f"{markdown.FOLDER}/README.md", *(f"docs/{name}" for name in names)]
+    chapter_of = {f"{markdown.FOLDER}/{chapter.name}.md": chapter for chapter in chapters()}
+    shown = _Linked(root, {source: _name_of(source) for source in [*sources, *chapter_of]})
+    first, *pages = [_page(it, (root / it).read_text(encoding="utf-8"), shown) for it in sources]
+    pages += [_chapter(source, chapter, shown) for source, chapter in chapter_of.items()]
     listed, lessons = learn.lessons(), learn.lesson_pages()
     groups = _groups([*pages, listed, learn.guarantees(root / "docs" / "litmus.md")])
     ordered = [first, *(page for _, members in groups for page in members)]
@@ -112,19 +119,20 @@ def site(root: Path) -> dict[str, bytes]:
 
 
 def _name_of(source: str) -> str:
-    return "index.html" if source == "README.md" else f"{PurePosixPath(source).stem}.html"
+    path = PurePosixPath(source)
+    return f"{(path.parent.name or 'index') if path.stem == 'README' else path.stem}.html"
 
 
 # --- Markdown ---------------------------------------------------------------------------------
 
 
 def slug(heading: str) -> str:
-    """The id that GitHub gives a heading."""
+    """Return the id that GitHub gives a heading."""
     return re.sub(r"[^\w\- ]", "", heading.replace("`", "")).strip().lower().replace(" ", "-")
 
 
 class _Linked:
-    """What the pages link to in the checkout, and where the site has it."""
+    """Collects the files of the checkout that the pages link to, with their names in the site."""
 
     def __init__(self, root: Path, pages: dict[str, str]) -> None:
         self._root = root.resolve()
@@ -133,7 +141,7 @@ class _Linked:
         self.images: dict[str, str] = {}
 
     def relink(self, token: Token, source: str) -> None:
-        """Let a link or an image lead to what the site has of it."""
+        """Let a link or an image lead to the site's copy of its target."""
         attribute, known, to = (
             ("src", self.images, "images/{}")
             if token.type == "image"
@@ -152,9 +160,20 @@ class _Linked:
         token.attrSet(attribute, f"{self.pages.get(name) or known[name]}{found}{fragment}")
 
 
-def _page(root: Path, source: str, shown: _Linked) -> Page:
-    markdown = MarkdownIt("commonmark").enable("table")
-    tokens = markdown.parse((root / source).read_text(encoding="utf-8"))
+def _chapter(source: str, chapter: Chapter, shown: _Linked) -> Page:
+    """Return the page of a chapter, which has steppers where its Markdown has lists of steps."""
+    steppers = {"<!--steps-->": html.steps(chapter), "<!--trace-->": html.counterexample(chapter)}
+    page = _page(source, markdown.page(chapter, *steppers), shown)
+    body = page.body
+    for place, stepper in steppers.items():
+        body = body.replace(place, stepper)
+    page.sections[0].text.extend(f"{step.name}: {step.sentence}" for step in chapter.steps)
+    return replace(page, body=f"<style>{html.STYLE}</style>{body}<script>{draw.SCRIPT}</script>")
+
+
+def _page(source: str, text: str, shown: _Linked) -> Page:
+    parser = MarkdownIt("commonmark").enable("table")
+    tokens = parser.parse(text)
     sections: list[Section] = []
     for at, token in enumerate(tokens):
         if token.type == "heading_open":
@@ -169,13 +188,13 @@ def _page(root: Path, source: str, shown: _Linked) -> Page:
             if child.type in ("link_open", "image"):
                 shown.relink(child, source)
     _label_cells(tokens)
-    body = _framed(markdown.renderer.render(tokens, markdown.options, {}))
+    body = _framed(parser.renderer.render(tokens, parser.options, {}))
     title = sections[0].title if sections else source
     return Page(source, shown.pages[source], title, body, sections)
 
 
 def _label_cells(tokens: Sequence[Token]) -> None:
-    """Each cell says its column: on a phone a row is a block of them."""
+    """Give each cell the name of its column, because a phone shows a row as a block of cells."""
     headers: list[str] = []
     column = 0
     for at, token in enumerate(tokens):
@@ -196,15 +215,15 @@ def _into(sections: list[Section], text: str) -> None:
 
 
 def _plain(inline: Token) -> str:
-    """The text of an inline token, without its marks."""
+    """Return the text of an inline token, without its formatting."""
     words = {"softbreak": " ", "html_inline": " "}
     return "".join(words.get(child.type, child.content) for child in inline.children or ())
 
 
 def _framed(body: str) -> str:
-    """Tables scroll by themselves, also by keyboard; headings show their address.
+    """Let wide tables scroll, give each heading a link to itself, and link each lesson's command.
 
-    The command of a lesson leads to its page.
+    A block that scrolls gets a tabindex, so that the keyboard can scroll it too.
     """
     for name in LESSONS:
         command = f"<code>lychgate explain {name}</code>"
@@ -223,11 +242,15 @@ def _framed(body: str) -> str:
 
 Group = tuple[str, list[Page]]
 
-_DOORS = f"""<p class="doors"><a href="{FRONT_DOOR}"><strong>Can you save a file?</strong> Cut the
-power, and see what is left. One minute.</a><a href="{learn.LESSONS}"><strong>Lessons</strong> Small
-programs with one mistake each.</a><a href="guarantees.html"><strong>Your file system</strong>
-What ext4, XFS and Btrfs guarantee.</a></p>"""
-"""Pages that the README cannot link to, because only the site has them."""
+_DOORS = f"""<p class="doors">
+<a href="how-it-works.html"><strong>{_CHAPTERS}</strong>
+Step through the five protocols, and leave a step out.</a>
+<a href="{FRONT_DOOR}"><strong>Can you save a file?</strong>
+Cut the power, and see what is left.</a>
+<a href="{learn.LESSONS}"><strong>Lessons</strong> Find the mistake in a small program.</a>
+<a href="guarantees.html"><strong>Your file system</strong>
+See what ext4, XFS and Btrfs guarantee.</a></p>"""
+"""The first page begins with these links, most of which lead to pages that only the site has."""
 
 
 def _groups(pages: Sequence[Page]) -> list[Group]:
@@ -252,11 +275,11 @@ def _navigation(groups: Sequence[Group], here: Page | None, up: str = "") -> str
 
 
 _CONTENTS_MAX = 16
-"""A longer list of sections is closed at first: it would fill a phone."""
+"""A longer list of sections is closed at first, because it would fill the screen of a phone."""
 
 
 def _article(page: Page, ordered: Sequence[Page]) -> str:
-    """The page, with the list of its sections before it and its neighbours behind it."""
+    """Return a page with the list of its sections above it, and links to its neighbours below."""
     inner = [section for section in page.sections if section.level == 2]
     contents = "".join(
         f'<li><a href="#{escape(it.anchor)}">{escape(it.title)}</a></li>' for it in inner
@@ -275,7 +298,8 @@ def _article(page: Page, ordered: Sequence[Page]) -> str:
     head, end, rest = page.body.partition("</h1>")
     if page.source == "README.md":
         toc = _DOORS
-    body = f"{head}{end}\n{toc}{rest}" if len(inner) > 2 or toc is _DOORS else page.body
+    is_long = len(inner) > 2 and not page.source.startswith(markdown.FOLDER)
+    body = f"{head}{end}\n{toc}{rest}" if is_long or toc is _DOORS else page.body
     return f"{body}\n<nav class=around>{''.join(around)}</nav>"
 
 
@@ -325,7 +349,7 @@ def _document(title: str, navigation: str, body: str, up: str) -> str:
 
 
 def _index(pages: Sequence[Page]) -> str:
-    """Page, address, title and text of every section."""
+    """Return the page, the address, the title and the text of every section, as JSON."""
     learners = (
         "why does a rename need fsync; save, replace or write a file safely; is my file safe after "
         "a power cut, crash or reboot; lost data, an empty or corrupt file"
@@ -336,5 +360,5 @@ def _index(pages: Sequence[Page]) -> str:
             text = re.sub(r"\s+", " ", " ".join(section.text)).strip()
             place = f"{page.name}#{section.anchor}" if section.anchor else page.name
             rows.append([page.group or page.title, place, section.title, text])
-    # "</" would end a script element if somebody put the file into a page
+    # "</" would end the script element if somebody put this file into a page.
     return json.dumps(rows, ensure_ascii=False, separators=(",", ":")).replace("</", "<\\/")

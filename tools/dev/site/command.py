@@ -1,11 +1,10 @@
-"""`./dev site DIR`: makes the site of README.md and docs/ in a directory.
+"""`./dev site DIR` builds a site from README.md and docs/ in a directory.
 
-The site is plain files: it opens from disk, needs no network and no server. Parsing Markdown is
-left to markdown-it-py, the extra `site`: a CommonMark parser that passes its specification is not
-ours to write again.
+The site consists of plain files, so it opens from the disk without a network or a server. The
+package markdown-it-py, which is the extra `site`, parses the Markdown.
 
-Exit codes: 0 made, every link in it leads somewhere; 1 some do not; 2 the extra or the checkout is
-missing; 3 the directory cannot be written; 4 usage.
+The exit code is 0 if every link of the site works, 1 if some do not, 2 if that package or the
+checkout is missing, 3 if the directory cannot be written, and 4 for a wrong command line.
 """
 
 from __future__ import annotations
@@ -20,24 +19,31 @@ from lychgate_tools.ui import ExitCode, UserError, print_json
 
 EXAMPLE = "./dev site site/"
 _MARK = "lychgate-site.txt"
-"""In each site that was made: who has it may be made again, anything else is left alone."""
+"""This file lists the files of a site. We overwrite only a directory that has it."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "directory", metavar="DIR", type=Path, help="directory of the site; created if missing"
+        "directory",
+        metavar="DIR",
+        type=Path,
+        help="build the site here, and create DIR if it is missing",
     )
 
 
 def run(args: argparse.Namespace) -> int:
     root = checkout()
     if root is None:
-        raise UserError("this needs the checkout, with its docs/", ExitCode.INCONCLUSIVE)
+        raise UserError(
+            "the site needs the directory docs/. Run this command in a clone of the repository",
+            ExitCode.INCONCLUSIVE,
+        )
     try:
         build = import_module("dev.site.build")
     except ImportError as error:
         raise UserError(
-            f"the site needs a Markdown parser ({error}): .venv/bin/pip install -e .[site]",
+            f"the site needs a Markdown parser ({error}). "
+            "Install it with: .venv/bin/pip install -e .[site]",
             ExitCode.INCONCLUSIVE,
         ) from error
     target: Path = args.directory
@@ -45,7 +51,9 @@ def run(args: argparse.Namespace) -> int:
     try:
         _write(target, files)
     except OSError as error:
-        raise UserError(f"cannot write {target}: {error.strerror}; name another place") from error
+        raise UserError(
+            f"cannot write {target}: {error.strerror}. Name another directory"
+        ) from error
     problems = broken(target)
     pages = sum(name.endswith(".html") for name in files)
     if args.json:
@@ -53,12 +61,13 @@ def run(args: argparse.Namespace) -> int:
     else:
         for problem in problems:
             print(problem)
-        print(f"{target / 'index.html'}: {pages} pages, {len(problems)} broken links")
+        print(f"The site has {pages} pages (broken links: {len(problems)}).")
+        print(f"Open {target / 'index.html'} in a browser.")
     return ExitCode.SHORT if problems else ExitCode.OK
 
 
 def _write(target: Path, files: dict[str, bytes]) -> None:
-    """Over an older site file by file; what that had more is removed."""
+    """Write the site, and delete those files of an older site that the new one does not have."""
     target.mkdir(parents=True, exist_ok=True)
     mark = target / _MARK
     if mark.is_file():
@@ -66,7 +75,7 @@ def _write(target: Path, files: dict[str, bytes]) -> None:
             (target / name).unlink(missing_ok=True)
     elif any(target.iterdir()):
         raise UserError(
-            f"{target} has files that are not of a site: name an empty or new directory",
+            f"{target} contains files that do not belong to a site. Name an empty or new directory",
             ExitCode.USAGE,
         )
     for name, content in files.items():

@@ -1,4 +1,4 @@
-"""Whether every link of a site that was made leads somewhere, and nothing is fetched from afar."""
+"""Checks that every link of a site leads somewhere, and that no page loads from the network."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from urllib.parse import unquote
 
 
 class _PageLinks(HTMLParser):
-    """What a page offers and what it asks for."""
+    """Collects the anchors of a page, its links, and the resources that it loads."""
 
     def __init__(self, path: Path) -> None:
         super().__init__()
@@ -28,7 +28,7 @@ class _PageLinks(HTMLParser):
 
 
 def broken(directory: Path) -> list[str]:
-    """Links to pages, places and files that are not there; resources from elsewhere."""
+    """Return a message for each link without a target, and for each resource from the network."""
     pages = {path.resolve(): _PageLinks(path) for path in sorted(directory.rglob("*.html"))}
     found = []
     for path, page in pages.items():
@@ -36,7 +36,7 @@ def broken(directory: Path) -> list[str]:
         for target in [*page.links, *page.resources]:
             if re.match(r"[a-z][a-z0-9+.-]*:", target):
                 if target in page.resources:
-                    found.append(f"{name}: {target} would be fetched from afar")
+                    found.append(f"{name}: {target} would be loaded from the network")
                 continue
             where, _, fragment = target.partition("#")
             linked = (path.parent / unquote(where)).resolve() if where else path

@@ -1,0 +1,123 @@
+"""The chapters of "How it works" are current, their claims hold, and their switches work."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from dev.chapters import evidence, excerpts, markdown, traces
+from dev.chapters.chapter import CORE, ROOT, Chapter, Switch, chapters, switches
+from lychgate_conformance import Options, Verdict, load_target, run
+from lychgate_tools.check import manifest
+from lychgate_tools.check.spec_dir import own_spec
+from lychgate_tools.page.from_dead_letter import MODULE_PATH
+from lychgate_tools.page.trace import Difference
+from lychgate_tools.ui import UserError
+from mutants.trial import unmeasurable
+
+FOLDER = ROOT / markdown.FOLDER
+AGAIN = "This is out of date. Run ./dev chapters."
+EVERY_SWITCH = pytest.mark.parametrize("switch", switches().values(), ids=switches())
+
+
+def test_the_pages_and_pictures_are_current() -> None:
+    on_disk = [*FOLDER.glob("[0-9]*.md"), *FOLDER.glob("pictures/*")]
+    written = {it.relative_to(FOLDER).as_posix(): it.read_text(encoding="utf-8") for it in on_disk}
+    assert written == markdown.files(), AGAIN
+
+
+@pytest.mark.slow
+def test_the_evidence_is_current() -> None:
+    """TLC would get the same input today, and each shrunk example still ends with its error."""
+    assert list(evidence.outdated(evidence.load())) == [], AGAIN
+
+
+@pytest.mark.slow
+def test_evidence_that_no_longer_fits_is_recorded_again() -> None:
+    entries, recorded = evidence.load(), evidence.load()
+    entries["2-tail-repair"]["digest"] = "of an older specification"
+    entries["without-lock"]["steps"].pop()
+    outdated = evidence.outdated(entries)
+    assert list(outdated) == ["2-tail-repair", "without-lock"]
+    assert all(record() == recorded[name] for name, record in outdated.items())
+
+
+@pytest.mark.slow
+def test_a_story_that_the_specification_forbids_is_an_error() -> None:
+    chapter = chapters()[0]
+    both_lock = [chapter.steps[0], replace(chapter.steps[0], before=(), action="Lock(B)")]
+    task = evidence.story(replace(chapter, steps=both_lock), excerpts.source(MODULE_PATH))
+    with pytest.raises(UserError, match="TLC could not follow"):
+        evidence.run_tlc(task)
+
+
+def test_every_step_of_the_programs_is_shown_with_its_code_and_a_switch() -> None:
+    programs = excerpts.source(MODULE_PATH).partition("Program ==")[0]
+    shown = [step for chapter in chapters() for step in chapter.steps]
+    names = set(re.findall(r'"(\w+)"', programs))
+    assert names <= {step.name for step in shown}
+    assert all(step.code and step.switch for step in shown if step.name in names)
+    assert {step.switch for step in shown} - {""} == set(switches())
+
+
+def test_the_overview_names_real_actions_and_functions() -> None:
+    overview = (FOLDER / "README.md").read_text(encoding="utf-8")
+    core = "".join(path.read_text(encoding="utf-8") for path in (ROOT / CORE).glob("*.py"))
+    for chapter in chapters():
+        [row] = re.findall(rf"(?m)^\|.*\({chapter.name}\.md\).*", overview)
+        actions, functions = (re.findall(r"(\w+)`", cell) for cell in row.split(" | ")[2:])
+        assert actions and set(actions) <= {step.name for step in chapter.steps}
+        assert functions and all(f"def {name}(" in core for name in functions)
+
+
+@EVERY_SWITCH
+def test_a_counterexample_shows_where_it_differs(switch: Switch) -> None:
+    """It also has the verdict and the length that `lychgate check` expects of its model."""
+    [model] = manifest.load(own_spec()).chosen([switch.model], "")
+    found = traces.consequences(switch)
+    assert found.gap
+    if found.counterexample is None:
+        assert model.expect == "ok" and f"{model.distinct:,} states" in found.tlc
+        return
+    steps = found.counterexample.steps
+    assert sum(not step.is_missing for step in steps) == model.trace_length
+    assert f"`{model.expect.removeprefix('violates ')}` is violated" in steps[-1].violation
+    assert any(step.difference is not Difference.SAME for step in steps)
+    if model.expect in ("violates NoLoss", "violates RemovalStays"):
+        assert any(survivor.is_bad for survivor in steps[-1].files[0].disk)
+
+
+@pytest.mark.parametrize("chapter", chapters(), ids=lambda it: it.name)
+def test_a_correct_story_lacks_nothing_and_loses_nothing(chapter: Chapter) -> None:
+    for step in traces.whole_story(chapter):
+        assert step.difference is Difference.SAME
+        assert not any(survivor.is_bad for file in step.files for survivor in file.disk)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [name for name, it in switches().items() if not it.no_case])
+def test_the_conformance_case_fails_with_the_quoted_words(name: str) -> None:
+    switch = switches()[name]
+    if missing := unmeasurable(switch.mutant):
+        pytest.skip(missing)
+    target = load_target(switch.mutant.spec, in_process=True)
+    [result] = run(target, Options(case_ids=switch.mutant.kills)).results
+    assert result.verdict is Verdict.FAIL
+    assert switch.suite_says and switch.suite_says in result.message.splitlines()[0]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("chapter", chapters(), ids=lambda it: it.name)
+def test_the_exercise_has_the_result_of_its_solution(chapter: Chapter, tmp_path: Path) -> None:
+    exercise = chapter.exercise
+    shutil.copytree(ROOT / "spec", tmp_path / "spec", symlinks=True)
+    (tmp_path / "spec" / exercise.module).write_text(exercise.solved(), encoding="utf-8")
+    command = [sys.executable, "-m", "lychgate_tools.cli", "check", "--trace", exercise.model]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert done.stdout.startswith(f"{exercise.model}: {exercise.verdict}"), done.stderr

@@ -1,0 +1,126 @@
+"""Reads the written parts of the chapters, which are the TOML files in `text/`."""
+
+from __future__ import annotations
+
+import tomllib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from lychgate_conformance.mutants import Mutant, every_mutant
+from lychgate_conformance.mutants.patch import Edit
+
+ROOT = Path(__file__).parents[3]
+CORE = "reference/lychgate/core"
+_TEXT = Path(__file__).with_name("text")
+
+
+@dataclass(frozen=True)
+class Switch:
+    """One way to break a step, in the specification and in the code alike."""
+
+    name: str
+    label: str
+    effect: str
+    """These sentences say what goes wrong, and why."""
+    model: str
+    """This model of the manifest lacks the step."""
+    mutant: Mutant
+    """This patch of the core lacks the step. It names the conformance case that catches it."""
+    suite_says: str = ""
+    """These words are in the message of that case. A test requires them."""
+    no_case: str = ""
+    """These sentences say why no conformance case catches the patch."""
+    machine_model: str = "DeadLetterAlone"
+    """The Hypothesis machine follows the state graph of this correct model."""
+
+    @property
+    def path(self) -> str:
+        return self.mutant.path.removeprefix("../")
+
+
+@dataclass(frozen=True)
+class ChapterStep:
+    """One step of the story that a chapter tells. `evidence.story` explains the notation."""
+
+    action: str
+    sentence: str
+    before: Sequence[str] = ()
+    """These actions happen first, and the chapter does not talk about them."""
+    code: Sequence[str] = ()
+    """Each entry is "FILE FUNCTION" of the core, and may end with the text of a line to mark."""
+    switch: str = ""
+
+    @property
+    def name(self) -> str:
+        return self.action.partition("(")[0]
+
+
+@dataclass(frozen=True)
+class Exercise:
+    """A change of a module in `spec/`, and what TLC then says about a model. A test tries it."""
+
+    task: str
+    module: str
+    edits: Sequence[tuple[str, str]]
+    model: str
+    verdict: str
+    solution: str
+
+    def solved(self) -> str:
+        """Return the text of the module with the solution in it."""
+        text = (ROOT / "spec" / self.module).read_text(encoding="utf-8")
+        for old, new in self.edits:
+            assert text.count(old) == 1, f"{self.module} must contain {old!r} once"
+            text = text.replace(old, new)
+        return text
+
+
+@dataclass(frozen=True)
+class Chapter:
+    name: str
+    title: str
+    before: str
+    """This Markdown comes before the steps, and `after` follows them."""
+    after: str
+    files: Sequence[str]
+    """The pictures show the files whose names begin with one of these texts."""
+    steps: Sequence[ChapterStep]
+    exercise: Exercise
+    counterexample: str = ""
+    """The chapter shows the counterexample of this model where `before` says {counterexample}."""
+
+    @property
+    def actions(self) -> list[str]:
+        """Return all actions of the story, including those that come before a step."""
+        return [action for step in self.steps for action in (*step.before, step.action)]
+
+
+@cache
+def chapters() -> tuple[Chapter, ...]:
+    found = []
+    for path in sorted(_TEXT.glob("[0-9]*.toml")):
+        fields = _read(path)
+        steps = [ChapterStep(**step) for step in fields.pop("step")]
+        exercise = Exercise(**fields.pop("exercise"))
+        found.append(Chapter(path.stem, steps=steps, exercise=exercise, **fields))
+    return tuple(found)
+
+
+@cache
+def switches() -> dict[str, Switch]:
+    """Return the switches by name. One that the suite catches is a mutant of that name as well."""
+    mutants = {mutant.name: mutant for mutant in every_mutant()}
+    found = {}
+    for name, fields in _read(_TEXT / "switches.toml").items():
+        if "edits" in fields:
+            edits = tuple(Edit("", old, new) for old, new in fields.pop("edits"))
+            mutants[name] = Mutant(name, "", (), f"../{CORE}/{fields.pop('file')}", edits=edits)
+        found[name] = Switch(name, mutant=mutants[name], **fields)
+    return found
+
+
+def _read(path: Path) -> dict[str, Any]:
+    return tomllib.loads(path.read_text(encoding="utf-8"))

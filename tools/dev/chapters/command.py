@@ -1,0 +1,47 @@
+"""`./dev chapters` writes the chapters of docs/how-it-works, with their excerpts and pictures.
+
+Run it after a change of the core, of DeadLetter.tla, or of the texts in tools/dev/chapters/text.
+It runs TLC and Hypothesis again only for the evidence that is out of date.
+"""
+
+from __future__ import annotations
+
+import argparse
+
+from dev.chapters import evidence, markdown
+from dev.chapters.chapter import ROOT, switches
+from lychgate_tools.ui import ExitCode, Progress, print_json
+
+EXAMPLE = """./dev chapters
+  ./dev chapters --all"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--all", action="store_true", help="record all evidence again, which takes some minutes"
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    needed = {*evidence.tlc_tasks(), *switches()}
+    entries = {name: it for name, it in evidence.load().items() if name in needed and not args.all}
+    outdated = evidence.outdated(entries)
+    with Progress("recording", len(outdated), "results") as progress:
+        for done, (name, record) in enumerate(outdated.items()):
+            progress.update(done, name)
+            entries[name] = record()
+            evidence.save(entries)  # After Ctrl-C, the next run goes on from here.
+    evidence.save(entries)
+
+    folder, files = ROOT / markdown.FOLDER, markdown.files()
+    (folder / "pictures").mkdir(exist_ok=True)
+    for old in (*folder.glob("[0-9]*.md"), *folder.glob("pictures/*.svg")):
+        old.unlink()
+    for name, text in files.items():
+        (folder / name).write_text(text, encoding="utf-8")
+    if args.json:
+        print_json({"recorded": list(outdated), "files": list(files)})
+    else:
+        recorded = ", ".join(outdated) or "none"
+        print(f"The chapters are in {markdown.FOLDER}. Results that were out of date: {recorded}.")
+    return ExitCode.OK

@@ -1,0 +1,212 @@
+"""Asks TLC and Hypothesis for what the chapters show, and keeps it in `evidence.json`.
+
+TLC computes the states of each story, and the counterexample of each broken model. The file keeps
+a digest of TLC's input next to each result, so a test can tell without Java whether the
+specification has changed since. Hypothesis finds and shrinks a failure for each broken core.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from importlib import import_module
+from pathlib import Path
+from types import FunctionType
+from typing import Any
+
+from dev.chapters.chapter import Chapter, Switch, chapters, switches
+from dev.walk import bindings
+from lychgate_tools.check import manifest
+from lychgate_tools.check.spec_dir import own_spec
+from lychgate_tools.page.from_dead_letter import Behaviour
+from lychgate_tools.tlc import toolchain
+from lychgate_tools.tlc.runner import Runner, TlcTask
+from lychgate_tools.tlc.values import parse, render
+from lychgate_tools.ui import ExitCode, UserError
+
+FILE = Path(__file__).with_name("evidence.json")
+Entry = dict[str, Any]
+
+_STORY = """---- MODULE Story ----
+EXTENDS DeadLetter
+VARIABLE told
+A == <<"A", 1>>
+B == <<"B", 1>>
+Told(n) == told = n /\\ told' = n + 1
+Begin == Init /\\ told = 0
+Go == {steps}
+Unfinished == told < {count}
+====
+"""
+_STORY_CONFIG = """INIT Begin  NEXT Go  INVARIANT Unfinished
+CONSTANTS Workers = {"A", "B"}  Threads = {1}  Tasks = {"x", "y"}
+"""
+_COMMENT = re.compile(r"\(\*.*?\*\)|\\\*[^\n]*", re.DOTALL)
+
+
+def load() -> dict[str, Entry]:
+    """Return the entries of all chapters, models and switches, by their names."""
+    entries: dict[str, Entry] = json.loads(FILE.read_text("utf-8")) if FILE.exists() else {}
+    return entries
+
+
+def save(entries: dict[str, Entry]) -> None:
+    FILE.write_text(json.dumps(entries, indent=1, sort_keys=True) + "\n", encoding="utf-8")
+
+
+def outdated(entries: dict[str, Entry]) -> dict[str, Callable[[], Entry]]:
+    """Return a function for each entry that is missing or out of date, which records it anew."""
+    stale: dict[str, Callable[[], Entry]] = {}
+    for name, task in tlc_tasks().items():
+        if entries.get(name, {}).get("digest") != _digest(task):
+            stale[name] = partial(run_tlc, task)
+    for name, switch in switches().items():
+        if name not in entries or replay(switch, entries[name]) != entries[name]["error"]:
+            stale[name] = partial(shrink, switch)
+    return stale
+
+
+# TLC.
+
+
+def tlc_tasks() -> dict[str, TlcTask]:
+    """Return the input of TLC for each story, and for each model that a chapter shows."""
+    spec = own_spec()
+    modules = {name: spec.modules()[name] for name in ("DeadLetter", "DeadLetterBroken")}
+    names = [it.model for it in switches().values()]
+    names += [it.counterexample for it in chapters() if it.counterexample]
+    tasks = {it.name: story(it, modules["DeadLetter"]) for it in chapters()}
+    for model in manifest.load(spec).chosen(names, ""):
+        config = spec.config(model.config)
+        tasks[model.name] = TlcTask(modules, model.module, config, model.liveness, model.deadlock)
+    return tasks
+
+
+def story(chapter: Chapter, module: str) -> TlcTask:
+    """Return a model whose only behaviour is the story of a chapter. Its end is a "violation".
+
+    An action of a story is TLA+, in which A and B are callers. "A until Write" lets A take steps
+    until Write is its next one, and "A until done" lets it finish its call.
+    """
+    steps = []
+    for number, action in enumerate(chapter.actions):
+        caller, until, goal = action.partition(" until ")
+        if until:
+            reached = f"todo'[{caller}] = << >>" if goal == "done" else f'At({caller}, "{goal}")\''
+            action = f"Step({caller}) /\\ told' = told + (IF {reached} THEN 1 ELSE 0)"
+            steps.append(f"(told = {number} /\\ {action})")
+        else:
+            steps.append(f"(Told({number}) /\\ {action})")
+    story = _STORY.format(steps="\n  \\/ ".join(steps), count=len(chapter.actions))
+    return TlcTask({"DeadLetter": module, "Story": story}, "Story", _STORY_CONFIG)
+
+
+def _digest(task: TlcTask) -> str:
+    """Return a digest of what TLC reads. Comments and white space do not count."""
+    text = _COMMENT.sub("", "\n".join([*task.modules.values(), task.config]))
+    return hashlib.sha256(" ".join(text.split()).encode()).hexdigest()[:16]
+
+
+def run_tlc(task: TlcTask) -> Entry:
+    """Run TLC. Each state of the entry has its action, and only the variables that have changed."""
+    with Runner(toolchain.find()) as runner:
+        verdict = runner.run(task).verdict
+    if verdict.outcome == "error" or (task.root == "Story" and verdict.violated != "Unfinished"):
+        raise UserError(
+            f"TLC could not follow {task.root} to its end: {verdict.said} {verdict.detail}. "
+            "Correct the chapter's steps in tools/dev/chapters/text.",
+            ExitCode.SHORT,
+        )
+    states: list[dict[str, str]] = []
+    before: dict[str, Any] = {}
+    for state in verdict.trace:
+        changed = {name: render(it) for name, it in state.values.items() if before.get(name) != it}
+        states.append({"action": state.action, **changed})
+        before = state.values
+    entry = {"digest": _digest(task), "violated": verdict.violated, "states": states}
+    return entry if verdict.trace else entry | {"distinct": verdict.distinct}
+
+
+def behaviour(entry: Entry) -> Behaviour:
+    states: list[dict[str, Any]] = [{}]
+    for changes in entry["states"]:
+        values = {name: parse(text) for name, text in changes.items() if name != "action"}
+        states.append(states[-1] | values)
+    return Behaviour(states[1:], [it["action"] for it in entry["states"][1:]])
+
+
+# HYPOTHESIS.
+
+
+def shrink(switch: Switch) -> Entry:
+    """Let Hypothesis find a failure of the broken core. Return its shrunk steps and its error."""
+    harness, machine = bindings.machine("DeadLetter")
+    examples: list[list[str]] = []
+
+    def teardown(twin: Any) -> None:
+        machine.teardown(twin)
+        examples.append([_call(twin.model, *step) for step in twin.taken])
+        twin.taken.clear()
+
+    recording = type(machine.__name__, (machine,), {"teardown": teardown})
+    options = {"derandomize": True, "report_multiple_bugs": False, "phases": ("generate", "shrink")}
+    with _planted(switch):
+        try:
+            harness.run_examples(recording, switch.machine_model, 2000, **options)
+        except Exception as error:  # Hypothesis has run the smallest example last.
+            return {"steps": examples[-1], "error": _first_line(error)}
+    raise UserError(f"Hypothesis has found no failure of {switch.name}", ExitCode.SHORT)
+
+
+def _call(model: Any, state: int, rule: str, target: int) -> str:
+    return next(repr(edge) for edge in model.edges(state, rule) if edge.target == target)
+
+
+def replay(switch: Switch, entry: Entry) -> str:
+    """Take the recorded steps in the broken core. Return the error of the last one, if any."""
+    harness, machine = bindings.machine("DeadLetter")
+    model = harness.load(machine, switch.machine_model)
+    with _planted(switch), ExitStack() as stack:
+        twin = machine(model)
+        stack.callback(twin.teardown)
+        twin.check()
+        for number, call in enumerate(entry["steps"], 1):
+            edges = model.edges(twin.state.number, call.partition("(")[0])
+            try:
+                twin.take(next(edge for edge in edges if repr(edge) == call))
+                twin.check()
+            except Exception as error:
+                return _first_line(error) if number == len(entry["steps"]) else ""
+    return ""
+
+
+def _first_line(error: Exception) -> str:
+    return f"{type(error).__name__}: {error}".splitlines()[0]
+
+
+@contextmanager
+def _planted(switch: Switch) -> Iterator[None]:
+    """Give the functions of the core the code that they have in the broken module."""
+    module = import_module(f"lychgate.core.{Path(switch.path).stem}")
+    broken: dict[str, Any] = {"__name__": module.__name__}
+    exec(compile(switch.mutant.source(), switch.path, "exec"), broken)
+    real = dict(_functions(vars(module), module.__name__))
+    with ExitStack() as stack:
+        for name, function in _functions(broken, module.__name__):
+            stack.callback(setattr, real[name], "__code__", real[name].__code__)
+            real[name].__code__ = function.__code__
+        yield
+
+
+def _functions(namespace: dict[str, Any], module: str) -> Iterator[tuple[str, FunctionType]]:
+    """Yield the functions and methods that a module defines, with their qualified names."""
+    for value in namespace.values():
+        if getattr(value, "__module__", None) == module:
+            if isinstance(value, FunctionType):
+                yield value.__qualname__, value
+            elif isinstance(value, type):
+                yield from _functions(dict(vars(value)), module)

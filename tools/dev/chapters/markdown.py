@@ -1,0 +1,123 @@
+"""Writes the chapters as Markdown with pictures, for people who read them in the repository."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from difflib import unified_diff
+from pathlib import PurePosixPath
+
+from dev.chapters import excerpts, traces
+from dev.chapters.chapter import Chapter, Exercise, Switch, chapters, switches
+from lychgate_tools.page import draw
+from lychgate_tools.page.trace import Excerpt, Step, Trace
+
+FOLDER = "docs/how-it-works"
+_GENERATED = "<!-- `./dev chapters` makes this page from tools/dev/chapters/text/{}.toml. -->"
+
+
+def files() -> dict[str, str]:
+    """Return the text of every chapter and picture, by its path below `FOLDER`."""
+    pictures: dict[str, str] = {}
+    pages = {}
+    for chapter, following in zip(chapters(), [*chapters()[1:], None], strict=True):
+        steps = "\n\n".join(_steps(chapter, pictures))
+        shown = ""
+        if chapter.counterexample:
+            trace = traces.counterexample(chapter.counterexample)
+            shown = "\n\n".join(_counterexample(trace, chapter.counterexample, pictures))
+        onward = f"Next: [{following.title}]({following.name}.md). " if following else ""
+        end = f"{onward}Back to [How it works](README.md)."
+        parts = (_GENERATED.format(chapter.name), page(chapter, steps, shown), end)
+        pages[f"{chapter.name}.md"] = "\n\n".join(parts) + "\n"
+    return pages | pictures
+
+
+def page(chapter: Chapter, steps: str, counterexample: str) -> str:
+    """Return the prose of a chapter around its steps, which the site shows in another way."""
+    before = chapter.before.replace("{counterexample}", counterexample)
+    parts = (f"# {chapter.title}", before, steps, chapter.after, *_exercise(chapter.exercise))
+    return "\n\n".join(part.strip() for part in parts)
+
+
+def _steps(chapter: Chapter, pictures: dict[str, str]) -> Iterator[str]:
+    steps = traces.story(chapter).steps
+    for number, (step, written) in enumerate(zip(steps, chapter.steps, strict=True), 1):
+        yield f"### {number}. {_name(step)}"
+        yield step.sentence
+        yield _picture(step, f"{chapter.name}-{number}", pictures)
+        for excerpt in step.excerpts:
+            yield from _code(excerpt)
+        if written.switch:
+            yield from _switch(switches()[written.switch], pictures)
+
+
+def _name(step: Step) -> str:
+    return f"{step.actor}: `{step.action}`" if step.actor else f"`{step.action}`"
+
+
+def _picture(step: Step, name: str, pictures: dict[str, str]) -> str:
+    path = f"pictures/{name}.svg"
+    pictures[path] = draw.figure(step.files, standalone=True) + "\n"
+    return f"![{draw.describe(step.files)}]({path})"
+
+
+def _code(excerpt: Excerpt) -> Iterator[str]:
+    """Yield a link to the lines that matter, and then the excerpt."""
+    path = PurePosixPath(excerpt.path)
+    line = min(excerpt.marked or excerpt.removed or {excerpt.first})
+    yield f"[`{path.name}`, line {line}](../../{path}#L{line}):"
+    is_diff = bool(excerpt.removed or excerpt.added)
+    signs = {"removed": "- ", "added": "+ ", "plain": "  "} if is_diff else {}
+    lines = [f"{signs.get(kind, '')}{text}".rstrip() for kind, _, text in draw.lines_of(excerpt)]
+    yield _fenced("diff" if is_diff else {".py": "python", ".tla": "tla"}[path.suffix], lines)
+
+
+def _fenced(kind: str, lines: list[str]) -> str:
+    return "\n".join([f"```{kind}", *lines, "```"])
+
+
+def _switch(switch: Switch, pictures: dict[str, str]) -> Iterator[str]:
+    found = traces.consequences(switch)
+    yield f"<details><summary><b>{switch.label}</b></summary>"
+    yield switch.effect
+    yield "**The gap in the code.**"
+    for excerpt in found.gap:
+        yield from _code(excerpt)
+    yield f"**TLC.** {found.tlc}"
+    if found.counterexample:
+        yield from _counterexample(found.counterexample, switch.model, pictures)
+    yield f"**Hypothesis.** {found.hypothesis}"
+    yield _fenced("text", [*found.shrunk, found.error])
+    yield f"**The conformance suite.** {found.suite}"
+    yield "</details>"
+
+
+def _counterexample(trace: Trace, model: str, pictures: dict[str, str]) -> Iterator[str]:
+    """Yield a table of the steps that matter, and a picture of the last state."""
+    rows = ["| state | step | what happens |", "| --- | --- | --- |"]
+    for number, step in zip(trace.numbers(), trace.steps, strict=True):
+        if step.is_missing:
+            rows.append(f"| **missing** | ~~`{step.action}`~~ | *{step.sentence}* |")
+        elif step.is_shown:
+            rows.append(f"| {number} | `{step.action}` | {step.sentence} |")
+    yield "\n".join(rows)
+    yield f"**✗** {trace.steps[-1].violation} The picture shows the last state."
+    yield _picture(trace.steps[-1], model, pictures)
+    yield f"`{trace.command}` prints all states."
+
+
+def _exercise(exercise: Exercise) -> Iterator[str]:
+    path = f"spec/{exercise.module}"
+    old, new = excerpts.source(path).splitlines(), exercise.solved().splitlines()
+    changed = [line for line in unified_diff(old, new, n=0) if line[:2] not in ("--", "++", "@@")]
+    yield "## Exercise"
+    yield exercise.task
+    yield (
+        f"Edit [`{path}`](../../{path}), guess what TLC will say, and then run "
+        f"`lychgate check --trace {exercise.model}`. Afterwards, `git restore spec` undoes your "
+        "change."
+    )
+    yield "<details><summary><b>Solution</b></summary>"
+    yield _fenced("diff", changed)
+    yield f"TLC says `{exercise.model}: {exercise.verdict}`. {exercise.solution}"
+    yield "</details>"

@@ -1,0 +1,292 @@
+"""A behaviour of spec/DeadLetter.tla as a trace for people.
+
+The variables of that module say what each file contains, and what a power cut may leave of it. To
+show a broken design as its difference from the correct one, we follow each call through the
+correct program as well. A step that only the correct program has is shown as missing.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import combinations, pairwise
+from typing import Any, NamedTuple
+
+from lychgate_tools.page.trace import Content, Difference, Excerpt, File, Piece, Step, Survivor
+
+State = Mapping[str, Any]
+Caller = tuple[str, int]
+
+MODULE_PATH = "spec/DeadLetter.tla"
+LIVE, COPY, LOCK = "dead-letter file", "temporary file", "lock file"
+
+_DOES = {
+    "Start": "starts",
+    "GiveUp": "gives up {task}",
+    "Delete": "begins to remove {task} from the dead letters",
+    "Enqueue": "enqueues {task}",
+    "Adopt": "adopts the WAL of a dead worker",
+    "Lock": "takes the lock",
+    "Unlock": "frees the lock",
+    "TimeOut": "waits for the lock in vain",
+    "ReadFlag": "reads the dirty flag",
+    "SetFlag": "sets the dirty flag",
+    "ClearFlag": "clears the dirty flag",
+    "Repair": "cuts off a torn tail, if there is one",
+    "Write": "appends the record of {task}",
+    "Fsync": "fsyncs the dead-letter file",
+    "Copy": "copies the records that stay to a temporary file",
+    "FsyncCopy": "fsyncs the temporary file",
+    "Rename": "renames the temporary file over the dead-letter file",
+    "FsyncDir": "fsyncs the directory",
+    "Release": "removes {task} from its WAL",
+    "TakeOver": "takes over the WAL of each dead worker",
+    "Kill": "is killed",
+    "KillInWrite": "is killed after it has written half of its record",
+    "WriteFails": "writes half of its record, and then the write fails",
+    "FsyncFails": "calls fsync, which fails, and the kernel forgets what it had to write",
+    "CallFails": "gets an error from a system call",
+}
+"""What the worker does in each action, as the rest of a sentence that begins with its name."""
+
+_CALLS = {"Start": "Open", "GiveUp": "Add", "Delete": "Remove"}
+_ERRORS = ("TimeOut", "WriteFails", "FsyncFails", "CallFails")
+_DEATHS = ("KillInWrite", "Kill", "PowerCut")
+
+VIOLATIONS = {
+    "OneAtATime": "Two workers now work on the file at the same time.",
+    "NoLoss": "A task has left the WAL, although a power cut may leave no record of it.",
+    "RemovalStays": "The removal is about to return, although its record may still be there.",
+    "TasksStayPut": "A worker has taken the task of another worker that is still alive.",
+    "LockIsTaken": "The lock stays taken for ever, so the next caller never gets it.",
+    "TaskLeavesWal": "However long this goes on, the task never leaves the WAL.",
+}
+
+
+class Behaviour(NamedTuple):
+    """The states of a behaviour, and for each state but the first the action that leads to it."""
+
+    states: Sequence[State]
+    actions: Sequence[str]
+
+
+def steps(behaviour: Behaviour, module: str, violated: str = "") -> tuple[Step, ...]:
+    """Return a step for each state, and between them the steps that a broken design lacks.
+
+    `module` is the text of DeadLetter.tla. `violated` names the property that TLC has reported.
+    Everything before the last calm state that precedes a difference only sets the scene. Those
+    steps do not matter, and what they lack has done no harm.
+    """
+    correct = _CorrectDesign(module)
+    found = [Step("", "Init", "The store is empty.", files(behaviour.states[0]))]
+    last_calm = start = 1
+    for action, (before, after) in zip(behaviour.actions, pairwise(behaviour.states), strict=True):
+        if _is_calm(before):
+            last_calm = len(found)
+        caller = _caller(before, after)
+        taken = _step(action, caller, before, after)
+        found.append(replace(taken, excerpts=_definitions(module, [action])))
+        if missing := correct.follow(action, caller, before, after):
+            gap = _missing(missing, taken, _task(caller, before, after))
+            found.append(replace(gap, excerpts=_definitions(module, missing)))
+        if found[-1].difference is not Difference.SAME:
+            start = last_calm
+    if violated:
+        sentence = VIOLATIONS.get(violated, "This state is the end of the counterexample.")
+        found[-1] = replace(found[-1], violation=f"`{violated}` is violated. {sentence}")
+    scene = [
+        replace(step, matters=False, difference=Difference.SAME)
+        for step in found[:start]
+        if not step.is_missing
+    ]
+    is_about_lock = violated in ("OneAtATime", "LockIsTaken")
+    is_about_flag = any("Flag" in step.action for step in found if step.is_missing)
+    has_flag = "ClearFlag" in behaviour.actions
+    if is_about_lock or (is_about_flag and has_flag):
+        return (*scene, *found[start:])
+    return tuple(_without_lock(step) for step in (*scene, *found[start:]))
+
+
+def _definitions(module: str, actions: Sequence[str]) -> tuple[Excerpt, ...]:
+    """Return the lines that define these actions. Every further line of one is indented."""
+    found = []
+    for action in dict.fromkeys(actions):
+        if match := re.search(rf"(?m)^{action}\([^)]*\) +==.*(\n .*)*", module):
+            first = module.count("\n", 0, match.start()) + 1
+            found.append(Excerpt(MODULE_PATH, first, tuple(match[0].splitlines())))
+    return tuple(found)
+
+
+def _without_lock(step: Step) -> Step:
+    return replace(step, files=tuple(replace(it, matters=it.name != LOCK) for it in step.files))
+
+
+def _is_calm(state: State) -> bool:
+    """Return True if nobody works on the file, and no earlier fault or bug has left a trace."""
+    is_durable = state["disk"] | state["old"] == {state["live"]} and not state["spoiled"]
+    is_quiet = not state["flock"] and not any(map(_is_inside, state["todo"].values()))
+    is_whole = not state["live"]["torn"] and "orphaned" not in state["wal"].values()
+    return bool(is_durable and is_quiet and is_whole)
+
+
+def _is_inside(todo: Sequence[str]) -> bool:
+    return "Unlock" in todo and "Lock" not in todo
+
+
+def _step(action: str, caller: Caller | None, before: State, after: State) -> Step:
+    if action == "PowerCut":
+        return Step("", action, "The power fails, and the host starts again.", files(after))
+    worker = caller[0] if caller else _worker(before, after)
+    task = _task(caller, before, after)
+    if action not in _DOES:
+        sentence = f"{worker} takes the step `{action}`, which the correct design does not have."
+        return Step(worker, action, sentence, files(after), difference=Difference.EXTRA)
+    sentence = f"{worker} {_DOES[action].format(task=task)}"
+    if action == "Lock" and caller and task:
+        sentence += f" in order to {'add' if after['job'][caller]['add'] else 'remove'} {task}"
+    if action == "Write" and before["live"]["torn"]:
+        sentence += ", which joins the torn tail and so fails its checksum"
+    return Step(worker, action, f"{sentence}.", files(after))
+
+
+def _missing(actions: Sequence[str], previous: Step, task: str) -> Step:
+    """Return one step that stands for all those that are missing in one place."""
+    *others, last = (_DOES[action].format(task=task) for action in actions)
+    does = f"{', '.join(others)}, and {last}" if others else last
+    name = f"{actions[0]} … {actions[-1]}" if others else actions[0]
+    sentence = f"In the correct design, {previous.actor} now {does}."
+    return Step(previous.actor, name, sentence, previous.files, difference=Difference.MISSING)
+
+
+# WHO TAKES A STEP. TLC's trace names the action, and not its arguments.
+
+
+def _caller(before: State, after: State) -> Caller | None:
+    return next((it for it, todo in before["todo"].items() if after["todo"][it] != todo), None)
+
+
+def _worker(before: State, after: State) -> str:
+    """Return the worker of a step that belongs to no call: it has died, or it has got a task."""
+    new_owners = [place for task, place in after["wal"].items() if before["wal"][task] != place]
+    return str(min(before["up"] - after["up"] or new_owners, default=""))
+
+
+def _task(caller: Caller | None, before: State, after: State) -> str:
+    if caller is None:
+        moved = [task for task, place in after["wal"].items() if before["wal"][task] != place]
+        return " and ".join(sorted(moved))
+    jobs = (before["job"][caller], after["job"][caller])
+    return " and ".join(sorted({task for job in jobs for task in job["add"] | job["drop"]}))
+
+
+class _CorrectDesign:
+    """Where each caller would be in the programs of DeadLetter.tla, and what the flag would say."""
+
+    def __init__(self, module: str) -> None:
+        self._programs = {name: list(_program(module, name)) for name in _CALLS.values()}
+        self._todo: dict[Caller, list[str]] = {}
+        self._is_dirty = True
+
+    def follow(self, action: str, caller: Caller | None, before: State, after: State) -> list[str]:
+        """Follow one step. Return the steps that the correct design has before the next one."""
+        self._is_dirty |= action == "PowerCut"
+        if caller is None:
+            return []
+        left = after["todo"][caller]
+        if action in _CALLS:
+            self._todo[caller] = list(self._programs[_CALLS[action]])
+        elif action in _DEATHS:
+            self._todo[caller] = []
+        elif action == "CallFails" and self._todo[caller][:1] == ["ClearFlag"]:
+            del self._todo[caller][0]  # A call ignores this error.
+        elif action in _ERRORS:
+            self._todo[caller] = ["Unlock"] if _is_inside(self._todo[caller]) else []
+        elif self._todo[caller][:1] == [before["todo"][caller][0]]:
+            self._take(caller, before)
+        if left and left[0] not in self._todo[caller]:
+            return []
+        missing = []
+        while self._todo[caller][:1] != list(left[:1]) and self._todo[caller]:
+            missing.append(self._take(caller, before))
+        return missing
+
+    def _take(self, caller: Caller, state: State) -> str:
+        """Take the next step of a caller. Two steps skip others, as in the specification."""
+        step, *rest = self._todo[caller]
+        drop = state["job"][caller]["drop"]
+        if step in ("SetFlag", "ClearFlag"):
+            self._is_dirty = step == "SetFlag"
+        elif step == "ReadFlag" and not (self._is_dirty or drop):
+            rest = rest[rest.index("Repair" if "Repair" in rest else "Unlock") :]
+        elif step == "Copy" and drop and not (self._is_dirty or drop & state["live"]["recs"]):
+            rest = ["Unlock"]
+        self._todo[caller] = rest
+        return step
+
+
+def _program(module: str, name: str) -> Iterator[str]:
+    """Yield the steps of a program, which the module defines as a concatenation of sequences."""
+    definition = re.search(rf"(?m)^{name} +==(.*(?:\n .*)*)", module)
+    for step, other in re.findall(r'"(\w+)"|\b([A-Z]\w+)', definition[1] if definition else ""):
+        yield from [step] if step else _program(module, other)
+
+
+# THE FILES.
+
+
+def files(state: State) -> tuple[File, ...]:
+    """Return the files of a state: the dead letters, the temporary file, the lock and each WAL."""
+    survivors = [Survivor(_content(it), _is_bad(it, state)) for it in _in_order(state)]
+    note = "an fsync of it has failed" if state["spoiled"] else ""
+    if state["old"]:
+        note = "its rename is not durable yet"
+    live = File(LIVE, _content(state["live"]), tuple(survivors), note)
+    return (live, *_copy(state), _lock(state), *_logs(state))
+
+
+def _in_order(state: State) -> list[Any]:
+    survivors = state["disk"] | state["old"]
+    return sorted(survivors, key=lambda it: (len(it["recs"]), sorted(it["recs"]), it["torn"]))
+
+
+def _content(file: Mapping[str, Any]) -> Content:
+    records = [Piece("record", task) for task in sorted(file["recs"])]
+    return (*records, Piece("torn", "tail")) if file["torn"] else tuple(records)
+
+
+def _is_bad(file: Mapping[str, Any], state: State) -> bool:
+    """Return True if NoLoss or RemovalStays forbids that a power cut leaves this file."""
+    released = {task for task, place in state["wal"].items() if place == "released"}
+    returning = [caller for caller, todo in state["todo"].items() if todo == ("Unlock",)]
+    removed = {task for caller in returning for task in state["job"][caller]["drop"]}
+    return bool(released - state["deleted"] - file["recs"] or removed & file["recs"])
+
+
+def _copy(state: State) -> Iterator[File]:
+    """Yield the temporary file while a caller is between its Copy and its Rename."""
+    if not any("Rename" in todo and "Copy" not in todo for todo in state["todo"].values()):
+        return
+    file, records = state["copy"]["file"], sorted(state["copy"]["file"]["recs"])
+    parts = [it for size in range(len(records) + 1) for it in combinations(records, size)]
+    unsynced = [{"recs": part, "torn": torn} for part in parts for torn in (False, True)]
+    survivors = [None, *map(_content, [file] if state["copy"]["synced"] else unsynced)]
+    yield File(COPY, _content(file), tuple(map(Survivor, survivors)))
+
+
+def _lock(state: State) -> File:
+    holders = " and ".join(sorted({worker for worker, _ in state["flock"]}))
+    flag = Piece("flag", "dirty" if state["dirty"] else "clean")
+    survivors = (Survivor((Piece("flag", "dirty"),)), Survivor((Piece("flag", "stale, so dirty"),)))
+    return File(LOCK, (flag,), survivors, f"locked by {holders}" if holders else "not locked")
+
+
+def _logs(state: State) -> Iterator[File]:
+    """Yield the WAL of each worker that is alive, and the WAL that dead workers have left."""
+    names = {worker: f"WAL of {worker}" for worker in sorted(state["up"])}
+    if "orphaned" in state["wal"].values():
+        names["orphaned"] = "WAL of a dead worker"
+    for place, name in names.items():
+        tasks = [task for task in sorted(state["wal"]) if state["wal"][task] == place]
+        content = tuple(Piece("record", task) for task in tasks)
+        yield File(name, content, (Survivor(content),))
