@@ -11,7 +11,6 @@ from dev.chapters.chapter import CORE, ROOT, Switch
 from lychgate_tools.page.trace import Excerpt
 
 
-
 def source(path: str) -> str:
     return (ROOT / path).read_text(encoding="utf-8")
 
