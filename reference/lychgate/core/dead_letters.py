@@ -1,6 +1,6 @@
 """The dead-letter store is one file of lines that all workers share.
 
-An add repairs the tail of the file and appends. A removal copies the other lines to a temporary
+`add` repairs the tail of the file and appends. `remove` copies the lines that stay to a temporary
 file, and renames that over the live file. Specification: DeadLetter.tla, sections 2 to 4.
 `prepare`, `add` and `remove` are its programs Open, Add and Remove, from Lock to Unlock.
 
@@ -65,7 +65,7 @@ class DeadLetters:
             with closing(self._fs, self._open_or_create(lock)) as live:
                 self._repair_tail(live)  # Repair
                 write_all(self._fs, live, lines)  # Write
-                # A worker that dies before this point leaves nothing that the next add's repair
+                # A worker that dies before this point leaves nothing that the next writer's repair
                 # and fsync would not handle. Only an fsync that fails calls for a copy.
                 lock.set_dirty()  # SetFlag
                 self._fs.fsync(live)  # Fsync
@@ -198,5 +198,5 @@ class _TemporaryFile:
 
     def __exit__(self, error_type: object, *rest: object) -> None:
         with closing(self._fs, self._fd), suppress(OSError):
-            if error_type is not None:  # Half a copy would use space that the next add needs.
+            if error_type is not None:  # Half a copy would use space that the next record needs.
                 self._fs.unlink(self._path)

@@ -95,17 +95,13 @@ def steps(behaviour: Behaviour, module: str, violated: str = "") -> tuple[Step, 
     if violated:
         sentence = VIOLATIONS.get(violated, "This state is the end of the counterexample.")
         found[-1] = replace(found[-1], violation=f"`{violated}` is violated. {sentence}")
-    scene = [
-        replace(step, matters=False, difference=Difference.SAME)
-        for step in found[:start]
-        if not step.is_missing
-    ]
+    found[:start] = [replace(step, matters=False) for step in found[:start]]
     is_about_lock = violated in ("OneAtATime", "LockIsTaken")
     is_about_flag = any("Flag" in step.action for step in found if step.is_missing)
     has_flag = "ClearFlag" in behaviour.actions
     if is_about_lock or (is_about_flag and has_flag):
-        return (*scene, *found[start:])
-    return tuple(_without_lock(step) for step in (*scene, *found[start:]))
+        return tuple(found)
+    return tuple(map(_without_lock, found))
 
 
 def _definitions(module: str, actions: Sequence[str]) -> tuple[Excerpt, ...]:
@@ -277,7 +273,7 @@ def _copy(state: State) -> Iterator[File]:
 def _lock(state: State) -> File:
     holders = " and ".join(sorted({worker for worker, _ in state["flock"]}))
     flag = Piece("flag", "dirty" if state["dirty"] else "clean")
-    survivors = (Survivor((Piece("flag", "dirty"),)), Survivor((Piece("flag", "stale, so dirty"),)))
+    survivors = tuple(Survivor((Piece("flag", it),)) for it in ("dirty", "from an old boot"))
     return File(LOCK, (flag,), survivors, f"locked by {holders}" if holders else "not locked")
 
 
