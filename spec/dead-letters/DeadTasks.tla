@@ -39,13 +39,13 @@ After(steps, n) == SubSeq(steps, n + 1, Len(steps))
 LiveCells(w, f) == FsContent(fs, LiveFd(w, f))
 Untouched == <<lock, inherited, left, known>>
 
-\* A step that changes the file system to g, and nothing else.
+\* This step changes the file system to g, and changes nothing else.
 Perform(w, f, g) == fs' = g /\ GoNext(w, f) /\ UNCHANGED Untouched
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* 1. THE DIRTY FLAG.  It is never fsynced, and reads as dirty after a     *)
-(* power cut.  What the disk has of it matters only for Remount.           *)
+(* 1.  THE DIRTY FLAG.  The flag is never fsynced, and reads as dirty      *)
+(* after a power cut.  Its state on the disk matters only for Remount.     *)
 (***************************************************************************)
 Clean == <<Id(<<"clean">>)>>
 Dirty == <<Id(<<"dirty">>)>>
@@ -72,7 +72,7 @@ ClearFlag(w, f) == pc[w][f] = "ClearFlag" /\ Perform(w, f, Flagged(w, f, Clean))
 LiveOpened(w, f) == FsOpen(fs, LiveFd(w, f), "live")
 LiveClosed(w, f) == FsClose(fs, LiveFd(w, f))
 
-\* A removal that has found nothing under a clean flag throws its copy away (D19).
+\* A removal that has found nothing under a clean flag deletes its copy, which is not needed (D19).
 UnlessNeedless(j, steps) == IF j.needless THEN <<"UnlinkCopy", "CloseCopy">> \o Leave ELSE steps
 
 OpenLive(w, f) ==
@@ -109,8 +109,8 @@ ReadTail(w, f) ==
 Repair(w, f) ==
   pc[w][f] = "Repair" /\ Perform(w, f, FsTruncate(fs, LiveFd(w, f), job[w][f].end))
 
-\* A removal keeps the valid lines of the other records.  A file that has become shorter is an
-\* error, because a record that was not read must not pass for absent.
+\* A removal keeps the valid lines of the other records.  The call fails if the file has become
+\* shorter, because it must not treat a record as absent that it could not read.
 ReadLive(w, f) ==
   /\ pc[w][f] = "ReadLive"
   /\ LET j == job[w][f]
@@ -211,7 +211,7 @@ KillInWrite(w, f) ==
   /\ CanBeShort(w, f) /\ Spend("kills") /\ Vanish({w})
   /\ fs' = Reaped(OneCellSent(w, f), w) /\ UNCHANGED inherited
 
-\* The disk comes back in one of its possible states.  A crash between two calls is left out,
+\* The disk comes back in one of its possible states.  We leave out a crash between two calls,
 \* because it has the same effect as a crash just after the next call has begun.
 Restarted(believed) ==
   /\ \E w \in Workers : IsRunning(w)
@@ -219,7 +219,7 @@ Restarted(believed) ==
   /\ fs' \in {IF ~FsExists(g, "lock") \/ FsSeen(g, "lock") \in believed THEN g
               ELSE [g EXCEPT !.ino[g.dir["lock"]] = Stored(Dirty)] : g \in FsHostCrashes(fs)}
 PowerCut == Spend("crashes") /\ Restarted({})
-\* Storage is lost and mounted again while the host keeps running, so a clean flag is believed.
+\* Storage is lost and mounted again without a reboot, so a clean flag still reads as clean.
 Remount == Spend("remounts") /\ Restarted({Clean})
 
 -----------------------------------------------------------------------------
@@ -265,8 +265,8 @@ AddStoresOnce ==
   \A r \in Records : AddsOf(r) # {} =>
     Copies(FsSeen(fs, "live"), r) <= Copies(FsSeen(InitialFs, "live"), r) + Cardinality(AddsOf(r))
 
-\* A removal that finds nothing leaves the records as they are.  Under a clean flag it leaves the
-\* very same file, and the flag stays clean.  Under a dirty one it has to heal the store (D19).
+\* A removal that finds nothing leaves the records as they are.  Under a clean flag, it also keeps
+\* the same file, and the flag stays clean.  Under a dirty flag, it must heal the store (D19).
 FindsNothing(w, f) == /\ job[w][f].op = "remove" /\ Holds(w, f)
                       /\ job[w][f].rec \notin Seen /\ known[job[w][f].rec] # "removing"
 IdleRemovalChangesNothing ==
@@ -300,9 +300,9 @@ EarlierIntact ==
        LET rs == {r \in Records : known[r] = "present" /\ known'[r] = "present"}
        IN  Order(FsSeen(fs, "live"), rs) = Order(FsSeen(fs', "live"), rs)]_vars
 
-\* The flag is dirty only where it must be.  It is clean during a Write that needed no healing, so
-\* a writer that dies there costs the next one no copy.  It is clean after an undisturbed change.
-\* SELF-CHECK.
+\* SELF-CHECK.  The flag is dirty only where it must be.  It stays clean during a Write that needed
+\* no healing, so the next writer need not copy the file if this one dies there.  It is also clean
+\* after every change that met no fault.
 FlagIsSetLate ==
   [][\A w \in Workers, f \in Fibers :
        /\ Holds(w, f) /\ Holds(w, f)' /\ IsClean(w, f) /\ ~IsClean(w, f)'
@@ -310,7 +310,8 @@ FlagIsSetLate ==
        /\ pc[w][f] = "Unlock" /\ job[w][f].op # "list" /\ left.faults = Budget.faults
             => IsClean(w, f)]_vars
 
-\* Storage that is lost without a reboot must not show old bytes (DeadTasksRemountStale).
+\* The guarantees assume that storage which is lost without a reboot shows no old bytes afterwards.
+\* The model DeadTasksRemountStale shows what happens otherwise.
 Trusted == Assumed /\ (StaleTails => Budget.remounts = 0)
 
 THEOREM Trusted /\ DeadSpec => [](AcknowledgedSurvives /\ AbsentStaysAbsent /\ NoGhostWrite)

@@ -1,8 +1,8 @@
 --------------------------- MODULE DeadTasksBroken ---------------------------
 (***************************************************************************)
-(* Designs of the dead-letter store that fail.  A configuration puts some  *)
-(* of these definitions in the place of those in DeadTasks.tla or          *)
-(* Lock.tla, and TLC must then find a counterexample.                      *)
+(* These designs of the dead-letter store fail.  A configuration puts some *)
+(* of the definitions in the place of those in DeadTasks.tla or Lock.tla,  *)
+(* and TLC must then find a counterexample.                                *)
 (***************************************************************************)
 EXTENDS MCDeadTasks
 
@@ -20,7 +20,7 @@ MeasuringWithoutReadTail == <<"OpenLive", "StatLive">>
 AppendTwice == <<"OpenLive", "StatLive", "ReadTail", "Repair", "Write", "SetFlag", "Fsync", "Write",
                  "Fsync", "CloseLive">>
 
-\* A removal that finds nothing replaces the file all the same (D19).
+\* A removal replaces the file although it has found nothing to remove (D19).
 AlwaysPublish(j, steps) == steps
 
 \* Nobody looks at the dirty flag, so nobody heals the store (D19, D29, D32).
@@ -35,9 +35,10 @@ OpenedOnce(w, f) == IF IsOpen(LiveFd(w, f)) THEN fs ELSE FsOpen(fs, LiveFd(w, f)
 NeverClosed(w, f) == fs
 
 (***************************************************************************)
-(* The ghost inode (D20).  There is no lock file, and so no flag.  A fiber *)
-(* opens the live file once, and both locks it and uses it through that    *)
-(* descriptor.  After another worker's rename, no name leads to that file. *)
+(* This design writes to a ghost inode, which is a file without a name     *)
+(* (D20).  It has no lock file, and so no flag.  A fiber opens the live    *)
+(* file once, and uses that descriptor both to lock and to write.  After   *)
+(* another worker's rename, no name leads to that file.                    *)
 (***************************************************************************)
 EnterByLiveFile == <<"OpenLock", "Lock">>
 LeaveOpen == <<"Unlock">>
@@ -63,13 +64,13 @@ ReuseCopy(w, f) ==
 OverwriteCopy(w, f) ==
   pc[w][f] = "Copy" /\ Perform(w, f, FsWrite(fs, CopyFd(w, f), 0, job[w][f].buf))
 
-\* Somebody puts back an old lock file with its clean flag (D24).
+\* Somebody restores an old lock file with its clean flag (D24).
 RestoreLock ==
   /\ FsExists(fs, "lock") /\ fs.lk = {} /\ Spend("meddles")
   /\ fs' = [fs EXCEPT !.ino[fs.dir["lock"]] = Stored(Clean)]
   /\ UNCHANGED <<pc, job, lock, inherited, known>>
 
-\* A reader takes every record that it has seen for a durable one (D34).
+\* A reader assumes that every record which it has seen is durable (D34).
 ReaderBelieves(j) ==
   IF j.op = "list" THEN [r \in Records |-> IF r \in SetOf(j.there) THEN "present" ELSE known[r]]
   ELSE known

@@ -21,7 +21,7 @@ brief == <<wal, live, disk, spoiled, old, copy, flock, dirty, up, todo, task, de
 Shared == {"ReadFlag", "SetFlag", "ClearFlag", "Write", "Fsync", "FsyncCopy", "Rename", "FsyncDir",
           "Unlock"}
 
-\* The step that DeadLetter must be at, or "" if the call is over.
+\* This is the step that DeadLetter must take next, or "" if the call is over.
 Position(w, f) ==
   LET j == job[w][f]
       next == Head(SelectSeq(<<pc[w][f]>> \o j.todo, LAMBDA step : step \in Shared))
@@ -35,7 +35,8 @@ Position(w, f) ==
 AsJob(j) == [add  |-> IF j.op = "add" /\ j.outcome = "ok" THEN {j.rec} ELSE {},
               drop |-> IF j.op = "remove" /\ j.outcome = "ok" THEN {j.rec} ELSE {}]
 
-\* A torn tail is compared only while it matters: healing drops it, and a short write is not over.
+\* A torn tail is not compared under a dirty flag, because healing will drop it.  Nor is it compared
+\* after a short write, because the call is about to complete the line.
 Agree ==
   /\ \A w \in Workers, f \in Fibers :
        IF Position(w, f) = "" THEN ~Brief!Has(<<w, f>>, "Unlock")
@@ -77,7 +78,7 @@ DeadLetterFollows == Agree \/ ENABLED Follow
 THEOREM Trusted /\ BothInit /\ [][BothNext]_<<vars, brief, faulted>> => []DeadLetterFollows
 
 -----------------------------------------------------------------------------
-\* The constants of the models.  A worker that was killed must open the store again.
+\* These are the calls that the models make.  A worker that was killed must open the store again.
 Again == Changes \cup {Prepare}
 PlanOneThread == <<{Prepare}, {Adds("a"), Prepare}, Again, Again>>
 PlanTwoThreads == <<{Prepare}, {Adds("a"), Prepare}, {Removes("a"), Prepare}>>

@@ -116,12 +116,12 @@ TypeOK ==
   /\ \A c \in Callers : pc[c] = "done" <=> told[c] \in {"durable", "absent", "unknown"}
   /\ \A c \in durable : copies[c] > 0
 
-\* D17 and D41.
+\* A caller can rely on its result, and no item is stored twice (D17, D41).
 AcknowledgedIsDurable == \A c \in Callers : told[c] = "durable" => c \in durable
 FailedIsAbsent == \A c \in Callers : told[c] = "absent" => copies[c] = 0
 WrittenOnce == \A c \in Callers : copies[c] <= 1
 
-\* D14 and D15: one leader writes and one waits, so nobody waits for more than one other write.
+\* One leader writes and one waits, so nobody waits for more than one other write (D14, D15).
 TwoBatchesAtMost ==
   \A steps \in {{"begin"}, {"write", "fsync"}} :
     \A c, d \in Callers : pc[c] \in steps /\ pc[d] \in steps => c = d

@@ -1,29 +1,33 @@
 ------------------------------- MODULE Journal -------------------------------
 (***************************************************************************)
-(* The alternative to DeadTasks that keeps the live inode (D21): a removal *)
-(* writes what is to stay into a journal (staging) with a trailer, makes   *)
-(* journal and name durable, overwrites the live file in place, and does   *)
-(* away with the journal.  Who finds a complete journal copies it back     *)
-(* first; who finds an incomplete one throws it away.  Not the engine's    *)
-(* way: it is here to be compared, its steps have a J in front.            *)
+(* This is an alternative to compaction by rename, in which the live file  *)
+(* keeps its inode (D21).  The engine does not use it, and we keep it for  *)
+(* comparison.  The names of its steps begin with J.                       *)
 (*                                                                         *)
-(* What TLC taught.  To unlink the journal is not enough: the unlink may   *)
-(* be lost, or its maker may die before a directory fsync, and the old     *)
-(* journal comes back over records that were added since.  So the journal  *)
-(* is first made void, durably: truncated and fsynced.  And recovery may   *)
-(* not take the journal at its word: its writer may have died before the   *)
-(* fsync, and then the live file would be cut while the journal is in the  *)
-(* cache only.  So recovery fsyncs journal and directory first.            *)
+(* A removal writes the records that stay to a journal, and ends it with a *)
+(* trailer.  It makes the journal and its name durable, overwrites the     *)
+(* live file in place, and deletes the journal.  A call that finds a       *)
+(* complete journal first copies it to the live file.  A call that finds   *)
+(* an incomplete one deletes it.                                           *)
 (*                                                                         *)
-(* Left out: the lock (Lock.tla has it; here operations are one after the  *)
-(* other, and a kill lets the next one begin), failed calls, bytes beyond  *)
-(* the end.  Complete means that trailer, count and CRC fit: the trailer   *)
-(* names the records that it closes, which is what a CRC is for.           *)
+(* TLC found two bugs in the first design.  First, it is not enough to     *)
+(* unlink the journal.  A power cut can undo the unlink, and the old       *)
+(* journal then overwrites records that were added later.  So the journal  *)
+(* is first made void: it is truncated and fsynced.  Second, the writer of *)
+(* a complete journal may have died before its fsync.  Recovery would then *)
+(* truncate the live file while the journal is only in the cache.  So      *)
+(* recovery first fsyncs the journal and the directory.                    *)
+(*                                                                         *)
+(* The module leaves out failed system calls, and old bytes after the end  *)
+(* of a file.  It also leaves out the lock, which Lock.tla specifies:      *)
+(* here, a call begins when the last one has ended or was killed.  The     *)
+(* trailer lists the records of the journal, and so stands for a count and *)
+(* a checksum.                                                             *)
 (***************************************************************************)
 EXTENDS Lines
 
-CONSTANTS Plan,      \* as in Lock.tla
-          Budget     \* [kills, crashes]
+CONSTANTS Plan,      \* the n-th call is any <<kind, record>> in Plan[n]
+          Budget     \* how many kills and how many power cuts may happen
 
 VARIABLES fs, pc, job, left, known
 vars == <<fs, pc, job, left, known>>
@@ -35,23 +39,24 @@ Trailer(rs) == Id(<<"=">> \o rs)
 Closed(rs) == Append(LinesOf(rs), Trailer(rs))
 Cells == {Nul} \cup Newlines \cup {Front[r] : r \in Records}
 Complete(c) == /\ c # << >>
-               /\ c[Len(c)] \notin Cells   \* a trailer at all; most contents end here
+               /\ c[Len(c)] \notin Cells   \* Most contents have no trailer, so this comes first.
                /\ c = Closed(RecordsOf(SubSeq(c, 1, Len(c) - 1)))
 
-\* op and rec of the call; fill: cells to be written over the live file; recover: it is a recovery.
+\* A call has a kind (op) and a record (rec).  `fill` has the cells that it will write over the live
+\* file, and `recover` says that it has found a journal.
 NoJob == [op |-> "", rec |-> "", fill |-> << >>, recover |-> FALSE]
 
 -----------------------------------------------------------------------------
-\* The programs: for each step, how it may end and which step comes next.
+\* This table says how each step may end, and which step then comes next.
 Program(step) ==
-    \* a call that finds a journal recovers first, with the steps of a removal
+    \* A call that finds a journal first recovers, with the steps of a removal.
   CASE step = "idle"         -> [ok |-> "start", complete |-> "JSyncJournal",
                                  incomplete |-> "JVoid"]
-    \* "start" is JRepair in an add, JCreate in a removal, and JEnd in a list
+    \* The step "start" is JRepair in an add, JCreate in a removal, and JEnd in a listing.
     [] step = "start"        -> [add |-> "JAppend", remove |-> "JWrite"]
-    \* add
+    \* An add appends its record.
     [] step = "JAppend"      -> [ok |-> "JSyncLive"]
-    \* remove: the journal, the live file, and away with the journal
+    \* A removal writes the journal, rewrites the live file, and deletes the journal.
     [] step = "JWrite"       -> [ok |-> "JSyncJournal"]
     [] step = "JSyncJournal" -> [ok |-> "JSyncDir"]
     [] step = "JSyncDir"     -> [ok |-> "JCut"]
@@ -67,7 +72,7 @@ Ends(how) == Goto(Program(pc)[how])
 Recovery == Ends("complete")
 Same == UNCHANGED <<left, known>>
 
-\* The observer, as in Lock.tla.
+\* The variable `known` remembers what callers were told, as in Lock.tla.
 History == <<known>>
 AddShows(r) == known' = IF known[r] = "absent" THEN [known EXCEPT ![r] = "adding"] ELSE known
 RemovalShows(r) == known' = IF known[r] = "absent" THEN known ELSE [known EXCEPT ![r] = "removing"]
@@ -78,7 +83,7 @@ AfterReturn(j) ==
          IF known[r] = "adding" /\ r \notin SetOf(FsContent(fs, "d")) THEN "absent" ELSE known[r]]
 
 -----------------------------------------------------------------------------
-\* The call, the lock, and the look for a journal in one: nobody else is inside.
+\* A call takes the lock and looks for a journal.  That is one step, because no other call runs.
 JBegin ==
   /\ pc = "idle" /\ left.calls > 0
   /\ left' = [left EXCEPT !.calls = @ - 1]
@@ -92,7 +97,7 @@ JBegin ==
            /\ IF again THEN Recovery ELSE Ends(IF FsExists(fs, "tmp") THEN "incomplete" ELSE "ok")
   /\ UNCHANGED known
 
-\* Where the operation proper begins.
+\* After the recovery, the call begins its own work.
 TornLive == Whole(FsContent(fs, "d")) < Len(FsContent(fs, "d"))
 Kept == SelectSeq(RecordsOf(FsContent(fs, "d")), LAMBDA r : r # job.rec)
 
@@ -110,7 +115,7 @@ JCreate == /\ pc = "start" /\ job.op = "remove"
            /\ fs' = FsCreate(fs, "s", "tmp")
            /\ Ends("remove") /\ Same
 
-\* The journal says what stays; once it may be complete on the disk, the removal may have happened.
+\* The removal may take effect from here on, because a crash may leave the complete journal.
 JWrite == /\ pc = "JWrite"
           /\ fs' = FsAppend(fs, "s", Closed(RecordsOf(job.fill)))
           /\ RemovalShows(job.rec)
@@ -142,7 +147,7 @@ JUnlink == /\ pc = "JUnlink" /\ fs' = FsClose(FsUnlink(fs, "tmp"), "s")
            /\ Ends(IF job.recover THEN "recovered" ELSE "ok")
            /\ job' = [job EXCEPT !.recover = FALSE] /\ Same
 
-\* The acknowledgement, or what a reader saw.
+\* The call returns an acknowledgement, or the records that it has read.
 JEnd == /\ pc = "end" \/ (pc = "start" /\ job.op = "list")
         /\ known' = AfterReturn(job)
         /\ fs' = FsCloseAll(fs, AllFds)
@@ -174,9 +179,9 @@ JNext == JStep \/ JKill \/ JHostCrash \/ JFinished
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* What a reader would find who recovers first: the journal's word if it   *)
-(* is complete, else the live file.  (The sets of one element make TLC     *)
-(* evaluate their element once.)                                           *)
+(* A reader recovers first.  It therefore finds the records of the journal *)
+(* if that is complete, and else those of the live file.  (The set with    *)
+(* one element makes TLC evaluate that element only once.)                 *)
 (***************************************************************************)
 Word(live, journal) ==
   IF Complete(journal) THEN SubSeq(journal, 1, Len(journal) - 1) ELSE live
@@ -191,7 +196,7 @@ Durable ==
 JTypeOK == /\ FsTypeOK(fs) /\ \A what \in DOMAIN left : left[what] >= 0
            /\ known \in [Records -> {"absent", "adding", "present", "removing"}]
 
-\* Inside, what a reader would see is nobody's business: the lock keeps readers out.
+\* Both guarantees speak of the records after a recovery, because no reader sees the files before.
 AcknowledgedSurvives ==
   \A r \in Records : known[r] = "present" => r \in Seen /\ \A s \in Durable : r \in s
 AbsentStaysAbsent ==
@@ -227,7 +232,7 @@ THEOREM Assumed /\ JInit /\ [][JNext]_vars =>
           []NothingStaysBehind /\ CallsAreAnswered /\ DoubtHasItsCause
 
 ----------------------------------------------------------------------------
-\* Constants of the models; the configurations choose them.
+\* The configurations choose among these constants.
 Inodes4 == 1..4
 PlanTwo == <<{<<"add", "c">>, <<"remove", "a">>},
              {<<"add", "c">>, <<"remove", "a">>, <<"list", "">>}>>

@@ -1,11 +1,12 @@
 ---------------------------- MODULE JournalBroken ----------------------------
 (***************************************************************************)
-(* Rejected variants of Journal.tla: each definition replaces one of its   *)
-(* definitions (OldName <- NewName in the configuration).                  *)
+(* These variants of Journal.tla lose records.  A configuration puts one   *)
+(* of the definitions in the place of the correct one, as in `JVoid <-     *)
+(* NotVoided`.                                                             *)
 (***************************************************************************)
 EXTENDS Journal
 
-\* D21: no recovery: a journal that is found is thrown away, complete or not, and is not read.
+\* There is no recovery.  A call that finds a journal deletes it, even if it is complete (D21).
 NoRecovery ==
   /\ pc = "idle" /\ left.calls > 0
   /\ left' = [left EXCEPT !.calls = @ - 1]
@@ -18,15 +19,15 @@ NoRecovery ==
 LiveSeen == SetOf(FsSeen(fs, "live"))
 LiveDurable == {SetOf(c) : c \in FsDurable(fs, "live")}
 
-\* The journal is unlinked as it is; its name, and all that it says, may come back.
+\* The journal is unlinked without being truncated, so a power cut can bring it back complete.
 NotVoided == /\ pc = "JVoid" /\ Goto("JUnlink") /\ UNCHANGED <<fs, job, left, known>>
 
-\* Recovery cuts the live file while the journal may be in the cache only.
+\* Recovery truncates the live file, although the journal may be only in the cache.
 RecoverAtOnce == Goto("JCut")
 
 \* The live file is overwritten before the journal's name is durable.
 JNoSyncDir == /\ pc = "JSyncDir" /\ Goto("JCut") /\ UNCHANGED <<fs, job, left, known>>
 
-\* No trailer: any journal passes for complete.
+\* Nobody checks the trailer, so a torn journal counts as complete.
 AnyJournal(c) == c # << >>
 =============================================================================

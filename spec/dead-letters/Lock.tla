@@ -58,7 +58,7 @@ Pending(w, f) == {pc[w][f]} \cup Range(job[w][f].todo)
 Holds(w, f) == "Unlock" \in Pending(w, f) /\ Pending(w, f) \cap {"Lock", "CheckLock"} = {}
 IsRunning(w) == \E f \in Fibers : pc[w][f] # "idle"
 
-\* The call goes on with these steps and the local variables j.  It returns if no step is left.
+\* The call continues with these steps and the local variables j.  It returns if no step is left.
 GoOn(w, f, steps, j) ==
   /\ pc' = [pc EXCEPT ![w][f] = IF steps = << >> THEN "idle" ELSE Head(steps)]
   /\ job' = [job EXCEPT ![w][f] = IF steps = << >> THEN NoJob ELSE [j EXCEPT !.todo = Tail(steps)]]
@@ -69,10 +69,11 @@ Spend(what) == /\ left[what] > 0 /\ left.faults > 0
                /\ left' = [left EXCEPT ![what] = @ - 1, !.faults = @ - 1]
 
 (***************************************************************************)
-(* What callers know.  "present" and "absent" are promises.  "adding" and  *)
-(* "removing" mean that a change has become visible and was not            *)
-(* acknowledged.  A listing settles one thing only: if it misses a record  *)
-(* whose add has failed, then that record never appears (D29).             *)
+(* The variable `known` remembers what callers were told of each record.   *)
+(* They can rely on "present" and "absent".  The values "adding" and       *)
+(* "removing" mean that a change has become visible, but was not           *)
+(* acknowledged.  A listing guarantees only one thing: if it misses a      *)
+(* record whose add has failed, then that record never appears (D29).      *)
 (***************************************************************************)
 AfterUnlock(j) ==
   CASE j.outcome # "ok" -> known
@@ -154,7 +155,7 @@ FailToLock(w, f) ==
   /\ pc[w][f] \in Range(Enter) /\ Spend("fails") /\ Raise(w, f)
   /\ UNCHANGED <<fs, lock, inherited, known>>
 
-\* The caller hears nothing of these errors.  A close that fails has closed, and frees the lock.
+\* The code ignores these errors.  A close that fails has still closed the file and freed the lock.
 FailToUnlock(w, f) ==
   /\ pc[w][f] \in Range(Leave) /\ Spend("fails") /\ GoNext(w, f)
   /\ IF pc[w][f] = "Unlock" THEN known' = AfterUnlock(job[w][f]) /\ UNCHANGED <<fs, lock>>
@@ -167,7 +168,7 @@ Vanish(ws) ==
   /\ job' = [w \in Workers |-> IF w \in ws THEN [f \in Fibers |-> NoJob] ELSE job[w]]
   /\ lock' = [w \in Workers |-> IF w \in ws THEN [f \in Fibers |-> None] ELSE lock[w]]
   /\ UNCHANGED known
-\* The kernel closes what a dead worker had open in the file system g.
+\* The kernel closes the files that the dead worker w had open in the file system g.
 Reaped(g, w) ==
   FsCloseAll(g, (LockFdsOf({w}) \ inherited)
                 \cup UNION {{LiveFd(w, f), CopyFd(w, f)} : f \in Fibers})
@@ -187,7 +188,7 @@ DropInherited == /\ inherited # {} /\ inherited' = {}
 DeleteLock == /\ FsExists(fs, "lock") /\ fs.lk = {} /\ Spend("meddles")
               /\ fs' = FsUnlink(fs, "lock") /\ UNCHANGED <<pc, job, lock, inherited, known>>
 
-\* This loop at the end lets TLC look for deadlocks.
+\* This final step lets TLC report every other state without a successor as a deadlock.
 Finished == left.calls = 0 /\ (\A w \in Workers : ~IsRunning(w)) /\ UNCHANGED vars
 
 -----------------------------------------------------------------------------

@@ -1,6 +1,6 @@
 ----------------------------- MODULE LockBroken -----------------------------
 (***************************************************************************)
-(* Locks that fail.  A configuration puts one of these definitions in the  *)
+(* These locks fail.  A configuration puts one of the definitions in the   *)
 (* place of one in Lock.tla, and TLC must then find a counterexample.      *)
 (***************************************************************************)
 EXTENDS MCLock

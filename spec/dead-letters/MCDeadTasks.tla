@@ -1,6 +1,6 @@
 ---------------------------- MODULE MCDeadTasks ----------------------------
 (***************************************************************************)
-(* The constants among which the models of DeadTasks.tla choose.           *)
+(* The models of DeadTasks.tla choose their constants from this module.    *)
 (***************************************************************************)
 EXTENDS DeadTasks, TLC
 

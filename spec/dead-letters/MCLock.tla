@@ -1,6 +1,6 @@
 ------------------------------- MODULE MCLock -------------------------------
 (***************************************************************************)
-(* The constants among which the models of Lock.tla choose.                *)
+(* The models of Lock.tla choose their constants from this module.         *)
 (***************************************************************************)
 EXTENDS Lock, TLC
 

@@ -1,10 +1,10 @@
 ----------------------------- MODULE SharedLock -----------------------------
 (***************************************************************************)
-(* The lock of the original design, in the Ruby framework Rage.  A worker  *)
-(* opens the lock file once, and all its fibers use that descriptor.       *)
-(* flock does not tell them apart, so a flag in the worker's memory must   *)
-(* exclude them (D15).  The engine does not work like this: Lock.tla opens *)
-(* a descriptor for each call, and needs no flag.                          *)
+(* This is the lock of the original design, in the Ruby framework Rage.  A *)
+(* worker opens the lock file once, and all its fibers use that            *)
+(* descriptor.  flock cannot tell them apart, so a flag in the worker's    *)
+(* memory must exclude them (D15).  The engine does not work like this:    *)
+(* Lock.tla opens a descriptor for each call, and needs no such flag.      *)
 (***************************************************************************)
 EXTENDS Lines
 
@@ -32,7 +32,7 @@ OpenLock(w) ==
   /\ Begins(w, Id(<<w, "k">>))
   /\ fs' = FsCreate(fs, Id(<<w, "k">>), "lock")
 
-\* A fiber tries until this holds.  flock succeeds on a descriptor that has the lock already.
+\* A fiber waits until this holds.  flock succeeds on a descriptor that has the lock already.
 MayLock(w) == ~busy[w] /\ FsLockFree(fs, lock[w])
 
 Lock(w, f) ==
@@ -58,8 +58,8 @@ THEOREM Spec => []MutualExclusion
 \* Without the flag, two fibers of one worker hold the lock (the model LockNoFlag).
 MayLockWithoutFlag(w) == FsLockFree(fs, lock[w])
 
-\* A forked child that goes on with its parent's descriptor has a flag of its own, and so both
-\* hold the lock (D23, the model LockForkShares).
+\* A forked child that keeps using its parent's descriptor has a flag of its own, so both processes
+\* can hold the lock (D23, the model LockForkShares).
 ForkSharing(w, v) == lock[w] # None /\ ~busy[w] /\ Begins(v, lock[w]) /\ UNCHANGED fs
 NextWithFork == Next \/ \E w, v \in Workers : ForkSharing(w, v)
 =============================================================================

@@ -1,61 +1,71 @@
 ------------------------------- MODULE Delivery -------------------------------
 (***************************************************************************)
-(* The leased delivery queue on disk: L2, L4, L6, L7, L10-L12.  One engine *)
-(* step is one action here, under the same name; pc says which program     *)
-(* stands before which step.  What items mean to callers (leases,          *)
-(* receipts, order) is DeliverySpec.tla; that an admitted item always      *)
-(* finds room is DeliverySpace.tla.                                        *)
+(* This module specifies the files of the delivery queue (L2, L4, L6, L7,  *)
+(* L10-L12).  Each step of the engine is one action of the same name.      *)
+(* DeliverySpec.tla specifies leases, receipts and order, and              *)
+(* DeliverySpace.tla shows that an accepted item always has room.          *)
 (*                                                                         *)
-(* The manifest tells a missing log from an empty one (L16).  It says how  *)
-(* many cells of records there are at least: all of a snapshot, the front  *)
-(* of the first record of the last segment, and after a clean close the    *)
-(* front of the last record.  So that record may be torn, as after any end *)
-(* (L4), and never missing.  The first record of a segment is acknowledged *)
-(* only when the manifest counts it, because a kill leaves no time for it. *)
+(* The log is a sequence of segment files, which together form a           *)
+(* generation.  A compaction writes a snapshot of the items to a new       *)
+(* generation, and publishes it by renaming a new manifest into place.     *)
+(* The manifest says which generation is current.  The format marker is a  *)
+(* file that shows that the queue was created completely.  A record is a   *)
+(* Line of Lines.tla, whose back stands for the commit footer.             *)
 (*                                                                         *)
-(* What TLC taught.  L10 syncs the directory after the rename.  That is    *)
-(* not enough: a crash may keep the rename and lose the names of the new   *)
-(* segments, so the directory is synced before it as well.  A manifest     *)
-(* that a recovery sees may be in the cache only, its maker died before    *)
-(* the directory was synced: nothing may be cleaned before the selection   *)
-(* is confirmed, and a plain sync of the directory does not confirm it if  *)
-(* an earlier one failed, so the manifest is put in place again.  A torn   *)
-(* tail cannot simply be cut off: behind a failed fsync the cache shows    *)
-(* records that the disk will never get (W9), and behind a crash old bytes *)
-(* may lie beyond the end (D29).  So a process that does not find the flag *)
-(* of a clean end copies all that is live into new inodes, as the dead-    *)
-(* task store does (D32), and drops the torn record with it.               *)
+(* The manifest also tells a missing log from an empty one (L16), because  *)
+(* it says how many cells the log has at least.  It counts all of a        *)
+(* snapshot, the front of the first record in the last segment, and after  *)
+(* a clean close the front of the last record.  That record may then be    *)
+(* torn (L4), but it cannot be missing.  The first record of a segment is  *)
+(* acknowledged only after the manifest counts it, because a process that  *)
+(* is killed cannot update the manifest any more.                          *)
 (*                                                                         *)
-(* A record is a Line of Lines.tla: header and body are its front,         *)
-(* the commit footer is its back.                                          *)
+(* TLC found three bugs in the original design:                            *)
 (*                                                                         *)
-(* Merged, with the reason: the lock (Lock.tla has it; one instance, L3);  *)
-(* opening and closing descriptions; reading a file in several pieces (its *)
-(* owner is the only writer); a short write and its repetition; the end of *)
-(* an open and the step that reaches it.  A failed read ends an open, as a *)
-(* kill does.  A kill inside CopyItems or WriteMeta leaves a file that     *)
-(* nothing selects.                                                        *)
+(* 1.  An fsync of the directory after the rename is not enough (L10).  A  *)
+(* crash can keep the rename and lose the names of the new segments, so    *)
+(* the directory is also fsynced before the rename.                        *)
+(*                                                                         *)
+(* 2.  The manifest that a recovery reads may be only in the cache, if its *)
+(* writer died before the fsync of the directory.  Recovery must therefore *)
+(* confirm it before deleting other generations.  An fsync of the          *)
+(* directory proves nothing if an earlier one has failed, so recovery      *)
+(* writes the manifest again.                                              *)
+(*                                                                         *)
+(* 3.  It is not enough to cut off a torn tail.  After a failed fsync, the *)
+(* cache shows records that the disk will never get (W9).  After a crash,  *)
+(* old bytes may lie after the end of a file (D29).  A process that finds  *)
+(* the flag dirty therefore copies all items to new files, as the          *)
+(* dead-letter store does (D32).  That also drops a torn record.           *)
+(*                                                                         *)
+(* The module leaves out the lock, which Lock.tla specifies and which      *)
+(* admits only one process (L3).  Opening and closing a file are parts of  *)
+(* other steps.  A file is read in one step, because nobody else writes to *)
+(* it, and a short write is one step together with its repetition.  A      *)
+(* failed read ends an open just as a kill does.  A kill inside CopyItems  *)
+(* or WriteMeta needs no action, because it leaves a file that no manifest *)
+(* selects.                                                                *)
 (***************************************************************************)
 EXTENDS Lines
 
 CONSTANTS
   SeqMax,    \* sequence numbers are 1..SeqMax
-  Room,      \* records per segment
-  SegMax,    \* segments per generation (L6)
-  \* how often these may happen:
+  Room,      \* the number of records in a segment
+  SegMax,    \* the number of segments in a generation (L6)
+  \* These say how often an open, a compaction, a close or each kind of fault may happen.
   OpenMax, CompactMax, CloseMax, KillMax, CrashMax, FailMax, HurtMax,
-  Hurts      \* what somebody else may do to the files
+  Hurts      \* the kinds of damage that another program may do to the files
 
 VARIABLES
   fs,    \* the file system
-  pc,    \* program and next step
-  flag,  \* the lock file: "clean" (in this boot), or anything else
-  me,    \* the instance's memory
-  left,  \* what is left of the numbers above
-  \* the observer:
-  may,   \* per sequence: the states that a recovery may find
-  given, \* sequence numbers that were accepted, or seen
-  hurt   \* what somebody did to the files
+  pc,    \* the next step; a prefix such as "man." names the program that it belongs to
+  flag,  \* the dirty flag in the lock file; every value but "clean" counts as dirty
+  me,    \* the memory of the process that has opened the queue
+  left,  \* how many more opens, compactions, closes and faults may happen
+  \* The other variables are history, which no step of the queue reads.
+  may,   \* per sequence number: the states that a recovery may find
+  given, \* the sequence numbers that callers were given, or have seen
+  hurt   \* the damage that another program has done to the files
 
 vars == <<fs, pc, flag, me, left, may, given, hurt>>
 
@@ -73,13 +83,14 @@ Segments == {SegName(p[1], p[2]) : p \in Places}
 AllNames == Metas \cup Segments
 AllFds == {"seg", "new", "meta"}
 
-\* An item is pending (also one that waits for a retry), claimed, or quarantined for reason x or y.
+\* An item is pending ("p"), claimed ("c"), or quarantined for the reason "x" or "y".  An item that
+\* waits for a retry is pending.
 LiveStates == {"p", "c", "x", "y"}
 States == LiveStates \cup {"-"}   \* "-": not accepted yet, or acked
 
-ItemRec(s, t) == Id(<<"i", s, t>>)     \* enqueue, and every record of a snapshot
-EventRec(s, t) == Id(<<"e", s, t>>)    \* claim, retry, ack, quarantine
-ManRec(g, b, h) == Id(<<"m", g, b, h>>)   \* generation, cells, high-water mark
+ItemRec(s, t) == Id(<<"i", s, t>>)     \* written by an enqueue, and for each item of a snapshot
+EventRec(s, t) == Id(<<"e", s, t>>)    \* written by a claim, a retry, an ack or a quarantine
+ManRec(g, b, h) == Id(<<"m", g, b, h>>)   \* the generation, its cells, and the highest number
 Marker == Id(<<"F">>)
 
 LogRecords == UNION {{ItemRec(s, t), EventRec(s, t)} : s \in Seqs, t \in States}
@@ -94,30 +105,31 @@ Manifest == [r \in ManRecords |-> CHOOSE m \in Numbers : ManRec(m[1], m[2], m[3]
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* Reading.  Records are all of one length here; positions are cells.      *)
+(* READING.  All records have the same length here, and positions count    *)
+(* cells.                                                                  *)
 (***************************************************************************)
 IsRec(c, j) == j \in 2..Len(c) /\ c[j] \in Newlines /\ c[j - 1] = Front[RecordOf[c[j]]]
 
-\* How many valid records a content begins with, and which.
+\* The content c begins with Good(c) valid records, which are Recs(c).
 RECURSIVE GoodFrom(_, _)
 GoodFrom(c, k) == IF IsRec(c, 2 * k + 2) THEN GoodFrom(c, k + 1) ELSE k
 Good(c) == GoodFrom(c, 0)
 Recs(c) == [j \in 1..Good(c) |-> RecordOf[c[2 * j]]]
 EndsTorn(c) == Len(c) > 2 * Good(c)
 
-\* A valid record behind an invalid one: no crash makes this, so it is corruption (L4).
+\* No crash leaves a valid record after an invalid one, so that is corruption (L4).
 ValidBehind(c) == \E j \in (2 * Good(c) + 2)..Len(c) : IsRec(c, j)
 
 RECURSIVE Joined(_, _)
 Joined(cs, n) == IF n = 0 THEN << >> ELSE Joined(cs, n - 1) \o Recs(cs[n])
 
-\* The last record of a sequence number decides.
+\* The last record with a sequence number gives the state of that item.
 LastAbout(rs, s) == {k \in 1..Len(rs) : Meaning[rs[k]][1] = s /\
                        \A l \in (k + 1)..Len(rs) : Meaning[rs[l]][1] # s}
 StateOf(rs, s) ==
   IF LastAbout(rs, s) = {} THEN "-" ELSE Meaning[rs[CHOOSE k \in LastAbout(rs, s) : TRUE]][2]
 
-\* An event is about an item that is there, and an item comes once.
+\* In a sound log, each item is added once, and each event concerns an item that is there.
 Sound(rs) ==
   \A k \in 1..Len(rs) :
     IsItem[rs[k]] <=> StateOf(SubSeq(rs, 1, k - 1), Meaning[rs[k]][1]) = "-"
@@ -148,13 +160,13 @@ LogView(f, m) ==
             high |-> Max(m[3], Top({Meaning[rs[j]][1] : j \in 1..Len(rs)})),
             cut |-> k > 0 /\ EndsTorn(cs[k])]
 
-\* The record of the manifest, if that is what the file holds.
+\* This set has the record of the manifest, or is empty if the file is missing or invalid.
 ManifestOf(f) ==
   LET c == IF f.dir[ManifestFile] = 0 THEN << >> ELSE Content(f, ManifestFile)
   IN  IF Len(c) = 2 /\ IsRec(c, 2) /\ RecordOf[c[2]] \in ManRecords
       THEN {Manifest[RecordOf[c[2]]]} ELSE {}
 
-\* What an open would make of the directory.  No segment exists before the marker is durable.
+\* This is what an open would find in the directory.  No segment exists until the marker is durable.
 Found(f) ==
   IF f.dir[FormatFile] = 0 THEN Nothing(IF Present(f) = {} THEN "fresh" ELSE "corrupt")
   ELSE IF Content(f, FormatFile) # Line(Marker) \/ ManifestOf(f) = {} THEN Nothing("corrupt")
@@ -162,11 +174,16 @@ Found(f) ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* The instance's memory: the selected generation with its segments and    *)
-(* the records in the last one, the items, the high-water mark; trusted,   *)
-(* the flag said clean; new, the generation being made, and n, the segment *)
-(* of it that comes next; why, what the publication or the manifest is     *)
-(* for; man, the manifest that is confirmed; ev, the event being written.  *)
+(* The memory of the process has these fields:                             *)
+(*                                                                         *)
+(*   gen, segs  the current generation, and the number of its segments     *)
+(*   last       the number of records in its last segment                  *)
+(*   st, high   the state of each item, and the highest number given       *)
+(*   trusted    whether the flag was clean when the queue was opened       *)
+(*   new, n     the generation that is being written, and its next segment *)
+(*   why        the purpose for which a manifest is being written          *)
+(*   man        the manifest that a recovery confirms                      *)
+(*   ev         the event that is being written                            *)
 (***************************************************************************)
 NoMemory == [gen |-> 0, segs |-> 0, last |-> 0, st |-> NoItems, high |-> 0, trusted |-> FALSE,
              new |-> 0, n |-> 0, why |-> "", man |-> None, ev |-> <<1, "-">>]
@@ -174,13 +191,13 @@ Load(v, m) == [m EXCEPT !.gen = v.gen, !.segs = v.segs, !.last = v.last, !.st = 
                         !.high = v.high]
 
 (***************************************************************************)
-(* The programs: for each step, how it may end and which step comes next.  *)
-(* The actions below say what a step does, and look up here where it       *)
-(* leads.  A step that fails poisons the instance, unless its row has a    *)
-(* `fail`.                                                                 *)
+(* THE PROGRAMS.  This table says how each step may end, and which step    *)
+(* then comes next.  The actions below say what a step does.  Unless its   *)
+(* row has a field `fail`, a step that fails poisons the queue, which then *)
+(* rejects all calls until it has recovered.                               *)
 (***************************************************************************)
 Program(step) ==
-    \* open: after a clean close in this boot, and with no torn record, it only reads
+    \* An open only reads, if the queue was closed cleanly in this boot and no record is torn.
   CASE step = "ReadFlag"             -> [ok |-> "SetFlag"]
     [] step = "SetFlag"              -> [ok |-> "ListQueue"]
     [] step = "ListQueue"            -> [ok |-> "ReadMeta", new |-> "man.CreateMeta",
@@ -189,8 +206,8 @@ Program(step) ==
     [] step = "ReadSegment"          -> [ok |-> "idle", old |-> "retire.UnlinkSegment",
                                          doubt |-> "clean", confirm |-> "man.CreateMeta",
                                          corrupt |-> "corrupt"]
-    \* publish, for an open in doubt and for a compaction.  "clean" is UnlinkSegment of all but
-    \* the selected generation, and then FsyncQueueDir
+    \* Any other open publishes a new generation, as a compaction does.  The step "clean" unlinks
+    \* the segments of all other generations, and then fsyncs the directory.
     [] step = "clean"                -> [ok |-> "copy.CreateSegment", more |-> "clean",
                                          empty |-> "man.CreateMeta", fail |-> "poisoned"]
     [] step = "copy.CreateSegment"  -> [ok |-> "CopyItems"]
@@ -198,7 +215,7 @@ Program(step) ==
     [] step = "copy.FsyncSegment"   -> [ok |-> "names.FsyncQueueDir",
                                          more |-> "copy.CreateSegment"]
     [] step = "names.FsyncQueueDir"  -> [ok |-> "man.CreateMeta"]
-    \* the manifest; UnlinkMeta comes first if a staging file is left over
+    \* These steps replace the manifest.  UnlinkMeta comes first if a temporary file is left over.
     [] step = "man.CreateMeta"       -> [ok |-> "man.WriteMeta"]
     [] step = "man.WriteMeta"        -> [ok |-> "man.FsyncMeta"]
     [] step = "man.FsyncMeta"        -> [ok |-> "man.RenameMeta"]
@@ -206,36 +223,36 @@ Program(step) ==
     [] step = "man.FsyncQueueDir"    -> [ok |-> "idle", old |-> "retire.UnlinkSegment",
                                          open |-> "fmt.CreateMeta", confirm |-> "clean",
                                          end |-> "ClearFlag", grow |-> "idle"]
-    \* the format marker, in the same way
+    \* The format marker is replaced in the same way.
     [] step = "fmt.CreateMeta"       -> [ok |-> "fmt.WriteMeta"]
     [] step = "fmt.WriteMeta"        -> [ok |-> "fmt.FsyncMeta"]
     [] step = "fmt.FsyncMeta"        -> [ok |-> "fmt.RenameMeta"]
     [] step = "fmt.RenameMeta"       -> [ok |-> "fmt.FsyncQueueDir"]
     [] step = "fmt.FsyncQueueDir"    -> [ok |-> "idle", old |-> "retire.UnlinkSegment"]
-    \* old generations go last
+    \* Old generations are deleted last.
     [] step = "retire.UnlinkSegment" -> [ok |-> "idle", old |-> "retire.UnlinkSegment",
                                          fail |-> "idle"]
-    \* change: a new segment if the last one is full, then the event, and then a manifest if the
-    \* event is the first of its segment
+    \* A change creates a segment if the last one is full, and then appends its event.  If that is
+    \* the first event of the segment, the change also replaces the manifest.
     [] step = "grow.CreateSegment"   -> [ok |-> "grow.FsyncQueueDir"]
     [] step = "grow.FsyncQueueDir"   -> [ok |-> "AppendEvent"]
     [] step = "AppendEvent"          -> [ok |-> "FsyncSegment"]
     [] step = "FsyncSegment"         -> [ok |-> "idle", first |-> "man.CreateMeta"]
-    \* close, after a manifest that says where the log ends
+    \* A close clears the flag, once the manifest says where the log ends.
     [] step = "ClearFlag"            -> [ok |-> "down"]
 
 Goto(where) == pc' = where
-From(step, how) == Goto(Program(step)[how])  \* a call enters a program at this step
+From(step, how) == Goto(Program(step)[how])  \* A call enters a program at this step.
 Ends(how) == From(pc, how)
 Spend(what) == left[what] > 0 /\ left' = [left EXCEPT ![what] = @ - 1]
 Outcome(out) == IF out = "ok" THEN UNCHANGED left ELSE Spend("fails")
 
-\* A failure ends what an instance can do until a recovery (L11).  A close that fails on the way
-\* leaves what a kill leaves.
+\* After a failure, the queue rejects all calls until it has recovered (L11).  A close that fails
+\* leaves the same state as a kill.
 GivesUp == Goto("down") /\ me' = NoMemory
 Poisons == IF me.why = "end" THEN GivesUp ELSE Goto("poisoned") /\ UNCHANGED me
 
-\* The items of a snapshot in their order, and those of its n-th segment.
+\* A snapshot has the items in their order.  Part(st, n) is what goes into its n-th segment.
 RECURSIVE Ordered(_, _)
 Ordered(st, s) ==
   IF s = 0 THEN << >>
@@ -252,22 +269,23 @@ OkOrOld(f, g) == IF Inactive(f, g) = {} THEN "ok" ELSE "old"
 -----------------------------------------------------------------------------
 \* The caller may change an item s to state t.
 CallerMayChange(s, t) ==
-  \/ t = "p" /\ s = me.high + 1                             \* enqueue
-  \/ t = "c" /\ me.st[s] \in {"p", "c"}                     \* claim; a lease may have run out
-  \/ t \in {"p", "-", "x", "y"} /\ me.st[s] = "c"           \* retry, ack, quarantine
+  \/ t = "p" /\ s = me.high + 1                             \* an enqueue
+  \/ t = "c" /\ me.st[s] \in {"p", "c"}                     \* a claim, also after an expired lease
+  \/ t \in {"p", "-", "x", "y"} /\ me.st[s] = "c"           \* a retry, an ack or a quarantine
 
-\* It may also compact and close, as often as the model allows.
+\* The caller may also compact and close the queue, as often as the model allows.
 CallerBegins(what, out) ==
   /\ pc = "idle" /\ left[what] > 0 /\ (out = "ok" \/ left.fails > 0)
   /\ left' = [left EXCEPT ![what] = @ - 1, !.fails = IF out = "ok" THEN @ ELSE @ - 1]
 
 -----------------------------------------------------------------------------
-\* The observer.  A change may show once its write has begun, and stays once it is acknowledged.
+\* THE HISTORY.  A change may appear once its write has begun, and must stay once it is
+\* acknowledged.
 History == <<may, given, hurt>>
 ChangeShows(s, t) == may' = [may EXCEPT ![s] = @ \cup {t}] /\ UNCHANGED <<given, hurt>>
 ChangeStays(s, t) == may' = [may EXCEPT ![s] = {t}] /\ given' = given \cup {s} /\ UNCHANGED hurt
 
-\* An open is over: what it found is what everybody will see from now on.
+\* When an open has ended, every later recovery must find the states that it has found.
 Settle(st, high) ==
   /\ may' = [s \in Seqs |-> {st[s]}]
   /\ given' = given \cup {s \in Seqs : s <= high}
@@ -287,7 +305,8 @@ Init ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* Opening, and recovery of a poisoned instance.                           *)
+(* OPENING THE QUEUE.  A poisoned queue recovers with the same steps,      *)
+(* beginning at ListQueue.                                                 *)
 (***************************************************************************)
 ReadFlag ==
   /\ pc = "down"
@@ -299,8 +318,8 @@ SetFlag ==
   /\ pc = "SetFlag"
   /\ flag' = "unfinished" /\ Ends("ok") /\ UNCHANGED <<fs, me, left, History>>
 
-\* The names decide first: nothing there yet, or a queue, or the remains of one.  Where an instance
-\* ended cleanly, there was a queue (L16).
+\* The names show whether the directory has a queue, no queue yet, or the remains of one.  A clean
+\* flag proves that there was a queue, so its files must not be missing (L16).
 ListQueue ==
   /\ \/ pc = "ListQueue" /\ UNCHANGED <<me, left>>
      \/ /\ pc = "poisoned" /\ Spend("opens")
@@ -311,19 +330,19 @@ ListQueue ==
                        ELSE "corrupt")
   /\ UNCHANGED <<flag, History>>
 
-\* The marker says that a manifest must be there (L10).
+\* If the marker is there, then the manifest must be there too (L10).
 ReadMeta ==
   /\ pc = "ReadMeta"
   /\ Ends(IF Content(fs, FormatFile) # Line(Marker) \/ ManifestOf(fs) = {} THEN "corrupt" ELSE "ok")
   /\ UNCHANGED <<fs, flag, me, left, History>>
 
-\* All of the selected generation is validated before anything is cleaned.
+\* The whole current generation is validated before any file is deleted.
 NewNumber(m) == [m EXCEPT !.new = 1 + Top({m.gen} \cup {p[1] : p \in Present(fs)})]
 Confirming(m) == [m EXCEPT !.why = "confirm", !.new = m.gen,
                            !.man = RecordOf[Content(fs, ManifestFile)[2]]]
 ReadSegment ==
   /\ pc = "ReadSegment"
-  /\ \E v \in {Found(fs)} :  \* bound, not defined: TLC's coverage repeats a definition at every use
+  /\ \E v \in {Found(fs)} :  \* With LET, TLC's coverage would expand Found at each use.
        LET m == Load(v, me)
            sound == me.trusted /\ ~v.cut
            confirms == ~sound /\ Inactive(fs, v.gen) # {}
@@ -337,9 +356,9 @@ ReadSegment ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* Publishing a generation.  It begins with what earlier ones left: their  *)
-(* end must be durable before new bytes are written, or three generations  *)
-(* could be on the disk at once (L12).                                     *)
+(* PUBLISHING A GENERATION.  The process first deletes the leftovers of    *)
+(* earlier publications, and makes that durable before it writes anything. *)
+(* Otherwise, three generations could be on the disk at once (L12).        *)
 (***************************************************************************)
 CallerCompacts(out) == CallerBegins("compactions", out)
 Compacting == [NewNumber(me) EXCEPT !.why = "compact"]
@@ -377,12 +396,13 @@ CopyItems(out) ==
      ELSE UNCHANGED fs /\ Poisons
   /\ Outcome(out) /\ UNCHANGED <<flag, History>>
 
-\* Whether the manifest says where the log ends; if not, a clean close begins with that (L16).
+\* IsEndKnown holds if the manifest says where the log ends.  If not, a close first replaces it
+\* (L16).
 LogLength == IF me.segs = 0 THEN 0 ELSE (me.segs - 1) * Room + me.last
 IsEndKnown == \E m \in ManifestOf(fs) : m[2] \in {2 * LogLength - 1, 2 * LogLength}
 
-\* The manifest, then, at the end of an open that was not clean, the format marker: each in a new
-\* inode, put in place by a rename.
+\* The manifest is written to a new file, which a rename puts in place.  An open that found the flag
+\* dirty then replaces the format marker in the same way.
 Making == IF pc \in {"idle", "man.CreateMeta", "man.WriteMeta", "man.FsyncMeta", "man.RenameMeta"}
           THEN ManifestFile ELSE FormatFile
 Then == Ends("ok") /\ UNCHANGED me
@@ -426,7 +446,7 @@ RenameMeta(out) ==
      ELSE UNCHANGED fs /\ Poisons
   /\ Outcome(out) /\ UNCHANGED <<flag, History>>
 
-\* The new generation is the one that changes go to.
+\* From now on, changes go to the new generation.
 Selected ==
   LET k == SegsFor(me.st)
   IN  [me EXCEPT !.gen = me.new, !.segs = k, !.last = IF k = 0 THEN 0 ELSE Len(Part(me.st, k))]
@@ -464,8 +484,9 @@ FsyncQueueDir(out) == SyncsDir(out) /\ UNCHANGED flag
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* Changes.  One event, one record, one fsync (L2, L5).  out = "part":     *)
-(* some bytes were taken, then the call failed.                            *)
+(* CHANGES.  Each event is one record, which gets its own fsync (L2, L5).  *)
+(* The outcome "part" means that a write has stored some bytes and then    *)
+(* failed.                                                                 *)
 (***************************************************************************)
 RecordFor(s, t) == IF s > me.high THEN ItemRec(s, t) ELSE EventRec(s, t)
 Fits == me.segs > 0 /\ me.last < Room
@@ -486,7 +507,7 @@ AppendEvent(s, t, out) ==
 Applied == [me EXCEPT !.st[me.ev[1]] = me.ev[2], !.last = @ + 1, !.high = Max(@, me.ev[1])]
 IsFirstOfSegment == me.last = 0
 
-\* The acknowledgement, after it the event is for good.
+\* The caller gets its acknowledgement, after which no crash may undo the event.
 Noted == me' = Applied /\ ChangeStays(me.ev[1], me.ev[2])
 
 SyncsSegment(out) ==
@@ -506,7 +527,7 @@ SyncsSegment(out) ==
 
 FsyncSegment(out) == SyncsSegment(out) /\ UNCHANGED flag
 
-\* Only an instance that is sound says that all is well.
+\* A close clears the flag only if the queue is not poisoned.
 ClearFlag ==
   /\ \/ pc = "ClearFlag" /\ UNCHANGED left
      \/ pc = "idle" /\ IsEndKnown /\ Spend("closes")
@@ -530,8 +551,9 @@ HostCrash ==
   /\ fs' \in FsHostCrashes(fs)
   /\ flag' = "lost" /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED History
 
-\* Somebody else, while the queue is closed: garbage behind the last record, a damaged record in an
-\* earlier segment, a manifest that is gone, a last record that is gone, all files but the lock.
+\* Another program damages a closed queue.  It appends garbage ("tail"), damages a record in an
+\* earlier segment ("middle"), or deletes the manifest ("manifest"), the last record ("record"), or
+\* all files except the lock file ("all").
 Foreign(h) ==
   /\ pc = "down" /\ flag = "clean" /\ hurt = "no" /\ h # "segment"
   /\ \E v \in {Found(fs)} :
@@ -550,14 +572,14 @@ Foreign(h) ==
                             [mem |-> c, want |-> <<c, << >> >>, disk |-> {<<c, << >> >>}]]
            /\ hurt' = h /\ UNCHANGED <<pc, flag, me, may, given>>
 
-\* Somebody deletes any segment, after any kind of end.
+\* Another program deletes any segment, whether the queue was closed cleanly or not.
 DeleteSegment(name) ==
   /\ pc = "down" /\ hurt = "no" /\ "segment" \in Hurts /\ FsExists(fs, name)
   /\ Spend("hurts")
   /\ fs' = FsSyncDir(FsUnlink(fs, name))
   /\ hurt' = "segment" /\ UNCHANGED <<pc, flag, me, may, given>>
 
-\* Nothing to do; keeps deadlock checking on.
+\* This final step lets TLC report every other state without a successor as a deadlock.
 Done == pc \in {"idle", "down", "corrupt", "poisoned"} /\ UNCHANGED vars
 
 Outcomes == {"ok", "fail"}
@@ -587,13 +609,15 @@ TypeOK ==
   /\ \A what \in DOMAIN left : left[what] >= 0
   /\ may \in [Seqs -> SUBSET States \ {{}}]
 
-\* Nothing accepted is lost, comes back or changes but as its events say; no crash makes corruption.
+\* Each item is in the state that its acknowledged events gave it, or in one that an unacknowledged
+\* event gave it since.  No crash makes the queue corrupt.
 Promise ==
   hurt \in {"no", "tail"} =>
     LET v == Found(fs) IN v.kind # "corrupt" /\ \A s \in Seqs : v.st[s] \in may[s]
 
-\* Damage that no crash makes is told, and nothing goes on over it; files that are gone are no empty
-\* queue (L4, L10, L16).  A deleted segment may go untold only if no caller has heard of its records.
+\* An open reports all damage that no crash can cause, and does not mistake missing files for an
+\* empty queue (L4, L10, L16).  It may overlook a deleted segment only if no caller has seen its
+\* records.
 IsHarmless ==
   /\ hurt = "segment"
   /\ \E v \in {Found(fs)} : \A s \in Seqs : v.st[s] \in may[s] /\ (s \in given => s <= v.high)
@@ -601,13 +625,14 @@ DamageIsTold ==
   hurt \notin {"no", "tail"} =>
     pc \in {"down", "SetFlag", "ListQueue", "ReadMeta", "ReadSegment", "corrupt"} \/ IsHarmless
 
-\* The next number was never given before, an empty snapshot or not (L7).
+\* The next sequence number was never given before, even if the snapshot is empty (L7).
 FreshNumbers == pc = "idle" => \A s \in given : s <= me.high
 
-\* SELF-CHECK.  Memory is what the disk says.
+\* SELF-CHECK.  Between calls, the items in memory are those in the files.
 MemoryIsBacked == pc = "idle" /\ hurt \in {"no", "tail"} => me.st = Found(fs).st
 
-\* Log bytes of every directory that there is or that a crash may leave (L12), in cells.
+\* In the directory, and in each one that a crash may leave, the segments have at most twice as many
+\* cells as a full generation (L12).
 Longest(i) == Top({Len(fs.ino[i].mem)} \cup {Len(m[1]) : m \in fs.ino[i].disk})
 DiskBound ==
   \A d \in fs.dirs \cup {fs.dir} :
@@ -616,13 +641,13 @@ DiskBound ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* What must happen, and not only what must not.                           *)
+(* The remaining properties say what must happen.                          *)
 (***************************************************************************)
 IsDurable(n) == FsDurable(fs, n) = {FsSeen(fs, n)}
 SegmentsOf(g) == {SegName(g, n) : n \in 1..SegMax}
 Spent(what) == left'[what] < left[what]
 
-\* Only damage is called corruption: every other directory can be opened (L4).
+\* Only a damaged queue is reported as corrupt.  Every other directory can be opened (L4).
 CorruptionHasCause == hurt \in {"no", "tail"} => pc # "corrupt"
 
 \* SELF-CHECK.  Between calls, memory and callers know exactly what the files say, and no file is
@@ -642,7 +667,7 @@ DurableInTime ==
        \A n \in {ManifestFile, FormatFile} \cup SegmentsOf(me.gen) : IsDurable(n)
   /\ pc = "man.RenameMeta" /\ me.why \in {"open", "compact"} =>
        \A n \in SegmentsOf(me.new) : IsDurable(n)
-  \* The manifest of a snapshot counts all its records, so that a lost segment is told (L16).
+  \* The manifest of a snapshot counts all its records, so a lost segment is noticed (L16).
   /\ pc = "man.FsyncQueueDir" /\ me.why \in {"open", "compact"} =>
        \E m \in ManifestOf(fs) : m[2] = 2 * Len(Snapshot(me.st))
   \* A snapshot has its items in the order in which they were accepted.
@@ -651,7 +676,7 @@ DurableInTime ==
          \A k \in 2..Len(rs) : Meaning[rs[k - 1]][1] < Meaning[rs[k]][1]
   /\ pc = "clean" /\ (\E p \in Present(fs) : p[1] # me.gen) => IsDurable(ManifestFile)
 
-\* SELF-CHECK.  An instance that has ended, or that recovers, keeps nothing of before.
+\* SELF-CHECK.  A process that has ended, or that recovers, keeps no memory and no open file.
 NothingStaysBehind ==
   /\ pc = "down" => me = NoMemory
   /\ pc = "ReadMeta" => me = [NoMemory EXCEPT !.why = "open", !.trusted = me.trusted]
@@ -681,14 +706,16 @@ CanGoOn ==
     [] OTHER -> pc \notin {"SetFlag", "ListQueue", "ReadMeta", "ReadSegment", "corrupt"} =>
                   ENABLED (WritingStep /\ (pc' # pc \/ fs'.dir # fs.dir))
 
-\* The open of a poisoned queue ends well, if nothing else goes wrong (Reopen in DeliverySpec.tla).
+\* The recovery of a poisoned queue succeeds unless another fault happens.  DeliverySpec.tla calls
+\* that step Reopen.
 OpeningStep == ReadFlag \/ SetFlag \/ ListQueue \/ ReadMeta \/ ReadSegment \/ WritingStep
 FairDelivery == DeliverySystem /\ WF_vars(OpeningStep)
 OpensAgain ==
   (pc = "poisoned" /\ left.opens > 0 /\ left.fails + left.kills + left.crashes = 0) ~> pc = "idle"
 
-\* A failed step poisons the instance, and nothing else does.  A close ends all the same, and an
-\* old generation that cannot be removed is left to the next publication (L11).
+\* A failed step poisons the queue, and nothing else does.  There are two exceptions: a close that
+\* fails still ends, and an old generation that cannot be deleted is left to the next publication
+\* (L11).
 FailuresPoison ==
   [][IF Spent("fails")
      THEN /\ fs'.dir = fs.dir
@@ -696,8 +723,7 @@ FailuresPoison ==
                    ELSE IF pc = "retire.UnlinkSegment" THEN "idle" ELSE "poisoned"
      ELSE pc' # "poisoned"]_vars
 
-\* The flag is clean from the end of a close until the next open or host crash, and only then.
-\* SELF-CHECK.
+\* SELF-CHECK.  The flag is clean exactly from the end of a close until the next open or power cut.
 FlagTellsTheEnd ==
   [][/\ pc' \notin {"down", "SetFlag"} \/ Spent("crashes") => flag' # "clean"
      /\ Spent("kills") => pc # "down"
@@ -707,15 +733,14 @@ FlagTellsTheEnd ==
           /\ IF pc = "idle" THEN Spent("closes") ELSE pc = "ClearFlag" /\ me.why = "end"
           /\ \E m \in ManifestOf(fs) : m[2] + 1 >= 2 * ((me.segs - 1) * Room + me.last)]_vars
 
-\* SELF-CHECK.  An open copies the items, unless the last instance ended cleanly and no record is
-\* torn (D32).
+\* SELF-CHECK.  An open copies the items, unless the queue was closed cleanly and no record is torn
+\* (D32).
 CopiesIfInDoubt ==
   [][pc = "ReadSegment" /\ pc' \notin {"down", "corrupt"} =>
        (pc' \in {"idle", "retire.UnlinkSegment"} <=> me.trusted /\ ~Found(fs).cut)]_vars
 
-\* A staging file is always a new one.  A manifest is followed by what it was written for: the
-\* clean-up, the end, the format marker of an open, or the end of a compaction.
-\* SELF-CHECK.
+\* SELF-CHECK.  A temporary file is always a new file.  After a manifest comes the step for which it
+\* was written: the clean-up, the end of a close or compaction, or the format marker of an open.
 PublishesInOrder ==
   [][/\ fs.fd["meta"] = 0 /\ fs'.fd["meta"] # 0 => Named(fs.dir) \subseteq Named(fs'.dir) \cup {0}
      /\ pc' \in {"man.CreateMeta", "fmt.CreateMeta"} /\ pc' # pc => fs'.dir = fs.dir
@@ -728,7 +753,7 @@ PublishesInOrder ==
           me'.why = "confirm" /\ \E p \in Present(fs) : p[1] # me'.gen
      /\ me.why = "confirm" /\ UNCHANGED left => ManifestOf(fs') = ManifestOf(fs)]_vars
 
-\* SELF-CHECK.  A new item is pending, and only a claim leads on from there (L1).
+\* SELF-CHECK.  A new item is pending, and only a claim can change a pending item (L1).
 ClaimComesFirst ==
   pc = "FsyncSegment" =>
     <<me.st[me.ev[1]], me.ev[2]>> \in {<<"-", "p">>, <<"p", "c">>} \cup ({"c"} \X States)

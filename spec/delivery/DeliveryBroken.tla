@@ -1,13 +1,13 @@
 ---------------------------- MODULE DeliveryBroken ----------------------------
 (***************************************************************************)
-(* Designs of the queue that Delivery.tla rejects, the letter of L4 and    *)
-(* L10 among them.  Each is one definition of Delivery, written again with *)
-(* one thing changed; a model puts it in the place of the original (cfg:   *)
-(* FsyncSegment <- FsyncSegmentLies), and TLC must find what it breaks.    *)
+(* These designs of the delivery queue fail.  Two of them are parts of the *)
+(* original design.  Each is a definition of Delivery.tla with one change. *)
+(* A model puts it in the place of the correct one, and TLC must then find *)
+(* a counterexample.                                                       *)
 (***************************************************************************)
 EXTENDS Delivery
 
-\* The manifest is renamed before the segments are synced (L10).
+\* The manifest is renamed before the segments are fsynced (L10).
 FsyncSegmentButNotCopy(out) ==
   /\ pc = "copy.FsyncSegment" /\ out = "ok"
   /\ fs' = FsClose(fs, "new")
@@ -19,13 +19,13 @@ FsyncSegmentEarlyRename(out) ==
   \/ pc = "FsyncSegment" /\ out = "ok" /\ fs' = FsSync(fs, "seg") /\ Noted /\ Goto("idle")
      /\ UNCHANGED <<left, flag>>
 
-\* The directory is synced after the rename only: the letter of L10.
+\* The directory is fsynced only after the rename, as in the original design (L10).
 SkipNames(next) == fs' = fs /\ Goto(next) /\ UNCHANGED <<me, flag, left, History>>
 FsyncQueueDirLetter(out) ==
   \/ pc = "names.FsyncQueueDir" /\ out = "ok" /\ SkipNames("man.CreateMeta")
   \/ pc # "names.FsyncQueueDir" /\ SyncsDir(out) /\ UNCHANGED flag
 
-\* ... or before it only.
+\* The directory is fsynced only before the rename.
 FsyncQueueDirNotAfter(out) ==
   \/ pc = "man.FsyncQueueDir" /\ me.why \in {"open", "compact"} /\ out = "ok"
      /\ me' = Selected /\ fs' = OpenLast(fs, Selected) /\ UNCHANGED <<flag, left, History>>
@@ -33,12 +33,13 @@ FsyncQueueDirNotAfter(out) ==
   \/ (pc # "man.FsyncQueueDir" \/ me.why \notin {"open", "compact"})
      /\ SyncsDir(out) /\ UNCHANGED flag
 
-\* ... or not when a segment is added to the generation in use.
+\* The directory is not fsynced when the current generation gets a new segment.
 FsyncQueueDirNotGrown(out) ==
   \/ pc = "grow.FsyncQueueDir" /\ out = "ok" /\ SkipNames("AppendEvent")
   \/ pc # "grow.FsyncQueueDir" /\ SyncsDir(out) /\ UNCHANGED flag
 
-\* ... or not before new bytes: what was unlinked may come back beside them (L12).
+\* The directory is not fsynced before a new generation is written, so a power cut can bring back a
+\* deleted generation next to it (L12).
 FsyncQueueDirNotCleaned(out) ==
   \/ pc \in {"clean", "idle"} /\ Inactive(fs, me.gen) = {} /\ out = "ok"
      /\ fs' = fs /\ From("clean", OkOrEmpty) /\ UNCHANGED <<flag, History>>
@@ -46,7 +47,7 @@ FsyncQueueDirNotCleaned(out) ==
      /\ IF pc = "idle" THEN CallerCompacts(out) ELSE UNCHANGED left
   \/ pc \notin {"clean", "idle"} /\ SyncsDir(out) /\ UNCHANGED flag
 
-\* The old generation goes before the new one is selected.
+\* The old generation is deleted before the manifest selects the new one.
 FsyncQueueDirDeletesFirst(out) ==
   \/ pc = "names.FsyncQueueDir" /\ out = "ok"
      /\ LET old == {SegName(p[1], p[2]) : p \in {q \in Present(fs) : q[1] = me.gen}}
@@ -54,14 +55,14 @@ FsyncQueueDirDeletesFirst(out) ==
      /\ Goto("man.CreateMeta") /\ UNCHANGED <<me, flag, left, History>>
   \/ pc # "names.FsyncQueueDir" /\ SyncsDir(out) /\ UNCHANGED flag
 
-\* No marker is asked for: without a manifest the directory is taken for an empty queue (L10).
+\* An open ignores the marker, and treats a directory without a manifest as an empty queue (L10).
 ReadMetaNoMarker ==
   /\ pc = "ReadMeta"
   /\ IF ManifestOf(fs) = {} THEN Goto("man.CreateMeta") /\ me' = [me EXCEPT !.new = 0]
      ELSE Goto("ReadSegment") /\ UNCHANGED me
   /\ UNCHANGED <<fs, flag, left, History>>
 
-\* The answer comes before the fsync (L2).
+\* A change is acknowledged without an fsync (L2).
 AppendEventUnsynced(s, t, out) ==
   /\ Appends(s, t) /\ out = "ok"
   /\ fs' = FsAppend(fs, "seg", Line(RecordFor(s, t)))
@@ -70,11 +71,11 @@ AppendEventUnsynced(s, t, out) ==
   /\ given' = given \cup {s}
   /\ Goto("idle") /\ UNCHANGED <<flag, left, hurt>>
 
-\* The next number follows the highest one left in the log; the manifest's flag is not looked at.
+\* The manifest does not record the highest number, so the next one follows the highest in the log.
 ManRecZero(g, b, h) == Id(<<"m", g, b, 0>>)
 NumbersZero == (0..GenMax) \X (0..(2 * Room * SegMax)) \X {0}
 
-\* A torn record is cut off in whatever segment it stands, and the rest is read on.
+\* Recovery skips a torn record in any segment, and continues with the next segment.
 LogViewCuts(f, m) ==
   LET present == {n \in 1..SegMax : <<m[1], n>> \in Present(f)}
       k == Cardinality(present)
@@ -87,7 +88,7 @@ LogViewCuts(f, m) ==
             high |-> Max(m[3], Top({Meaning[rs[j]][1] : j \in 1..Len(rs)})),
             cut |-> k > 0 /\ EndsTorn(cs[k])]
 
-\* After a failed fsync the instance goes on (L11).
+\* The queue accepts further changes after a failed fsync (L11).
 FsyncSegmentGoesOn(out) ==
   \/ pc = "FsyncSegment" /\ out = "fail" /\ Outcome(out)
      /\ fs' \in FsSyncFails(fs, "seg")
@@ -95,7 +96,7 @@ FsyncSegmentGoesOn(out) ==
      /\ Goto("idle") /\ UNCHANGED <<flag, History>>
   \/ out = "ok" /\ SyncsSegment(out) /\ UNCHANGED flag
 
-\* A recovery trusts what it reads, repairs the tail in place and goes on: the letter of L4.
+\* Recovery trusts what it reads, and truncates a torn tail in place, as in the original design.
 ReadSegmentInPlace ==
   LET v == Found(fs)
   IN  /\ pc = "ReadSegment"
@@ -107,7 +108,7 @@ ReadSegmentInPlace ==
          ELSE Goto("idle") /\ Settle(v.st, v.high)
       /\ UNCHANGED <<flag, left>>
 
-\* A recovery cleans at once, and the manifest that it saw may be in the cache only.
+\* Recovery deletes other generations at once, although the manifest may be only in the cache.
 ReadSegmentUnconfirmed ==
   LET v == Found(fs)
   IN  /\ pc = "ReadSegment" /\ v.kind = "ok"
@@ -115,7 +116,7 @@ ReadSegmentUnconfirmed ==
       /\ fs' = IF v.segs = 0 THEN fs ELSE FsOpen(fs, "seg", SegName(v.gen, v.segs))
       /\ Goto("clean") /\ UNCHANGED <<flag, left, History>>
 
-\* ... or syncs the directory first, which does not repeat what a failed sync has dropped.
+\* Recovery first fsyncs the directory, but that does not write what a failed fsync has dropped.
 ReadSegmentSynced ==
   LET v == Found(fs)
       f == FsSyncDir(fs)
@@ -124,16 +125,17 @@ ReadSegmentSynced ==
       /\ fs' = IF v.segs = 0 THEN f ELSE FsOpen(f, "seg", SegName(v.gen, v.segs))
       /\ Goto("clean") /\ UNCHANGED <<flag, left, History>>
 
-\* A clean close says nothing of where the log ended: a log that was cut passes for whole (L16).
+\* A clean close does not record where the log ends, so nobody notices that the log was cut (L16).
 IsEndKnownAlways == TRUE
 
-\* Only a clean close tells the manifest of new segments: after a kill they vanish unnoticed (L16).
+\* Only a clean close records new segments in the manifest.  After a kill, nobody notices that one
+\* of them is missing (L16).
 IsFirstOfSegmentNever == FALSE
 
-\* Staging begins beside what earlier ones left.
+\* A new generation is written without first deleting the leftovers of earlier ones.
 InactiveNever(f, g) == {}
 
-\* L11: an open of a poisoned instance finds it poisoned, and rejects the call like any other.
+\* A poisoned queue rejects every call, even the one that would recover it (L11).
 ListQueueRejects ==
   /\ \/ pc = "ListQueue" /\ From("ListQueue", "new") /\ UNCHANGED left
      \/ pc = "poisoned" /\ Spend("opens") /\ UNCHANGED pc

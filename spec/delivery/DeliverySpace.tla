@@ -1,42 +1,48 @@
 ---------------------------- MODULE DeliverySpace ----------------------------
 (***************************************************************************)
-(* The arithmetic of room: L6, L7, L9, L12.  Sizes are small numbers, a    *)
-(* log is a number of segments and the bytes in the last one, records are  *)
-(* never split, and no file is looked at (Delivery.tla has the files).     *)
-(* The quick model has the engine's own sizes and is walked beside it.     *)
+(* This module shows that the delivery queue always has room to finish an  *)
+(* item that it has accepted (L6, L7, L9, L12).  It only counts bytes, and *)
+(* leaves the files to Delivery.tla.  A log is described by the number of  *)
+(* its segments and the bytes in the last one.  A record is never split    *)
+(* between segments.  The model DeliverySpace has the record sizes of the  *)
+(* engine, so that a test can compare the two step by step.                *)
 (*                                                                         *)
-(* The rule of admission.  Were every item quarantined for the longest     *)
-(* reason and the queue compacted, then one more control record must fit.  *)
-(* This suffices for ever: the snapshot packs items in their order, each   *)
-(* into the last segment if it fits and into a new one if not (next fit),  *)
-(* and with next fit, unlike other ways to pack, smaller or fewer items    *)
-(* never take more segments.  So what is there now, packed, leaves that    *)
-(* room as well.  And if a control record does not fit behind the log,     *)
-(* there is something to reclaim: a log of items alone is packed already.  *)
+(* A control record is a claim, a retry, an ack or a quarantine.  The      *)
+(* queue admits an item only if one more control record would fit after    *)
+(* every item was quarantined with the longest reason and the log was      *)
+(* compacted.                                                              *)
+(*                                                                         *)
+(* That rule is enough for all later calls.  A snapshot puts each item     *)
+(* into the last segment if it fits, and else into a new one.  With this   *)
+(* way of packing (next fit), smaller or fewer items never need more       *)
+(* segments, so every later snapshot also leaves room for a control        *)
+(* record.  And if a control record does not fit after the log, then a     *)
+(* compaction makes the log smaller, because a log that has only items is  *)
+(* already packed.                                                         *)
 (***************************************************************************)
 EXTENDS Integers, Sequences
 
 CONSTANTS
   SegBytes, SegMax,   \* the limits (L6)
   ItemsMax,
-  ItemBytes,          \* bytes of an item's record beside payload and reason
+  ItemBytes,          \* the bytes of an item's record, without its payload and reason
   ClaimBytes, RetryBytes,
-  AckBytes,           \* of an ack; of a quarantine, beside the reason
-  SpareBytes,         \* what admission counts for an item besides, so that there is less to compact
-  ReasonMax,          \* bytes of the longest reason (L8)
-  Payloads, Reasons   \* sizes that callers try
+  AckBytes,           \* the bytes of an ack, and of a quarantine without its reason
+  SpareBytes,         \* extra bytes that admission counts for an item, to make compactions rarer
+  ReasonMax,          \* the bytes of the longest reason (L8)
+  Payloads, Reasons   \* the sizes that callers try
 
 VARIABLES
   items,   \* the items in their order: [size, st, reason]
   log,     \* <<segments, bytes in the last one>> of the active generation
-  bytes    \* its bytes, without the gaps
+  bytes    \* the bytes of its records, without the gaps at the ends of segments
 
 vars == <<items, log, bytes>>
 
 Empty == <<0, 0>>
 TooMany == <<SegMax + 1, 0>>
 
-\* A record behind a log; no segment takes a record that is larger than itself.
+\* This appends a record of z bytes to the log l.  No record may be larger than a segment.
 Place(l, z) ==
   IF z > SegBytes \/ l[1] > SegMax THEN TooMany
   ELSE IF l[1] > 0 /\ l[2] + z <= SegBytes THEN <<l[1], l[2] + z>>
@@ -44,7 +50,7 @@ Place(l, z) ==
 InLimit(l) == l[1] <= SegMax
 
 RECURSIVE Pack(_, _)
-Pack(l, zs) ==  \* the arguments are bound, or TLC would evaluate them at each use under ENABLED
+Pack(l, zs) ==  \* With LET, TLC would evaluate the arguments at each use under ENABLED.
   CHOOSE packed \in {IF ys = << >> THEN k ELSE Pack(Place(k, Head(ys)), Tail(ys)) :
                        k \in {l}, ys \in {zs}} : TRUE
 RECURSIVE Total(_)
@@ -59,10 +65,10 @@ Worsts(is) == [k \in 1..Len(is) |-> Worst(is[k])]
 QuarantineMax == AckBytes + ReasonMax
 ControlMax == IF ClaimBytes > QuarantineMax THEN ClaimBytes ELSE QuarantineMax
 
-\* L9.
+\* This is the rule of admission (L9).
 Admits(is) == InLimit(Pack(Empty, Append(Worsts(is), ControlMax)))
 
-\* A record goes behind the log, or behind a new generation if that is smaller and has room (L7).
+\* A record is appended to the log.  If it does not fit, the log is first compacted (L7).
 Direct(z) == InLimit(Place(log, z))
 Compacts(z) == /\ Total(Sizes(items)) < bytes
                /\ InLimit(Pack(Empty, Append(Sizes(items), z)))
@@ -81,7 +87,7 @@ Enqueue(p) ==
   /\ items' = Append(items, Item(p))
   /\ Log(Bytes(Item(p)))
 
-\* A claim of an item whose lease has run out is a claim like any other; so histories have no end.
+\* An item can be claimed again when its lease has run out, so it may need any number of records.
 Claim(k) == /\ k <= Len(items) /\ items[k].st \in {"p", "c"}
             /\ items' = [items EXCEPT ![k].st = "c"] /\ Log(ClaimBytes)
 Retry(k) == /\ k <= Len(items) /\ items[k].st = "c"
@@ -93,7 +99,7 @@ Quarantine(k, n) == /\ k <= Len(items) /\ items[k].st = "c"
                     /\ items' = [items EXCEPT ![k].st = "q", ![k].reason = n]
                     /\ Log(AckBytes + n)
 
-\* A queue of quarantined items alone has nothing left to do.
+\* A queue that has only quarantined items has nothing left to do.
 Finished == (\A k \in 1..Len(items) : items[k].st = "q") /\ UNCHANGED vars
 
 Next == \/ \E p \in Payloads : Enqueue(p)
@@ -106,30 +112,30 @@ Spec == Init /\ [][Next]_vars
 -----------------------------------------------------------------------------
 TypeOK == Len(items) <= ItemsMax /\ log[1] \in 0..SegMax /\ log[2] \in 0..SegBytes
 
-\* SELF-CHECK.  A log of one segment has no gaps, and a longer one has not more bytes than room.
+\* SELF-CHECK.  A log of one segment has no gaps, and a longer log fits into its segments.
 Counted == IF log[1] <= 1 THEN bytes = log[2] ELSE bytes \in log[2]..(log[1] * SegBytes)
 
-\* Every record that an item may ask for finds room: it can always reach an end state.
+\* Every control record that an item may need has room, so the item can always be finished.
 NeverStuck ==
   \A k \in 1..Len(items) :
     /\ items[k].st \in {"p", "c"} => HasRoom(ClaimBytes)
     /\ items[k].st = "c" => HasRoom(RetryBytes) /\ HasRoom(QuarantineMax)
 
-\* SELF-CHECK.  Reopened with the same limits, the queue is admitted again (L12).
+\* SELF-CHECK.  If the queue is opened again with the same limits, its items are admitted (L12).
 StaysAdmitted == Admits(items)
 
 \* A payload is too large only if no segment holds it with the longest reason (L9).
 TakesWhatFits ==
   \A p \in Payloads : SegMax > 1 => (Admits(<<Item(p)>>) <=> ItemBytes + p + ReasonMax <= SegBytes)
 
-\* The active generation and the largest one that may be staged beside it (L12).
+\* Neither the current generation nor the one that a compaction writes exceeds the limit (L12).
 DiskBound == InLimit(log) /\ InLimit(Pack(Empty, Sizes(items)))
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* What must happen, and not only what must not.                           *)
+(* The remaining properties say what must happen.                          *)
 (***************************************************************************)
-\* An item that the rule of admission lets in is added, and a claimed one ends as its holder says.
+\* An item that the rule admits is added, and a claimed item ends as its consumer says.
 Progress ==
   /\ \A p \in Payloads : Len(items) < ItemsMax /\ Admits(Append(items, Item(p))) =>
                            ENABLED (Enqueue(p) /\ Len(items') = Len(items) + 1)
@@ -146,8 +152,7 @@ QuarantineStays ==
   [][\A k \in 1..Len(items) : items[k].st = "q" =>
        \E l \in 1..Len(items') : items'[l] = items[k]]_vars
 
-\* A record goes behind the log if it fits there; only else the log is compacted.
-\* SELF-CHECK.
+\* SELF-CHECK.  The log is compacted only if a record does not fit after it.
 CompactsLast ==
   [][log' = Place(log, bytes' - bytes) \/ ~Direct(bytes' - Total(Sizes(items)))]_vars
 

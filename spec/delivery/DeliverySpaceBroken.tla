@@ -1,17 +1,17 @@
 ------------------------- MODULE DeliverySpaceBroken -------------------------
-(* Rules of admission that do not suffice; each replaces Admits of DeliverySpace. *)
+(* These designs can run out of room.  Each replaces a definition of DeliverySpace.tla. *)
 EXTENDS DeliverySpace
 
-\* Whatever fits now (L9 left out).
+\* The queue admits whatever fits now, and reserves nothing (L9).
 AdmitsWhatFits(is) == InLimit(Pack(Empty, Sizes(is)))
-\* No room for the longest reason.
+\* It reserves no room for the reasons of quarantined items.
 AdmitsNoReason(is) == InLimit(Place(Pack(Empty, Sizes(is)), ControlMax))
-\* No room for a control record.
+\* It reserves no room for a control record.
 AdmitsNoControl(is) == InLimit(Pack(Empty, Worsts(is)))
-\* Bytes are counted, and not the gaps that records leave at the ends of segments.
+\* It counts the bytes of the records, but not the gaps that they leave at the ends of segments.
 AdmitsNoGaps(is) == /\ Total(Worsts(is)) + ControlMax <= SegMax * SegBytes
                     /\ \A k \in 1..Len(is) : Worst(is[k]) <= SegBytes
-\* A generation is published only when there is nothing to fear: never for a retry history (L7).
+\* It compacts only when all items are acknowledged, so the records of retries fill the log (L7).
 CompactsAckedOnly(z) == /\ items = << >> /\ bytes > 0
                         /\ InLimit(Place(Empty, z))
 =============================================================================

@@ -1,32 +1,33 @@
 ----------------------------- MODULE DeliverySpec -----------------------------
 (***************************************************************************)
-(* What a caller may rely on from the delivery queue, in one page: L1, L5, *)
-(* L7, L8.  No files here; every change is durable when it is answered.    *)
+(* This module says what a caller can rely on in the delivery queue (L1,   *)
+(* L5, L7, L8).  It has no files, because every change is durable when it  *)
+(* is acknowledged.                                                        *)
 (*                                                                         *)
-(* An item waits ("p"), is claimed ("c"), has been acked ("a") or is       *)
-(* quarantined ("q"); the last two are its ends.  A claim counts up the    *)
-(* item's attempts, and that number is the claim's receipt.  Consumers may *)
-(* show it or not.  Without it, the first consumer may still finish after  *)
-(* its lease ran out, also when the item was claimed again (the original's *)
-(* rule).  With it, a late consumer is told.                               *)
+(* An item is pending ("p"), claimed ("c"), acknowledged ("a") or          *)
+(* quarantined ("q").  The last two states are final.  Each claim          *)
+(* increases the item's number of attempts, and that number is the receipt *)
+(* of the claim.  A consumer may show its receipt when it ends the claim,  *)
+(* and is then rejected if the item was claimed again.  Without a receipt, *)
+(* it can end the item even then, as in the original design.               *)
 (*                                                                         *)
 (* Time is the wall clock, which may jump.  A lease or a delay of length n *)
-(* that ends at u holds while u - 2n <= now < u.  The lower bound is there *)
-(* because a clock that was set back would otherwise hold an item for as   *)
-(* long as it had been wrong; a jump back by less than n changes nothing.  *)
+(* that ends at u holds while u - 2n <= now < u.  Without the lower bound, *)
+(* a clock that was set back by a year would hold an item for a year.  A   *)
+(* jump back by less than n does not end a lease.                          *)
 (*                                                                         *)
-(* Order: of the items that can be claimed, the one with the lowest        *)
-(* number.  Numbers are given once.                                        *)
+(* A claim takes the available item with the lowest number.  No number is  *)
+(* given twice.                                                            *)
 (*                                                                         *)
-(* A failure poisons the queue: it rejects every call until somebody opens *)
-(* it again (L11).  A change that fails may still have happened.  The      *)
-(* model then takes the change, and Fail after it.                         *)
+(* A failure poisons the queue, which then rejects every call until        *)
+(* somebody opens it again (L11).  A change that fails may still have      *)
+(* happened.  The model shows that as the change, followed by Fail.        *)
 (***************************************************************************)
 EXTENDS Integers, FiniteSets
 
 CONSTANTS Items,      \* 1..n, in the order of their numbers
           Consumers, Reasons,
-          Lease, Delay, Latest,   \* lengths, and the last reading of the clock
+          Lease, Delay, Latest,   \* the lengths of a lease and a delay, and the last time
           AttemptMax, JumpMax
 
 VARIABLES now, jumpsLeft,
@@ -60,7 +61,7 @@ Claim(c, s) ==
   /\ holds' = [holds EXCEPT ![c] = @ \cup {<<s, item[s].attempt + 1>>}]
   /\ UNCHANGED <<now, jumpsLeft, poisoned, next, ended>>
 
-\* A consumer that holds claim h of an item acts on it; `shown`: with its receipt.
+\* This says whether the holder of the claim h may end it.  `shown` is TRUE if it shows its receipt.
 May(h, shown) == ~poisoned /\ item[h[1]].st = "c" /\ (shown => h[2] = item[h[1]].attempt)
 NoteEnd(h, shown) ==
   ended' = [ended EXCEPT ![h[1]] = IF shown THEN <<h[2], item[h[1]].attempt>> ELSE << >>]
@@ -102,28 +103,28 @@ Spec == Init /\ [][Next]_vars
 TypeOK == /\ now \in 0..Latest /\ jumpsLeft \in 0..JumpMax /\ next \in 1..(Cardinality(Items) + 1)
           /\ \A s \in Items : item[s].attempt \in 0..AttemptMax
 
-\* Who showed a receipt ended no item that had been claimed again.
+\* A consumer that showed its receipt has not ended an item that was claimed again.
 Fenced == \A s \in Items : ended[s] # << >> => ended[s][1] = ended[s][2]
 
-\* However the clock jumped, no item is kept from everybody for longer than twice what was asked.
+\* However the clock has jumped, no item is held for longer than twice its lease or delay.
 NotStarved == \A s \in Items : item[s].st \in {"p", "c"} /\ ~Available(s) =>
                                  item[s].until - now <= 2 * item[s].length
 
 \* Numbers are given in order and once.
 Numbered == \A s \in Items : item[s].st = "-" <=> s >= next
 
-\* An end is for good, and a quarantine keeps its first reason (L8).
+\* An acknowledgement or a quarantine is final, and a quarantine keeps its first reason (L8).
 EndsStay ==
   [][\A s \in Items : item[s].st \in {"a", "q"} => item'[s] = item[s]]_vars
 
-\* Oldest first: a claim passes over no item whose lease or delay has run out.  The second clause
-\* repeats the rule of Claim, which also covers a clock that was set back.
+\* A claim skips no older item whose lease or delay has run out.  The second clause repeats the rule
+\* of Claim, which also covers a clock that was set back.
 InOrder ==
   [][\A s \in Items : item'[s].attempt > item[s].attempt =>
        \A r \in Items : r < s => /\ item[r].st \in {"p", "c"} => now < item[r].until
                                  /\ ~Available(r)]_vars
 
-\* While no clock jumps, nobody claims what another has on a lease, or what waits for its retry.
+\* While the clock does not jump, nobody claims an item before its lease or delay is over.
 LeaseKept ==
   [][\A s \in Items : jumpsLeft = JumpMax /\ item'[s].attempt > item[s].attempt =>
        now >= item[s].until]_vars
@@ -147,7 +148,7 @@ HolderDecides ==
     /\ {ENABLED Ack(c, h[1], h[2], TRUE), ENABLED Retry(c, h[1], h[2], TRUE)}
          \cup {ENABLED Quarantine(c, h[1], h[2], TRUE, r) : r \in Reasons}
          = {h[2] = item[h[1]].attempt}
-    \* Fenced would say nothing if such an end were not noted.
+    \* Fenced would say nothing if `ended` did not record such an end.
     /\ ~ENABLED (Ack(c, h[1], h[2], TRUE) /\ ended'[h[1]] = << >>)
 
 \* A claim uses up one attempt, a retry waits for its delay, and nothing else touches either.
@@ -160,7 +161,7 @@ RetriesAreExact ==
        /\ item[s].st = "c" /\ item'[s].st = "p" =>
             item'[s].until = now + Delay /\ item'[s].length = Delay]_vars
 
-\* As long as there are numbers, an item can be added; and time passes.  Faults can happen.
+\* An item can be added as long as there are numbers.  Time can pass, and faults can happen.
 Progress == /\ ~poisoned /\ next \in Items => ENABLED (Enqueue /\ item'[next].st = "p")
             /\ now < Latest => ENABLED (Tick /\ now' > now)
             /\ ~poisoned => ENABLED (Fail /\ poisoned')

@@ -1,15 +1,15 @@
 -------------------------- MODULE DeliverySpecBroken --------------------------
-(* What the delivery queue must not do; each definition replaces one of DeliverySpec. *)
+(* These designs fail.  Each replaces a definition of DeliverySpec.tla. *)
 EXTENDS DeliverySpec
 
-\* Receipts are not looked at.
+\* The queue ignores receipts.
 MayUnfenced(h, shown) == item[h[1]].st = "c"
-\* Quarantine is open to items that have ended.
+\* An item that is quarantined can be ended again.
 MayTwice(h, shown) == item[h[1]].st \in {"c", "q"} /\ (shown => h[2] = item[h[1]].attempt)
 \* A lease holds until its end, however far the clock was set back.
 HeldLong(i, t) == t < i.until
-\* Any item that can be claimed, not the oldest.
+\* A claim takes any available item, and not the oldest one.
 ChoiceAny == {s \in Items : Available(s)}
-\* A recovery, or anybody, takes claims for expired.
+\* The queue treats every lease and every delay as expired.
 HeldNever(i, t) == FALSE
 =============================================================================

@@ -1,14 +1,15 @@
 --------------------------- MODULE AtomicReplace ---------------------------
 (***************************************************************************)
-(* Replace a file so that a power cut leaves the old text or the new one:  *)
-(* write a new file, fsync it, rename it, fsync the directory.  The wrong  *)
-(* programs below are the usual mistakes; each has a configuration, and    *)
-(* TLC shows in a few steps what it loses.                                 *)
+(* This program replaces a file so that a power cut leaves either the old  *)
+(* text or the new one.  It writes a new file, fsyncs it, renames it, and  *)
+(* fsyncs the directory.  The other programs below make the usual          *)
+(* mistakes.  Each has a configuration, with which TLC shows in a few      *)
+(* steps what is lost.                                                     *)
 (***************************************************************************)
 EXTENDS Naturals, Sequences
 
-CONSTANT Program  \* one of those below
-VARIABLES fs, pc  \* the file system; which step of the program comes next
+CONSTANT Program  \* one of the programs below
+VARIABLES fs, pc  \* the file system, and the number of the program's next step
 
 INSTANCE FileSystem WITH
   Names <- {"file", "new"}, Inodes <- 1..2, Fds <- {"f"}, Nul <- "NUL", AtomicRename <- TRUE,

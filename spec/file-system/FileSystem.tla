@@ -1,27 +1,31 @@
 ----------------------------- MODULE FileSystem -----------------------------
 (***************************************************************************)
-(* One directory of one local file system, as crash-safe code must see it. *)
-(* Constants and operators only: a protocol keeps the whole file system in *)
-(* one variable `fs` and writes   fs' = FsAppend(fs, d, cells)   or        *)
-(* fs' \in FsHostCrashes(fs).  Use it by INSTANCE; AtomicReplace.tla shows *)
-(* how, in 40 lines.                                                       *)
+(* This module describes one directory of a local file system, with        *)
+(* everything that a crash can do to it.  It has only constants and        *)
+(* operators.  Your specification keeps the whole file system in one       *)
+(* variable `fs`, and changes it with actions such as fs' = FsAppend(fs,   *)
+(* d, cells).  AtomicReplace.tla is a short example.                       *)
 (*                                                                         *)
-(* The one idea: beside what the running system sees, the value carries    *)
-(* the SET of what a host crash may leave.  A write, truncation, creation, *)
-(* unlink or rename adds outcomes, an honest fsync leaves one.  This is    *)
-(* the "portable" model (any subset of the un-synced changes, applied in   *)
-(* their order, with rename atomic inside the directory), because for      *)
-(* each new change X:    outcomes' = outcomes \cup X(outcomes).            *)
+(* The value contains what running programs see, and also the SET of       *)
+(* states that a power cut may leave.  A write, truncation, creation,      *)
+(* unlink or rename adds states to that set, and an fsync reduces it to    *)
+(* one state.  For each change X, the rule is                              *)
 (*                                                                         *)
-(* Modelled: inodes, volatile and durable content, names lost or kept      *)
-(* independently of content and of one another, open file descriptions,    *)
-(* flock, torn writes, NUL tails, bytes that this inode held beyond its    *)
-(* end, failed fsync in the three ways known, process and host crash.      *)
-(* Left out: bytes of other files in a new length (a tier of its own, not  *)
-(* part of the verdict), partial lengths of a truncation (the fragment     *)
-(* that is cut here is one or two cells long, so cutting part of it is     *)
-(* either of the outcomes that are there), several directories, modes,     *)
-(* owners, symlinks, damaged media.                                        *)
+(*     outcomes' = outcomes \cup X(outcomes).                              *)
+(*                                                                         *)
+(* A power cut therefore keeps any subset of the changes that were not     *)
+(* fsynced, in their order.  Our tools call this the "portable"            *)
+(* file-system model.                                                      *)
+(*                                                                         *)
+(* The module covers inodes, open file descriptions, flock, torn writes,   *)
+(* and three ways in which an fsync can fail.  A name can be lost or kept  *)
+(* independently of the content and of other names.  A file that has grown *)
+(* can end with NUL bytes, or with bytes that it contained earlier.        *)
+(*                                                                         *)
+(* The module leaves out several directories, modes, owners, symbolic      *)
+(* links, damaged media, and bytes of other files that appear when a file  *)
+(* grows.  It also leaves out a truncation that stops half way.  Our       *)
+(* protocols cut off only one or two cells, so that would add no new case. *)
 (***************************************************************************)
 EXTENDS Integers, Sequences, FiniteSets
 LOCAL INSTANCE TLC
@@ -33,15 +37,16 @@ CONSTANTS
   \* A file is a sequence of cells: strings, numbers, tuples or records, as fine as you need them.
   \* Nul must be of the same kind as your cells, because TLC cannot compare a tuple with a string.
   Nul,            \* the cell that a crash may show where a byte never arrived
-  \* F1, each assumption a switch:
-  AtomicRename,   \* TRUE: after a crash a rename has happened wholly or not at all
-  HonestFsync,    \* TRUE: an fsync that returned success has made its object durable
-  \* what a crash may do to un-synced content:
+  \* These are the assumptions about the file system (F1).  Each of them can be switched off.
+  AtomicRename,   \* TRUE: after a crash, a rename has happened completely or not at all
+  HonestFsync,    \* TRUE: an fsync that succeeds has made its file or directory durable
+  \* These say what a crash may do to content that was not fsynced.
   TornWrites,     \* TRUE: a part of a write may be on the disk
   NulTails,       \* TRUE: the length may be on the disk without the bytes, which read as NUL
   StaleTails,     \* TRUE: bytes beyond the end stay in the blocks and may come back (D29)
-  \* what a failed fsync may do: "keep" the dirty data for the next fsync, "drop" it and leave it
-  \* in the cache (ext4, xfs: the next fsync succeeds without writing), "revert" the cache (btrfs)
+  \* This is the set of things that a failed fsync may do to the unwritten data.  It may "keep" the
+  \* data for the next fsync.  It may "drop" the data, which stays readable in the cache but is
+  \* never written (ext4, xfs).  Or it may "revert" the cache to what the disk has (btrfs).
   FailModes
 
 ASSUME /\ \A s \in {AtomicRename, HonestFsync, TornWrites, NulTails, StaleTails} : s \in BOOLEAN
@@ -52,15 +57,15 @@ ASSUME /\ \A s \in {AtomicRename, HonestFsync, TornWrites, NulTails, StaleTails}
 LOCAL Min(a, b) == IF a < b THEN a ELSE b
 LOCAL Max(a, b) == IF a > b THEN a ELSE b
 
-\* The same as Op(x).  Under ENABLED or a prime, TLC would evaluate x again at each use.
+\* This equals Op(x), but evaluates x once.  Under ENABLED or a prime, TLC would repeat that work.
 LOCAL Once(x, Op(_)) == CHOOSE y \in {Op(v) : v \in {x}} : TRUE
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* An image <<c, b>> is what a device may hold of one inode: the content   *)
-(* c up to its size, and the old cells b beyond it.  Without StaleTails b  *)
-(* is always empty.  Trailing NULs of b are dropped: beyond the end,       *)
-(* nothing and NUL read the same when the file grows.                      *)
+(* An image <<c, b>> is what the disk may hold of one inode: the content c *)
+(* up to the size of the file, and the old cells b that lie after its end. *)
+(* Without StaleTails, b is always empty.  We drop the NULs at the end of  *)
+(* b, because a missing cell also reads as NUL when the file grows.        *)
 (***************************************************************************)
 NoImage == << << >>, << >> >>
 
@@ -70,36 +75,37 @@ TrimNul(b) ==
 
 LOCAL Pad(c, n) == c \o [j \in 1..Max(0, n - Len(c)) |-> Nul]
 
-\* Blocks and a size make an image.
+\* This is the image of a file of size n whose blocks contain these cells.
 LOCAL Image(blocks, n) ==
   Once(blocks, LAMBDA b :
     <<SubSeq(Pad(b, n), 1, n), IF StaleTails THEN TrimNul(SubSeq(b, n + 1, Len(b))) ELSE << >> >>)
 
-\* Blocks with the cells xs[k], k \in ks, written behind the first o cells.
+\* This writes the cells xs[k], for each k in ks, into the blocks at the offset o.
 LOCAL Overlay(blocks, o, xs, ks) ==
   LET top == IF ks = {} THEN 0 ELSE o + (CHOOSE k \in ks : \A l \in ks : l <= k)
   IN  Once(Pad(blocks, top), LAMBDA base :
         [j \in 1..Len(base) |-> IF j - o \in ks THEN xs[j - o] ELSE base[j]])
 
 (***************************************************************************)
-(* What a write of xs at offset o may have made of an image m, when the    *)
-(* file's size in memory was z: any of the cells may be there, and, if the *)
-(* file grows, any of the new sizes.  Switches narrow this to "length      *)
-(* never ahead of bytes" and "all or nothing".                             *)
+(* These are the images that a write of xs at offset o can make of the     *)
+(* image m, if the file had the size z in memory.  Any of the cells may    *)
+(* have reached the disk.  If the file grows, so may any of the new sizes. *)
+(* Without NulTails, a size never arrives before its cells.  Without       *)
+(* TornWrites, all cells arrive or none.                                   *)
 (***************************************************************************)
 WriteImages(m, z, o, xs) ==
   LET blocks == m[1] \o m[2]
       end == o + Len(xs)
       sizes == {Len(m[1])} \cup (IF TornWrites THEN {n \in (o + 1)..end : n > z}
                                  ELSE IF end > z THEN {end} ELSE {})
-      \* the cells that a size of n shows, and those that are there if bytes precede length
+      \* A file of size n may have the first top(n) of the new cells, and surely has must(n).
       top(n) == IF StaleTails THEN Len(xs) ELSE Max(0, Min(end, n) - o)
       must(n) == IF NulTails \/ n = Len(m[1]) THEN {} ELSE 1..(n - o)
       cells(n) == {must(n) \cup ks : ks \in IF TornWrites THEN SUBSET ((1..top(n)) \ must(n))
                                             ELSE {{}, 1..top(n)}}
   IN  {m} \cup UNION {{Image(Overlay(blocks, o, xs, ks), n) : ks \in cells(n)} : n \in sizes}
 
-\* The size change and the clearing of what lay beyond it are independent of one another.
+\* A truncation changes the size and clears the cells after it.  Either may arrive alone.
 TruncateImages(m, n) ==
   LET blocks == m[1] \o m[2]
       zeroed == [j \in 1..Len(m[1]) |-> IF j <= n THEN m[1][j] ELSE Nul]
@@ -108,22 +114,25 @@ TruncateImages(m, n) ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* An inode: what the running system reads (mem), the images that a crash  *)
-(* now may leave (disk), and the image that a successful fsync would leave *)
-(* (want).  want shows mem, except where a failed fsync dropped dirty      *)
-(* data: mem then shows what the device will never get.                    *)
+(* An inode has the content that programs read (mem), the images that a    *)
+(* crash may leave now (disk), and the image that a successful fsync would *)
+(* leave (want).  Normally, want agrees with mem.  After a failed fsync    *)
+(* has dropped data, mem shows cells that the disk will never get.         *)
 (***************************************************************************)
 EmptyInode == [mem |-> << >>, want |-> NoImage, disk |-> {NoImage}]
 
 (***************************************************************************)
-(* A file system value:                                                    *)
-(*   ino    inode of each number        dir    names as now seen           *)
-(*   dirs   directories that a crash may leave                             *)
+(* A file system is a record with these fields:                            *)
+(*                                                                         *)
+(*   ino    the inode of each number                                       *)
+(*   dir    the directory that programs see                                *)
+(*   dirs   the directories that a crash may leave                         *)
 (*   dwant  the directory that a successful fsync of it would leave        *)
-(*   fd     inode behind each open file description, 0 when closed         *)
+(*   fd     the inode of each open file description, or 0 if it is closed  *)
 (*   lk     the descriptions that hold a flock                             *)
-(* Paths matter only when opened: a description keeps its inode whatever   *)
-(* happens to the name.                                                    *)
+(*                                                                         *)
+(* A name matters only when the file is opened.  After that, a description *)
+(* keeps its inode, whatever happens to the name.                          *)
 (***************************************************************************)
 NoNames == [n \in Names |-> 0]
 FsEmpty ==
@@ -132,11 +141,11 @@ FsEmpty ==
 
 Named(dir) == {dir[n] : n \in Names}
 
-\* Inodes that a name, now or after a crash, or a description can reach.
+\* These inodes are open, have a name now, or may have a name after a crash.
 Reached(fs) ==
   UNION {Named(d) : d \in fs.dirs \cup {fs.dir, fs.dwant}} \cup {fs.fd[d] : d \in Fds}
 
-\* An inode that nothing reaches is freed; freed inodes are all alike, which keeps states few.
+\* This frees all other inodes.  Free inodes are equal, which keeps the number of states small.
 Collect(fs) ==
   Once(fs, LAMBDA f : Once(Reached(f), LAMBDA live :
     [f EXCEPT !.ino = [i \in Inodes |-> IF i \in live THEN f.ino[i] ELSE EmptyInode]]))
@@ -148,17 +157,17 @@ FreeInode(fs) ==
   Once(FreeInodes(fs), LAMBDA free :
     IF free = {} THEN Assert(FALSE, TooFewInodes) ELSE CHOOSE i \in free : \A j \in free : i <= j)
 
-\* What readers see: through a description, and by name.
+\* Readers see this content through a description, or under a name.
 FsContent(fs, d) == fs.ino[fs.fd[d]].mem
 FsExists(fs, n) == fs.dir[n] # 0
 FsSeen(fs, n) == IF fs.dir[n] = 0 THEN << >> ELSE fs.ino[fs.dir[n]].mem
 
-\* Every content that may stand under a name after a host crash now; a lost name reads as empty.
+\* These are the contents that a power cut may leave under a name.  A lost name reads as empty.
 FsDurable(fs, n) ==
   UNION {IF d[n] = 0 THEN {<< >>} ELSE {m[1] : m \in fs.ino[d[n]].disk} : d \in fs.dirs}
 
 -----------------------------------------------------------------------------
-\* Directory changes: each adds outcomes, none is durable before FsSyncDir.
+\* Each change of the directory adds outcomes.  No change is durable before FsSyncDir.
 Relink(fs, f(_)) ==
   [fs EXCEPT !.dir = f(fs.dir), !.dirs = @ \cup {f(d) : d \in @}, !.dwant = f(@)]
 
@@ -173,8 +182,8 @@ FsCreate(fs, d, n) ==
 
 FsUnlink(fs, n) == Collect(Relink(fs, LAMBDA dir : [dir EXCEPT ![n] = 0]))
 
-\* Without AtomicRename the removal of the target, the new entry and the removal of the source
-\* reach the disk independently.
+\* Without AtomicRename, the three parts of a rename reach the disk independently: the removal of
+\* the target, the new entry, and the removal of the source.
 FsRename(fs, old, new) ==
   LET i == fs.dir[old]
       moved == Relink(fs, LAMBDA dir : [dir EXCEPT ![old] = 0, ![new] = i])
@@ -191,7 +200,7 @@ FsSyncDirFails(fs) ==
   \cup {fs}
 
 -----------------------------------------------------------------------------
-\* Content changes, through a description, hence on an inode and never on a path.
+\* A write goes through a description, so it changes an inode, whatever name that inode has now.
 FsWrite(fs, d, o, xs) ==
   LET i == fs.fd[d]
       x == fs.ino[i]
@@ -220,12 +229,12 @@ FsSync(fs, d) ==
   IN  IF HonestFsync THEN [fs EXCEPT !.ino[i].disk = {fs.ino[i].want}] ELSE fs
 
 (***************************************************************************)
-(* A failed fsync, by mode.  Dropping picks what the device holds at that  *)
-(* time: from then on it is that, and the next fsync adds nothing to it.   *)
-(* That some dirty units may stay dirty is covered, since every subset of  *)
-(* them is among the images to pick from.  Left out: a page that was       *)
-(* dropped and is evicted later, so that reads change; "revert" is that    *)
-(* eviction at once.                                                       *)
+(* These are the results of a failed fsync.  If the kernel drops the data, *)
+(* the disk keeps one of its possible images, and the next fsync adds      *)
+(* nothing to it.  The kernel may also drop only a part of the data.  That *)
+(* needs no case of its own, because each part is among the images.  We    *)
+(* leave out that a dropped page is evicted later, so that reads change.   *)
+(* The mode "revert" evicts it at once.                                    *)
 (***************************************************************************)
 FsSyncFails(fs, d) ==
   LET i == fs.fd[d]
@@ -237,29 +246,31 @@ FsSyncFails(fs, d) ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* flock: a lock belongs to an open file description, not to a process; a  *)
-(* forked child shares its parent's descriptions.  Attempts never wait.    *)
+(* A flock belongs to an open file description, and not to a process.  A   *)
+(* forked child shares the descriptions of its parent.  An attempt to lock *)
+(* never waits.                                                            *)
 (***************************************************************************)
 FsLockFree(fs, d) == \A e \in fs.lk : e = d \/ fs.fd[e] # fs.fd[d]
 FsLock(fs, d) == [fs EXCEPT !.lk = @ \cup {d}]
 FsUnlock(fs, d) == [fs EXCEPT !.lk = @ \ {d}]
 
-\* Whether the path still names the inode behind the description (D24, W11).
+\* This says whether the name n still leads to the file that is open as d (D24, W11).
 FsIsNamed(fs, d, n) == fs.dir[n] = fs.fd[d]
 
-\* The last close of descriptions ds: their locks go with them.
+\* This closes the last copy of each description in ds, which also frees their locks.
 FsCloseAll(fs, ds) ==
   Collect([fs EXCEPT !.fd = [d \in Fds |-> IF d \in ds THEN 0 ELSE @[d]], !.lk = @ \ ds])
 FsClose(fs, d) == FsCloseAll(fs, {d})
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* Crashes.  A process crash keeps all that the kernel has: FsCloseAll of  *)
-(* the descriptions that no living process holds any more; a write in      *)
-(* flight may have happened in part (FsAppend of a prefix).                *)
+(* When a process is killed, the kernel keeps everything that it has       *)
+(* written.  Model that with FsCloseAll of the descriptions that no living *)
+(* process holds.  If the process was inside a write, first apply FsAppend *)
+(* to a prefix of the data.                                                *)
 (*                                                                         *)
-(* A host crash leaves one directory and for each inode that it names one  *)
-(* image; everything else is gone.                                         *)
+(* A power cut (a host crash) leaves one of the possible directories, and  *)
+(* one image for each inode in that directory.  Everything else is gone.   *)
 (***************************************************************************)
 RECURSIVE Picks(_, _, _)
 Picks(fs, dir, k) ==
@@ -273,7 +284,7 @@ FsHostCrashes(fs) ==
            fd |-> [d \in Fds |-> 0], lk |-> {}] : p \in Picks(fs, dir, Cardinality(Inodes))}
          : dir \in fs.dirs}
 
-\* Shape of a file system value; kept as an invariant in every model.
+\* Use this as the type invariant of the variable that holds the file system.
 LOCAL Links == 0..Cardinality(Inodes)
 FsTypeOK(fs) ==
   /\ DOMAIN fs.ino = Inodes

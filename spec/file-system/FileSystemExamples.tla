@@ -1,9 +1,10 @@
 ------------------------- MODULE FileSystemExamples -------------------------
 (***************************************************************************)
-(* What each operator of FileSystem.tla and Lines.tla returns, written out *)
-(* by hand.  No protocol can test these modules: if they forgot a crash    *)
-(* state, every property would still hold.  Each example is one step, so   *)
-(* TLC names the one that is wrong.  The configurations set the switches.  *)
+(* These examples say what each operator of FileSystem.tla and Lines.tla   *)
+(* must return.  We wrote them by hand, because no protocol can test those *)
+(* modules: if they forgot a crash state, every property would still hold. *)
+(* Each example is one step, so TLC names the one that is wrong.  Each     *)
+(* configuration chooses other assumptions about the file system.          *)
 (***************************************************************************)
 EXTENDS Lines
 
@@ -12,7 +13,8 @@ VARIABLE shown  \* what an operator returned, and what it must return
 Shows(result, expected) == shown = << >> /\ shown' = <<result, expected>>
 If(switch, set) == IF switch THEN set ELSE {}
 
-\* One durable file "f" with content c and old cells b beyond its end, open as "d".
+\* Most examples begin with one durable file "f", which is open as "d".  It has the content c, and
+\* the old cells b lie after its end.
 Dir(f, g) == [f |-> f, g |-> g]
 Inode(c, b) == [mem |-> c, want |-> <<c, b>>, disk |-> {<<c, b>>}]
 Blank == Inode(<< >>, << >>)
@@ -45,7 +47,7 @@ AnOverwrite ==
   \/ Shows(FsSeen(Overwritten, "f"), <<"a", "y">>)
   \/ Shows(FsDurable(FsWrite(File(<<"x", "y">>), "d", 0, <<"a", "b">>), "f"),
            {<<"x", "y">>, <<"a", "b">>} \cup If(TornWrites, {<<"a", "y">>, <<"x", "b">>}))
-  \* It sets no length, so it cannot complete an append that a failed fsync has dropped.
+  \* An overwrite sets no length, so it cannot complete an append that a failed fsync has dropped.
   \/ Shows(FsDurable(FsSync(FsWrite([File(<< >>) EXCEPT !.ino[1].mem = <<"x">>],
                                     "d", 0, <<"a">>), "d"), "f"), {<< >>})
   \/ Shows(FsDurable(FsWrite([File(<< >>) EXCEPT !.ino[1].mem = <<"x">>], "d", 0, <<"a">>), "f"),
@@ -55,7 +57,7 @@ ATruncation ==
   \/ Shows(FsSeen(Truncated, "f"), <<"x">>)
   \/ Shows(FsDurable(Truncated, "f"), {<<"x", "y">>, <<"x">>} \cup If(NulTails, {<<"x", Nul>>}))
   \/ Shows({m[2] : m \in Truncated.ino[1].disk}, {<< >>} \cup If(StaleTails, {<<"y">>}))
-  \* Its length may arrive without the append before it.
+  \* The new length may reach the disk although an earlier append does not.
   \/ Shows(<<"x", Nul>> \in FsDurable(FsTruncate(Appended, "d", 2), "f"), TRUE)
 
 AnFsync ==
@@ -108,7 +110,7 @@ AHostCrash ==
         {Booted(Dir(0, 0), Blank, Blank)}
         \cup {Booted(Dir(1, 0), Inode(<<c, "y">>, << >>), Blank) : c \in {"x", "a"}})
 
-\* A content, its valid records, and the length up to its last newline.
+\* The content c has the valid records rs, and its last newline is at position n.
 Parses(c, rs, n) ==
   Shows(<<RecordsOf(c), SetOf(c), Whole(c), Torn(c)>>, <<rs, Range(rs), n, n < Len(c)>>)
 SomeLines ==

@@ -1,17 +1,18 @@
 ------------------------------- MODULE Lines -------------------------------
 (***************************************************************************)
-(* Lines in a file of FileSystem.tla.  A record r is a line of two         *)
-(* cells, its front and its back, and the back carries the                 *)
-(* newline.  Two cells are enough to tell every case apart that bytes      *)
-(* can: absent, torn (front alone), whole, NULs in place of either half,   *)
-(* a fragment glued to the next line.  "A complete line without its        *)
-(* newline" is a front alone: the engine treats it so (D16).               *)
+(* This module describes the lines in a file of FileSystem.tla.  A record  *)
+(* is a line of two cells, its front and its back, and the back contains   *)
+(* the newline.  Two cells are enough for every case: a line can be        *)
+(* absent, torn (only its front is there) or whole, NULs can replace       *)
+(* either half, and a fragment can be joined to the next line.  A line     *)
+(* that lacks only its newline counts as a front, because the engine       *)
+(* treats it as torn (D16).                                                *)
 (***************************************************************************)
 EXTENDS FileSystem, Identifiers
 
-CONSTANT Records  \* record names, e.g. {"a", "b"}
+CONSTANT Records  \* the names of the records, such as {"a", "b"}
 
-None == Id(<< >>)       \* where an identifier may stand and none does
+None == Id(<< >>)       \* stands for a missing identifier
 NulCell == Id(<<"0">>)  \* each configuration says Nul <- NulCell
 Assumed == AtomicRename /\ HonestFsync  \* F1: the theorems about our stores need this
 Front == [r \in Records |-> Id(<<r, "<">>)]
@@ -23,21 +24,22 @@ RecordOf == [n \in Newlines |-> CHOOSE r \in Records : Back[r] = n]
 Min(a, b) == IF a < b THEN a ELSE b
 Max(a, b) == IF a > b THEN a ELSE b
 
-\* The length of a content up to and with its last newline (D11).
+\* This is the length of the content c up to and including its last newline (D11).
 Whole(c) ==
   LET ends == {j \in 1..Len(c) : c[j] \in Newlines}
   IN  IF ends = {} THEN 0 ELSE CHOOSE j \in ends : \A k \in ends : k <= j
 
 Torn(c) == Whole(c) # Len(c)
 
-\* Whether the line that ends at position j is a valid record: CRC right, nothing glued before it.
+\* The line that ends at position j is valid if it has both halves, and no fragment precedes them.
+\* In the engine, that is what the checksum shows.
 ValidAt(c, j) ==
   /\ j >= 2
   /\ c[j] \in Newlines
   /\ c[j - 1] = Front[RecordOf[c[j]]]
   /\ j = 2 \/ c[j - 2] \in Newlines
 
-\* The valid records of a content, in file order (D16), and as a set.
+\* These are the valid records of a content, in the order of the file (D16) and as a set.
 RecordsOf(c) ==
   LET at == SelectSeq([j \in 1..Len(c) |-> j], LAMBDA j : ValidAt(c, j))
   IN  [k \in 1..Len(at) |-> RecordOf[c[at[k]]]]
@@ -45,7 +47,7 @@ SetOf(c) == {RecordOf[c[j]] : j \in {k \in 2..Len(c) : ValidAt(c, k)}}
 
 Range(s) == {s[k] : k \in 1..Len(s)}
 
-\* Records back to cells.
+\* This turns a sequence of records into cells.
 RECURSIVE LinesOf(_)
 LinesOf(rs) == IF rs = << >> THEN << >> ELSE Line(Head(rs)) \o LinesOf(Tail(rs))
 =============================================================================

@@ -1,9 +1,9 @@
 -------------------------------- MODULE Words --------------------------------
 (***************************************************************************)
-(* Trace files, pages and the state-graph tests write an identifier as one *)
-(* word: "a<" for <<"a", "<">>, and "g1s2" for <<"g", 1, "s", 2>>.  They   *)
-(* put this module in the place of Identifiers.tla.  States and steps stay *)
-(* the same.  A part must be a string or a digit here.                     *)
+(* Traces and the tests that follow a state graph write an identifier as   *)
+(* one word: "a<" for <<"a", "<">>, and "g1s2" for <<"g", 1, "s", 2>>. To  *)
+(* do so, they use this module in place of Identifiers.tla, which changes  *)
+(* no state and no step.  Here, a part must be a string or a digit.        *)
 (***************************************************************************)
 EXTENDS Sequences
 LOCAL INSTANCE TLC

@@ -1,9 +1,9 @@
 ---------------------------- MODULE BackendBroken ----------------------------
-(* A backend that breaks its promise; the model puts it in the place of RemoveTask. *)
+(* This backend breaks its guarantee.  The model uses RemoveFirst in place of RemoveTask. *)
 EXTENDS BackendSpec
 
-\* The caller believes that the dead-task store has the id, which it has not for good.
+\* The caller removes a task in the belief that it is a durable dead task, which it is not yet.
 RemoveFirst(i) ==
   /\ task' = [task EXCEPT ![i] = Hide(@)]
-  /\ UNCHANGED <<dead, owed>>
+  /\ UNCHANGED <<dead, promised>>
 =============================================================================

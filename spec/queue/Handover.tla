@@ -1,35 +1,36 @@
 ------------------------------ MODULE Handover ------------------------------
 (***************************************************************************)
-(* How long a task on disk waits for a worker (U10, W15).                  *)
+(* This module says how long a task on disk waits for a worker (U10, W15). *)
 (*                                                                         *)
-(* Producers add tasks and never run one.  Workers run them, one at a time *)
-(* here.  A producer writes a WAL file of its own.  Some time after the    *)
-(* first task it leaves the file, and a worker that has room takes over    *)
-(* what nobody owns.  A process that dies leaves its file, too.            *)
+(* Producers add tasks and never run them.  Here, a worker runs one task   *)
+(* at a time.  A producer writes a WAL file of its own.  Some time after   *)
+(* its first task, it leaves the file, which means that it closes and      *)
+(* unlocks it.  A process that dies also leaves its file.  An idle worker  *)
+(* then adopts the file.                                                   *)
 (*                                                                         *)
-(* Wal.tla has the steps of all this, with host crashes; here each is one  *)
-(* step, and there is time.  It passes only when every process has done    *)
-(* what is due: Tick is one unit, half a second in the engine.  A run may  *)
-(* take for ever, so a task that waits behind another one in its worker's  *)
-(* memory may wait for ever.  BatchMax says how many tasks share a file.   *)
+(* Wal.tla shows the system calls of these steps, and power cuts.  This    *)
+(* module adds time.  A Tick stands for half a second in the engine, and   *)
+(* happens only when every process has done what is due.  A run may take   *)
+(* for ever, so a task that shares its worker's file with a running one    *)
+(* may also wait for ever.  BatchMax says how many tasks can share a file. *)
 (***************************************************************************)
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS
   Producers, Workers, Tasks,
-  LeaveAfter,  \* units from the first task in a producer's file until the producer leaves it
-  Interval,    \* units between two looks of a worker at the files without an owner
-  BatchMax,    \* tasks in one file
+  LeaveAfter,  \* the ticks from the first task in a producer's file until it leaves the file
+  Interval,    \* the ticks after which a worker looks for orphans again
+  BatchMax,    \* the number of tasks in one file
   KillMax
 
 VARIABLES
   up,
-  has,      \* has[x]: tasks in the file of process x
-  orphans,  \* files without an owner, each as its set of tasks
-  running,  \* running[w]: at most one task
+  has,      \* per process: the tasks in its file
+  orphans,  \* the files without an owner, each as its set of tasks
+  running,  \* per worker: a set of at most one task
   done,
-  since,    \* producer: units since its first task; worker: since its last look
-  waited,   \* waited[t]: units for which t has waited while a worker was idle
+  since,    \* the ticks since a producer's first task, or since a worker's last look
+  waited,   \* per task: the ticks for which it has waited while a worker was idle
   kills
 History == <<waited>>
 vars == <<up, has, orphans, running, done, since, waited, kills>>
@@ -58,11 +59,11 @@ Leave(p) ==
   /\ has' = [has EXCEPT ![p] = {}]
   /\ UNCHANGED <<up, running, done, since, waited, kills>>
 
-\* A worker that could not run a task at once takes none over: another one may be idle.
+\* A worker adopts tasks only if it can run one at once, because another worker may be idle.
 IsFree(w) == w \in up /\ running[w] = {} /\ has[w] = {}
 MustLook(w) == IsFree(w) /\ since[w] >= Interval
 
-\* It takes one file, and looks again as soon as it has room, until there is none.
+\* A worker adopts one file, and looks again as soon as it is free.  It pauses when it finds none.
 Look(w) ==
   /\ MustLook(w)
   /\ since' = IF orphans = {} THEN [since EXCEPT ![w] = 0] ELSE since
@@ -94,7 +95,7 @@ Kill(x) ==
 
 Unstarted(t) == t \in Added \ done /\ \A w \in Workers : t \notin running[w]
 
-\* A worker that dies with a task costs it one more look.
+\* Each worker that dies with a task makes that task wait for one more interval.
 Bound(deaths) == LeaveAfter + (1 + deaths) * Interval
 
 Tick ==
@@ -120,16 +121,16 @@ TypeOK ==
   /\ waited \in [Tasks -> 0..(Bound(KillMax) + 1)]
   /\ kills <= KillMax /\ {} \notin orphans
 
-\* U10: while a worker is idle, no task waits longer.
+\* While a worker is idle, no task waits for longer than the bound (U10).
 StartsInTime == \A t \in Tasks : waited[t] <= Bound(kills)
 
 \* No task has two owners.
 OneOwner == \A x, y \in Processes : x # y => has[x] \cap has[y] = {}
 
-\* What was added has ended, or is in some file.
+\* Every task that was added has ended, or is in some file.
 NothingLost == [][Added \subseteq Added']_vars
 
-\* Later tasks do not put off the time at which a producer leaves its file (U10).
+\* Later tasks do not delay the time at which a producer leaves its file (U10).
 FirstTaskCounts == [][\A p \in Producers : has[p] # {} => since'[p] >= since[p]]_vars
 
 \* A worker begins a task only when its last one has ended.
@@ -141,9 +142,10 @@ EndsOnce ==
                      \cup UNION {running[w] : w \in Workers}) = {}
 
 (***************************************************************************)
-(* What must happen.  A producer with room accepts a task.  A worker runs  *)
-(* any task of its file, and can end it.  One without a file takes one     *)
-(* over, or waits for the next look; and when nothing is due, time passes. *)
+(* These steps must be possible.  A producer with room accepts a task.  A  *)
+(* worker can run any task of its file, and can end it.  A worker without  *)
+(* a file adopts one, or waits for its next look.  When nothing is due,    *)
+(* time passes.                                                            *)
 (***************************************************************************)
 Progress ==
   /\ \A p \in Producers \cap up, t \in Tasks \ Added :

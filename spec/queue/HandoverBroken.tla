@@ -1,24 +1,25 @@
 --------------------------- MODULE HandoverBroken ---------------------------
 (***************************************************************************)
-(* Other ways from a producer to a worker.  Each definition replaces the   *)
-(* one of Handover.tla that a model's configuration names.                 *)
+(* These are other ways to get a task from a producer to a worker.  A      *)
+(* configuration puts them in the place of definitions in Handover.tla.    *)
 (***************************************************************************)
 EXTENDS Handover
 
-\* Version 0.1.0: a task stays with its producer until that process ends.
+\* A task stays with its producer until that process ends.
 MustLeaveNever(p) == FALSE
 
-\* A worker whose every thread is busy takes tasks over as well.
+\* A worker adopts tasks although all its threads are busy.
 MustLookBusy(w) == w \in up /\ since[w] >= Interval
 
-\* One inbox for all producers, a file like the dead-letter store: a task is there at once.
+\* All producers write to one inbox, which works like the dead-letter store.  Workers can see a task
+\* there at once.
 EnqueueInbox(p, t) ==
   /\ p \in up /\ t \notin Added
   /\ orphans' = orphans \cup {{t}}
   /\ UNCHANGED <<up, has, running, done, since, waited, kills>>
 
-\* The protocol of that store has the lock for each call.  So a worker lists the inbox, copies a
-\* task into its own file, and removes it from the inbox by another call.
+\* That store holds its lock for only one call.  So a worker lists the inbox, copies a task to its
+\* own file, and needs a second call to remove the task from the inbox.
 LookInbox(w) ==
   /\ \/ /\ MustLook(w) /\ orphans # {}
         /\ \E file \in orphans : has' = [has EXCEPT ![w] = file]

@@ -1,9 +1,9 @@
 --------------------------------------- MODULE OneTask ---------------------------------------
 (********************************************************************************************)
-(* The life of one task, as the queue promises it on every store.  Queue.tla refines this   *)
-(* module for each of its tasks, and tools/dev/history/judge.py looks for each task of a    *)
-(* recorded history in its state graph.  A run whose claim has ended has no part in it,     *)
-(* because nothing that such a run does may change the task.                                *)
+(* This is the life of one task, as the queue guarantees it on every store.  Queue.tla      *)
+(* refines this module for each of its tasks, and tools/dev/history/judge.py checks that    *)
+(* each task of a recorded history follows its state graph.  The module ignores a run whose *)
+(* claim has ended, because nothing that such a run does may change the task.               *)
 (********************************************************************************************)
 EXTENDS Naturals
 CONSTANTS CrashesMax,   \* A task may die after this many crashes in a row.

@@ -1,8 +1,9 @@
 ---------------------------------------- MODULE Queue ----------------------------------------
 (********************************************************************************************)
 (* A worker owns only the tasks that it runs, and the store knows all others.  Each thread  *)
-(* claims one task, runs it, and stores the outcome.  Workers are stopped and killed, they  *)
-(* freeze and wake up, and the store loses answers.                                         *)
+(* claims one task, runs it, and stores the outcome.  Workers are stopped and killed, and   *)
+(* they freeze and wake up.  A call of the store may take effect although its caller gets   *)
+(* an error, which the trouble "answer" stands for.                                         *)
 (*                                                                                          *)
 (* Read this next to store.py, worker.py and outcomes.py in reference/lychgate/queue/.      *)
 (* QueueBroken.tla replaces one definition at a time, and shows what then goes wrong.       *)
@@ -91,7 +92,7 @@ BecomeDue(i) == /\ rows[i].place = "waiting" /\ ~rows[i].due
 FsyncLog == /\ fsynced' = AsSynced(rows) /\ fsynced' # fsynced
             /\ UNCHANGED <<rows, buried, reviving, lapsed, mode, thread, troubles, History>>
 
-\* A heartbeat renews a lease.  The heartbeat of any worker interrupts the claims of a lapsed one.
+\* A heartbeat renews a lease.  Any worker's sweep interrupts the claims whose lease has run out.
 InterruptAll(ws) == [i \in Ids |-> IF \E s \in rows[i].holder : s[1] \in ws
                                    THEN Interrupted(rows[i]) ELSE rows[i]]
 Heartbeat(w) == /\ w \in lapsed /\ lapsed' = lapsed \ {w}
@@ -154,7 +155,8 @@ Handle(s) == /\ IsAt(s, "handle")
                                        THEN [thread[s] EXCEPT !.at = "update", !.suspect = TRUE]
                                        ELSE Finishing(s, OutcomeOf("giveBack", JobOf(s))))
 
-\* A suspect waits until all other threads are idle, and is then marked as alone in the store.
+\* A suspect is a task that may become a dead task with its next crash.  Its thread waits until all
+\* other threads are idle, and then records in the store that the task runs alone.
 IsAlone(s) == \A other \in Others(s) : IsAt(other, "idle")
 Marked(s)  == [rows EXCEPT ![thread[s].id].job.alone = TRUE]
 Update(s)  == /\ IsAt(s, "update") /\ IsAlone(s) /\ Holds(s) /\ rows' = Marked(s) /\ Renew(s)
@@ -184,7 +186,7 @@ RunFails(s) ==
                           ![thread[s].id].mayRun = @ \/ JobOf(s).attempts < Retries]
   /\ UNCHANGED <<store, lapsed, mode, troubles, unserved>>
 
-\* A finish has no effect if its claim has ended.  A disk writes the dead task in a step before.
+\* A finish has no effect if its claim has ended.  On disk, an earlier step writes the dead task.
 IsToBury(s) == IsAt(s, "finish") /\ Holds(s) /\ thread[s].outcome.kind = "dead"
 WithRecord(s) == [buried EXCEPT ![thread[s].id] = thread[s].outcome.job.attempts]
 AddDead(s)  == /\ ~Atomic /\ IsToBury(s) /\ buried' = WithRecord(s)
@@ -267,7 +269,7 @@ NothingIsLost == \A t \in Tasks : told[<<t, 0>>].added =>
 \* A task runs again only after it has failed, or after a fault or a stop has hit its run.
 \* On a database, this includes that a dead task has only one successor.
 RepeatsHaveACause == [][\A s \in Slots : BeginsRun(s) => told[thread[s].id].mayRun]_vars
-\* No task waits behind the run of another one, where a free worker could not get it.
+\* No task waits for the run of another one in a place where a free worker cannot get it.
 NothingIsHoarded == \A s \in Slots, i \in Ids :
                       IsAt(s, "run") /\ i # thread[s].id /\ IsStored(i) => s \notin rows[i].holder
 \* Only failures and faults cost attempts.  In particular, stops are free.
@@ -278,13 +280,14 @@ StopsAreFree == Count("stop") > 0 => AttemptsHaveACause
 RetriesAreUsedUp == \A i \in Ids : FaultCount = 0 /\ Killers = {} /\ told[i].failures > 0 =>
                       /\ told[i].failures <= Retries + 1
                       /\ buried[i] > 0 => buried[i] = Retries + 1 /\ told[i].failures = buried[i]
-\* A task that kills its worker takes no sound task with it to the dead tasks.
+\* If a task kills its worker, the correct tasks that ran next to it do not become dead tasks.
 NeighboursSurvive == \A i \in Ids : buried[i] > 0 => i[1] \in Killers \cup Failing \/ FaultCount > 0
 \* A caller whose enqueue was suppressed can rely on a run that begins later.
 SuppressedIsServed == unserved => \E i \in Keyed \X (0..Revivals) :
                                     (IsStored(i) /\ told[i].mayRun) \/ buried[i] > 0
-\* Of the tasks with one key, only one waits for its first claim.  Until something goes wrong,
-\* callers see that without a look at the key: every other task that waits has failed before.
+\* Of the tasks with one key, only one waits for its first claim.  The second clause says so in
+\* terms that callers can observe: without faults and stops, all other waiting tasks have failed
+\* before.
 IsUntried(t) == rows[<<t, 0>>].place = "waiting" /\ told[<<t, 0>>].failures = 0
 KeyIsUnique == \A t, u \in Keyed :
                  /\ rows[<<t, 0>>].holdsKey /\ rows[<<u, 0>>].holdsKey => t = u

@@ -1,11 +1,11 @@
 ------------------------------------- MODULE QueueBroken -------------------------------------
-(* Rejected designs.  Each model replaces one definition of Queue.tla by one of these.      *)
+(* These designs fail.  Each model puts one of them in the place of a definition in Queue.  *)
 EXTENDS Queue
 
-\* The queue of version 0.1 claimed a batch of tasks, whether or not a thread was free.
+\* A thread claims all due tasks, although it can run only one of them.
 ClaimBatch(s, i) == [j \in Ids |-> IF j \in Claimable(s) THEN WithClaim(rows[j], s) ELSE rows[j]]
 
-\* A thread begins its run without a look at the time, or trusts a heartbeat after its freeze.
+\* A thread begins its run without checking its lease, or trusts a heartbeat after its freeze.
 BeginAnyway(s)    == ~IsStopping(s)
 TrustHeartbeat(s) == ~IsStopping(s) /\ s[1] \notin lapsed
 \* A thread that has a claim begins its run although the worker stops.
@@ -26,7 +26,7 @@ AlwaysAlone(s)    == TRUE
 \* No task is ever a suspect, so one that kills its workers does that for ever.
 ForgetCrash(job)  == OutcomeOf("giveBack", job)
 
-\* A run that outlasts the grace counts as a crash, or as a success.
+\* A run that outlasts the grace period of a stop counts as a crash, or as a success.
 StopAsCrash(job)   == AfterCrash(job)
 StopAsSuccess(job) == OutcomeOf("done", job)
 

@@ -1,15 +1,18 @@
 --------------------------------- MODULE Sql ---------------------------------
 (***************************************************************************)
-(* The queue's store in a database (reference/lychgate/sql/store.py), and  *)
-(* the threads that call it. Each transaction is one step, because it      *)
-(* locks the rows that it changes. Only a transaction of the application   *)
-(* stays open while others take steps.                                     *)
+(* This module specifies the queue's store in a database                   *)
+(* (reference/lychgate/sql/store.py), and the threads that call it.  Each  *)
+(* transaction is one step, because it locks the rows that it changes.     *)
+(* Only a transaction of the application stays open while others take      *)
+(* steps.                                                                  *)
 (*                                                                         *)
-(* A thread may get no answer. Its call has then either committed, or will *)
-(* commit at some later time, or never. The thread repeats the call.       *)
+(* A thread may get no result from the database.  Its call has then        *)
+(* committed ("lost"), or may still commit at any later time ("late").  In *)
+(* both cases, the thread repeats the call.                                *)
 (*                                                                         *)
-(* The unit of time is the heartbeat interval. The model keeps ages, and   *)
-(* stops counting where no rule tells them apart.                          *)
+(* The unit of time is the heartbeat interval.  The model counts the age   *)
+(* of each claim and heartbeat, but only up to the largest age that        *)
+(* matters.                                                                *)
 (***************************************************************************)
 EXTENDS Integers, Sequences, FiniteSets
 
@@ -63,7 +66,7 @@ Init ==
   /\ added = {} /\ froze = {} /\ unserved = FALSE
 
 -----------------------------------------------------------------------------
-(* The statements. Each maps the tables d to the tables after it. *)
+(* THE STATEMENTS. Each one maps the tables d to the tables after it. *)
 
 RowIds(d) == DOMAIN d.row
 Without(line, t) == SelectSeq(line, LAMBDA u : u # t)
@@ -78,7 +81,8 @@ Insert(d, t) ==
 
 Unlist(d, t) == [d EXCEPT !.row = [u \in RowIds(d) \ {t} |-> d.row[u]], !.line = Without(@, t)]
 
-\* A suspicion is "new", and then "old". After a sign of life it stays in the row, but is "void".
+\* A sweep that finds a claim overdue records a suspicion, which is "new", and "old" after a Tick.
+\* If the worker shows a sign of life, the suspicion stays in the row, but becomes "void".
 Alive(row) == [row EXCEPT !.suspicion = IF @ = "none" THEN "none" ELSE "void"]
 Renewed(row) == [Alive(row) EXCEPT !.age = 0]
 Unclaimed(row) == [row EXCEPT !.slot = 0, !.age = 0, !.suspicion = "none"]
@@ -125,7 +129,7 @@ Apply(call) ==
     [] call.name = "finish" -> DoFinish(db, call.slot, call.claim)
     [] OTHER -> DoClaim(DoFinish(db, call.slot, call.claim), call.slot)
 
-\* If its fence fails, finish_and_claim needs a second transaction, which a late call never sends.
+\* If the claim has ended, finish_and_claim needs a second transaction.  A late call never sends it.
 AfterLate(call) ==
   IF call.name = "finish and claim" /\ ~Holds(db, call.slot, call.claim) THEN db ELSE Apply(call)
 
@@ -136,7 +140,7 @@ Commit(d) ==
                                  db.row[t].token = 0 /\ d.row[t].token = 1)
 
 -----------------------------------------------------------------------------
-(* The calls of a thread. *)
+(* THE CALLS OF A THREAD. *)
 
 MayCall(w) == isUp /\ worker[w] = "awake"
 Spend(kind) == kind \in Faults /\ faults < FaultMax /\ faults' = faults + 1
@@ -146,7 +150,7 @@ ClaimIn(d, s) ==
   ELSE LET t == CHOOSE u \in ClaimsOf(d, s) : TRUE
        IN  [NoClaim EXCEPT !.id = t, !.token = d.row[t].token]
 
-\* The thread has `claim` while it waits for the answer, and Told(d) once it has the answer.
+\* The thread has `claim` while it waits for the result, and Told(d) once it has the result.
 Call(s, name, claim, answer, Told(_)) ==
   LET call == [name |-> name, slot |-> s, claim |-> [claim EXCEPT !.age = 0]]
   IN  /\ MayCall(WorkerOf(s))
@@ -182,7 +186,7 @@ CommitLate ==
   /\ UNCHANGED <<beat, held, open, worker, isUp, faults, added, froze>>
 
 -----------------------------------------------------------------------------
-(* The calls of a worker. After an outage every claim is overdue, so a sweep first suspects a claim,
+(* THE CALLS OF A WORKER. After an outage every claim is overdue, so a sweep first suspects a claim,
    and interrupts it one interval later. The suspicion is in the row, so the two sweeps may come
    from two workers, and neither needs to live for long. *)
 
@@ -207,7 +211,7 @@ Leave(w) ==
   /\ UNCHANGED <<late, open, isUp, faults, History>>
 
 -----------------------------------------------------------------------------
-(* The calls of producers and operators. *)
+(* THE CALLS OF PRODUCERS AND OPERATORS. *)
 
 MayPut(t) == isUp /\ open = NoPut /\ t \notin added /\ \A u \in Tasks : u < t => u \in added
 NewPut(t) == [id |-> t, duplicateOf |-> IF t \in Keyed THEN KeyHolders(db) ELSE {}]
@@ -235,7 +239,7 @@ RetryDead(t) ==
   /\ UNCHANGED <<beat, held, late, open, worker, isUp, faults, froze, unserved>>
 
 -----------------------------------------------------------------------------
-(* Time and faults. Worker 1 never freezes or leaves. A worker that never wakes was killed. *)
+(* TIME AND FAULTS. Worker 1 never freezes or leaves. A worker that never wakes up was killed. *)
 
 \* A worker that can send a heartbeat sends one in each interval.
 Tick ==
@@ -265,7 +269,7 @@ EndOutage ==
   /\ ~isUp /\ isUp' = TRUE
   /\ UNCHANGED <<db, beat, held, late, open, worker, faults, History>>
 
-\* Once every task was put, the callers may stop. That is no deadlock.
+\* Once every task was put, the callers may stop.  This step keeps TLC from reporting a deadlock.
 Done == Tasks \subseteq added /\ UNCHANGED vars
 
 Next ==
@@ -284,7 +288,7 @@ FairSpec ==
   /\ \A s \in Slots : WF_vars(Claim(s, "answered")) /\ WF_vars(Finish(s, "Done", "answered"))
 
 -----------------------------------------------------------------------------
-(* What callers can rely on. *)
+(* THE GUARANTEES. *)
 
 Runs(s) == held[s] # NoClaim /\ held[s].outcome = "none"
 Owns(s) == /\ held[s].id \in RowIds(db)
@@ -296,7 +300,8 @@ LeaseIsKept == \A s \in Slots : Runs(s) /\ held[s].age <= Lease => Owns(s)
 \* A worker that never froze keeps its claims for as long as it likes, even through an outage.
 LivingWorkersKeepClaims == \A s \in Slots : Runs(s) /\ WorkerOf(s) \notin froze => Owns(s)
 
-\* A thread never has a second claim, which it would not know of and its heartbeats would keep.
+\* A thread never has a second claim.  It would not run that task, and its heartbeats would keep all
+\* other workers from running it.
 OneClaimPerThread ==
   \A t, u \in RowIds(db) : db.row[t].slot # 0 /\ db.row[u].slot = db.row[t].slot => t = u
 
@@ -308,11 +313,11 @@ KeySuppressesDuplicates ==
 \* After a put with the key has committed, a task with that key is still to begin.
 DuplicateIsNotLost == unserved => WaitsForFirstRun # {}
 
-\* A task that has ended never waits again. So two operators make one successor.
+\* A task that has ended never waits again, so two operators who retry it create one successor.
 EndedStaysEnded == [][\A t \in added \ RowIds(db) : t \notin RowIds(db')]_vars
 
-\* The next thread hears that a task was interrupted exactly if its last claim ended without an
-\* outcome. The queue counts that as a crash, so a wrong mark could make a sound task a dead one.
+\* The next thread learns that a task was interrupted exactly if its last claim ended without an
+\* outcome.  The queue counts that as a crash, so a mistake could make a correct task a dead one.
 SendsOutcome(s) == held'[s] # held[s] /\ worker'[WorkerOf(s)] # "left"
 InterruptionsAreExact ==
   [][\A s \in Slots : Runs(s) /\ Owns(s) /\ held[s].id \in RowIds(db') =>

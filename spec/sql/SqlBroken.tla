@@ -1,7 +1,7 @@
 ------------------------------ MODULE SqlBroken ------------------------------
 (***************************************************************************)
-(* Designs that Sql.tla rejects. A model puts one of these definitions in  *)
-(* the place of the original, as in `PassesFence <- NoFence`.              *)
+(* These designs fail.  A model puts one of the definitions in the place   *)
+(* of the correct one, as in `PassesFence <- NoFence`.                     *)
 (***************************************************************************)
 EXTENDS Sql
 
@@ -26,7 +26,7 @@ InterruptAtOnce(row) == TRUE
 \* Nobody sweeps, as if each short-lived worker waited an interval before its first sweep.
 NeverInterrupt(row) == FALSE
 
-\* A claim ends without a mark, so the queue never counts the crashes of a task.
+\* Nobody records that a claim was interrupted, so the queue never counts the crashes of a task.
 NotMarked(row) == Unclaimed(row)
 
 \* The waiting task runs before the application's transaction commits, and misses its changes.

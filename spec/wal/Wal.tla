@@ -1,13 +1,15 @@
 --------------------------------- MODULE Wal ---------------------------------
 (***************************************************************************)
-(* The write-ahead log of waiting tasks.  Each worker appends to a file of *)
-(* its own, which it holds with flock.  A file that nobody holds is an     *)
-(* orphan, and any worker may adopt its tasks.  A worker has all its tasks *)
-(* in memory, so it needs only one recovery: it writes them to a new file. *)
+(* This is the write-ahead log (WAL) of waiting tasks.  Each worker        *)
+(* appends to a file of its own, which it locks with flock.  A file that   *)
+(* nobody has locked is an orphan, and any worker may adopt its tasks.  A  *)
+(* worker has all its tasks in memory, so it recovers from every error in  *)
+(* the same way: it writes them to a new file.                             *)
 (*                                                                         *)
-(* The code is core/wal.py, and test_wal.py holds it to this text.  A step *)
-(* includes the reads and closes that follow its system call.  README.md   *)
-(* says why that is sound, and what this module leaves out.                *)
+(* The code is core/wal.py, and test_wal.py checks that it takes these     *)
+(* steps.  A step includes the reads and closes that follow its system     *)
+(* call.  README.md says why that is sound, and what this module leaves    *)
+(* out.                                                                    *)
 (***************************************************************************)
 EXTENDS Naturals, Sequences
 CONSTANTS Workers, Tasks,
@@ -22,8 +24,8 @@ Rewrite(n) == NewLog \o DeleteOld(n)  \* n is the number of files that the worke
 Adoption == <<"Merge", "FsyncMerge">> \o DeleteOld(1)
 Flush == <<"Fsync">>
 
-\* A directory is a set of files, and a file is a set of tasks.  Programs see the members `now`.
-\* A power cut leaves at `least` and at `most` these members, and decides for each one alone.
+\* A directory is a set of files, and a file is a set of tasks.  Programs see the members in `now`.
+\* A power cut keeps every member of `least`, and may keep or lose each other member of `most`.
 Stable(s) == [now |-> s, least |-> s, most |-> s]
 Plus(set, s) == [set EXCEPT !.now = @ \cup s, !.most = @ \cup s]
 Minus(set, s) == [set EXCEPT !.now = @ \ s, !.least = @ \ s]
@@ -66,7 +68,7 @@ Opened == UNION {LockedBy(w) \cup {me[w].job.orphan, me[w].new} : w \in Workers}
 Unused == Files \ (dir.most \cup Opened)
 Retold(tasks, word) == [t \in Tasks |-> IF t \in tasks THEN word ELSE told[t]]
 
-\* HOW A CALL GOES ON AND ENDS.  This is what its caller learns if it succeeds with the memory m.
+\* HOW A CALL ENDS.  This is what its caller learns if the call succeeds with the memory m.
 Promised(m) ==
   CASE m.job.call = "add" -> IF Members(m.held) \subseteq dir.now
                              THEN Retold(m.job.tasks, "added") ELSE told  \* See Meddle.
@@ -75,7 +77,7 @@ Promised(m) ==
                                    [] t \in m.removed \ m.waiting -> "gone"
                                    [] OTHER -> told[t]]
 Becomes(w, m) == me' = [me EXCEPT ![w] = m]
-\* The memory after a call.  `close` lets go of everything, whether it fails or not.
+\* This is the memory after a call.  `close` releases all files, whether it fails or not.
 AfterCall(m) == IF m.job.call = "close" THEN Fresh
                 ELSE [m EXCEPT !.todo = << >>, !.job = NoJob, !.new = 0]
 \* A call that leaves its worker stale has failed.  A call without tasks has synced the log.
@@ -227,7 +229,7 @@ FairSpec == /\ Spec
             /\ \A w \in Adopters, f \in Files : SF_vars(IsOrphan(f) /\ Adopt(w, f))
 -----------------------------------------------------------------------------
 \* THE GUARANTEES.  A task is "added" or "removed" when that call has returned, and "synced" or
-\* "gone" when a later sync, adopt or close has returned.  Of an "open" task nothing is promised.
+\* "gone" when a later sync, adopt or close has returned.  An "open" task has no guarantee.
 Told(words) == {t \in Tasks : told[t] \in words}
 AfterKill == UNION {file[f].now : f \in dir.now}
 SurelyLeft == UNION {file[f].least : f \in dir.least}

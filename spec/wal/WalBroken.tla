@@ -1,8 +1,8 @@
 ------------------------------ MODULE WalBroken ------------------------------
 (***************************************************************************)
-(* Rejected designs of the write-ahead log.  A configuration puts one of   *)
-(* these definitions in the place of the one of Wal that its comment       *)
-(* names, and TLC then finds a counterexample.                             *)
+(* These designs of the write-ahead log fail.  Each comment begins with    *)
+(* the name of a definition in Wal.tla.  A configuration replaces that     *)
+(* definition, and TLC then finds a counterexample.                        *)
 (***************************************************************************)
 EXTENDS Wal
 
@@ -24,7 +24,7 @@ DeleteNoFsync(n) == [k \in 1..n |-> "Unlink"]
 
 \* Adoption: the orphan is deleted, although its tasks were not written to the log.
 AdoptionNoMerge == <<"FsyncMerge">> \o DeleteOld(1)
-\* FsyncMerge: they were written, but not fsynced.
+\* FsyncMerge: the tasks of the orphan were written to the log, but not fsynced.
 SkipFsyncMerge(w) == At(w, "FsyncMerge") /\ UNCHANGED stored /\ Do(w, TakeIn(w))
 \* Inherited: a worker reads nothing from an orphan.
 InheritedNothing(w) == {}
@@ -39,7 +39,7 @@ CanLockClosed(f) ==
 \* CanLock: a worker never gets the lock of an orphan that has tasks.
 CanLockEmpty(f) == IsOrphan(f) /\ file[f].now = {}
 
-\* AfterError: a worker goes on with its log after a failed write, or after a failed fsync.
+\* AfterError: a worker keeps using its log after a failed write, or after a failed fsync.
 GoesOnAfter(step, m) == [m EXCEPT !.stale = ~(m.todo = <<step>>), !.flaw = Damage(Head(m.todo))]
 GoesOnAfterWrite(m) == GoesOnAfter("Write", m)
 GoesOnAfterFsync(m) == GoesOnAfter("Fsync", m)
@@ -47,6 +47,6 @@ GoesOnAfterFsync(m) == GoesOnAfter("Fsync", m)
 \* IsReachable: the fsync of a deleted file succeeds, as it does in POSIX.
 AlwaysReachable(f) == TRUE
 
-\* This is no design, but a guarantee that cannot be had: a removed task never comes back.
+\* No design can give this guarantee, which says that a removed task never comes back.
 RemovedNeverReturns == Told({"gone"}) \cap AfterKill = {}
 =============================================================================
