@@ -36,14 +36,14 @@ def shared_names() -> dict[str, set[str]]:
 
 def test_a_shared_name_has_one_written_meaning() -> None:
     """A new use of a name fails here, until its author has compared it with the listed meaning."""
-    page = (ROOT / "docs" / "spec-names.md").read_text(encoding="utf-8")
+    page = (ROOT / "spec" / "NAMES.md").read_text(encoding="utf-8")
     listed = [
         (name, set(modules.split(", ")))
         for names, modules in re.findall(r"(?m)^\| (`.*?) \| .+ \| (.+) \|$", page)
         for name in re.findall(r"\w+", names)
     ]
     assert len(listed) == len(dict(listed)), "a name has two rows"
-    assert dict(listed) == shared_names(), "choose another name, or update docs/spec-names.md"
+    assert dict(listed) == shared_names(), "choose another name, or update spec/NAMES.md"
 
 
 def _readers_of_history(root: str, steps: str) -> set[str]:

@@ -63,7 +63,7 @@ def test_every_form_has_every_arrow(form: str) -> None:
 def test_the_pictures_of_the_docs_are_of_this_spec() -> None:
     """Each picture carries a digest of its graph. This test checks the three that are quick."""
     assert {path.stem for path in PAGE.glob("*.svg")} == set(DIAGRAMS)
-    for name in ("lock", "journal", "sql-task"):
+    for name in ("lock", "queue-task", "sql-task"):
         svg = (PAGE / f"{name}.svg").read_text(encoding="utf-8")
         drawn = diagram.draw(name, locate(None))
         assert diagram.digest_in(svg) == diagram.digest(drawn), "./dev diagram --format svg"

@@ -1,8 +1,8 @@
-"""`./dev contracts`: have CrossHair confirm every contract of the plain functions.
+"""`./dev contracts` lets CrossHair confirm the contracts of our pure functions.
 
 A contract is a `post:` line in a docstring, in one of our packages or, in a checkout, in a file
-`model_tests/<area>/contracts_*.py`. CrossHair passes over what it cannot reach without a word, so
-each function is asked for alone and with a report of everything:
+`model_tests/<area>/contracts_*.py`. CrossHair silently skips a function that it cannot reach, so we
+give it one function at a time and ask it to report every result. These are the verdicts:
 
     confirmed    CrossHair has explored every path, and the contract holds on each
     unconfirmed  it has found no counterexample, but could not explore every path
@@ -39,7 +39,7 @@ _CONTRACT = re.compile(r"^\s*post(?:\[[^\]]*\])?:", re.M)
 _JOBS = 2
 _CONDITIONS_MAX = 10
 
-# CrossHair looks at its limit only between paths, so the kernel ends a solver that never returns.
+# CrossHair checks its time limit only between paths, so the kernel must end a solver that hangs.
 _LAUNCHER = """
 import resource, sys
 from crosshair.main import main
@@ -68,20 +68,23 @@ class ContractResult:
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("functions", nargs="*", metavar="FUNCTION", help="only these")
+    parser.add_argument(
+        "functions", nargs="*", metavar="FUNCTION", help="check only the contracts of these"
+    )
     parser.add_argument(
         "--per-condition",
         type=duration,
         default=60.0,
         metavar="DURATION",
-        help="most processor time for one condition (default: 60)",
+        help="spend at most this much processor time on one condition (default: 60s)",
     )
 
 
 def run(args: argparse.Namespace) -> int:
     if importlib.util.find_spec("crosshair") is None:
         raise UserError(
-            "CrossHair is not installed: .venv/bin/pip install -e .[dev]", ExitCode.INCONCLUSIVE
+            "CrossHair is not installed. Install it with `.venv/bin/pip install -e .[dev]`",
+            ExitCode.INCONCLUSIVE,
         )
     known = {target.name: target for target in find()}
     targets = [named("contract", name, known) for name in args.functions or known]
@@ -105,12 +108,13 @@ def run(args: argparse.Namespace) -> int:
         if finding.bad:
             print(colour(f"{finding.target.name}: {finding.detail}", "bad"))
     confirmed = sum(not finding.bad for finding in findings)
-    print(f"CrossHair has confirmed the contracts of {confirmed} of {len(findings)} functions.")
+    functions = "function" if len(findings) == 1 else "functions"
+    print(f"CrossHair has confirmed the contracts of {confirmed} of {len(findings)} {functions}.")
     return code
 
 
 def find() -> Iterator[Contract]:
-    """Every function with a contract in its docstring: in our packages, then next to the tests."""
+    """Yield each function that has a contract, first from our packages and then from the tests."""
     for package in PACKAGES:
         spec = importlib.util.find_spec(package)
         for place in (spec.submodule_search_locations or []) if spec else []:
@@ -139,7 +143,7 @@ def _in(tree: ast.AST, prefix: str) -> Iterator[Contract]:
 
 
 def explore(target: Contract, per_condition_s: float) -> ContractResult:
-    """Run CrossHair on one function in a process of its own; it patches the interpreter."""
+    """Run CrossHair on one function. It needs its own process, because it patches Python."""
     if target.asynchronous:
         return ContractResult(target, "unreached", "CrossHair checks nothing inside async def")
     limit_s = _START_S + math.ceil(_CONDITIONS_MAX * per_condition_s)
@@ -162,7 +166,7 @@ def explore(target: Contract, per_condition_s: float) -> ContractResult:
 
 
 def judge(stdout: str, stderr: str, code: int) -> tuple[str, str]:
-    """Verdict and detail from what CrossHair printed with --report_all."""
+    """Return the verdict and its explanation, given what CrossHair printed with --report_all."""
     said = re.findall(r":\d+: (\w+): (.*)", stdout)
     wrong = [text for kind, text in said if kind == "error"]
     if wrong:
@@ -175,4 +179,4 @@ def judge(stdout: str, stderr: str, code: int) -> tuple[str, str]:
         return "unreached", "no input met the preconditions"
     if all(text.startswith("Confirmed") for text in infos):
         return "confirmed", ""
-    return "unconfirmed", "CrossHair could not explore every path; write a Hypothesis property"
+    return "unconfirmed", "CrossHair could not explore every path. Write a Hypothesis property"

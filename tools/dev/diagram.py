@@ -1,12 +1,11 @@
-"""`./dev diagram`: state diagrams of the protocols, drawn from TLC's graph.
+"""`./dev diagram` draws state diagrams of the protocols from TLC's state graphs.
 
-Rules of this file
-  * Nothing of a protocol is written down here. A diagram is a projection: of every state of a quick
-    model only the place of one actor is kept (a fiber's next step, what became of a task), and an
-    edge is drawn for every step that changes it, under the names that the spec gives to steps.
-  * To be read, it is reduced: an edge that starts at most places is drawn once, from `anywhere`;
-    edges between the same two places share an arrow; what else is left out, its title says.
-  * Text and Mermaid need nothing; SVG is drawn by Graphviz, where `dot` is installed.
+This file does not describe any protocol, so a diagram cannot disagree with the specification. From
+each state of a model, it keeps only the *place* of one actor, such as the next step of a thread. It
+draws an arrow for each action that changes that place.
+
+To keep a diagram readable, the actions between two places share one arrow, and an action that is
+possible in most places is drawn once, from `anywhere`. Only the SVG format needs Graphviz.
 """
 
 from __future__ import annotations
@@ -29,30 +28,30 @@ from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, unknown
 
 ANYWHERE = "anywhere"
 _MOST = 0.5
-"""The share of places from which an edge must start to be drawn once."""
+"""An action that is possible in more than this share of the places is drawn only once."""
 _LABEL_MAX = 3
-"""Names of steps on one arrow; further ones are counted."""
+"""An arrow names at most this many actions, and counts the others."""
 
 State = Callable[[str], Any]
-"""A state of the graph: gives the value of a variable, whose shape the projection knows."""
+"""A state of the graph, as a function that returns the value of a variable."""
 Places = Mapping[Any, str]
-"""Where each actor is."""
+"""The place of each actor."""
 
 
 @dataclass(frozen=True)
 class Diagram:
-    """What is drawn, from which model."""
+    """The recipe for one diagram: its model, and how the places follow from a state."""
 
     about: str
     model: str
     places: Callable[[State], Places]
     leaves_out: tuple[str, ...] = ()
-    """Steps that are not drawn begin with one of these."""
+    """Actions whose names begin with one of these are not drawn."""
 
 
 @dataclass(frozen=True)
 class Drawn:
-    """A reduced diagram: arrows with the steps that take them, in a fixed order."""
+    """A finished diagram. It has the arrows with their actions, in a fixed order."""
 
     name: str
     about: str
@@ -69,12 +68,12 @@ class Drawn:
 
 
 def _fibers(at: State) -> Places:
-    """Lock and DeadTasks: the next step of each fiber of each worker."""
+    """Return the next step of each thread of each worker, in Lock or DeadTasks."""
     return {(w, f): str(step) for w, fibers in at("pc").items() for f, step in fibers.items()}
 
 
 def _calls(name: str) -> Callable[[State], Places]:
-    """The same, of fibers in one kind of call; all others are idle."""
+    """Return a function like `_fibers`, for which threads in any other kind of call are idle."""
 
     def places(at: State) -> Places:
         jobs = at("job")
@@ -128,14 +127,13 @@ _FAILS = ("Fail", "FsyncFails", "Short", "KillIn")
 
 DIAGRAMS: dict[str, Diagram] = {
     "lock": Diagram("the next step of a thread that takes the lock", "LockLive", _fibers),
-    "dead-add": Diagram(f"an add of a dead task{_WELL}", "DeadTasksNew", _calls("add"), _FAILS),
-    "dead-remove": Diagram(f"a removal{_WELL}", "DeadTasksNew", _calls("remove"), _FAILS),
-    "dead-list": Diagram(f"a list{_WELL}", "DeadTasksNew", _calls("list"), _FAILS),
-    "journal": Diagram("the next step of the rejected journal", "Journal", _one),
+    "dead-add": Diagram(f"adding a dead task{_WELL}", "DeadTasksNew", _calls("add"), _FAILS),
+    "dead-remove": Diagram(f"removing dead tasks{_WELL}", "DeadTasksNew", _calls("remove"), _FAILS),
+    "dead-list": Diagram(f"listing dead tasks{_WELL}", "DeadTasksNew", _calls("list"), _FAILS),
     "wal": Diagram(
         f"the next step of a worker in its WAL{_WELL}", "Wal", _log_steps, ("Fail", "Meddle")
     ),
-    "queue-fiber": Diagram("the next step of a thread of the queue", "QueueThreads", _threads),
+    "queue-thread": Diagram("the next step of a thread of the queue", "QueueThreads", _threads),
     "queue-task": Diagram("what becomes of a task on disk", "QueueDisk", _queue_tasks),
     "sql-task": Diagram("what the committed rows say of a task", "SqlAnswers", _sql_tasks),
     "delivery": Diagram("the next step of the delivery queue", "DeliveryKill", _one),
@@ -147,7 +145,7 @@ DIAGRAMS: dict[str, Diagram] = {
 
 
 def draw(name: str, spec: Spec) -> Drawn:
-    """Project the model's graph, and reduce it. Runs TLC where the graph is not in the cache."""
+    """Make the diagram of this name. Run TLC if the graph of its model is not in the cache."""
     diagram = DIAGRAMS[name]
     models = manifests.load(spec).models
     model = next(it for it in models if it.name == diagram.model)
@@ -173,7 +171,7 @@ def _projected(found: graph.Graph, state: int, diagram: Diagram) -> Places:
 def _reduced(
     arrows: Mapping[tuple[str, str], Iterable[str]],
 ) -> tuple[tuple[str, str, tuple[str, ...]], ...]:
-    """Arrows that start at most places, under one name, become one."""
+    """Let each action that leads from most places to the same one start at `anywhere`."""
     places = {end for arrow in arrows for end in arrow}
     starts: dict[tuple[str, str], set[str]] = {}
     for (source, target), actions in arrows.items():
@@ -189,7 +187,7 @@ def _reduced(
 
 
 def as_text(drawn: Drawn) -> str:
-    """One line for each arrow."""
+    """Return the diagram as text, with one line for each arrow."""
     lines = [f"{drawn.name}: {drawn.about} (model {drawn.model})"]
     lines.append(f"begins: {', '.join(drawn.initial)}")
     for source, target, steps in drawn.arrows:
@@ -198,7 +196,7 @@ def as_text(drawn: Drawn) -> str:
 
 
 def as_mermaid(drawn: Drawn) -> str:
-    """A Mermaid state diagram."""
+    """Return the diagram in the language of Mermaid."""
     ids = {node: f"s{number}" for number, node in enumerate(drawn.nodes())}
     lines = ["stateDiagram-v2"]
     lines += [f'  state "{node}" as {short}' for node, short in ids.items()]
@@ -208,7 +206,7 @@ def as_mermaid(drawn: Drawn) -> str:
 
 
 def as_dot(drawn: Drawn) -> str:
-    """Graphviz: programs of a worker (`start.ClaimOpen`) as boxes around their steps."""
+    """Return the diagram for Graphviz. Places with one prefix, such as `man.`, share a frame."""
     lines = [f'digraph "{drawn.name}" {{']
     lines.append('  graph [rankdir=TB, fontname="sans-serif", bgcolor="transparent", nodesep=0.25]')
     lines.append('  node [shape=box, style="rounded,filled", fillcolor="#f4f1ea", color="#6b6459",')
@@ -237,7 +235,7 @@ def _node(node: str, drawn: Drawn) -> str:
 
 
 def _label(source: str, target: str, steps: tuple[str, ...]) -> str:
-    """The steps of an arrow; none where the place it leaves has the step's name."""
+    """Return the label of an arrow, which is empty if it would repeat the name of its source."""
     if steps == (source.rpartition(".")[2],):
         return ""
     shown = ", ".join(steps[:_LABEL_MAX])
@@ -249,16 +247,18 @@ _COMMENT = re.compile(r"<!--.*?-->\s*", re.S)
 
 
 def digest(drawn: Drawn) -> str:
-    """What an SVG file must carry to be of this graph."""
+    """Return the digest by which a test notices that an SVG file is out of date."""
     return hashlib.sha256(as_dot(drawn).encode("utf-8")).hexdigest()[:16]
 
 
 def as_svg(drawn: Drawn) -> str:
-    """Drawn by Graphviz; carries the digest of what it was drawn from."""
+    """Let Graphviz draw the diagram, and put its digest into a comment."""
     dot = shutil.which("dot")
     if dot is None:
-        remedy = "install Graphviz (`apt-get install graphviz`), or take --format mermaid"
-        raise UserError(f"no `dot` on PATH: {remedy}", ExitCode.INCONCLUSIVE)
+        remedy = "Install it, for example with `apt install graphviz`, or use --format mermaid"
+        raise UserError(
+            f"SVG needs Graphviz, but `dot` is not on PATH. {remedy}", ExitCode.INCONCLUSIVE
+        )
     done = subprocess.run([dot, "-Tsvg"], input=as_dot(drawn), capture_output=True, text=True)
     if done.returncode:
         raise UserError(f"dot failed: {done.stderr.strip()}", ExitCode.FAULT)
@@ -267,7 +267,7 @@ def as_svg(drawn: Drawn) -> str:
 
 
 def digest_in(svg: str) -> str:
-    """The digest that an SVG file carries; empty where it is none of ours."""
+    """Return the digest in an SVG file, or an empty string if it has none."""
     found = _DIGEST.search(svg)
     return found[1] if found else ""
 
@@ -286,15 +286,24 @@ EXAMPLE = """./dev diagram lock
   ./dev diagram --format svg --write docs/diagrams
 
 exit codes:
-  0 drawn   2 Graphviz or Java is missing   4 usage   130 interrupted"""
+  0    the diagrams were drawn
+  2    Graphviz or Java is missing
+  4    the command line is wrong
+  130  the command was interrupted"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     names = ", ".join(DIAGRAMS)
-    parser.add_argument("names", nargs="*", metavar="NAME", help=f"only these: {names}")
-    parser.add_argument("--format", choices=tuple(FORMATS), default="text", help="(default: text)")
-    parser.add_argument("--write", metavar="DIR", type=Path, help="write one file for each to DIR")
-    parser.add_argument("--spec", metavar="DIR", help="the spec (default: the one of this package)")
+    parser.add_argument("names", nargs="*", metavar="NAME", help=f"draw only these: {names}")
+    parser.add_argument(
+        "--format", choices=tuple(FORMATS), default="text", help="use this format (default: text)"
+    )
+    parser.add_argument(
+        "--write", metavar="DIR", type=Path, help="write each diagram to a file in DIR"
+    )
+    parser.add_argument(
+        "--spec", metavar="DIR", help="use this specification (default: the nearest spec/)"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,1 +1,1 @@
-"""Histories of the queue: `events.py` says what they contain, and `judge.py` judges them."""
+"""This package checks histories of the queue. `events` defines them, and `judge` judges them."""

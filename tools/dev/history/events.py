@@ -1,4 +1,4 @@
-"""The events of a history, which is what callers and operators can see of a queue.
+"""Defines the events of a history, which is what callers and operators can see of a queue.
 
 A history lists its events in the order in which they happened. It contains no call of the store,
 because the judge infers those. A *task* is named by a unique label among its arguments, so that it
@@ -56,7 +56,7 @@ class NotEnqueued:
 
 @dataclass(frozen=True)
 class Began:
-    """A run begins. No freeze may lie between the worker's look at its lease and this event."""
+    """A run begins. The worker must not freeze between checking its lease and this event."""
 
     task: str
     worker: str
@@ -104,7 +104,7 @@ class Killed:
 
 @dataclass(frozen=True)
 class Silent:
-    """From now until `Heard`, the store may take the worker for dead.
+    """From now until `Heard`, the store may consider the worker dead.
 
     The causes are a freeze, a jump of a clock, and calls of the store that fail or hang.
     """
@@ -114,7 +114,7 @@ class Silent:
 
 @dataclass(frozen=True)
 class Heard:
-    """The trouble is over, and a heartbeat of the worker has reached the store since."""
+    """The silence is over, because a heartbeat of the worker has reached the store again."""
 
     worker: str
 
@@ -160,7 +160,7 @@ class Seen:
 class Drained:
     """The workers have had enough time without a fault, so no task is due or claimed any more.
 
-    No retry may wait any more whose `retry_in` has passed since the end of its run.
+    That includes each retry whose `retry_in` has passed since the end of the failed run.
     """
 
 

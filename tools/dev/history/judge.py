@@ -7,8 +7,8 @@ an interruption needs a fault. An event takes its own step, or drops the guesses
 it. The history is rejected when a task has no guess left.
 
 The judge does not check the order of tasks or how soon they run, and compares attempts modulo
-the `Modulus` of the model. Of a task that the disk may have kept twice, it asks only that the task
-is neither lost nor early.
+the `Modulus` of the model. If the disk may have kept a task twice, the judge only checks that the
+task is not lost and does not run early.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class Guess(NamedTuple):
 
 
 class Causes(NamedTuple):
-    """What the history allows the hidden steps of one task at one moment."""
+    """The facts from the history that decide which hidden steps a task may take at one moment."""
 
     workers: frozenset[str]
     silent: frozenset[str]
@@ -140,7 +140,7 @@ class Task:
     retries_ended: int = 0
     was_dead: bool = False  # The task was certainly dead when the first of those calls began.
     may_repeat: bool = False  # The guesses no longer apply, and the next field replaces them.
-    is_owed: bool = False  # No run has succeeded since the task was acknowledged.
+    must_run: bool = False  # No run has succeeded since the task was acknowledged.
     successes: int = 0
     successes_before_retry: int = 0
     closed_under: tuple[frozenset[Guess], Causes] | None = field(default=None, repr=False)
@@ -264,7 +264,7 @@ class Judge:
 
     def _added(self, task: Task) -> None:
         self._keep(task, lambda it: it.life.place != "new", "was acknowledged, but is not stored")
-        task.is_owed = not task.successes
+        task.must_run = not task.successes
         reason = f"still holds its key, so {task.call.task} should have been suppressed"
         for other in self._tasks.values() if task.call.key is not None else ():
             if other.call.key != task.call.key or other.added_at == math.inf:
@@ -323,7 +323,7 @@ class Judge:
         self._under_way.discard(end.run)
         action, due = "RunSucceeds", -math.inf
         if not end.failed:
-            task.is_owed, task.successes = False, task.successes + 1
+            task.must_run, task.successes = False, task.successes + 1
         elif end.retry_in is None or run.attempt > task.call.max_retries:
             action = "RunFailsLast"
         else:
@@ -350,7 +350,7 @@ class Judge:
 
     def _retried(self, task: Task, result: str) -> None:
         if result == "retried":
-            task.is_owed = task.successes == task.successes_before_retry
+            task.must_run = task.successes == task.successes_before_retry
             self._keep(task, lambda it: it.revivals > 0, "was retried, although it was not dead")
         elif result == "not dead" and task.was_dead:
             self._keep(task, lambda it: it.revivals > 0 and task.retries_begun > 1, "is dead")
@@ -365,7 +365,7 @@ class Judge:
         name = task.call.task
         is_stored = None if seen.stored is None else name in seen.stored
         if task.may_repeat:
-            if task.is_owed and is_stored is False and name not in seen.dead:
+            if task.must_run and is_stored is False and name not in seen.dead:
                 raise self._rejection(task, "is lost")
             return
         if not task.guesses and (is_stored or name in seen.dead):
@@ -424,7 +424,7 @@ class Judge:
             elif getattr(subject, "task", name) == name or position == self._position:
                 lines.append(f"  {position:5}  at {now:.3f}  {str(event)[:200]}")
         states = sorted({_describe(it) for it in task.guesses})
-        lines.append(f"The task could be in {len(states)} states, of which these are the first:")
+        lines.append(f"The task could be in these states (at most 12 of {len(states)} are shown):")
         return Rejected(f"Task {name} {reason}.", "\n".join(lines + states[:12]))
 
 

@@ -75,7 +75,7 @@ _ORDER = (
     ),
     (
         "Understand",
-        ("spec-tour", "spec-names", "mutate", "file-system-spec", "testing", "decisions"),
+        ("spec-tour", "mutate", "file-system-spec", "testing", "decisions"),
     ),
     ("Evidence", ("crash-results", "results", "litmus", "performance", "diagrams")),
 )

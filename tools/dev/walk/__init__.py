@@ -1,7 +1,7 @@
-"""State-graph tests: the engine takes every edge of TLC's state graphs, compared with the model.
+"""This package lets the engine take every edge of TLC's state graphs, and compares the states.
 
-`graph` gets the graph of a model out of TLC and keeps it, and `tour` plans a way over every edge.
-Each specification module has a binding (`dead_tasks`, `wal`, `delivery`, `store`, `sql`,
-`ids`), which makes the step of an edge on the engine and compares the whole state. The modules
-`*_cells` say how the content of the model's files stands for bytes.
+`graph` gets the graph of a model from TLC, and `tour` finds paths that cover all its edges. A
+*binding* takes the step of an edge in the engine, and compares the engine's state with the model's.
+`dead_letters` is the binding of Lock and DeadTasks. The other modules use their Hypothesis machines
+in model_tests/derived/, which `bindings` lists.
 """

@@ -1,6 +1,6 @@
 """Maps each model to the part of the engine that is tested with it, or to the reason why none is.
 
-Every quick model that must hold is tested, or named here: `./dev walk` prints both lists.
+`./dev walk` tests every quick model that must hold, or prints the reason from this file.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
     "MCLock": dead_letters.DeadLettersBinding,
     "MCDeadTasks": dead_letters.DeadLettersBinding,
 }
-"""The engine's side, by root module; called with the graph and the text of the model file."""
+"""The binding of each root module. It is called with the graph and the configuration's text."""
 
 MACHINES = {
     "DeadLetter": "derived.test_dead_letter:DeadLetter",
@@ -37,27 +37,27 @@ MACHINES = {
     "Sql": "derived.test_sql_store:SqlStore",
     "Wal": "derived.test_wal:Wal",
 }
-"""The modules that have a twin in model_tests/derived/, whose rules then take the steps."""
+"""These modules have a Hypothesis machine in model_tests/derived/, whose rules take the steps."""
 
-_TRIES = 2  # attempts on a lock where the model does not count them
+_TRIES = 2  # The engine tries a lock this often if the model does not count the attempts.
 
 _WITHOUT_ENGINE = {
-    "BackendSpec": "a guarantee without steps of its own, which the conformance suite checks",
+    "BackendSpec": "it has only guarantees, which the conformance suite checks",
     "OneTask": "it judges the histories of the simulated queue, in model_tests/derived/",
     "Queue": "it refines OneTask, which judges the histories of the queue",
     "WalRefinement": "it only adds a derived variable to Wal, whose own graphs are walked",
-    "Journal": "a design that was not taken: no engine is built so",
-    "SharedLock": "the lock of the original design, which the engine does not use",
+    "Journal": "it is a rejected design, which the engine does not use",
+    "SharedLock": "it is the lock of the original design, which the engine does not use",
     "DeadTasksRefines": "it compares two modules, and the engine is tested with each of them",
     "DeadLetterInductive": "it is a part of a proof about DeadLetter, which has the steps",
     "DeadLetterThree": "it only adds symmetry to DeadLetter, which has the steps",
-    "AtomicReplace": "an example for other people's specifications",
-    "FileSystemExamples": "examples of what we assume of a disk",
+    "AtomicReplace": "it is an example for other people's specifications",
+    "FileSystemExamples": "it only shows what we assume of a disk",
 }
 
 _NOT_WALKED = {
     "DeadLetterProgress": "it has the same graph as DeadLetterThreads",
-    "SqlWithin": "SQLite has one writer, so model_tests/sql walks it on the servers",
+    "SqlWithin": "SQLite has only one writer, so model_tests/sql tests it on the database servers",
     "LockSymmetric": "symmetry merges its states, and the model Lock has its whole graph",
     "LockThree": "symmetry merges its states, so its edges are not steps of one worker",
     "DeadTasksThree": "symmetry merges its states, so its edges are not steps of one worker",
@@ -65,25 +65,25 @@ _NOT_WALKED = {
 
 
 def possible(models: tuple[TlcModel, ...]) -> list[TlcModel]:
-    """The quick models that must hold: those that a test is asked for."""
+    """Return the quick models that must hold, which are the ones that should be tested."""
     return [model for model in models if model.positive and model.time_class == "quick"]
 
 
 def excluded(model: TlcModel) -> str:
-    """Why a model is not tested; empty if it is."""
+    """Return why a model is not tested, or an empty string if it is."""
     if not model.positive:
-        return "it must fail, and the engine must not"
+        return "it has a bug on purpose, which the engine must not have"
     if model.module.endswith("Broken"):
-        return "a design that was rejected: no engine is built so"
+        return "it is a rejected design, which the engine does not use"
     if model.name in _NOT_WALKED:
         return _NOT_WALKED[model.name]
     if model.module in SIDES or model.module in MACHINES:
         return ""
-    return _WITHOUT_ENGINE.get(model.module, f"module {model.module} has no side of the engine")
+    return _WITHOUT_ENGINE.get(model.module, f"the module {model.module} has no binding")
 
 
 def machine(module: str) -> tuple[ModuleType, Any]:
-    """Import the harness and the twin of a module, which need pytest and Hypothesis."""
+    """Import the harness and the machine of a module, which need pytest and Hypothesis."""
     tests = str(Path(__file__).parents[3] / "model_tests")
     if tests not in sys.path:
         sys.path.append(tests)
@@ -91,6 +91,6 @@ def machine(module: str) -> tuple[ModuleType, Any]:
 
 
 def constants(config: str) -> AbstractContextManager[None]:
-    """The engine with the model's constants, the cap of the retry loop (D14)."""
+    """Make the engine try a lock as often as the model does, while the context lasts (D14)."""
     tries = int(cfg.constant(config, "MaxTries") or _TRIES)
     return SimulatedEngine(ENGINE, tries, ROTATE_BYTES).constants()

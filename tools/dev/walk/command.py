@@ -1,8 +1,8 @@
-"""`./dev walk`: every edge of a model's state graph, taken by the engine.
+"""`./dev walk` lets the engine take every edge of a model's state graph.
 
-At each edge the engine takes the same step on the simulated file system, and its whole state is
-compared with the model's. A step that the engine can take and the spec cannot, or the reverse,
-ends the test with both sides shown. Coverage must be 100 % for every quick model.
+At each edge, the engine takes the same step on the simulated file system, and its whole state is
+compared with the model's. If one of them can take a step that the other cannot, the test ends and
+shows both. The command fails unless the engine has taken all edges of every graph.
 """
 
 from __future__ import annotations
@@ -32,10 +32,16 @@ _COUNTS = ("model", "states", "edges", "walked", "steps")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("models", nargs="*", metavar="MODEL", help="only these models")
-    parser.add_argument("--spec", metavar="DIR", help="the directory with manifest.toml")
+    parser.add_argument("models", nargs="*", metavar="MODEL", help="test only these models")
     parser.add_argument(
-        "--states", type=positive, default=0, metavar="N", help="only models of at most N states"
+        "--spec", metavar="DIR", help="use this specification (default: the nearest spec/)"
+    )
+    parser.add_argument(
+        "--states",
+        type=positive,
+        default=0,
+        metavar="N",
+        help="skip models with more than N states",
     )
     parser.add_argument(
         "--each-module",
@@ -43,14 +49,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="also test the smallest model of each module, however many states it has",
     )
     parser.add_argument(
-        "--jobs", type=positive, default=0, metavar="N", help="models at the same time"
+        "--jobs", type=positive, default=0, metavar="N", help="test N models at once"
     )
 
 
 def run(args: argparse.Namespace) -> int:
     spec = locate(args.spec)
     models, left_out = _chosen(spec, args.models, args.states, args.each_module)
-    tools = toolchain.find()  # fetched once, before several processes would
+    tools = toolchain.find()  # Otherwise each process might download TLC for itself.
     by_size = sorted(models, key=lambda model: -(model.distinct or 0))
     found = {}
     with Progress("testing", len(models), "models") as progress:
@@ -66,28 +72,29 @@ def run(args: argparse.Namespace) -> int:
     print(table((*_COUNTS, "coverage", "time"), map(_row, rows)))
     print(tools.subject_line(spec.root))
     for name, reason in left_out.items():
-        print(f"not tested: {name}, {reason}")
+        print(f"{name} was not tested, because {reason}.")
     for it in rows:
         if failure := it["failure"]:
             print(f"\n{it['model']}: {failure['message']}", *failure["path"], sep="\n  ")
-            print(f"again: ./dev walk {it['model']}")
+            print(f"To repeat this, run ./dev walk {it['model']}")
     passed = sum(not it["failure"] and it["walked"] == it["edges"] for it in rows)
     omitted = "the models that were not named"
     if not args.models:
-        omitted = f"the {len(left_out)} small models above, and all large models"
-    print(f"The engine took every edge of {passed} of {len(rows)} graphs. Left out: {omitted}.")
+        omitted = "the small models that are listed above, and all large models"
+    graphs = "graph" if len(rows) == 1 else "graphs"
+    print(f"The engine took every edge of {passed} of {len(rows)} {graphs}. Left out: {omitted}.")
     return code
 
 
 def _chosen(
     spec: Spec, names: list[str], states_max: int, each_module: bool
 ) -> tuple[list[TlcModel], dict[str, str]]:
-    """The models to test, and why others are not."""
+    """Return the models to test, and for each other one the reason why it is left out."""
     manifest = manifests.load(spec)
     reasons = {model.name: bindings.excluded(model) for model in manifest.models}
     if not names:
         asked = bindings.possible(manifest.models)
-        too_large = f"more than {states_max:,} states"
+        too_large = f"it has more than {states_max:,} states"
         largest_first = sorted(asked, key=lambda model: -(model.distinct or 0))
         smallest = {model.module: model for model in largest_first}
         for model in asked:
@@ -100,16 +107,17 @@ def _chosen(
     chosen = manifest.chosen(names, "quick")
     for model in chosen:
         if reasons[model.name]:
-            raise UserError(f"{model.name} is not tested: {reasons[model.name]}", ExitCode.USAGE)
+            message = f"{model.name} cannot be tested, because {reasons[model.name]}"
+            raise UserError(message, ExitCode.USAGE)
     return chosen, {}
 
 
 def _test(spec: Spec, model: TlcModel) -> dict[str, Any]:
-    """Test one model to its end, or to the first edge on which engine and model part ways."""
+    """Test all edges of one model, or stop at the first one where the engine differs from it."""
     begun = time.monotonic()
     side = _side(spec, model)
     found = side.graph
-    gc.freeze()  # the graph is never garbage: looking through it again costs a third of the test
+    gc.freeze()  # The garbage collector would spend a third of the time on searching the graph.
     has_machine = model.module in bindings.MACHINES
     with nullcontext() if has_machine else bindings.constants(spec.config(model.config)):
         done = walk(found, side)
@@ -142,8 +150,8 @@ def _side(spec: Spec, model: TlcModel) -> EngineBinding:
 def _require_recorded_size(model: TlcModel, found: graph.Graph) -> None:
     if model.distinct not in (None, len(found.states)):
         raise UserError(
-            f"the graph of {model.name} has {len(found.states)} states and the manifest says "
-            f"{model.distinct}: run `lychgate check {model.name}`",
+            f"the graph of {model.name} has {len(found.states)} states, but the manifest says "
+            f"{model.distinct}. Run `lychgate check {model.name}`",
             ExitCode.SHORT,
         )
 

@@ -1,5 +1,4 @@
-"""What the bindings of all modules share: reading the graph, who may take which step, and comparing
-two states."""
+"""Defines what a binding must do, and compares a state of the engine with one of the model."""
 
 from __future__ import annotations
 
@@ -12,27 +11,27 @@ from lychgate_tools.tlc.values import render
 
 
 class Mismatch(Exception):
-    """Engine and model part ways; the message shows both sides."""
+    """The engine differs from the model. The message shows both."""
 
 
 class World(Protocol):
-    """The engine next to the model: in one state, able to follow one edge."""
+    """A running engine, which is in one state of the graph and can follow an edge from there."""
 
     def step(self, source: int, action: str, target: int) -> None:
-        """Take the step on the engine. Raises Mismatch when it cannot."""
+        """Take the step in the engine. Raise `Mismatch` if it cannot take that step."""
 
     def compare(self, state: int) -> None:
-        """Raises Mismatch when the engine's whole state is not the model's."""
+        """Raise `Mismatch` if any part of the engine's state differs from the model's."""
 
     def close(self) -> None:
-        """Let go of everything."""
+        """Release the threads and the files of the engine."""
 
 
 class EngineBinding(ABC):
-    """How the engine is compared with the graph of one model, whose file is `config`."""
+    """A binding connects the engine with the graph of one model, which `config` configures."""
 
     rebuilds: frozenset[str] = frozenset()
-    """Actions that leave nothing of the engine but a disk, which is taken from the model."""
+    """After these actions, only the disk is left, and its content is taken from the model."""
 
     def __init__(self, graph: Graph, config: str) -> None:
         self.graph = graph
@@ -42,12 +41,12 @@ class EngineBinding(ABC):
         return self.graph.value(state, variable)
 
     def who(self, source: int, action: str, target: int) -> str:
-        """Who takes the step of an edge: the one whose program counter moves, if it is one."""
+        """Return who takes the step of an edge, if exactly one program counter changes."""
         found = changed(self.value(source, "pc"), self.value(target, "pc"))
         return str(found[0]) if len(found) == 1 else ""
 
     def allowed(self, state: int) -> frozenset[tuple[str, str]]:
-        """Who may do what here. A step that changes nothing counts for everybody."""
+        """Return who may take which action. A step that changes nothing is open to everybody."""
         if state not in self._allowed:
             self._allowed[state] = frozenset(
                 ("" if target == state else self.who(state, action, target), action)
@@ -56,7 +55,7 @@ class EngineBinding(ABC):
         return self._allowed[state]
 
     def check_steps(self, state: int, would: Iterable[tuple[str, str]]) -> None:
-        """Raises Mismatch when the engine would take a step that has no edge."""
+        """Raise `Mismatch` if the engine would take a step that has no edge."""
         allowed = self.allowed(state)
         for who, action in would:
             if (who, action) not in allowed and ("", action) not in allowed:
@@ -67,25 +66,25 @@ class EngineBinding(ABC):
                 )
 
     def can_be_built(self, state: int) -> bool:
-        """Whether the engine can be put into this state without a way to it."""
+        """Return True if the engine can be put into this state without replaying a path to it."""
         return True
 
     def starts(self) -> list[int]:
-        """States that can be built as they are."""
+        """Return the initial states, and all others that can be built directly."""
         others = filter(self.can_be_built, range(len(self.graph.states)))
         return list(dict.fromkeys([*self.graph.initial, *others]))
 
     @abstractmethod
     def world(self, state: int) -> World:
-        """The engine in a state that can be built."""
+        """Return an engine in this state, which must be one that can be built."""
 
 
 View = Mapping[str, object]
-"""A state as both sides can show it: what is compared, by name."""
+"""The parts of a state that are compared, by name, in a form that engine and model share."""
 
 
 def compare_views(engine: View, model: View) -> None:
-    """Raises Mismatch with a diff of the two, if they differ."""
+    """Raise `Mismatch` with the differences, if there are any."""
     if engine == model:
         return
     lines = [
@@ -101,8 +100,11 @@ def compare_views(engine: View, model: View) -> None:
 
 
 class InodeLabels:
-    """Numbers for inodes in the order of their first mention: equal on both sides exactly when
-    the same places lead to the same inodes."""
+    """This class numbers inodes in the order in which they are first mentioned.
+
+    The engine and the model then have equal numbers exactly if the same names and descriptors lead
+    to the same inodes.
+    """
 
     def __init__(self) -> None:
         self._found: dict[object, int] = {}
@@ -112,5 +114,5 @@ class InodeLabels:
 
 
 def changed(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[str]:
-    """The keys under which two functions differ."""
+    """Return the keys at which two functions differ."""
     return [key for key in before if before[key] != after[key]]

@@ -4,7 +4,7 @@ Each call of the model is a thread that runs the real core, and that stops befor
 After each step, the next system call of each thread must be the one that the model names. The
 files, descriptors and locks must agree as well, and so must the result of a call that returns.
 
-What a crash or a failed fsync leaves is taken from the model, because the core has no say.
+What a crash or a failed fsync leaves is taken from the model, because the core cannot influence it.
 """
 
 from __future__ import annotations
@@ -137,7 +137,7 @@ def _run(fs: Fs, kind: str, record: str) -> object:
 
 
 class _Call:
-    """One call of the core, which stands before its next system call."""
+    """One call of the core, which is paused before its next system call."""
 
     def __init__(self, fs: SimFs, attempts: int, job: Mapping[str, Any]) -> None:
         self.port = _Port(fs, attempts)
@@ -152,7 +152,7 @@ class _Call:
         elif action in ("ShortRead", "ShortWrite", "KillInWrite"):
             self.port.bytes_max = CELL_BYTES
         fails = action in _FAILURES
-        self.port.close_fails = fails and step.startswith("Close")  # It closes all the same.
+        self.port.close_fails = fails and step.startswith("Close")  # It still closes the file.
         is_refused = fails and not self.port.close_fails
         self.thread.step(OSError(errno.EIO, "the model lets this fail") if is_refused else None)
         self.port.bytes_max, self.port.close_fails = None, False
@@ -189,7 +189,7 @@ class _World:
 
     def __init__(self, model: DeadLettersBinding, state: int) -> None:
         self._model, self._value = model, model.value
-        # The model cannot tell the flag of an earlier boot from a dirty one, and nor may the core.
+        # The core must treat a clean flag from an earlier boot as dirty, so we use it for "dirty".
         flags = {(): b"", ("clean",): clean_flag("now"), ("dirty",): clean_flag("earlier")}
         files = {
             file: flags[cells] if name == "lock" else bytes_of(cells)
@@ -295,7 +295,7 @@ class _World:
 
 
 class DeadLettersBinding(EngineBinding):
-    """The core next to a model of Lock or DeadTasks, for `./dev walk`."""
+    """This binding connects the core with a model of Lock or DeadTasks."""
 
     rebuilds = frozenset(("PowerCut", "Remount"))
 

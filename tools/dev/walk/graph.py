@@ -1,11 +1,11 @@
-"""The state graph of a model: got from TLC's dump, interned, kept in the user's cache.
+"""Reads the state graph of a model from TLC's dump, and keeps it in the user's cache.
 
 TLC 2.15 writes every transition with the name of its action, but without arguments. A caller who
 needs them says from which sets they come, and TLC then prints them for each transition. Nothing
 about allowed steps is written down a second time, so a changed specification gives another graph.
 
-The cache holds the graph as columns: per variable the distinct texts of its values, per state one
-index each. Its name is a digest of the sources and the model file; a damaged file is made again.
+The cache stores each distinct value of a variable once, and a state as one index for each variable.
+The file's name is a digest of the modules and the configuration. A damaged file is made again.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _ESCAPE = re.compile(r"\\(.)")
 
 @dataclass
 class Graph:
-    """States are numbers from 0; `edges[s]` are the (action, target) pairs of state s."""
+    """A state graph. States are numbered from 0, and `edges[s]` has pairs (action, target)."""
 
     variables: tuple[str, ...]
     texts: dict[str, list[str]]
@@ -52,7 +52,7 @@ class Graph:
     _values: dict[str, dict[int, Value]] = field(default_factory=dict, repr=False)
 
     def value(self, state: int, variable: str) -> Value:
-        """The value of a variable in a state; each distinct text is parsed once."""
+        """Return the value of a variable in a state. Each distinct value is parsed only once."""
         index = self.states[state][self.variables.index(variable)]
         parsed = self._values.setdefault(variable, {})
         if index not in parsed:
@@ -104,7 +104,7 @@ def _labels(action: str, printed: str) -> list[str]:
 
 
 def _digest(modules: Mapping[str, str], root: str, config: str) -> str:
-    """Over the modules that the root leads to, and no others: each edit costs what it must."""
+    """Return a digest of what the graph depends on, so that other edits do not invalidate it."""
     needed: dict[str, str] = {}
     todo = [root]
     while todo:
@@ -112,7 +112,7 @@ def _digest(modules: Mapping[str, str], root: str, config: str) -> str:
         if name in modules and name not in needed:
             needed[name] = modules[name]
             todo += re.findall(r"\w+", " ".join(_EXTENDS.findall(modules[name])))
-    tlc = toolchain.sha256(toolchain.find_jar())  # a verdict names the TLC that made its graph
+    tlc = toolchain.sha256(toolchain.find_jar())  # A verdict names the TLC that made its graph.
     text = json.dumps([_FORMAT, tlc, root, sorted(needed.items()), config])
     return hashlib.sha256(text.encode("utf-8")).hexdigest()[:24]
 
@@ -131,14 +131,15 @@ def _from_tlc(modules: Mapping[str, str], root: str, config: str) -> Graph:
         with Runner(toolchain.find()) as runner:
             run = runner.run(task)
         if run.verdict.outcome != "ok":
-            raise UserError(f"no graph of {root}: TLC says {run.verdict.said}", ExitCode.SHORT)
+            message = f"TLC could not compute the graph of {root}: {run.verdict.said}"
+            raise UserError(message, ExitCode.SHORT)
         with dump.with_suffix(".dot").open(encoding="utf-8") as lines:
             arguments = printed.read_text("utf-8").splitlines() if root == _LABELLED else None
             graph = parse_dump(lines, arguments)
     if len(graph.states) != run.verdict.distinct:
         raise UserError(
-            f"the dump of {root} has {len(graph.states)} states, TLC counted "
-            f"{run.verdict.distinct}: make room on the disk and run again"
+            f"the dump of {root} has {len(graph.states)} states, but TLC counted "
+            f"{run.verdict.distinct}. Make room on the disk, and run the command again"
         )
     return graph
 
@@ -181,14 +182,14 @@ def _read(path: Path) -> Graph | None:
         states = [tuple(row) for row in data["states"]]
         graph = Graph(tuple(data["variables"]), data["texts"], states, data["initial"], edges)
     except (OSError, EOFError, ValueError, KeyError, TypeError):
-        return None  # missing, or damaged: made again
+        return None  # The file is missing or damaged, so the caller makes the graph again.
     return graph if len(graph.states) == len(edges) else None
 
 
 def _write(path: Path, graph: Graph) -> None:
-    """Keep the graph, if the cache can be written; several commands may do so at once."""
+    """Store the graph if the cache can be written. Several commands may do so at once."""
     data = {name: value for name, value in vars(graph).items() if name != "_values"}
-    with suppress(OSError):  # a read-only cache only costs time
+    with suppress(OSError):  # A read-only cache only costs time.
         path.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=path.parent) as place:
             with gzip.open(f"{place}/graph", "wt", encoding="utf-8", compresslevel=3) as file:

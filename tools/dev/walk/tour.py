@@ -1,13 +1,13 @@
-"""State-graph tests: a way over every edge of a graph, and what the engine does along it.
+"""Finds paths that cover every edge of a state graph, and lets the engine follow them.
 
-The engine's coroutines cannot be copied, so a state is reached by replaying a path to it. From
-there the test goes on along untried edges as far as they lead, and starts again where some are
-left. States that can be built directly (nobody is inside a call) are starts as well as the initial
-ones, which keeps the paths short.
+A running engine cannot be copied, so we reach a state by replaying a path to it. From there, the
+test follows untried edges as far as they lead, and then starts again where some are left. A path
+may begin at any state that can be built directly, such as one between two calls. That keeps the
+paths short.
 
-A crash of the host leaves nothing of the engine but a disk, which is taken from the model: so there
-is no step to take, and the state behind such an edge is built and compared, once for all edges that
-lead to it. `EngineBinding.rebuilds` names these actions.
+A power cut leaves only the disk, whose content is taken from the model. The engine has no step to
+take there, so we build and compare the state after such an edge, once for all edges that lead to
+it. `EngineBinding.rebuilds` names these actions.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ Edge = tuple[int, str, int]
 
 @dataclass
 class TourResult:
-    """What a state-graph test did. `failure`: the states and actions of a path that failed.
+    """The result of a walk over one graph.
 
-    `error` is the exception that ended that path.
+    If a path has failed, `failure` has its edges and a message, and `error` has the exception.
     """
 
     edges: int
@@ -42,8 +42,7 @@ class TourResult:
 
 
 def walk(graph: Graph, side: EngineBinding) -> TourResult:
-    """Test every edge that leads from one state to another. Self-loops change nothing and are
-    stutters of the spec, except where the engine takes a step in them: none does."""
+    """Test every edge between two different states. A self-loop is a stuttering step."""
     done = TourResult(edges=0)
     untried: list[list[tuple[str, int]]] = []
     rebuilt: dict[int, str] = {}
@@ -72,8 +71,7 @@ def walk(graph: Graph, side: EngineBinding) -> TourResult:
 
 
 def _said(error: Exception) -> str:
-    """A mismatch says it all; of an engine that breaks, the path to it is worth more than a trace
-    of calls."""
+    """Describe an error in one message. We omit the traceback, because the path explains more."""
     if isinstance(error, Mismatch):
         return str(error)
     where = traceback.extract_tb(error.__traceback__)[-1]
@@ -89,7 +87,7 @@ def _follow(
     path: list[Edge],
     done: TourResult,
 ) -> None:
-    """Go to a state, and on along untried edges. `path` gets each edge before it is taken."""
+    """Go to a state, and then along untried edges. Add each edge to `path` before taking it."""
     way: list[Edge] = []
     while edge := above[state]:
         way.append(edge)
@@ -109,7 +107,7 @@ def _follow(
 
 
 def shortest_ways(graph: Graph, starts: list[int]) -> dict[int, Edge | None]:
-    """Breadth-first from the starts: the edge by which each state is first reached."""
+    """Return the edge by which a breadth-first search from `starts` first reaches each state."""
     above: dict[int, Edge | None] = dict.fromkeys(starts)
     for state in (order := list(starts)):
         for action, target in graph.edges[state]:

@@ -1,9 +1,9 @@
-"""`lychgate check`: run TLC on the models of the manifest and compare everything.
+"""`lychgate check` runs TLC on the models, and compares each result with its manifest.
 
-Compared: the verdict by the full rule of `tlc.output`, the violated property by name, the length of
-the counterexample, distinct states, depth; and over all quick models, that every action is taken
-in one of them. A model must also reach the condition of each of its properties (`conditions`).
-Any drift is exit code 1, so that a spec that quietly shrinks is caught.
+It compares the verdict, the name of the violated property, the length of the counterexample, and
+the size of the state graph. A model must reach the condition of each of its properties (see
+`conditions`), and each action must be taken in some quick model. Every difference gives exit code
+1, because a state graph that has shrunk may no longer contain the states that matter.
 """
 
 from __future__ import annotations
@@ -43,43 +43,45 @@ _TIMEOUT_S = {"quick": 900.0, "full": 7200.0}
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("models", nargs="*", metavar="MODEL", help="only these models")
+    parser.add_argument("models", nargs="*", metavar="MODEL", help="check only these models")
     parser.add_argument(
         "--time-class",
         dest="time_class",
         choices=manifests.CLASSES,
-        help="all models of a time class (default: quick)",
+        help="check all quick models, or all large ones (default: quick)",
     )
     parser.add_argument(
         "--main",
         action="store_true",
-        help="only the main model of each subject, and one rejected design for each protocol",
+        help="check only the main models, and one rejected design for each protocol",
     )
     parser.add_argument("--list", action="store_true", help="list the models and run nothing")
     parser.add_argument(
         "--trace", metavar="MODEL", help="print the counterexample of one model, step by step"
     )
     parser.add_argument(
-        "--page", metavar="FILE", help="with --trace: write it as one HTML file (or as *.json)"
+        "--page",
+        metavar="FILE",
+        help="with --trace: also write the counterexample to an HTML page, or to a .json file",
     )
     parser.add_argument(
         "--record", action="store_true", help="write the measured numbers into the manifest"
     )
     parser.add_argument(
-        "--spec", metavar="DIR", help="the specification (default: the one in this directory)"
+        "--spec", metavar="DIR", help="check this directory (default: the nearest spec/)"
     )
-    parser.add_argument("--report", metavar="DIR", help="where to write the report")
+    parser.add_argument("--report", metavar="DIR", help="write the report check.json to DIR")
     parser.add_argument(
         "--jobs",
         type=positive,
         metavar="N",
-        help="models at once (default: up to 4 quick ones, depending on the processors)",
+        help="check N models at once (default: up to 4 quick models, or 1 large one)",
     )
     parser.add_argument(
-        "--memory", type=memory, metavar="SIZE", help="Java heap of each model, e.g. 2g"
+        "--memory", type=memory, metavar="SIZE", help="give TLC this much Java heap, such as 2g"
     )
     parser.add_argument(
-        "--timeout", type=duration, metavar="DURATION", help="longest time for one model"
+        "--timeout", type=duration, metavar="DURATION", help="give up on a model after this time"
     )
 
 
@@ -119,7 +121,7 @@ def run(args: argparse.Namespace) -> int:
 
 @dataclass(frozen=True)
 class _Dead:
-    """What none of the quick models gets to."""
+    """The actions that no quick model takes, and the clauses that none of them reaches."""
 
     actions: Sequence[tuple[str, str]] = ()  # module and action
     clauses: Sequence[tuple[str, str]] = ()  # property and place
@@ -136,7 +138,7 @@ class _Dead:
 
 @dataclass(frozen=True)
 class _Scope:
-    """What a verdict is about: which specification, which TLC, and which of its models."""
+    """The specification, the TLC and the models that a verdict is about."""
 
     spec: Spec
     tools: Toolchain
@@ -153,32 +155,33 @@ class _Scope:
         return self.tools.subject_line(self.spec.root)
 
     def left_out_line(self) -> str:
-        """Say what was not asked for, each with the command that checks it."""
+        """Say which checks were not run, and which commands run them."""
         counts = Counter(model.time_class for model in self.left_out)
         parts = []
         if counts["quick"]:
-            parts.append(f"{_models(counts['quick'], 'quick model')} (lychgate check)")
+            parts.append(f"{_counted(counts['quick'], 'quick model')} (lychgate check)")
         if counts["full"]:
-            large = _models(counts["full"], "large model")
+            large = _counted(counts["full"], "large model")
             parts.append(f"{large} (lychgate check --time-class full)")
         if not self.finds_dead_actions:
             parts.append("the search for actions and clauses that no model reaches")
         return f"Left out: {', '.join(parts) or 'nothing'}."
 
 
-def _models(count: int, noun: str = "model") -> str:
+def _counted(count: int, noun: str) -> str:
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
 def _check_options(args: argparse.Namespace) -> None:
     if args.page and not args.trace:
         raise UserError(
-            "--page writes the trace of one model: name it with --trace", ExitCode.USAGE
+            "--page writes the counterexample of one model. Name the model with --trace",
+            ExitCode.USAGE,
         )
 
 
 def _interrupted(args: argparse.Namespace, scope: _Scope, results: list[ModelResult]) -> NoReturn:
-    """Show or record the results so far: they may have taken hours."""
+    """Show or record the results so far, because they may have taken hours."""
     if results and args.record:
         _record(scope, results)
     elif results:
@@ -203,7 +206,7 @@ def _show(
     _print(results, dead, args.report)
     print(scope.subject_line)
     if names := report["not_checked"]:
-        print(f"not checked before the interrupt: {' '.join(names)}")
+        print(f"These models were not checked before the interrupt: {' '.join(names)}")
     print(scope.left_out_line())
 
 
@@ -221,7 +224,7 @@ def _limits(args: argparse.Namespace, chosen: list[TlcModel]) -> TlcLimits:
 
 
 def _exit_code(results: list[ModelResult], dead: _Dead) -> int:
-    """A check that fell short outweighs a fault, and that outweighs what could not be measured."""
+    """Return the worst result. A difference is worse than a tool error, and that than a timeout."""
     codes = {result.code for result in results}
     if ExitCode.SHORT in codes or dead.lines():
         return ExitCode.SHORT
@@ -272,7 +275,7 @@ def _print(results: list[ModelResult], dead: _Dead, reports: str | None) -> None
     rows = [
         (
             result.model.name,
-            "as expected" if not result.problems else "DRIFT",
+            "as expected" if not result.problems else "UNEXPECTED",
             result.verdict.said,
             result.verdict.distinct,
             result.verdict.depth,
@@ -290,13 +293,13 @@ def _print(results: list[ModelResult], dead: _Dead, reports: str | None) -> None
         print(colour(line, "bad"))
     if unjudged := sorted({name for result in results for name in result.unjudged}):
         print(
-            "It was not judged whether these properties can fail, because no condition could be "
-            f"read from them: {', '.join(unjudged)}."
+            "No condition could be read from these properties, so it is unknown whether they can "
+            f"fail: {', '.join(unjudged)}."
         )
     wrong = sum(bool(result.problems) for result in results) + len(dead.lines())
     states = sum(result.verdict.distinct or 0 for result in results)
-    summary = f"{_models(len(results))}, {states:,} distinct states: "
-    print(summary + (colour("all as expected", "good") if not wrong else f"{wrong} fell short"))
+    summary = f"{_counted(len(results), 'model')}, {states:,} distinct states: "
+    print(summary + (_counted(wrong, "problem") if wrong else colour("all as expected", "good")))
     if reports:
         print(f"report: {Path(reports) / 'check.json'}")
 
@@ -333,11 +336,11 @@ def _write_page(spec: Spec, result: ModelResult, path: str) -> None:
 
 
 def _record(scope: _Scope, results: list[ModelResult]) -> int:
-    """Write the numbers of every model whose verdict is the expected one; complain of the rest."""
+    """Record the numbers of each model that has its expected verdict, and report the others."""
     good = [result for result in results if result.verdict.said == result.model.expect]
     numbers = {result.model.name: measurements(result.model, result.verdict) for result in good}
     manifests.record(scope.spec, numbers)
-    print(f"recorded {len(good)} of {len(results)} models")
+    print(f"recorded {len(good)} of {_counted(len(results), 'model')}")
     print(scope.subject_line)
     for result in results:
         if result not in good:

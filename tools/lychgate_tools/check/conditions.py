@@ -71,13 +71,13 @@ class Reach:
 
     @property
     def vacuous(self) -> list[str]:
-        """The properties of which no clause was reached."""
+        """Return the properties of which no clause was reached."""
         reached = {clause.property for clause in self.reached}
         return sorted({clause.property for clause in self.clauses} - reached)
 
     @property
     def shown(self) -> list[str]:
-        """The properties that state a condition, which the model has reached."""
+        """Return the properties that have a condition which the model has reached."""
         return sorted({clause.property for clause in self.reached if clause.is_conditional})
 
 
@@ -95,7 +95,7 @@ def clauses_of(task: TlcTask, parsed: Parsed) -> tuple[Clause, ...]:
 
 @dataclass(frozen=True)
 class _Reader:
-    """Takes formulas apart by SANY's tree, and cuts their conditions out of the source text."""
+    """This class splits formulas along SANY's tree, and copies their conditions from the source."""
 
     modules: Mapping[str, str]
     parsed: Parsed

@@ -1,4 +1,4 @@
-"""The control run of `lychgate mutate`: plain TLC checks the specification as it is.
+"""Makes the control run of `lychgate mutate`, in which TLC checks the unchanged specification.
 
 It shows that the properties hold, how long the mutants will take, and which variables are of one
 kind. TLA+ has no types, so we call two variables alike if they take the same value somewhere.
@@ -57,7 +57,10 @@ def run(runner: Runner, task: TlcTask) -> ControlRun:
         if verdict.outcome != "ok":
             said = f"{verdict.said} ({verdict.detail})"
             other = ", or pass --no-deadlock" if verdict.violated == "Deadlock" else ""
-            raise UserError(f"{task.root} as it is: {said}: fix that first{other}", ExitCode.SHORT)
+            raise UserError(
+                f"{task.root} fails without any mutant: {said}. Fix that first{other}",
+                ExitCode.SHORT,
+            )
         with dump.open(encoding="utf-8", errors="replace") as states:
             alike = alike_variables(states.read(_DUMP_CHARACTERS_MAX))
     return ControlRun(done.seconds, verdict.distinct or 0, alike)

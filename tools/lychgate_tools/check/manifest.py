@@ -1,27 +1,27 @@
-"""manifest.toml: what TLC must say of each model of a folder, and what it was measured to say.
+"""Reads manifest.toml, which has the expected result of each model in a folder.
 
     [[model]]
     name = "Lock"                  # unique in the whole specification
     module = "MCLock"              # the root module
-    config = "MCLock.cfg"          # relative to this file; the first model of a module has the
+    config = "MCLock.cfg"          # relative to this file; one model of each module has the
                                    # module's name, so that plain TLC and the editor find it
     expect = "ok"                  # or "violates NAME"; Deadlock is a name
     class = "quick"                # quick, or full if it has more than 60,000 states
     main = true                    # `lychgate check --main` runs it; default false
     liveness = true                # a temporal property is checked; default false
     deadlock = false               # a deadlock is no error; default true
-    coverage = false               # its actions do not count in the search for dead ones
-    distinct = 162                 # measured: distinct states, depth of the graph,
-    depth = 19                     # states of the counterexample
-    trace_length = 7
+    coverage = false               # its steps do not show that an action is taken; default true
+    distinct = 162                 # measured: the number of distinct states
+    depth = 19                     # measured: the depth of the state graph
+    trace_length = 7               # measured: the number of states in the counterexample
     about = "…"
 
-    [[unmodelled]]
+    [[unmodelled]]                 # a step of the engine that has no action of its own
     step = "MakeDir"
     reason = "…"
 
-The measured numbers are written by `lychgate check --record` and by nobody else; what is expected
-is never written by a program.
+`lychgate check --record` writes the measured numbers. It never writes `expect`, because a
+program must not turn a new violation into the expected result.
 """
 
 from __future__ import annotations
@@ -84,10 +84,9 @@ class TlcModel:
 class SpecManifest:
     models: tuple[TlcModel, ...]
     unmodelled: Mapping[str, str]  # step -> reason
-    environment: Mapping[str, str]  # action that is no engine step -> what it stands for
 
     def chosen(self, names: list[str], time_class: str) -> list[TlcModel]:
-        """The models of a command line: those named, else those of the class."""
+        """Return the models with these names, or all of the class if there are no names."""
         by_name = {model.name: model for model in self.models}
         for name in names:
             if name not in by_name:
@@ -102,19 +101,17 @@ def load(spec: Spec) -> SpecManifest:
     """Read all manifests of a specification. A mistake is a `UserError` that names the file."""
     models: list[TlcModel] = []
     unmodelled: dict[str, str] = {}
-    environment: dict[str, str] = {}
     for path in spec.manifests():
         part = parse(read(path), str(path))
         folder = path.parent.relative_to(spec.root)
         models += [replace(model, config=str(folder / model.config)) for model in part.models]
         _require_unique_names(models, str(path))
         unmodelled.update(part.unmodelled)
-        environment.update(part.environment)
-    return SpecManifest(tuple(models), unmodelled, environment)
+    return SpecManifest(tuple(models), unmodelled)
 
 
 def config_of(spec: Spec, name: str) -> str:
-    """The text of a model's configuration."""
+    """Return the text of a model's configuration."""
     return spec.config(load(spec).chosen([name], "")[0].config)
 
 
@@ -122,14 +119,10 @@ def parse(text: str, where: str) -> SpecManifest:
     try:
         data = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        raise UserError(f"{where} is not TOML: {error}") from error
+        raise UserError(f"{where} is not valid TOML: {error}") from error
     models = tuple(_model(entry, where) for entry in data.get("model", []))
     _require_unique_names(models, where)
-    return SpecManifest(
-        models,
-        _reasons(data.get("unmodelled", []), "step", "reason", where),
-        _reasons(data.get("environment", []), "action", "about", where),
-    )
+    return SpecManifest(models, _reasons(data.get("unmodelled", []), where))
 
 
 def _require_unique_names(models: Iterable[TlcModel], where: str) -> None:
@@ -143,31 +136,33 @@ def _model(entry: Mapping[str, Any], where: str) -> TlcModel:
     for key, value in entry.items():
         kind = _KINDS.get(key)
         if kind is None:
-            raise UserError(f"{where}: model {name}: no key {key!r}{nearest(key, _KINDS)}")
+            raise UserError(
+                f"{where}: model {name} has an unknown key {key!r}{nearest(key, _KINDS)}"
+            )
         if type(value) is not kind:
             raise UserError(f"{where}: model {name}: {key} must be of type {kind.__name__}")
     missing = [key for key in _REQUIRED if key not in entry]
     if missing:
         raise UserError(f"{where}: model {name} lacks {', '.join(missing)}")
     if entry["class"] not in CLASSES:
-        raise UserError(f"{where}: model {name}: class is one of {', '.join(CLASSES)}")
+        raise UserError(f"{where}: model {name}: class must be {' or '.join(CLASSES)}")
     if entry["expect"] != "ok" and not re.fullmatch(r"violates \w+", entry["expect"]):
-        raise UserError(f'{where}: model {name}: expect is "ok" or "violates NAME"')
+        raise UserError(f'{where}: model {name}: expect must be "ok" or "violates NAME"')
     known = {key: entry[key] for key in _KINDS if key in entry and key != "class"}
     return TlcModel(time_class=entry["class"], **known)
 
 
-def _reasons(entries: Any, key: str, reason: str, where: str) -> dict[str, str]:
+def _reasons(entries: Any, where: str) -> dict[str, str]:
     found: dict[str, str] = {}
     for entry in entries:
-        if not isinstance(entry.get(key), str) or not entry.get(reason):
-            raise UserError(f"{where}: an entry lacks {key} or {reason}: {entry}")
-        found[entry[key]] = entry[reason]
+        if not isinstance(entry.get("step"), str) or not entry.get("reason"):
+            raise UserError(f"{where}: an entry lacks step or reason: {entry}")
+        found[entry["step"]] = entry["reason"]
     return found
 
 
 def record(spec: Spec, measured: Mapping[str, Mapping[str, int]]) -> None:
-    """Write measured numbers into the manifests, in place of the old ones; nothing else changes."""
+    """Replace the measured numbers in the manifests, and change nothing else."""
     for path in spec.manifests():
         old = read(path)
         new = rewritten(old, measured)
@@ -188,7 +183,7 @@ def _replace_file(path: Path, text: str) -> None:
 
 
 def rewritten(text: str, measured: Mapping[str, Mapping[str, int]]) -> str:
-    """The manifest's text with the numbers of the models in `measured` replaced or added.
+    """Return the manifest's text with the numbers of the models in `measured` replaced or added.
 
     A measured key that the run did not give is removed, so that no stale number stays.
     """

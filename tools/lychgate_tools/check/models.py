@@ -1,4 +1,4 @@
-"""Running the models of a manifest, several at once, and comparing what came out with it."""
+"""Runs several models at once, and compares their results with the manifest."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ from lychgate_tools.tlc.runner import Runner, TlcRun, TlcTask
 from lychgate_tools.ui import ExitCode, Progress, UserError
 
 Item = TypeVar("Item")
-Answer = TypeVar("Answer")
+Result = TypeVar("Result")
 
 
 @dataclass(frozen=True)
 class TlcLimits:
-    """What a run may use: processes at once, memory of each, seconds of each."""
+    """The number of TLC processes at once, and the memory and the time that each may use."""
 
     jobs: int
     memory: str
@@ -37,7 +37,7 @@ class TlcLimits:
 
 @dataclass(frozen=True)
 class ModelResult:
-    """One model, run and compared. No problems means that TLC said what the manifest says."""
+    """The result of one model. It has no problems if it agrees with the manifest."""
 
     model: TlcModel
     verdict: TlcVerdict
@@ -56,7 +56,7 @@ class ModelResult:
 
 
 _SMALL_MAX = 50_000
-_START_IN_STATES = 3_000  # TLC visits about so many states in the time that it needs to start
+_START_IN_STATES = 3_000  # TLC visits about this many states in the time that it needs to start.
 _COUNT_STEPS = ("-coverage", "10000")  # minutes between two tables, so TLC prints only the last
 _ERROR_CODES = {
     "memory": ExitCode.FAULT,
@@ -67,14 +67,17 @@ _ERROR_CODES = {
 
 
 def default_jobs(time_class: str) -> int:
-    """Small models side by side, one more than there are processors, since a short run waits for
-    files a tenth of its time; at most four, for their memory. A large one has the machine alone."""
+    """Return how many models of a class run at once.
+
+    A small model waits for files for a tenth of its time, so we run one more than there are
+    processors. We run at most four, and only one large model, because of the memory that they need.
+    """
     return min(4, 1 + (os.cpu_count() or 1)) if time_class == "quick" else 1
 
 
 def task_of(spec: Spec, modules: dict[str, str], model: TlcModel, limits: TlcLimits) -> TlcTask:
     if model.module not in modules:
-        raise UserError(f"model {model.name}: no module {model.module}.tla in {spec.root}")
+        raise UserError(f"model {model.name} needs {model.module}.tla, which is not in {spec.root}")
     config = spec.config(model.config)
     wrong = cfg.parse(config).unsound(model.liveness)
     if wrong:
@@ -100,8 +103,11 @@ def run_models(
     progress: Progress,
     count_steps: bool = False,
 ) -> list[ModelResult]:
-    """Run all models and return the results in the manifest's order. After an interrupt, return
-    those that have ended. With `count_steps`, the results can be given to `dead_actions`."""
+    """Run all models, and return the results in the order of the manifest.
+
+    After an interrupt, return those that have ended. With `count_steps`, the results can be given
+    to `dead_actions`.
+    """
     source = Source(modules)
     tasks = {model.name: task_of(spec, modules, model, limits) for model in models}
     states = _StateCount(models, progress)
@@ -187,16 +193,16 @@ def _work(model: TlcModel) -> int:
 
 
 def in_parallel(
-    call: Callable[[Item], Answer],
+    call: Callable[[Item], Result],
     items: Iterable[Item],
     jobs: int,
     runner: Runner,
     tick: Callable[[], None],
-) -> list[Answer]:
-    """`call` of every item, in order. An interrupt ends the children and goes on up."""
+) -> list[Result]:
+    """Return `call(item)` for each item. After an exception, stop all runs of TLC and raise it."""
     pool = ThreadPoolExecutor(max_workers=jobs)
     try:
-        futures: list[Future[Answer]] = [pool.submit(call, item) for item in items]
+        futures: list[Future[Result]] = [pool.submit(call, item) for item in items]
         waiting = set(futures)
         while waiting:
             done, waiting = wait(waiting, timeout=0.5, return_when=FIRST_EXCEPTION)
@@ -212,7 +218,7 @@ def in_parallel(
 
 
 def _named(verdict: TlcVerdict, source: Source, root: str, properties: Sequence[str]) -> TlcVerdict:
-    """The verdict with the violated property's name in place of its place in the source."""
+    """Put the name of the violated property into a verdict that has only its line number."""
     if verdict.outcome != "violates" or verdict.violated.isidentifier():
         return verdict
     name = verdict.violated
@@ -221,12 +227,12 @@ def _named(verdict: TlcVerdict, source: Source, root: str, properties: Sequence[
 
 
 def compare(model: TlcModel, verdict: TlcVerdict) -> list[str]:
-    """What differs from the manifest, one line each."""
+    """Return one line for each difference between the verdict and the manifest."""
     if verdict.said != model.expect:
         detail = f" ({verdict.detail})" if verdict.detail else ""
         return [f"expected {model.expect}, got {verdict.said}{detail}"]
     if verdict.loop_to is not None:
-        return []  # TLC does not look for the shortest loop, and each version finds another one
+        return []  # TLC does not look for the shortest loop, so each version finds another one.
     problems: list[str] = []
     measured = measurements(model, verdict)
     for key in MEASURED:
@@ -234,16 +240,15 @@ def compare(model: TlcModel, verdict: TlcVerdict) -> list[str]:
         if key not in measured:
             continue
         if recorded is None:
-            said = f"{key} is {measured[key]:,} and not recorded"
-            problems.append(f"{said} (lychgate check --record)")
+            said = f"{key} is {measured[key]:,}, but the manifest has no number"
+            problems.append(f"{said}. Write it with `lychgate check --record {model.name}`")
         elif recorded != measured[key]:
-            problems.append(f"{key} was {recorded:,}, is {measured[key]:,}")
+            problems.append(f"{key} is {measured[key]:,}, but the manifest says {recorded:,}")
     return problems
 
 
 def measurements(model: TlcModel, verdict: TlcVerdict) -> dict[str, int]:
-    """The numbers that the manifest keeps of such a model: the size of a graph that was searched
-    to its end, the length of a counterexample."""
+    """Return the size of the state graph if the model holds, or else the length of its trace."""
     if verdict.outcome == "ok":
         pairs = {"distinct": verdict.distinct, "depth": verdict.depth}
     else:
@@ -252,8 +257,10 @@ def measurements(model: TlcModel, verdict: TlcVerdict) -> dict[str, int]:
 
 
 def dead_actions(results: Iterable[ModelResult]) -> list[tuple[str, str]]:
-    """Module and action of every action that some model has and none ever takes. A newer TLC
-    calls a disjunct over an empty set `Next`, which is no action."""
+    """Return the module and the name of each action that no model ever takes.
+
+    A newer TLC lists a disjunct over an empty set as `Next`, which is not an action of its own.
+    """
     return [key for key, n in merged_coverage(results).items() if n == 0 and key[1] != "Next"]
 
 
@@ -266,8 +273,10 @@ def dead_clauses(results: Iterable[ModelResult]) -> list[tuple[str, str]]:
 
 
 def merged_coverage(results: Iterable[ModelResult]) -> dict[tuple[str, str], int]:
-    """The steps of each action, over all models. Models that must fail do not count: a step that
-    only a rejected design takes would go unnoticed."""
+    """Count the steps of each action in all models that hold.
+
+    Rejected designs do not count, because they would hide an action that only they take.
+    """
     taken: Counter[tuple[str, str]] = Counter()
     for result in results:
         if result.model.positive and result.model.coverage:
@@ -276,7 +285,7 @@ def merged_coverage(results: Iterable[ModelResult]) -> dict[tuple[str, str], int
 
 
 class _StateCount:
-    """The progress line: distinct states so far, and the share of the work that is done."""
+    """The progress line, which shows the distinct states so far and the share that is done."""
 
     def __init__(self, models: Sequence[TlcModel], progress: Progress) -> None:
         self._progress = progress
@@ -300,7 +309,7 @@ class _StateCount:
         self.show()
 
     def _share(self, name: str) -> float:
-        """How much of a model is done."""
+        """Return the part of a model that is done, from 0 to 1."""
         expected = self._models[name].distinct
         if name in self._ended:
             return 1.0

@@ -1,7 +1,7 @@
-"""Spec mutants: one small fault each, made from the TLA+ source when they are needed.
+"""Makes the mutants of a specification, each of which has one small bug.
 
-The operators replace one expression, whose exact place and meaning SANY gave, by text that keeps
-the columns of everything after it, so that bullet lists stay what they are:
+SANY gives the place and the meaning of each expression. A mutant replaces one expression, and keeps
+the columns of everything after it, because bulleted lists depend on them. These are the operators:
 
     guard        one conjunct of a guard, or of a state condition, becomes TRUE
     frozen       one update `x' = e` becomes `x' = x`
@@ -10,8 +10,8 @@ the columns of everything after it, so that bullet lists stay what they are:
     condition    the condition of an IF becomes TRUE, or FALSE
     bound        `<` becomes `<=`, `>` becomes `>=`
     kept, lost   `A \\ B` becomes `A`; `A \\cup B` becomes `A`
-    stays        one part of `[f EXCEPT !.x = e]` stays as it is
-    some         `\\A` becomes `\\E`: one element where all are meant
+    stays        one part of `[f EXCEPT !.x = e]` keeps its value
+    some         `\\A` becomes `\\E`
     skips        a step is followed by the one after the next
     swaps        two steps that follow each other are taken in the other order
     branch       the branches of an IF change places
@@ -19,8 +19,8 @@ the columns of everything after it, so that bullet lists stay what they are:
     variable     another variable of the same kind is read
     index        `f[p]` becomes `f[q]`
 
-Only what the behaviour is made of is mutated. A definition that a property uses as well is left
-alone, unless it is an action: otherwise the yardstick would change with what it measures.
+Only the definitions of the behaviour are mutated. A helper that a property also uses is left alone,
+because the property would change with it and could not notice the bug.
 """
 
 from __future__ import annotations
@@ -42,18 +42,18 @@ EXTENDS = re.compile(r"^EXTENDS\s+\w+(?:\s*,\s*\w+)*", re.M)
 
 @dataclass(frozen=True)
 class Mutation:
-    """One fault: which operator, where, what text replaces the place."""
+    """One bug, which an operator makes by putting `text` in a place of the source."""
 
     operator: str
     definition: str
     place: TextSpan
     text: str
-    within: TextSpan | None = None  # the expression that begins with `place`, if that is none
+    within: TextSpan | None = None  # the whole expression, if `place` is only its beginning
     also: tuple[tuple[TextSpan, str], ...] = ()  # further replacements in the same module
 
     @property
     def edits(self) -> list[tuple[TextSpan, str]]:
-        """All replacements, the last one first."""
+        """Return all replacements, the last one first, so that none moves the place of another."""
         found = [(self.place, self.text), *self.also]
         return sorted(found, key=lambda edit: (edit[0].line, edit[0].column), reverse=True)
 
@@ -62,7 +62,7 @@ class Mutation:
         return f"{self.operator} {self.definition} {self.place}:{self.place.column} {self.text}"
 
     def applied(self, modules: Mapping[str, str]) -> dict[str, str]:
-        """The modules with this fault in them."""
+        """Return the modules with this bug in them."""
         source = modules[self.place.module]
         for place, text in self.edits:
             source = replaced(source, place, text)
@@ -84,7 +84,8 @@ def mutants(
     """
     used = parsed.reachable(*behaviours)
     actions = {uid for uid in used if parsed.definitions[uid].level == ACTION}
-    yardstick = parsed.reachable(*properties, without=actions)  # not what ENABLED looks into
+    # A property may mention actions under ENABLED. Those are still mutated.
+    in_properties = parsed.reachable(*properties, without=actions)
     per_definition: list[list[Mutation]] = []
     seen: set[tuple[tuple[TextSpan, str], ...]] = set()
     ordered = sorted(
@@ -96,7 +97,7 @@ def mutants(
         parsed.definitions[it].place for it in parsed.reachable(*behaviours, without=actions)
     }
     adding = _with_arithmetic(modules)
-    shared = {parsed.definitions[uid].place for uid in yardstick}
+    shared = {parsed.definitions[uid].place for uid in in_properties}
     for definition in ordered:
         if definition.place.module not in modules or "!" in definition.name:
             continue
@@ -129,7 +130,7 @@ def _with_arithmetic(modules: Mapping[str, str]) -> set[str]:
 
 
 def _spread(groups: list[list[Mutation]]) -> list[Mutation]:
-    """One of each definition, then the second of each, and so on."""
+    """Return the first mutant of each definition, then the second of each, and so on."""
     longest = max((len(group) for group in groups), default=0)
     return [group[turn] for turn in range(longest) for group in groups if turn < len(group)]
 
@@ -193,13 +194,13 @@ def _updates(definition: Definition, node: Expr) -> Iterator[Mutation]:
     if node.name != "=" or not node.operands or node.operands[0].name != "'":
         return
     variable = node.operands[0].operands[0]
-    if variable.operands:  # `f[x]' = …`: nothing to name it by
+    if variable.operands:  # `f[x]' = …` has no plain variable that could keep its value.
         return
     yield _mutant("frozen", definition, node.place, f"{variable.name}' = {variable.name}")
 
 
 def _assigned(definition: Definition, node: Expr) -> Iterator[Mutation]:
-    """What `[f EXCEPT ![x] = e]` puts in, wherever it stands."""
+    """Yield a mutant for each part of `[f EXCEPT ![x] = e]`, in which that part keeps its value."""
     if node.name == "$Except":
         for pair in node.operands[1:]:
             if len(pair.operands) == 2:
@@ -233,7 +234,7 @@ def _quantified(
 def _skipped(
     definition: Definition, node: Expr, steps: Mapping[str, set[str]]
 ) -> Iterator[Mutation]:
-    """`steps` says which labels the action at a label leads to."""
+    """Yield a mutant that skips the step `node` names. `steps` has the successors of each label."""
     if definition.level == ACTION and _is_string(node) and node.name in steps:
         if node.name not in _guarded(definition):
             for after in sorted(steps[node.name] - {node.name})[:1]:
@@ -241,7 +242,7 @@ def _skipped(
 
 
 def _in_table(definition: Definition) -> Iterator[Mutation]:
-    """A row leads to step a. Skip a; or, if a usually leads to b and b to c, take b before a."""
+    """Yield the mutants of a program table that skip a step, or swap it with the next one."""
     rows = {row[0].name: row[1:] for row in map(_row, definition.body.walk()) if row[1:]}
     for a, (b, *_) in rows.items():
         entries = [target for row in rows.values() for target in row if target.name == a]
@@ -254,13 +255,13 @@ def _in_table(definition: Definition) -> Iterator[Mutation]:
 
 
 def _row(node: Expr) -> list[Expr]:
-    """In a program table, `step = "label" -> [ok |-> "next", …]`: the label, then the others."""
+    """Return the labels in a table row such as `step = "label" -> [ok |-> "next"]`, in order."""
     is_row = [part.name for part in node.operands] == ["=", "$RcdConstructor"]
     return [part for part in node.walk() if _is_string(part)] if is_row else []
 
 
 def _guarded(definition: Definition) -> set[str]:
-    """The strings that a guard of this action compares with: the labels where it is taken."""
+    """Return the labels at which an action is taken, which are the strings in its guards."""
     return {
         side.name
         for node in definition.body.walk()
@@ -271,7 +272,7 @@ def _guarded(definition: Definition) -> set[str]:
 
 
 def _steps(definitions: Sequence[Definition]) -> dict[str, set[str]]:
-    """Label -> labels that its action mentions besides: where the program goes from there."""
+    """Return, for each label, the labels to which the program may go from there."""
     found: dict[str, set[str]] = {}
     for definition in definitions:
         if definition.level == ACTION and (here := _guarded(definition)):
@@ -284,14 +285,14 @@ def _steps(definitions: Sequence[Definition]) -> dict[str, set[str]]:
 
 
 def _is_string(node: Expr) -> bool:
-    """SANY calls the name of a record's field a string, too. That one has no quotes."""
+    """Return True for a string in quotes. SANY also calls the name of a field a string."""
     return node.kind == "StringNode" and node.place.end_column - node.place.column > len(node.name)
 
 
 def _swapped(
     first: Definition, definitions: Iterable[Definition], steps: Mapping[str, set[str]]
 ) -> Iterator[Mutation]:
-    """`first` leads from label a to b, and another action from b to c. They change places."""
+    """Yield the mutants in which the action `first` changes places with the action after it."""
     a = _label(first)
     if a is None:
         return
@@ -309,13 +310,13 @@ def _swapped(
 
 
 def _onward(definition: Definition, steps: Mapping[str, set[str]]) -> list[Expr]:
-    """The labels that an action may go to."""
+    """Return the labels to which an action may go."""
     labels = steps.keys() - _guarded(definition)
     return [node for node in definition.body.walk() if _is_string(node) and node.name in labels]
 
 
 def _label(definition: Definition) -> Expr | None:
-    """The string of an action that begins with `pc = "label"`."""
+    """Return the label of an action that begins with `pc = "label"`, or None."""
     guard = definition.body
     while guard.kind == "LetInNode" or guard.name in _CONJUNCTIONS:
         guard = guard.operands[0]
@@ -338,8 +339,10 @@ def _mutant(operator: str, definition: Definition, place: TextSpan, text: str) -
 
 
 def _changes(mutant: Mutation, modules: Mapping[str, str]) -> bool:
-    """Whether the text differs at all; `x' = x` frozen is no fault. For an `@`, SANY gives the
-    place of its whole `!.x = e`, which cannot be replaced."""
+    """Return True if the mutant changes the text, which freezing `x' = x` does not.
+
+    For an `@`, SANY gives the place of the whole `!.x = e`. That cannot be replaced.
+    """
     if mutant.place.module not in modules:
         return False
     before = " ".join(text_at(modules, mutant.place).split())

@@ -1,4 +1,4 @@
-"""`lychgate mutate My.tla My.cfg` breaks a specification in many small ways, and sees who notices.
+"""`lychgate mutate` breaks a specification in many small ways, and sees which properties notice.
 
 A mutant that no property notices is a survivor. It shows behaviour that the properties say nothing
 about. Each survivor deserves a property, or an entry in survivors.toml (see `survivors`).
@@ -49,9 +49,9 @@ _HEADS = {
     "survived": "no property notices",
 }
 _LIVE = ("$WF", "$SF", "<>", "~>", "\\leadsto")
-_PATIENCE, _PATIENCE_MIN_S = 5.0, 30.0  # a mutant may take so many times as long as the control
+_PATIENCE, _PATIENCE_MIN_S = 5.0, 30.0  # A mutant may take 5 times as long as the control run.
 _ALIKE = ("same", "unreached")  # With these outcomes, a mutant has the graph of the original.
-_GLANCE = 100  # states of its own, after which the written reason of a mutant is believed
+_GLANCE = 100  # The search of a mutant that has a written reason ends after this many new states.
 _SHOWN = 90  # columns of a mutant's name
 _NO_HELPER = (
     "the helper that tries many mutants at once cannot be compiled with this Java and this TLC, "
@@ -72,7 +72,7 @@ class MutatedModel:
     def task(
         self, names: Sequence[str], timeout_s: float, mutant: Mutation | None = None
     ) -> TlcTask:
-        """Check `names`. Symmetry and views merge states, and a mutant need not respect that."""
+        """Return a task that checks `names`, without symmetry and views, which a bug may break."""
         config = self.config.without("SYMMETRY", "VIEW", *cfg.NEWER)
         return TlcTask(
             modules=mutant.applied(self.modules) if mutant else self.modules,
@@ -87,7 +87,7 @@ class MutatedModel:
 
 @dataclass(frozen=True)
 class Pass:
-    """One way to try mutants: with the safety properties of a model, or with its other ones."""
+    """A pass tries the mutants with the safety properties of a model, or with its other ones."""
 
     model: MutatedModel
     control: ControlRun
@@ -97,7 +97,7 @@ class Pass:
 
 @dataclass
 class Tried:
-    """One mutant, and what each pass has made of it."""
+    """One mutant with its outcomes so far."""
 
     name: str
     place: str
@@ -128,18 +128,19 @@ class Tried:
 
     @property
     def settled(self) -> bool:
-        """Whether later passes skip the mutant: it is noticed, or it differs and is explained."""
+        """Return True if the mutant is noticed, or differs and is explained. Passes skip it."""
         differs = bool(self.outcomes - {*_ALIKE})
         return "noticed" in self.outcomes or (self.is_explained and differs)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("module", metavar="MODULE.tla", help="the root module")
+    parser.add_argument("module", metavar="MODULE.tla", help="the module to mutate")
     parser.add_argument(
         "config",
         nargs="*",
         metavar="FILE.cfg",
-        help="default: the one named like the module; after another MODULE.tla, its own",
+        help="try the mutants with these configurations (default: those that survivors.toml "
+        "names, or MODULE.cfg); those after a further .tla file belong to that module",
     )
     parser.add_argument(
         "--library",
@@ -149,24 +150,38 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="a directory or jar with further modules, such as TLAPS.tla (repeatable)",
     )
     parser.add_argument(
-        "--only", action="append", metavar="NAME", help="break this definition only (repeatable)"
+        "--only", action="append", metavar="NAME", help="mutate only this definition (repeatable)"
     )
     parser.add_argument(
-        "--resume", metavar="FILE", help="skip the mutants that this --json report calls noticed"
+        "--resume",
+        metavar="FILE",
+        help="skip the mutants that were noticed in the run that printed FILE with --json",
     )
     parser.add_argument(
         "--states",
         type=positive,
         default=20_000,
         metavar="N",
-        help="leave a mutant undecided after so many new states (default: 20000)",
+        help="leave a mutant undecided after N states that the original lacks (default: 20000)",
     )
-    parser.add_argument("--no-deadlock", action="store_true", help="a deadlock is no error")
     parser.add_argument(
-        "--budget", type=duration, default=900.0, metavar="DURATION", help="default: 15m"
+        "--no-deadlock", action="store_true", help="do not count a deadlock as an error"
     )
-    parser.add_argument("--jobs", type=positive, metavar="N", help="Java processes at once")
-    parser.add_argument("--memory", type=memory, default="1g", metavar="SIZE", help="of each")
+    parser.add_argument(
+        "--budget",
+        type=duration,
+        default=900.0,
+        metavar="DURATION",
+        help="stop trying mutants after this time (default: 15m)",
+    )
+    parser.add_argument("--jobs", type=positive, metavar="N", help="run N Java processes at once")
+    parser.add_argument(
+        "--memory",
+        type=memory,
+        default="1g",
+        metavar="SIZE",
+        help="give each process this much Java heap (default: 1g)",
+    )
 
 
 def run(args: argparse.Namespace) -> int:
@@ -198,7 +213,8 @@ def run(args: argparse.Namespace) -> int:
         found = _mutants(parsed[path.stem], mutable, passes, path.stem)
         found = [mutant for mutant in found if not args.only or mutant.definition in args.only]
         if not found:
-            raise UserError(f"{path}: nothing to break there", ExitCode.USAGE)
+            advice = ". Check the names after --only" if args.only else ""
+            raise UserError(f"{path} has nothing to mutate{advice}", ExitCode.USAGE)
         tried = _untried(found, modules, notes, earlier)
         left = sum(not it.settled for it in tried.values())
         estimate_s = time.monotonic() - started + _estimate_s(passes, left, classes is not None)
@@ -324,24 +340,24 @@ def _forecast(passes: Sequence[Pass], count: int, estimate_s: float, budget_s: f
 
 
 def _is_live(parsed: sany.Parsed, name: str) -> bool:
-    """Whether a property says that something happens at last."""
+    """Return True for a liveness property, which says that something eventually happens."""
     bodies = (parsed.definitions[uid].body for uid in parsed.reachable(name))
     return any(node.name in _LIVE for body in bodies for node in body.walk())
 
 
 @dataclass(frozen=True)
 class Passes:
-    """Passes one after another, each with the mutants that nothing has noticed or explained yet."""
+    """This class runs passes, each with the mutants that nothing has noticed or explained yet."""
 
     runner: Runner
     helper: Path | None  # the compiled classes of LychgateSwitch.java
     tried: dict[Mutation, Tried]
-    states: int  # that a mutant may have and the specification has not
+    states: int  # how many states a mutant may have that the original does not have
     deadline: float
     progress: Progress
 
     def run(self, one: Pass) -> None:
-        """One pass, a share of the mutants in each Java process."""
+        """Run one pass, and give each Java process a share of the mutants."""
         todo = [
             mutant
             for mutant, it in self.tried.items()
@@ -381,8 +397,8 @@ class Passes:
                 yield from ((mutant, outcome, by) for mutant, outcome, by in results if mutant)
             elif time.monotonic() < self.deadline:
                 raise UserError(
-                    f"{one.model.root} holds, but TLC fails with the mutants in it: "
-                    "give it more --memory, or choose definitions with --only"
+                    f"{one.model.root} holds, but TLC fails when the mutants are added to it. "
+                    "Give it more --memory, or choose definitions with --only"
                 )
 
     def _liveness(self, one: Pass, mine: Sequence[Mutation]) -> Iterator[tuple[Mutation, str, str]]:
@@ -402,7 +418,7 @@ def _untried(
     notes: SurvivorsFile,
     earlier: dict[str, str],
 ) -> dict[Mutation, Tried]:
-    """Each mutant with its written reason, and with what has noticed it in an earlier run."""
+    """Return each mutant with its written reason, and with its result from an earlier run."""
     tried = {}
     for mutant in found:
         name = _name(mutant, modules)
@@ -413,17 +429,21 @@ def _untried(
 
 
 def _noticed_in(report: Path) -> dict[str, str]:
-    """By name, what has noticed the mutants of a report. All mutants of that name must be."""
+    """Return the property that has noticed each mutant of a report, by the mutant's name.
+
+    Several mutants can have one name. The name is left out unless all of them were noticed.
+    """
     try:
         rows = json.loads(read(report))["mutants"]
         others = {row["mutant"] for row in rows if row["outcome"] != "noticed"}
         return {row["mutant"]: row["noticed_by"] for row in rows if row["mutant"] not in others}
     except (ValueError, KeyError, TypeError) as error:
-        raise UserError(f"{report} is no report of mutate --json", ExitCode.USAGE) from error
+        message = f"{report} is not a report of `lychgate mutate --json`"
+        raise UserError(message, ExitCode.USAGE) from error
 
 
 def _name(mutant: Mutation, modules: dict[str, str]) -> str:
-    """What was done, without line numbers: a reason must still fit when the module grows."""
+    """Name a mutant without line numbers, so that its reason still fits when the module grows."""
     before = " ".join(text_at(modules, mutant.place).split())
     return f"{mutant.operator} {mutant.definition}: {before} -> {mutant.text}"
 
@@ -466,10 +486,11 @@ def _print(tried: Sequence[Tried], report: dict[str, Any], subject: str) -> None
     counts = report["counts"]
     told = ", ".join(f"{count} {kind}" for kind, count in counts.items() if count)
     print(subject)
-    print(f"{len(tried)} mutants in {seconds(report['seconds'])}: {told}")
+    noun = "mutant" if len(tried) == 1 else "mutants"
+    print(f"{len(tried)} {noun} in {seconds(report['seconds'])}: {told}")
     if late := report["not_tried"]:
-        why = "the budget or the memory ended first"
-        print(colour(f"{late} were not tried with every configuration: {why}", "note"))
+        why = "The budget or the memory ran out before every configuration had been tried"
+        print(colour(f"{why} on {late} of them. Raise --budget or --memory.", "note"))
     if idle := report["idle_properties"]:
         print(f"These properties were never the first to notice a mutant: {', '.join(idle)}.")
     if counts["survived"]:

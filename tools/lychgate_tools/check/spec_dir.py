@@ -1,4 +1,4 @@
-"""Where the TLA+ specification is, and what is in it.
+"""Finds the TLA+ specification, and reads its files.
 
 A specification is a directory with modules, their configurations and a manifest.toml, or with one
 such folder for each subject, or with both. A folder reaches the modules of other folders through
@@ -59,15 +59,15 @@ def read_modules(paths: Iterable[Path]) -> dict[str, str]:
         first.setdefault(path.stem, path)
         if sources.setdefault(path.stem, source) != source:
             raise UserError(
-                f"{first[path.stem]} and {path} differ, but a module can have only one text: "
-                "copy the right file over the others of its name, or link them to it"
+                f"{first[path.stem]} and {path} differ, but a module can have only one text. "
+                "Copy the right file over the others of its name, or link them to it"
             )
     return sources
 
 
 def in_words(modules: Mapping[str, str]) -> dict[str, str]:
-    """The same modules, with each identifier written as one word (Words.tla)."""
-    if "Words" not in modules:  # somebody else's specification
+    """Return the same modules, with each identifier written as one word (see Words.tla)."""
+    if "Words" not in modules:  # This is somebody else's specification.
         return dict(modules)
     return {**modules, "Identifiers": modules["Words"].replace("Words", "Identifiers", 1)}
 
@@ -84,7 +84,7 @@ def locate(named: str | None = None) -> Spec:
         spec = Spec(Path(explicit).absolute())
         if not spec.manifests():
             what = "--spec" if named else "LYCHGATE_SPEC"
-            raise UserError(f"{what} {explicit}: no {MANIFEST} there", ExitCode.USAGE)
+            raise UserError(f"{what} {explicit} has no {MANIFEST}", ExitCode.USAGE)
         return spec
     here = Path.cwd()
     for directory in (here, *here.parents):
@@ -92,8 +92,8 @@ def locate(named: str | None = None) -> Spec:
         if spec.paths():
             if not spec.manifests():
                 raise UserError(
-                    f"{spec.root} has modules but no {MANIFEST}: "
-                    "write one, or name another directory with --spec DIR",
+                    f"{spec.root} has modules but no {MANIFEST}. "
+                    "Write one, or name another directory with --spec DIR",
                     ExitCode.USAGE,
                 )
             return spec
@@ -104,18 +104,18 @@ def locate(named: str | None = None) -> Spec:
 
 
 def own_spec() -> Spec:
-    """Return the specification that came with this package, wherever the user stands."""
+    """Return the specification that came with this package, whatever the current directory is."""
     packaged = Path(__file__).resolve().parents[1] / "_spec"
     root = checkout()
     if packaged.is_dir():
         return Spec(packaged)
     if root is None:
-        raise UserError("no specification was found: name its directory with --spec DIR")
+        raise UserError("no specification was found. Name its directory with --spec DIR")
     return Spec(root / "spec")
 
 
 def checkout() -> Path | None:
-    """The root of the checkout that this package runs from, if it runs from one."""
+    """Return the root of the checkout that this package runs from, or None if it is installed."""
     for directory in Path(__file__).resolve().parents:
         if (directory / "spec").is_dir() and (directory / "pyproject.toml").is_file():
             return directory
@@ -123,13 +123,13 @@ def checkout() -> Path | None:
 
 
 def reports_dir(named: str | None = None) -> Path:
-    """Where reports go: the directory named, else reports/ in the checkout, else here."""
+    """Create and return the named directory, or else reports/ in the checkout or in this one."""
     root = Path(named) if named else (checkout() or Path.cwd()) / "reports"
     try:
         root.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         raise UserError(
-            f"cannot make {root} ({error.strerror}): name another place with --report DIR"
+            f"cannot create {root} ({error.strerror}). Name another directory with --report DIR"
         ) from error
     return root
 

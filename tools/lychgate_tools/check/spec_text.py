@@ -1,7 +1,7 @@
-"""Just enough reading of TLA+ source to say which definition a place belongs to.
+"""Reads enough of a TLA+ module to say which definition a line belongs to.
 
-TLC names a violated refinement by its place in the refined module. What parses, and what an
-expression means, is SANY's business (`tlc.sany`); this works on text, without Java.
+That is needed because TLC names a violated refinement only by its place in the refined module. This
+file works on the text and needs no Java. `tlc.sany` really parses a module.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class Module:
 
 
 def without_comments(source: str) -> str:
-    r"""The source with comments blanked, so that places stay what they were."""
+    """Replace the comments with blanks, so that everything else keeps its line and column."""
 
     def blank(match: re.Match[str]) -> str:
         return re.sub(r"[^\n]", " ", match[0])
@@ -51,13 +51,13 @@ def read_module(source: str) -> Module:
 
 
 class Source:
-    """The modules of a spec, with lookups across EXTENDS and INSTANCE."""
+    """The modules of a specification, in which names are looked up through EXTENDS and INSTANCE."""
 
     def __init__(self, modules: Mapping[str, str]) -> None:
         self.modules = {name: read_module(source) for name, source in modules.items()}
 
     def defining(self, module: str, name: str) -> str | None:
-        """The module in which `name`, used in `module`, is defined."""
+        """Return the module that defines `name`, as `module` sees it."""
         if module not in self.modules:
             return None
         if name in self.modules[module].definitions:
@@ -69,7 +69,7 @@ class Source:
         return None
 
     def extended(self, root: str) -> list[str]:
-        """`root` and every module of the spec that it extends, directly or not."""
+        """Return `root` and every module of the specification that it extends, directly or not."""
         found: list[str] = []
         todo = [root]
         while todo:
@@ -86,7 +86,7 @@ class Source:
         return None
 
     def reachable(self, module: str, name: str) -> set[tuple[str, str]]:
-        """Every definition that `name` uses, directly or not, itself included."""
+        """Return the definition `name` and every definition that it uses, directly or not."""
         seen: set[tuple[str, str]] = set()
         todo = [(module, name)]
         while todo:
@@ -102,7 +102,7 @@ class Source:
         return seen
 
     def at(self, place: str) -> tuple[str, str] | None:
-        """Module and definition of a place as TLC writes it."""
+        """Return the module and the definition at a place in one of TLC's messages."""
         found = _PLACE.search(place)
         if found is None or found[2] not in self.modules:
             return None
@@ -115,7 +115,7 @@ class Source:
         return (found[2], max(before)[1]) if before else None
 
     def property_at(self, place: str, root: str, properties: Sequence[str]) -> str:
-        """The property of the model that a place in the source belongs to; all that may be."""
+        """Return the property that a place belongs to. If several use it, join them with "or"."""
         spot = self.at(place)
         if spot is None:
             return place

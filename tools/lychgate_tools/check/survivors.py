@@ -1,9 +1,9 @@
-"""survivors.toml says how to mutate the modules of a folder, and what a person made of survivors.
+"""Reads survivors.toml, which says how to mutate a folder's modules and explains the survivors.
 
     [models]                                      # what to try if no configuration is named
     Lock = "Lock.cfg LockLive.cfg"
 
-    [given]                                       # modules that it extends and that stay whole
+    [given]                                       # modules that it extends and that are not mutated
     Lock = "FileSystem"
 
     [[equivalent]]                                # or [[gap]], or [[unreviewed]]
@@ -59,7 +59,7 @@ def load(directory: Path) -> SurvivorsFile:
     except tomllib.TOMLDecodeError as error:
         raise UserError(f"{path}: {error}") from error
     for name in tables.keys() - {"models", "given", *_KINDS}:
-        raise UserError(f"{path}: {name} is unknown: write [[{']], [['.join(_KINDS)}]]")
+        raise UserError(f"{path}: {name} is unknown. Write [[{']], [['.join(_KINDS)}]]")
     reviews = [
         review
         for kind in _KINDS

@@ -1,10 +1,10 @@
-"""All mutants in one specification, each behind a switch, so that they share most of the work.
+"""Puts all mutants into one specification, each under a switch, so that they share most work.
 
     x < 3      becomes      (IF LychgateOn(7) THEN x <= 3 ELSE x < 3)
 
-LychgateSwitch.java parses that once and searches the state graph with all switches off: the
-control. For each action and property in each state, it notes which switches TLC has asked for. An
-evaluation that never asked for switch 7 has the same result when the switch is on. So the search of
+LychgateSwitch.java parses that once. It first searches the state graph with all switches off, which
+is the control. For each action and property in each state, it records which switches TLC has read.
+An evaluation that never read switch 7 has the same result when that switch is on. So the search of
 mutant 7 repeats only the other evaluations, and those in states that the control does not have.
 
 This covers invariants, action properties, refinement and deadlock. Liveness is left to TLC.
@@ -49,10 +49,12 @@ LychgateFew == TLCGet("distinct") <= {states} /\\ ENABLED TRUE
 def outcomes(
     runner: Runner, helper: Path, task: TlcTask, mutants: Mapping[Mutation, int]
 ) -> Generator[tuple[Mutation | None, str, str], None, None]:
-    """Mutant (None is the control), outcome, and what has noticed it. Ends early if Java does.
+    """Yield each mutant with its outcome and with the property that has noticed it.
 
-    Outcomes: `noticed`; the state graph is the `same` or `differs`; `unreached`, if TLC never
-    evaluates the place; `endless`, if the mutant has more states of its own than `mutants` allows.
+    The first result is that of the control, whose mutant is None. The results end early if Java
+    does. The outcome is `noticed` if a property is violated, and `unreached` if TLC never evaluates
+    the mutated place. It is `endless` if the mutant has more new states than `mutants` allows.
+    Otherwise, it says whether the state graph is the `same` as the control's or `differs`.
     """
     task = replace(task, modules=switched(task.modules, list(mutants)) | _root(task))
     command = (_NAME, _ROOT, str(task.deadlock), *map(str, mutants.values()))
@@ -135,7 +137,7 @@ def _root(task: TlcTask) -> dict[str, str]:
 
 
 def switched(modules: Mapping[str, str], mutants: Sequence[Mutation]) -> dict[str, str]:
-    """The modules with all these mutants in them, numbered from 1."""
+    """Return the modules with all these mutants in them, whose switches are numbered from 1."""
     variants: dict[TextSpan, str] = defaultdict(str)
     for number, mutant in enumerate(mutants, start=1):
         for place, text in mutant.edits:
@@ -150,7 +152,7 @@ def switched(modules: Mapping[str, str], mutants: Sequence[Mutation]) -> dict[st
 
 
 def _at(column: int) -> str:
-    """What follows goes on in a new line at its old column, so bullet lists stay what they are."""
+    """Begin a new line and indent it to this column, because bulleted lists depend on columns."""
     return "\n" + " " * (column - 1)
 
 

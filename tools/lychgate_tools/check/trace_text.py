@@ -1,4 +1,4 @@
-"""A counterexample for a person: each step's action, and what it changed."""
+"""Prints a counterexample as text, with the action of each step and what it has changed."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from lychgate_tools.tlc.values import Fn, render, to_json
 
 
 def lines(verdict: TlcVerdict) -> Iterator[str]:
-    """The first state in full, then per step the parts that changed."""
+    """Yield the whole first state, and then the parts that each step changes."""
     before: Mapping[str, Any] | None = None
     for number, state in enumerate(verdict.trace, start=1):
         yield f"{number:3}  {state.action}"
@@ -23,9 +23,9 @@ def lines(verdict: TlcVerdict) -> Iterator[str]:
             yield from shown or ["       (nothing changes)"]
         before = state.values
     if verdict.loop_to == 0:
-        yield "     ... and nothing happens any more"
+        yield "     ... and then nothing more happens"
     elif verdict.loop_to is not None:
-        yield f"     ... and again from state {verdict.loop_to}"
+        yield f"     ... and then the steps repeat from state {verdict.loop_to}"
 
 
 def _changes(before: Mapping[str, Any], state: TraceState, name: str) -> Iterator[str]:
@@ -34,7 +34,7 @@ def _changes(before: Mapping[str, Any], state: TraceState, name: str) -> Iterato
 
 
 def differences(old: Any, new: Any, path: str = "") -> Iterator[tuple[str, Any, Any]]:
-    """The smallest parts of a value that differ, with the path to each."""
+    """Yield the smallest parts in which two values differ, each with its path."""
     if old == new and type(old) is type(new):
         return
     if isinstance(old, Fn) and isinstance(new, Fn) and set(old) == set(new):
@@ -49,7 +49,7 @@ def differences(old: Any, new: Any, path: str = "") -> Iterator[tuple[str, Any, 
 
 
 def as_json(verdict: TlcVerdict) -> dict[str, Any]:
-    """The same for a program; values as in `values.to_json`."""
+    """Return the counterexample for JSON. `values.to_json` says how values are written."""
     return {
         "verdict": verdict.said,
         "loop_to": verdict.loop_to,

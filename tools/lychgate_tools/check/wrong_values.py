@@ -1,4 +1,4 @@
-"""Finds the places where a slip of the pen would put a wrong value into a specification.
+"""Finds the places where a typing mistake would put a wrong value into a specification.
 
 Each function yields an expression, and the text that a mutant has in its place.
 """

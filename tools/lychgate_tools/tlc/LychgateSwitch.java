@@ -12,8 +12,8 @@ import util.SimpleFilenameToStream;
 
 /**
  * Checks the safety properties of many mutants with TLC's evaluator; check/switches.py says how.
- * Arguments: root module, whether a deadlock is an error, and for each mutant how many states of
- * its own it may have. Prints one line for the control (mutant 0) and one for each mutant.
+ * It takes the root module, whether a deadlock is an error, and for each mutant how many states of
+ * its own it may have. It prints one line for the control (mutant 0) and one for each mutant.
  * helper.py compiles this file on first use. FastTool is TLC's own class, unchanged.
  */
 public final class LychgateSwitch {
@@ -75,7 +75,7 @@ public final class LychgateSwitch {
     System.out.println("\n@!@!@MUTANT " + mutant + " " + outcome);
   }
 
-  /** What becomes of the current mutant. With a root module, TLC reads the specification anew. */
+  /** Returns the outcome of the current mutant. If root is given, TLC first reads it again. */
   private static String outcome(String root, long statesMax) {
     reached = mutant == 0;
     cached = false;
@@ -94,7 +94,7 @@ public final class LychgateSwitch {
     }
   }
 
-  /** Breadth first, as TLC does. Returns what ended the search early, or null. */
+  /** Searches breadth first, as TLC does. Returns what ended the search early, or null. */
   private static String search(long statesMax) {
     // States may also grow in size without end, so the processor time has a limit as well.
     long end = nanos() + 2 * controlNanos + statesMax * NANOS_PER_STATE;
@@ -162,14 +162,14 @@ public final class LychgateSwitch {
     return null;
   }
 
-  /** Before an evaluation: whether the control has made it without asking for this switch. */
+  /** Returns true if the control made the next evaluation without reading this switch. */
   private static boolean stands(BitSet before) {
     if (before != null && !before.get(mutant)) return true;
     asked.clear();
     return false;
   }
 
-  /** After an evaluation: the switches that the control has asked for in it. */
+  /** Returns the switches that the control read in the evaluation that has just ended. */
   private static BitSet noted(BitSet before) {
     if (mutant == 0) return interned.computeIfAbsent((BitSet) asked.clone(), same -> same);
     cached |= before != null && !asked.get(mutant); // TLC has kept a value of the control

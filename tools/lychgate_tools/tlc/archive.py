@@ -1,15 +1,13 @@
-"""A class-data archive of TLC: Java maps it in place of loading some 900 classes, which is a sixth
-of the time of a small model.
+"""Makes a class-data archive of TLC, with which Java starts faster.
 
-It is made once, in the user's cache, for one jar and one Java, and is never needed: where it cannot
-be made or used (a Java before 13 or without the feature, a cache that cannot be written, a jar that
-changed), TLC starts as it does without. Why it can do no harm:
+Java maps the archive and does not have to load about 900 classes, which saves a sixth of the time
+of a small model. The archive is made once for each jar and each Java, in the user's cache. If it
+cannot be made, for example before Java 13 or in a read-only cache, TLC starts without it.
 
-  * its name holds what the jar and the Java are, by their paths, sizes and times;
-  * its name holds its own SHA-256, so a damaged file is not used, and is made again;
-  * it gets its name only after TLC has answered rightly with it, and by a rename, so several
-    commands may make one at once;
-  * Java itself rejects one of another Java or jar, and goes on (-Xshare:auto).
+A bad archive is never used. Its name contains a digest of the paths, sizes and times of the jar and
+the Java, and its own SHA-256, so an old or damaged file is made again. It gets that name only after
+TLC has checked a small model with it, and by a rename, so several commands may make one at once.
+Java itself also ignores an archive of another Java or another jar (-Xshare:auto).
 """
 
 from __future__ import annotations
@@ -43,20 +41,22 @@ Ends == \A w \in Workers : one[w].at = 0 ~> one[w].at = 2
 ====
 """
 CONFIG = "SPECIFICATION Spec\nCONSTANT Workers = {u, v}\nINVARIANT Fits\nPROPERTIES Grows Ends\n"
-_ANSWER = b"Model checking completed. No error has been found."
+_SUCCESS = b"Model checking completed. No error has been found."
 _TIMEOUT_S = 60
 
 
 def flags(archive: Path | None) -> list[str]:
-    """What to tell Java, which would complain of an archive on TLC's standard output."""
+    """Return Java's options for an archive. Its log is off, because it would mix with TLC's."""
     if archive is None:
         return []
     return [f"-XX:SharedArchiveFile={archive}", "-Xshare:auto", "-Xlog:disable"]
 
 
 def find(jar: Path, java: Path, cache: Path, env: Mapping[str, str]) -> Path | None:
-    """The archive for this jar and this Java, made if need be; None where there can be none.
-    `env` is what Java runs with."""
+    """Return the archive for this jar and this Java, and make it first if it is missing.
+
+    Return None if it cannot be made. Java runs with the environment `env`.
+    """
     try:
         cache.mkdir(parents=True, exist_ok=True)
         key = _key(jar, java)
@@ -64,17 +64,17 @@ def find(jar: Path, java: Path, cache: Path, env: Mapping[str, str]) -> Path | N
             if known.stem.endswith(_digest(known)):
                 return known
             known.unlink(missing_ok=True)
-        none = cache / f"tlc-{key}-none"  # says that it was tried here
-        if none.exists() or os.pathsep in str(cache):  # Java would take that for two archives
+        none = cache / f"tlc-{key}-none"  # This file says that an earlier attempt has failed.
+        if none.exists() or os.pathsep in str(cache):  # Java would read that path as two archives.
             return None
-        staging = Path(tempfile.mkdtemp(prefix="fetch-", dir=cache))
+        temporary = Path(tempfile.mkdtemp(prefix="fetch-", dir=cache))
     except OSError:
         return None
     try:
-        made = staging / "tlc.jsa"
+        made = temporary / "tlc.jsa"
         making = [f"-XX:ArchiveClassesAtExit={made}", "-Xlog:disable"]
         for options in (making, flags(made)):
-            if not _answers([str(java), *options], jar, staging, env) or not made.is_file():
+            if not _works([str(java), *options], jar, temporary, env) or not made.is_file():
                 none.touch()
                 return None
         named = cache / f"tlc-{key}-{_digest(made)}.jsa"
@@ -83,7 +83,7 @@ def find(jar: Path, java: Path, cache: Path, env: Mapping[str, str]) -> Path | N
     except (OSError, subprocess.TimeoutExpired):
         return None
     finally:
-        shutil.rmtree(staging, ignore_errors=True)
+        shutil.rmtree(temporary, ignore_errors=True)
 
 
 def _key(jar: Path, java: Path) -> str:
@@ -99,12 +99,12 @@ def _digest(path: Path) -> str:
         return hashlib.file_digest(file, "sha256").hexdigest()[:16]
 
 
-def _answers(java: list[str], jar: Path, staging: Path, env: Mapping[str, str]) -> bool:
-    """Whether TLC, run by this Java with its options, finds what there is to find in SPEC."""
-    private = Path(tempfile.mkdtemp(dir=staging))
+def _works(java: list[str], jar: Path, temporary: Path, env: Mapping[str, str]) -> bool:
+    """Return True if TLC checks SPEC successfully when this Java command runs it."""
+    private = Path(tempfile.mkdtemp(dir=temporary))
     (private / "Archive.tla").write_text(SPEC, encoding="utf-8")
     (private / "Archive.cfg").write_text(CONFIG, encoding="utf-8")
     options = [*java, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
     tlc = ["tlc2.TLC", "-tool", "-coverage", "1", "-fp", "0", "-workers", "1", "Archive.tla"]
     done = run(options, jar, private, tlc, env, _TIMEOUT_S)
-    return done.returncode == 0 and _ANSWER in done.stdout
+    return done.returncode == 0 and _SUCCESS in done.stdout

@@ -1,6 +1,6 @@
-"""Model files (.cfg): read for what they check, written with other properties.
+"""Reads TLC's configurations (.cfg), and writes copies that check other properties.
 
-Some combinations make TLC answer wrongly without a word; `unsound` names them.
+With some sections, TLC can miss a violation without a warning. `unsound` finds those.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _WORD = re.compile(r'"[^"]*"|\w+')
 
 @dataclass(frozen=True)
 class Config:
-    """A model file: the text of each section, comments gone, and the names it checks."""
+    """A configuration, as the keyword and the text of each section, without comments."""
 
     sections: tuple[tuple[str, str], ...]
 
@@ -54,17 +54,17 @@ class Config:
 
     @property
     def checked(self) -> tuple[str, ...]:
-        """Everything that TLC is asked to find violated."""
+        """Return the names of all invariants and properties."""
         return self.invariants + self.properties
 
     @property
     def behaviour(self) -> str:
-        """The name of the specification, or of the next-state relation."""
+        """Return the name of the specification, or of the next-state relation."""
         named = self.names("SPECIFICATION") or self.names("NEXT")
         return named[0] if named else ""
 
     def checking(self, names: frozenset[str]) -> str:
-        """The text of the same model, checking only `names`."""
+        """Return the text of a configuration that is the same, but checks only `names`."""
         lines: list[str] = []
         for head, text in self.sections:
             if head in ("INVARIANTS", "PROPERTIES"):
@@ -78,7 +78,7 @@ class Config:
         return Config(tuple(section for section in self.sections if section[0] not in heads))
 
     def unsound(self, liveness: bool) -> str:
-        """Why the answer of TLC could be wrong, or nothing. Measured, see the spec tour."""
+        """Return why TLC could miss a violation with this configuration, or an empty string."""
         if not liveness:
             return ""
         for section in ("CONSTRAINTS", "ACTION_CONSTRAINTS", "SYMMETRY", "VIEW"):
@@ -88,14 +88,14 @@ class Config:
 
 
 def constant(text: str, name: str) -> str:
-    """The value that a model file gives a constant, as text; empty if it gives none."""
+    """Return the value that a configuration gives a constant, as text, or an empty string."""
     constants = " ".join(parse(text).names("CONSTANTS"))
     match = re.search(rf"\b{name} = (\{{[^}}]*\}}|\S+)", constants)
     return match[1] if match else ""
 
 
 def parse(text: str) -> Config:
-    """Read a model file. A word that TLC does not know is left to TLC, which says so."""
+    """Parse a configuration. Unknown words are kept, so that TLC itself can report them."""
     text = re.sub(r"\(\*.*?\*\)", " ", text, flags=re.S)
     text = re.sub(r"\\\*[^\n]*", "", text)
     heads = [word for word in _WORD.finditer(text) if word[0] in _SECTIONS]

@@ -1,4 +1,4 @@
-"""One short run of Java, whose whole output is wanted; long ones are the runner's."""
+"""Runs a short Java program, and returns its whole output. `runner` does the long runs."""
 
 from __future__ import annotations
 
@@ -15,8 +15,9 @@ def run(
     env: Mapping[str, str],
     timeout_s: float,
 ) -> subprocess.CompletedProcess[bytes]:
-    """Run a class of the jar in a directory of its own, which is also its home and takes its
-    temporary files. `java`: the program and its options. TimeoutExpired after `timeout_s` seconds.
+    """Run `command` in the directory `private`, which is also Java's home and temporary directory.
+
+    `java` is the program with its options. Raise `TimeoutExpired` after `timeout_s` seconds.
     """
     own = [f"-Djava.io.tmpdir={private}", f"-Duser.home={private}", "-cp", str(jar)]
     return subprocess.run(

@@ -1,8 +1,8 @@
 """Turns the output of TLC (`-tool`) into a reliable verdict.
 
-TLC's exit code alone proves nothing: rc 0 was seen with violations (`-continue`), with unexplored
-states (a time budget, an error inside a liveness property) and with liveness left out (`-dfid`).
-A run is a pass only if all of this holds:
+TLC's exit code alone proves nothing. We have seen exit code 0 with violations (`-continue`), with
+unexplored states (a time budget, or an error inside a liveness property), and with liveness left
+out (`-dfid`). A run therefore passes only if all of this holds:
 
   * the exit code is 0;
   * message 2193 says "Model checking completed. No error has been found.";
@@ -10,8 +10,8 @@ A run is a pass only if all of this holds:
   * no message has the severity of an error, and no line starts with "Error:";
   * where the model has a liveness property, TLC set it up (2212) and finished it (2267).
 
-A violation is believed only if message and exit code agree. Everything else is an error, with the
-kind that the caller can act on: `parse`, `config`, `memory`, `killed`, `timeout`, `evaluation`.
+A violation counts only if the message and the exit code agree. Everything else is an error, whose
+kind tells the caller what to do, such as `parse`, `config`, `memory`, `killed` or `evaluation`.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class TraceState:
 
 @dataclass
 class Output:
-    """Everything that a run of TLC said, by message; fed line by line while it runs."""
+    """The messages of one run of TLC. The runner feeds it line by line."""
 
     messages: list[Message] = field(default_factory=list)
     loose: list[str] = field(default_factory=list)  # lines outside of any message
@@ -61,7 +61,7 @@ class Output:
     _open: list[tuple[int, int, list[str]]] = field(default_factory=list)
 
     def feed(self, line: str) -> None:
-        """One line. Messages nest: TLC prints the cause of an exception inside the exception."""
+        """Read one line. Messages nest, because TLC prints an exception's cause inside it."""
         line = line.rstrip("\r\n")
         start, end = _START.search(line), _END.search(line)
         if start is not None:
@@ -74,7 +74,7 @@ class Output:
             self._keep(line)
 
     def finish(self) -> None:
-        """Call once, after the last line: a message that was cut off counts as said."""
+        """Keep the messages that were cut off. Call this once, after the last line."""
         while self._open:
             self._close()
 
@@ -99,22 +99,22 @@ class Output:
 
 @dataclass(frozen=True)
 class TlcVerdict:
-    """`outcome` is `ok`, `violates` or `error`; the rest is what was measured on the way there."""
+    """The result of one run. `outcome` is `ok`, `violates` or `error`."""
 
     outcome: str
-    violated: str = ""  # property by name, where TLC or the model file names it
-    kind: str = ""  # of an error
+    violated: str = ""  # the name of the property, if TLC or the configuration gives it
+    kind: str = ""  # the kind of an error
     detail: str = ""  # one line for a person
     distinct: int | None = None
     generated: int | None = None
     depth: int | None = None
     trace: tuple[TraceState, ...] = ()
-    loop_to: int | None = None  # the state (from 1) to which a lasso returns; 0: it stutters
+    loop_to: int | None = None  # the state (from 1) to which the trace loops back; 0 if it stops
     coverage: Counter[tuple[str, str]] = field(default_factory=Counter)  # module, action -> steps
 
     @property
     def said(self) -> str:
-        """As the manifest writes an expectation: `ok`, `violates NAME`, `error KIND`."""
+        """Return the verdict in the words of a manifest: `ok`, `violates NAME` or `error KIND`."""
         if self.outcome == "violates":
             return f"violates {self.violated}"
         return self.outcome if self.outcome == "ok" else f"error {self.kind}"
@@ -135,11 +135,11 @@ _STACK = 1005
 def judge(
     output: Output, code: int, stderr: str, liveness: bool | None, temporal: str = ""
 ) -> TlcVerdict:
-    """The verdict of one run.
+    """Return the verdict of one run, which has ended with the exit code `code`.
 
-    `liveness` says whether a temporal property must have been checked; None takes what TLC did.
-    `temporal` is the name of the model's only PROPERTY: of temporal ones TLC does not say which is
-    violated, of refinements it gives a place in the source.
+    `liveness` says whether TLC must have checked a temporal property, and None accepts both.
+    `temporal` is the name of the model's PROPERTY if it has only one. We need it because TLC does
+    not name a violated temporal property, and names a refinement only by its place in the source.
     """
     measured = _measure(output)
     failed = next((m for m in output.messages if m.code in _VIOLATIONS), None)
@@ -149,9 +149,11 @@ def judge(
         kind, expected = _VIOLATIONS[failed.code]
         told = _line(failed.text)
         if code != expected:
-            return _error(measured, "verdict", f"exit code {code} contradicts: {told}")
+            return _error(
+                measured, "verdict", f"TLC's exit code {code} contradicts its message: {told}"
+            )
         if output.first(2217) is None and failed.code not in (2107, 2108):
-            return _error(measured, "verdict", f"no counterexample was given: {told}")
+            return _error(measured, "verdict", f"TLC printed no counterexample for: {told}")
         violated = _violated_name(kind, failed.text, temporal)
         return _with(measured, outcome="violates", violated=violated, detail=told)
     trouble = _trouble(output, code, stderr, errors)
@@ -163,7 +165,7 @@ def judge(
 
 
 def _passed(output: Output, measured: TlcVerdict, liveness: bool | None) -> TlcVerdict:
-    """The second half of the rule: nothing went wrong, but did TLC also finish?"""
+    """Judge a run without errors, which passes only if TLC has also finished its search."""
     completed = output.first(2193)
     if completed is None or "No error has been found" not in completed.text:
         return _error(measured, "unfinished", "TLC did not say that model checking completed")
@@ -172,9 +174,11 @@ def _passed(output: Output, measured: TlcVerdict, liveness: bool | None) -> TlcV
         return _error(measured, "unfinished", "states were left on the queue")
     temporal = output.first(2212) is not None
     if liveness and not temporal:
-        return _error(measured, "liveness", "the model should check liveness and TLC checked none")
+        return _error(measured, "liveness", "the model should check liveness, but TLC checked none")
     if temporal and liveness is False:
-        return _error(measured, "liveness", "the manifest lacks liveness = true: TLC checked some")
+        return _error(
+            measured, "liveness", "TLC checked liveness. Write liveness = true in the manifest"
+        )
     if temporal and output.first(2267) is None:
         return _error(measured, "liveness", "TLC did not finish checking the temporal properties")
     return _with(measured, outcome="ok")
@@ -183,25 +187,25 @@ def _passed(output: Output, measured: TlcVerdict, liveness: bool | None) -> TlcV
 def _trouble(
     output: Output, code: int, stderr: str, errors: list[Message]
 ) -> tuple[str, str] | None:
-    """Kind and one line for a run that did not end in a verdict; None when nothing was wrong."""
+    """Return the kind and the description of the error that has ended a run, or None."""
     told = "\n".join([*(m.text for m in errors), *output.loose, stderr])
     if any(m.code in _MEMORY for m in errors) or "OutOfMemoryError" in told:
-        return "memory", "TLC ran out of memory: give it more, e.g. --memory 4g"
+        return "memory", "TLC ran out of memory. Give it more, for example with --memory 4g"
     if "There is insufficient memory for the Java Runtime" in told:
-        return "memory", "Java could not get its memory: give it less (--memory 1g)"
+        return "memory", "Java could not get its memory. Give it less, for example with --memory 1g"
     if code < 0:
-        return "killed", f"TLC was killed by signal {-code}; too little memory on the machine?"
+        return "killed", f"TLC was killed by signal {-code}. The machine may have too little memory"
     if any(m.code == _STACK for m in errors):
-        return "evaluation", "TLC's stack overflowed: the spec recurses too deep"
+        return "evaluation", "TLC's stack overflowed, because the specification recurses too deeply"
     if code == 150 or any(m.code == 3002 for m in errors):
         return "parse", complaint("\n".join(output.loose) + "\n" + stderr)
     if code == 151 or output.first(5006) is not None:
         said = output.first(5006) or (errors[0] if errors else None)
-        return "config", _line(said.text) if said else "TLC refused the model file"
+        return "config", _line(said.text) if said else "TLC rejected the configuration"
     if errors:
         return "evaluation", _line(errors[0].text)
     if code != 0:
-        return "tool", _line(stderr) or f"TLC ended with exit code {code} and said nothing"
+        return "tool", _line(stderr) or f"TLC ended with exit code {code} and without a message"
     return None
 
 
@@ -264,13 +268,13 @@ def _violated_name(kind: str, text: str, temporal: str) -> str:
 
 
 def complaint(said: str) -> str:
-    """SANY's complaint in one line: what is wrong, and where."""
+    """Return SANY's error message and its place in one line."""
     lines = [line.strip() for line in said.splitlines() if line.strip()]
     starts = ("Encountered", "Lexical error", "*** Errors:", "Cannot find")
     at = next((i for i, line in enumerate(lines) if line.startswith(starts)), None)
     if at is None:
         rest = [line for line in lines if not line.startswith(("Parsing file", "Semantic proc"))]
-        return rest[-1] if rest else "SANY rejected the spec"
+        return rest[-1] if rest else "SANY rejected the specification"
     if lines[at].startswith("*** Errors:"):  # the place, then the error
         return " ".join(lines[at + 1 : at + 3])
     module = next((line for line in lines if line.startswith("Could not parse module")), "")

@@ -1,25 +1,26 @@
-"""Runs of TLC: the flags that make them safe and reproducible, their progress, their end.
+"""Runs TLC with options that make its results reproducible, and stops it when asked to.
 
-Why each flag is there (every one was earned by a failure):
-  * a private java.io.tmpdir: TLC unpacks its standard modules there under fixed names and deletes
-    them at the end, so parallel runs in a shared one break each other;
-  * a private -metadir: its default name has a resolution of one second;
-  * -fp 0, -workers 1: the same numbers and the same counterexample every time;
-  * -lncheck final: else liveness is also checked now and then while states are still missing, so
-    the length of a counterexample would depend on the speed of the machine;
-  * -checkpoint 0: a recovered run counts wrongly, so there is nothing to recover to;
-  * -Xss8m: recursive operators overflow the default stack at 500 levels;
-  * a private user.home with NO_STATISTICS: else a newer TLC looks for a server to report to;
-  * ExitOnOutOfMemoryError and the GC limits: TLC was seen to hang for ever on a full heap;
-  * TieredStopAtLevel=1 for small models: below some 50,000 states the optimising compiler costs
-    more than it gives (measured: 2.8 s of processor time in place of 6.3 s at 6,000 states);
-  * -fpmem: by default TLC sets aside a quarter of the heap for fingerprints in each run.
+Each option prevents a failure that we have seen:
+
+  * Each run has a private java.io.tmpdir. TLC unpacks its standard modules there under fixed names
+    and deletes them at the end, so parallel runs in a shared directory break each other.
+  * Each run has a private -metadir, because the default name changes only once a second.
+  * With -fp 0 and -workers 1, TLC gives the same numbers and the same counterexample every time.
+  * With -lncheck final, TLC checks liveness only on the complete graph. Otherwise the length of a
+    counterexample would depend on the speed of the machine.
+  * -checkpoint 0 switches checkpoints off, because a run that resumes from one counts wrongly.
+  * -Xss8m enlarges the stack, which recursive operators otherwise overflow at 500 levels.
+  * A private user.home with NO_STATISTICS keeps a newer TLC from reporting to a server.
+  * ExitOnOutOfMemoryError and the GC limits keep TLC from hanging when its heap is full.
+  * Small models use TieredStopAtLevel=1, because the optimising compiler only helps above about
+    50,000 states. At 6,000 states, we measured 2.8 s of processor time in place of 6.3 s.
+  * -fpmem keeps TLC from reserving a quarter of the heap for fingerprints.
 
 Each run is a process of its own, with nothing but TLC's jar on its class path. No run can
 influence another, and no code of ours takes part in a verdict.
 
-The spec is copied flat into the private directory first. So a path with spaces, a read-only
-checkout and a spec mutant are all the same case.
+The modules are first copied into the private directory. A path with spaces, a read-only checkout
+and a mutant therefore need no special treatment.
 """
 
 from __future__ import annotations
@@ -43,18 +44,18 @@ from lychgate_tools.tlc.toolchain import Toolchain, environment
 
 @dataclass(frozen=True)
 class TlcTask:
-    """What to run: modules by name, the root module, a model file's text."""
+    """The input and the limits of one run. `config` is the text of the configuration."""
 
     modules: Mapping[str, str]  # module name -> source
     root: str
     config: str
     liveness: bool = False
     deadlock: bool = True  # whether a deadlock is an error
-    small: bool = True  # fewer than some 50,000 states
+    small: bool = True  # whether the model has fewer than about 50,000 states
     memory: str = "1g"
     timeout_s: float | None = None
     extra: tuple[str, ...] = ()  # further arguments of TLC, e.g. -dump
-    lenient: bool = False  # whether it may turn out that there is no liveness to check
+    lenient: bool = False  # whether to accept a run with or without a check of liveness
 
 
 @dataclass(frozen=True)
@@ -65,10 +66,10 @@ class TlcRun:
 
 
 class Runner:
-    """Runs TLC, several at once if called from several threads; ends all its children on leaving.
+    """A runner starts TLC, also from several threads, and kills all runs when its `with` ends.
 
-    Children live in process groups of their own: Ctrl-C at the terminal reaches us alone, and we
-    end them, and nothing else.
+    Each run has a process group of its own. Ctrl-C at the terminal therefore reaches only this
+    process, which can then kill exactly the runs that it has started.
     """
 
     def __init__(self, tools: Toolchain) -> None:
@@ -89,7 +90,7 @@ class Runner:
         self.stop()
 
     def stop(self) -> None:
-        """End every child; later runs end at once."""
+        """Kill all runs. A run that starts later is killed at once."""
         with self._guard:
             self.is_stopped = True
             children = list(self._children)
@@ -97,7 +98,7 @@ class Runner:
             _end(child)
 
     def run(self, task: TlcTask, on_progress: Callable[[int], None] | None = None) -> TlcRun:
-        """Run one task to its end, its time-out or `stop`. `on_progress` gets distinct states."""
+        """Run a task until it ends, times out or is stopped. `on_progress` gets its state count."""
         assert task.root in task.modules, f"no module {task.root}"
         assert not (task.liveness and "-dfid" in task.extra), "-dfid leaves liveness out"
         words = ["tlc2.TLC", "-tool", "-metadir", "states", "-fp", "0", "-workers", "1"]
@@ -125,11 +126,10 @@ class Runner:
         self, task: TlcTask, output: Output, code: int, stderr: str, timed_out: bool
     ) -> TlcVerdict:
         if self.is_stopped:
-            return TlcVerdict("error", kind="stopped", detail="stopped before its end")
+            return TlcVerdict("error", kind="stopped", detail="TLC was stopped before it finished")
         if timed_out:
-            return TlcVerdict(
-                "error", kind="timeout", detail=f"no verdict in {task.timeout_s:.0f} s"
-            )
+            detail = f"TLC did not finish within {task.timeout_s:.0f} s"
+            return TlcVerdict("error", kind="timeout", detail=detail)
         properties = cfg.parse(task.config).properties
         only = properties[0] if len(properties) == 1 else ""
         liveness = None if task.lenient else task.liveness
@@ -213,7 +213,7 @@ def _lay_out(private: Path, task: TlcTask) -> None:
 
 
 def place(directory: Path, modules: Mapping[str, str]) -> None:
-    """Write the modules, flat, one file each."""
+    """Write each module to a file in this directory."""
     directory.mkdir(parents=True, exist_ok=True)
     for name, source in modules.items():
         (directory / f"{name}.tla").write_text(source, encoding="utf-8")
@@ -233,7 +233,7 @@ def _timer(
 
 
 def _end(child: subprocess.Popen[str]) -> None:
-    """Kill a child's process group; harmless when it is gone."""
+    """Kill the process group of a child, unless the child has ended already."""
     if child.poll() is None:
         try:
             os.killpg(child.pid, signal.SIGKILL)

@@ -1,8 +1,8 @@
-"""TLA+ modules as SANY understands them: definitions, expression trees, exact places.
+"""Parses TLA+ modules with SANY, the parser of the TLA+ tools, into definitions and expressions.
 
-SANY's XML export gives every operator application with its place in the source and its level
-(0 constant, 1 state, 2 action, 3 temporal). Two users: the actions that a next-state relation is
-made of, and the spec mutants, which need to know what an expression is and where it ends.
+SANY's XML export gives every expression with its place in the source and its level (0 constant,
+1 state, 2 action, 3 temporal). We use it to list the actions of a next-state relation, to read the
+conditions of properties, and to make mutants.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _TIMEOUT_S = 600
 
 @dataclass(frozen=True)
 class TextSpan:
-    """Lines and columns from 1, both ends included."""
+    """A place in a module. Lines and columns count from 1, and both ends are included."""
 
     module: str
     line: int
@@ -43,10 +43,10 @@ class TextSpan:
 
 @dataclass(frozen=True)
 class Expr:
-    """An expression: an operator applied, a literal, a LET, …
+    """An expression, such as the application of an operator, a literal or a LET.
 
-    `name` is the operator's: `$ConjList`, `\\land`, `=`, `'`, `UNCHANGED`, a variable's, a
-    definition's. `uid` leads to the definition where there is one.
+    `name` names the operator, variable or definition, such as `$ConjList`, `\\land`, `'` or
+    `UNCHANGED`. If it is a definition, `uid` is its key in `Parsed.definitions`.
     """
 
     kind: str
@@ -81,7 +81,7 @@ class Parsed:
     visible: Sequence[str]  # the root module and those that it extends
 
     def named(self, name: str) -> Definition | None:
-        """The definition of that name which the root module sees; not one of an instance."""
+        """Return the definition that the root module sees under this name, or None."""
         found = self._uid(name)
         return self.definitions[found] if found is not None else None
 
@@ -92,8 +92,10 @@ class Parsed:
         return None
 
     def reachable(self, *names: str, without: Collection[str] = ()) -> set[str]:
-        """The ids of all definitions that `names` use, themselves included. The search stops at
-        the ids of `without`."""
+        """Return the ids of the definitions `names`, and of all definitions that they use.
+
+        The search does not enter the definitions whose ids are in `without`.
+        """
         seen: set[str] = set()
         todo = [uid for uid in map(self._uid, names) if uid is not None]
         while todo:
@@ -105,10 +107,10 @@ class Parsed:
         return seen
 
     def actions(self, name: str) -> list[Definition]:
-        """The actions that a specification or next-state relation is made of, by TLC's rule.
+        """Return the actions of a specification or of a next-state relation.
 
-        TLC splits over disjunctions, over bounded existence and through operators; the label is
-        the innermost operator reached. So does this.
+        As TLC does, we split disjunctions and bounded existential quantifiers, and look into
+        definitions. An action has the name of the innermost definition that this reaches.
         """
         start = self.named(name)
         if start is None:
@@ -135,13 +137,13 @@ class Parsed:
 
 
 def parse(tools: Toolchain, modules: Mapping[str, str], root: str) -> Parsed:
-    """Run SANY on `root`; `UserError` with its complaint when it does not parse."""
+    """Run SANY on `root`. Raise `UserError` with its message if the module does not parse."""
     private = Path(tempfile.mkdtemp(prefix="lychgate-sany-"))
     try:
         place(private, modules)
         exported = _java(tools, private, "tla2sany.xml.XMLExporter", "-o", f"{root}.tla")
         start = exported.find(b"<?xml")
-        if start < 0:  # the exporter does not say why, SANY itself does
+        if start < 0:  # The exporter does not say what is wrong, but SANY itself does.
             said = _java(tools, private, "tla2sany.SANY", f"{root}.tla").decode("utf-8", "replace")
             raise UserError(f"{root} does not parse: {complaint(said)}", ExitCode.SHORT)
     finally:
@@ -154,11 +156,11 @@ def _java(tools: Toolchain, private: Path, *command: str) -> bytes:
     try:
         return run(java, tools.jar, private, command, environment(), _TIMEOUT_S).stdout
     except subprocess.TimeoutExpired as error:
-        raise UserError(f"SANY gave no answer in {_TIMEOUT_S} s") from error
+        raise UserError(f"SANY did not finish within {_TIMEOUT_S} s") from error
 
 
 def read(xml: bytes, visible: Sequence[str]) -> Parsed:
-    """The export, read."""
+    """Read SANY's XML export."""
     top = ElementTree.fromstring(xml)
     entries = {entry.findtext("UID", ""): entry[1] for entry in top.iterfind("context/entry")}
     names = {uid: node.findtext("uniquename", "") for uid, node in entries.items()}
@@ -219,7 +221,7 @@ def _introduced(
 
 
 def _children(element: ElementTree.Element, names: Mapping[str, str]) -> Iterator[Expr]:
-    """The expressions below, whatever wraps them: operands, bounds, bodies, LET definitions."""
+    """Yield the expressions directly below an element, such as its operands, bounds and bodies."""
     for child in element:
         if child.tag in _SKIPPED or child.tag.endswith("Ref"):
             continue

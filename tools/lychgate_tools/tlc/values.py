@@ -1,4 +1,4 @@
-"""TLA+ values as TLC prints them, read into hashable Python objects.
+"""Reads TLA+ values, as TLC prints them, into hashable Python objects.
 
     TRUE, 42, "text"            bool, int, str
     p1                          ModelValue("p1")
@@ -7,9 +7,9 @@
     [a |-> 1]                   Fn, keys are str
     (p1 :> 1 @@ p2 :> 2)        Fn
 
-TLC prints a function over 1..n as a tuple and one over strings as a record; both are one value to
-it and are read as printed. `<< >>` is the empty function as well as the empty tuple. Values wrap at
-80 columns, so newlines are blanks here.
+TLC prints a function over 1..n as a tuple, and a function over strings as a record. We read each in
+the form in which it is printed, so `<< >>` is both the empty function and the empty tuple. TLC
+wraps values at 80 columns, so we treat a newline as a blank.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class ModelValue:
-    """A model value: equal to nothing but itself, so never to a string of the same letters."""
+    """A model value, which equals only itself and not even a string with the same letters."""
 
     name: str
 
@@ -34,7 +34,7 @@ class ModelValue:
 
 
 class Fn(Mapping[Any, Any]):
-    """A function or record: an immutable mapping that can be a member of a set or a key."""
+    """A function or a record. It is immutable, so it can be a key or a member of a set."""
 
     __slots__ = ("_hash", "_items")
 
@@ -65,7 +65,7 @@ Value = bool | int | str | ModelValue | frozenset[Any] | tuple[Any, ...] | Fn
 
 
 class ValueSyntaxError(ValueError):
-    """The text is not a value; says where."""
+    """The text is not a TLA+ value. The message says where the mistake is."""
 
 
 _TOKEN = re.compile(
@@ -82,7 +82,7 @@ _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "f": "\f"}
 
 @functools.lru_cache(256)  # most variables keep their value from one state of a trace to the next
 def parse(text: str) -> Value:
-    """The one value that `text` is."""
+    """Parse a text that consists of one value."""
     reader = _Reader(text)
     value = reader.value()
     reader.end()
@@ -90,12 +90,12 @@ def parse(text: str) -> Value:
 
 
 def mapping(function: Any) -> Mapping[Any, Any]:
-    """A function as a mapping, also one over 1..n, which TLC prints as a tuple."""
+    """Return a function as a mapping, even if TLC has printed it as a tuple."""
     return dict(enumerate(function, 1)) if isinstance(function, tuple) else function
 
 
 class _Reader:
-    """Recursive descent over the tokens of one value."""
+    """A recursive-descent parser for one value."""
 
     def __init__(self, text: str) -> None:
         self.text = text
@@ -116,17 +116,17 @@ class _Reader:
         found = self.peek()
         if not found or (expected and found not in expected):
             wanted = " or ".join(expected) or "a value"
-            raise ValueSyntaxError(f"{wanted} expected, found {found or 'the end'!r}")
+            raise ValueSyntaxError(f"expected {wanted}, but found {found or 'the end'!r}")
         self.index += 1
         return found
 
     def end(self) -> None:
         if self.index != len(self.tokens):
-            raise ValueSyntaxError(f"the end expected, found {self.peek()!r}")
+            raise ValueSyntaxError(f"expected the end, but found {self.peek()!r}")
 
     def value(self) -> Value:
         if self.index >= len(self.tokens):
-            raise ValueSyntaxError("a value expected, found the end")
+            raise ValueSyntaxError("expected a value, but found the end")
         kind, text = self.tokens[self.index]
         self.index += 1
         if kind == "number":
@@ -143,7 +143,7 @@ class _Reader:
             return self._record()
         if text == "(":
             return self._function()
-        raise ValueSyntaxError(f"a value expected, found {text!r}")
+        raise ValueSyntaxError(f"expected a value, but found {text!r}")
 
     def _number(self, low: int) -> Value:
         if self.peek() != "..":
@@ -187,7 +187,7 @@ def _unescape(text: str) -> str:
 
 
 def parse_state(text: str) -> dict[str, Value]:
-    r"""A state as TLC prints it: `/\ name = value` lines, or one `name = value`."""
+    r"""Parse a state, which TLC prints as lines `/\ name = value`, or as one `name = value`."""
     state: dict[str, Value] = {}
     for part in re.split(r"(?:\A|\n)/\\ ", text.strip()):
         if not part.strip():
@@ -200,7 +200,7 @@ def parse_state(text: str) -> dict[str, Value]:
 
 
 def render(value: Any) -> str:
-    """The value in TLA+ notation, sets and functions in a fixed order."""
+    """Return a value in TLA+ notation, with sets and functions in a fixed order."""
     if isinstance(value, bool):
         return "TRUE" if value else "FALSE"
     if isinstance(value, ModelValue):
@@ -225,7 +225,7 @@ def _render_fn(value: Fn) -> str:
 
 
 def _natural(text: str) -> tuple[tuple[int, int | str], ...]:
-    """Sorts `p2` before `p10`."""
+    """Return a key that sorts `p2` before `p10`."""
     parts = re.split(r"(\d+)", text)
     return tuple((1, int(part)) if part.isdigit() else (0, part) for part in parts if part)
 
@@ -235,8 +235,11 @@ def _first_natural(pair: tuple[str, str]) -> tuple[tuple[int, int | str], ...]:
 
 
 def to_json(value: Any) -> Any:
-    """The value for JSON: sets as `{"set": […]}`, functions as `{"fn": [[key, value], …]}`,
-    model values as `{"model": name}`, records as objects."""
+    """Convert a value for JSON.
+
+    A set becomes `{"set": […]}`, a record `{"record": {…}}`, any other function
+    `{"fn": [[key, value], …]}`, and a model value `{"model": name}`.
+    """
     if isinstance(value, ModelValue):
         return {"model": str(value)}
     if isinstance(value, frozenset):
