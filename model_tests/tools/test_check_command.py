@@ -57,7 +57,7 @@ def test_drift_is_named_and_recorded(tmp_path: Path, capsys: pytest.CaptureFixtu
     code, out, _ = _lychgate(capsys, "check", "--spec", str(spec), "Good", "Barged")
     assert code == ExitCode.SHORT
     assert "Good: distinct was 70, is 7" in out
-    assert "Barged: trace_length is 3 and not recorded" in out
+    assert "Barged: trace_length is 3, but the manifest has no number" in out
     code, out, _ = _lychgate(capsys, "check", "--spec", str(spec), "--record")
     assert code == ExitCode.OK
     assert "distinct = 7\n" in manifest.read_text()
@@ -239,7 +239,7 @@ def test_an_interrupt_keeps_the_results_so_far(
     report = json.loads((tmp_path / "check.json").read_text())
     assert code == report["exit_code"] == ExitCode.INTERRUPTED
     assert [model["name"] for model in report["models"]] == ["Barged"]
-    assert "not checked before the interrupt: Good Lazy" in out and "DRIFT" not in out
+    assert "not checked before the interrupt: Good Lazy" in out and "UNEXPECTED" not in out
 
 
 ROOT = Path(__file__).resolve().parents[2]

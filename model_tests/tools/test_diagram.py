@@ -89,4 +89,4 @@ def test_mistakes_are_reported(
     assert "cannot write" in capsys.readouterr().err
     monkeypatch.setattr(shutil, "which", lambda _name: None)
     assert dev(["diagram", "lock", "--format", "svg"]) == 2
-    assert "apt-get install graphviz" in capsys.readouterr().err
+    assert "apt install graphviz" in capsys.readouterr().err

@@ -56,9 +56,9 @@ def test_reads_everything() -> None:
 @pytest.mark.parametrize(
     ("old", "new", "hint"),
     [
-        ("[[model]]", "[model", "not TOML"),
-        ('class = "quick"', 'class = "fast"', "class is one of"),
-        ('expect = "ok"', 'expect = "passes"', "expect is"),
+        ("[[model]]", "[model", "not valid TOML"),
+        ('class = "quick"', 'class = "fast"', "class must be quick or full"),
+        ('expect = "ok"', 'expect = "passes"', "expect must be"),
         ("depth = 7", 'depth = "7"', "depth must be of type int"),
         ("depth = 7", "dephts = 7", "did you mean depth?"),
         ('module = "MCLock"\n', "", "lacks module"),
@@ -82,7 +82,7 @@ def test_agreement_gives_no_problem() -> None:
     [
         (LOCK, replace(OK, distinct=9), "distinct was 10, is 9"),
         (LOCK, replace(OK, depth=8), "depth was 7, is 8"),
-        (replace(LOCK, depth=None), OK, "depth is 7 and not recorded"),
+        (replace(LOCK, depth=None), OK, "depth is 7, but the manifest has no number"),
         (LOCK, TlcVerdict("violates", violated="Mutex"), "expected ok, got violates Mutex"),
         (BROKEN, OK, "expected violates Mutex, got ok"),
         (BROKEN, TlcVerdict("violates", violated="TypeOK"), "got violates TypeOK"),

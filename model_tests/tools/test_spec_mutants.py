@@ -385,7 +385,7 @@ def test_mutate_asks_for_a_library_and_speaks_of_pluscal(
     (tmp_path / "library" / "Lent.tla").write_text(LENT)
     assert main([*words, "--budget", "0.01s"]) == ExitCode.INCONCLUSIVE
     out, err = capsys.readouterr()
-    assert "That exceeds the budget" in err and "were not tried" in out
+    assert "That exceeds the budget" in err and "ran out before every configuration" in out
     assert "line numbers refer to its translation" in out
 
 
