@@ -56,7 +56,7 @@ def test_drift_is_named_and_recorded(tmp_path: Path, capsys: pytest.CaptureFixtu
     manifest = spec / "manifest.toml"
     code, out, _ = _lychgate(capsys, "check", "--spec", str(spec), "Good", "Barged")
     assert code == ExitCode.SHORT
-    assert "Good: distinct was 70, is 7" in out
+    assert "Good: distinct is 7, but the manifest says 70" in out
     assert "Barged: trace_length is 3, but the manifest has no number" in out
     code, out, _ = _lychgate(capsys, "check", "--spec", str(spec), "--record")
     assert code == ExitCode.OK
@@ -181,8 +181,8 @@ def test_liveness_with_a_constraint_is_refused(
         (["--time-class", "full"], "has no full model"),
         (["--time-class", "fast"], "invalid choice"),
         (["--jobs", "0"], "not a whole number of at least 1"),
-        (["--timeout", "soon"], "no time such as"),
-        (["--memory", "lots"], "no size such as"),
+        (["--timeout", "soon"], "not a duration such as"),
+        (["--memory", "lots"], "not a size such as"),
     ],
 )
 def test_usage_errors(
@@ -198,7 +198,7 @@ def test_usage_errors(
 def test_spec_that_is_not_there(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     code, _, err = _lychgate(capsys, "check", "--spec", str(tmp_path))
     assert code == ExitCode.USAGE
-    assert "no manifest.toml there" in err
+    assert "has no manifest.toml" in err
 
 
 def test_list_needs_no_tlc(

@@ -117,7 +117,7 @@ def test_a_condition_that_cannot_be_watched_is_reported_as_not_judged(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(_write(tmp_path, 2, "INVARIANT Hidden")) == ExitCode.OK
-    assert re.search(r"(?m)^It was not judged .*: Hidden\.$", capsys.readouterr().out)
+    assert re.search(r"(?m)^No condition could be read .*: Hidden\.$", capsys.readouterr().out)
 
 
 def test_a_violation_is_still_found_and_nothing_is_called_vacuous(

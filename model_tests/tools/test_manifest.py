@@ -80,8 +80,8 @@ def test_agreement_gives_no_problem() -> None:
 @pytest.mark.parametrize(
     ("model", "verdict", "says"),
     [
-        (LOCK, replace(OK, distinct=9), "distinct was 10, is 9"),
-        (LOCK, replace(OK, depth=8), "depth was 7, is 8"),
+        (LOCK, replace(OK, distinct=9), "distinct is 9, but the manifest says 10"),
+        (LOCK, replace(OK, depth=8), "depth is 8, but the manifest says 7"),
         (replace(LOCK, depth=None), OK, "depth is 7, but the manifest has no number"),
         (LOCK, TlcVerdict("violates", violated="Mutex"), "expected ok, got violates Mutex"),
         (BROKEN, OK, "expected violates Mutex, got ok"),
@@ -103,7 +103,9 @@ def test_length_of_a_counterexample() -> None:
     verdict = TlcVerdict("violates", violated="Mutex", distinct=99, trace=trace)
     assert measurements(BROKEN, verdict) == {"trace_length": 5}
     assert compare(replace(BROKEN, trace_length=5), verdict) == []
-    assert compare(replace(BROKEN, trace_length=4), verdict) == ["trace_length was 4, is 5"]
+    assert compare(replace(BROKEN, trace_length=4), verdict) == [
+        "trace_length is 5, but the manifest says 4"
+    ]
 
 
 def test_another_tlc_may_find_another_loop_but_no_other_verdict() -> None:

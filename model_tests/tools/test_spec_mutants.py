@@ -428,4 +428,4 @@ def test_mutate_needs_a_spec_that_holds(tmp_path: Path, capsys: pytest.CaptureFi
     (tmp_path / "Bad.cfg").write_text("INIT Init\nNEXT Next\nINVARIANT Answered Never\n")
     words = ["mutate", str(tmp_path / "Counter.tla"), str(tmp_path / "Bad.cfg")]
     assert main(words) == ExitCode.SHORT
-    assert "Counter as it is: error config" in capsys.readouterr().err
+    assert "Counter fails without any mutant: error config" in capsys.readouterr().err

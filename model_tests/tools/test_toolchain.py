@@ -172,7 +172,7 @@ def test_the_release_is_preferred_and_downloaded_once(
         ("breaks off", "wrong SHA-256"),
         ("has no such file", "Not Found"),
         ("speaks no HTTP", "hello"),
-        pytest.param("is silent", "no answer within|timed out", marks=pytest.mark.timed),
+        pytest.param("is silent", "no response within|timed out", marks=pytest.mark.timed),
     ],
 )
 def test_the_fallback_is_explained_and_remembered(
@@ -249,7 +249,7 @@ def test_a_wrong_java_home_is_reported(tmp_path: Path, monkeypatch: pytest.Monke
     assert "JAVA_HOME" in _message(toolchain.find_java).message
     _java(tmp_path / "old" / "bin" / "java", "1.8.0_292")
     monkeypatch.setenv("JAVA_HOME", str(tmp_path / "old"))
-    assert "Java 8, too old" in _message(toolchain.find_java).message
+    assert "Java 8, which is too old" in _message(toolchain.find_java).message
 
 
 @pytest.mark.parametrize("version", [None, "1.8.0_292", "10.0.1"])
